@@ -21,11 +21,11 @@ const MIN_FREE: u64 = 640 << 20;
 /// Chunks are allocated if free memory exceeds this.
 const MAX_FREE: u64 = MIN_FREE + 2 * CHUNK as u64;
 /// How often free memory is checked. A load that writes 2 GB/s uses 4 MB in this time.
-const PERIOD: Duration = Duration::from_millis(2);
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Printed when the ballast first holds all free memory.
 #[derive(Debug, Serialize)]
-struct FullReport {
+struct BallastFilledReport {
     /// Bytes held by the ballast.
     held: usize,
     /// Maximum bytes left free while the ballast is full.
@@ -46,7 +46,7 @@ pub(crate) fn run() -> Result<(), Box<dyn Error>> {
         }
         if !was_full {
             was_full = true;
-            print(&FullReport {
+            print(&BallastFilledReport {
                 held: held.len() * CHUNK,
                 most_free: MAX_FREE,
             })?;
@@ -54,7 +54,7 @@ pub(crate) fn run() -> Result<(), Box<dyn Error>> {
         for _ in 0..MIN_FREE.saturating_sub(free).div_ceil(CHUNK as u64) {
             held.pop();
         }
-        thread::sleep(PERIOD);
+        thread::sleep(MEMORY_POLL_INTERVAL);
     }
 }
 

@@ -60,13 +60,13 @@ impl Process {
 
     /// Anonymous resident memory, in bytes.
     pub fn rss_anon(self) -> io::Result<u64> {
-        let kib = field(&self.read("status")?, "RssAnon:").unwrap_or_default();
+        let kib = parse_numeric_field(&self.read("status")?, "RssAnon:").unwrap_or_default();
         Ok(kib << 10)
     }
 
     /// Bytes written to disk so far, counted when pages are dirtied. Writes to tmpfs are excluded.
     pub fn written(self) -> io::Result<u64> {
-        Ok(field(&self.read("io")?, "write_bytes:").unwrap_or_default())
+        Ok(parse_numeric_field(&self.read("io")?, "write_bytes:").unwrap_or_default())
     }
 }
 
@@ -85,7 +85,7 @@ fn parse_cpu_times(stat: &str) -> Option<Cpu> {
     })
 }
 
-fn field(text: &str, name: &str) -> Option<u64> {
+fn parse_numeric_field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_ascii_whitespace().next()?.parse().ok()
 }
@@ -103,8 +103,11 @@ mod tests {
 
     #[test]
     fn fields_are_found_by_name() {
-        assert_eq!(field("VmRSS:\t 10 kB\nRssAnon:\t    1234 kB\n", "RssAnon:"), Some(1234));
-        assert_eq!(field("VmRSS:\t 10 kB\n", "RssAnon:"), None);
+        assert_eq!(
+            parse_numeric_field("VmRSS:\t 10 kB\nRssAnon:\t    1234 kB\n", "RssAnon:"),
+            Some(1234)
+        );
+        assert_eq!(parse_numeric_field("VmRSS:\t 10 kB\n", "RssAnon:"), None);
     }
 
     #[test]

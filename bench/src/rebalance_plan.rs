@@ -41,7 +41,7 @@ pub(crate) fn run(options: &Options) -> Vec<Report> {
         ("half of the brokers leave", all, all / 2),
     ];
     let measure = |racks, (case, old, leaving)| {
-        let cluster = cluster(options, racks, old, leaving);
+        let cluster = generate_cluster(options, racks, old, leaving);
         let began = Instant::now();
         let plan = plan(&cluster, Goal::Balance);
         let seconds = began.elapsed().as_secs_f64();
@@ -76,7 +76,7 @@ fn deviation_percent(values: &[u64]) -> f64 {
 
 /// Places replicas round-robin, as for new topics. Partition sizes vary by a factor of 4,000 between topics and 2
 /// within one.
-fn cluster(options: &Options, racks: usize, old: usize, leaving: usize) -> Cluster {
+fn generate_cluster(options: &Options, racks: usize, old: usize, leaving: usize) -> Cluster {
     let mut state = 1u64;
     let mut random = move |below: usize| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -18,12 +18,12 @@ use crate::task::BackgroundTask;
 /// Timeout for a link's requests to the local cluster.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-struct Broker {
+struct LocalBroker {
     internal_client: Arc<InternalClient>,
     config: Arc<ArcSwap<BrokerConfig>>,
 }
 
-impl Home for Broker {
+impl Home for LocalBroker {
     fn client(&self) -> LocalBoxFuture<'_, Result<Arc<Cluster>, ClientError>> {
         Box::pin(self.internal_client.kafka("weir-link", TIMEOUT))
     }
@@ -38,7 +38,7 @@ pub(crate) fn start(context: &Context, internal_client: Arc<InternalClient>, met
     let config = context.config.clone();
     let links = Arc::new(Links::new(
         context.node.clone(),
-        Arc::new(Broker {
+        Arc::new(LocalBroker {
             internal_client,
             config,
         }),

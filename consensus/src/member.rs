@@ -9,7 +9,7 @@
 use storage::planted::{Bug, is_planted};
 
 /// The Raft id of node 0: the maximum `node.id` plus one.
-const NODE_ZERO: u32 = 1 << 31;
+const NODE_ZERO_RAFT_ID: u32 = 1 << 31;
 
 /// The replica epoch of a group's initial members.
 pub const FOUNDER: u32 = 0;
@@ -17,7 +17,7 @@ pub const FOUNDER: u32 = 0;
 /// Returns the Raft member id of the replica assigned to `node_id` in `replica_epoch`.
 pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
     let node = match u32::try_from(node_id) {
-        Ok(0) => NODE_ZERO,
+        Ok(0) => NODE_ZERO_RAFT_ID,
         Ok(id) => id,
         Err(_) => unreachable!("a node.id is at least 0, and the controller refuses replicas on others"),
     };
@@ -33,7 +33,7 @@ pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
 pub fn node_of(member: u64) -> Option<i32> {
     match member as u32 {
         0 => None,
-        NODE_ZERO => Some(0),
+        NODE_ZERO_RAFT_ID => Some(0),
         id => i32::try_from(id).ok(),
     }
 }

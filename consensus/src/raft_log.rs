@@ -24,7 +24,7 @@ use crate::error::ReplicaError;
 
 /// An entry cached in memory.
 #[derive(Debug, Clone)]
-pub(crate) struct Slot {
+pub(crate) struct CachedEntry {
     pub(crate) entry: Entry,
     /// The end of this entry's batch, or of the preceding batch for a journal entry.
     pub(crate) end: LogPosition,
@@ -44,7 +44,7 @@ pub(crate) struct RaftLog {
     /// Maps each segment's base offset to the index of the last entry before its first batch.
     anchors: BTreeMap<i64, u64>,
     /// The newest entries, contiguous up to `last_index`.
-    cached: VecDeque<Slot>,
+    cached: VecDeque<CachedEntry>,
     /// The base offset of the segment that contains the first entry.
     first_segment: i64,
     /// The base offset of the newest segment chosen to start the Raft log. Anchors up to here must not change, because
@@ -149,12 +149,12 @@ impl RaftLog {
             files_from_bytes: u64::MAX,
             truncations: 0,
         };
-        raft_log.complete_anchors()?;
+        raft_log.rebuild_missing_anchors()?;
         Ok(raft_log)
     }
 
     /// Anchors are written lazily, so the newest may be missing. Rebuilds them by counting batches.
-    fn complete_anchors(&mut self) -> Result<(), ReplicaError> {
+    fn rebuild_missing_anchors(&mut self) -> Result<(), ReplicaError> {
         let segments = self.raft_segments();
         let mut index = self.first_index - 1;
         for pair in segments.windows(2) {
@@ -176,13 +176,13 @@ impl RaftLog {
     }
 
     /// Returns the members for which Raft has requested a snapshot since the last call.
-    pub(crate) fn take_lagging(&mut self) -> Vec<u64> {
+    pub(crate) fn take_snapshot_requests(&mut self) -> Vec<u64> {
         std::mem::take(self.lagging.get_mut()).into_iter().collect()
     }
 
     /// The lowest index that is replicated as an entry; a follower that lacks the preceding entry gets a snapshot. An
     /// empty follower also gets a snapshot if the log is large and has committed data.
-    pub(crate) fn first_sendable(&self) -> u64 {
+    pub(crate) fn first_sendable_index(&self) -> u64 {
         let reader = self.log.reader();
         match self.first_index {
             1 if reader.committed() > 0 && reader.size() >= self.files_from_bytes => 2,
@@ -192,7 +192,7 @@ impl RaftLog {
         }
     }
 
-    pub(crate) fn last(&self) -> u64 {
+    pub(crate) fn last_entry_index(&self) -> u64 {
         self.last_index
     }
 
@@ -228,7 +228,7 @@ impl RaftLog {
                 batch_entry(index, batch.header.leader_epoch as u64, &batch.header)
             };
             if index > applied {
-                self.cached.push_back(Slot { entry, end });
+                self.cached.push_back(CachedEntry { entry, end });
             }
         }
         Ok(())
@@ -241,11 +241,11 @@ impl RaftLog {
         if self.terms.last().is_none_or(|&(term, _)| term < entry.term) {
             self.terms.push((entry.term, entry.index));
         }
-        self.cached.push_back(Slot { entry, end });
+        self.cached.push_back(CachedEntry { entry, end });
     }
 
     /// Sets the end position of the batch just written at `index`, and of the journal entries directly after it.
-    pub(crate) fn set_end(&mut self, index: u64, end: LogPosition) {
+    pub(crate) fn set_entry_end(&mut self, index: u64, end: LogPosition) {
         let front = self.cached.front().map(|slot| slot.entry.index);
         let Some(from) = front.and_then(|front| index.checked_sub(front)) else {
             return;
@@ -306,8 +306,8 @@ impl RaftLog {
     }
 
     /// The log's end after the entry at `index`.
-    pub(crate) fn end_of(&self, index: u64) -> Result<LogPosition, ReplicaError> {
-        if let Some(slot) = self.slot(index) {
+    pub(crate) fn position_after(&self, index: u64) -> Result<LogPosition, ReplicaError> {
+        if let Some(slot) = self.cached_entry(index) {
             return Ok(slot.end);
         }
         if index < self.first_index {
@@ -323,19 +323,19 @@ impl RaftLog {
     /// The position to truncate to in order to remove the entries from `index` on. It is never in a segment that is, or
     /// is about to be, deleted or compacted.
     pub(crate) fn truncation_point(&self, index: u64) -> Result<LogPosition, ReplicaError> {
-        let end = self.end_of(index - 1)?;
+        let end = self.position_after(index - 1)?;
         debug_assert!(
             end.offset >= self.pinned,
             "what is before a pinned segment is committed"
         );
         Ok(match end.offset == self.pinned {
-            true => self.start_of(self.pinned).1,
+            true => self.segment_start(self.pinned).1,
             false => end,
         })
     }
 
     /// The beginning of segment `base`, with the index of the last entry before it.
-    pub(crate) fn start_of(&self, base: i64) -> (u64, LogPosition) {
+    pub(crate) fn segment_start(&self, base: i64) -> (u64, LogPosition) {
         let index = self.anchors.get(&base).copied().unwrap_or(self.first_index - 1);
         (index, LogPosition::segment_start(base))
     }
@@ -365,21 +365,21 @@ impl RaftLog {
     }
 
     /// Evicts applied entries from memory, except for `keep` entries that followers may still need.
-    pub(crate) fn evict(&mut self, applied: u64, keep: usize) {
+    pub(crate) fn evict_applied_entries(&mut self, applied: u64, keep: usize) {
         while self.cached.len() > keep && self.cached.front().is_some_and(|slot| slot.entry.index <= applied) {
             self.cached.pop_front();
         }
     }
 
     /// Frees unused cache memory.
-    pub(crate) fn shrink(&mut self) {
+    pub(crate) fn shrink_cache(&mut self) {
         self.cached.shrink_to_fit();
         self.fetched = Vec::new();
     }
 
     /// Limits the anchor of segment `base` to the commit index before the segment becomes the first. Uncommitted
     /// entries may still be truncated, so they must stay in the Raft log.
-    pub(crate) fn cap_anchor(&mut self, base: i64, committed: u64) {
+    pub(crate) fn clamp_anchor_to_commit(&mut self, base: i64, committed: u64) {
         if let Some(index) = self.anchors.get_mut(&base) {
             *index = (*index).min(committed);
             self.pinned = self.pinned.max(base);
@@ -410,7 +410,7 @@ impl RaftLog {
         self.first_segment
     }
 
-    pub(crate) fn first(&self) -> u64 {
+    pub(crate) fn first_entry_index(&self) -> u64 {
         self.first_index
     }
 
@@ -420,7 +420,7 @@ impl RaftLog {
         Some((index, self.term_at(index)?))
     }
 
-    pub(crate) fn slot(&self, index: u64) -> Option<&Slot> {
+    pub(crate) fn cached_entry(&self, index: u64) -> Option<&CachedEntry> {
         let front = self.cached.front()?.entry.index;
         self.cached.get(usize::try_from(index.checked_sub(front)?).ok()?)
     }

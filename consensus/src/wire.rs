@@ -36,8 +36,8 @@ const TYPE_CODES: [(MessageType, u8); 11] = [
 ];
 
 /// Wire codes of the entry types.
-const NORMAL: u8 = 0;
-const CONF_CHANGE: u8 = 1;
+const ENTRY_NORMAL: u8 = 0;
+const ENTRY_CONF_CHANGE: u8 = 1;
 
 impl PeerMessage {
     /// Encodes the Raft message; the caller appends the batches unchanged. Returns `false`, writing nothing, if the
@@ -73,8 +73,8 @@ impl PeerMessage {
         for entry in message.entries.iter() {
             out.put_u64(entry.term);
             out.put_u8(match entry.entry_type {
-                EntryType::EntryNormal => NORMAL,
-                _ => CONF_CHANGE,
+                EntryType::EntryNormal => ENTRY_NORMAL,
+                _ => ENTRY_CONF_CHANGE,
             });
             out.put_u32(entry.data.len() as u32);
             out.put_slice(&entry.data);
@@ -121,8 +121,8 @@ impl PeerMessage {
             }
             let term = head.get_u64();
             let entry_type = match head.get_u8() {
-                NORMAL => EntryType::EntryNormal,
-                CONF_CHANGE => EntryType::EntryConfChangeV2,
+                ENTRY_NORMAL => EntryType::EntryNormal,
+                ENTRY_CONF_CHANGE => EntryType::EntryConfChangeV2,
                 _ => return None,
             };
             let len = head.get_u32() as usize;

@@ -44,7 +44,7 @@ thread_local! {
 
 /// Lets a test run, once, what another thread could do at this point.
 #[cfg(test)]
-pub(crate) fn interleave() {
+pub(crate) fn run_interleaving_hook() {
     if let Some(other_thread) = INTERLEAVED.take() {
         other_thread();
     }

@@ -74,7 +74,7 @@ impl Connection {
     pub(super) fn serve(mut self) -> Result<(), ConnectionError> {
         let (mut memory, start) = match self.topics.ring {
             // Allocate for the largest frame, because growing would lose the alignment. Unused pages cost nothing.
-            Some(_) => ring::aligned(MAX_FRAME + ring::BLOCK),
+            Some(_) => ring::alloc_aligned(MAX_FRAME + ring::BLOCK),
             None => (vec![0; READ_BYTES], 0),
         };
         let mut filled = 0;
@@ -135,7 +135,7 @@ impl Connection {
             metadata::api_versions(header, &mut self.out);
             return Ok(());
         }
-        if !metadata::supported(header.key).contains(&header.version) {
+        if !metadata::supported_versions(header.key).contains(&header.version) {
             return Err(ConnectionError::Unsupported {
                 key: header.key,
                 version: header.version,

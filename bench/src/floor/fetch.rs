@@ -106,7 +106,7 @@ fn build_response(
             let limit = usize::try_from(request.i32()?).unwrap_or(0).min(left);
             let (partition, found, error) = match topics.partition(topic, index) {
                 Ok(partition) => {
-                    let found = partition.find(offset, limit, left == max_bytes);
+                    let found = partition.find_batches(offset, limit, left == max_bytes);
                     (
                         Some(partition),
                         found,

@@ -33,7 +33,7 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 /// Returns an API's supported versions, or an empty range. None is a flexible version.
-pub(super) fn supported(key: i16) -> RangeInclusive<i16> {
+pub(super) fn supported_versions(key: i16) -> RangeInclusive<i16> {
     match key {
         PRODUCE => 3..=7,
         FETCH => 4..=11,
@@ -53,7 +53,7 @@ pub(super) fn api_versions(header: Header, out: &mut Vec<u8>) {
     out.i16(if header.version == 0 { 0 } else { UNSUPPORTED_VERSION });
     out.count(SUPPORTED_APIS.len());
     for key in SUPPORTED_APIS {
-        let versions = supported(key);
+        let versions = supported_versions(key);
         out.i16(key);
         out.i16(*versions.start());
         out.i16(*versions.end());

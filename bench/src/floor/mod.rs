@@ -78,10 +78,10 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
 /// Serves one connection. Only the first protocol error in the process is logged, because a flood of them would be
 /// costly.
 fn serve(stream: TcpStream, topics: Arc<Topics>) {
-    static FIRST: Once = Once::new();
+    static LOG_ERROR_ONCE: Once = Once::new();
     match Connection::new(stream, topics).and_then(Connection::serve) {
         Ok(()) | Err(ConnectionError::Io(_)) => {}
-        Err(problem) => FIRST.call_once(|| eprintln!("weir-bench floor: closed a connection: {problem}")),
+        Err(problem) => LOG_ERROR_ONCE.call_once(|| eprintln!("weir-bench floor: closed a connection: {problem}")),
     }
 }
 

@@ -12,15 +12,15 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// Size of the base offset and `batchLength` fields, which `batchLength` does not count.
-const LENGTH_END: usize = 12;
+const LOG_OVERHEAD: usize = 12;
 /// Position of the magic byte in a batch, right after the leader epoch.
-const MAGIC: usize = 16;
+const MAGIC_POS: usize = 16;
 /// Position of the CRC, which covers everything after it.
-const CRC: usize = 17;
+const CRC_POS: usize = 17;
 /// Position of `lastOffsetDelta` in a batch.
-const LAST_OFFSET_DELTA: usize = 23;
+const LAST_OFFSET_DELTA_POS: usize = 23;
 /// Size of a batch header.
-const HEADER: usize = 61;
+const BATCH_HEADER_BYTES: usize = 61;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AppendError {
@@ -100,7 +100,7 @@ impl Partition {
 
     /// Stamps `records`, one or more whole batches, with their offsets, writes them, and returns the first offset.
     pub(super) fn append(&self, records: &mut [u8]) -> Result<i64, AppendError> {
-        check(records)?;
+        validate_batches(records)?;
         let mut log = self.log();
         let (known, base_offset) = (log.batches.len(), log.end_offset);
         let mut end_offset = base_offset;
@@ -113,8 +113,8 @@ impl Partition {
                 position,
             });
             batch[..8].copy_from_slice(&end_offset.to_be_bytes());
-            batch[LENGTH_END..MAGIC].copy_from_slice(&0_i32.to_be_bytes());
-            end_offset += i64::from(read_i32(batch, LAST_OFFSET_DELTA)) + 1;
+            batch[LOG_OVERHEAD..MAGIC_POS].copy_from_slice(&0_i32.to_be_bytes());
+            end_offset += i64::from(read_i32(batch, LAST_OFFSET_DELTA_POS)) + 1;
             at += size(batch);
         }
         if let Err(error) = self.file.write_all_at(records, log.end_position) {
@@ -133,11 +133,11 @@ impl Partition {
 
     /// Checks `records` and returns their first offset without storing them. The partition cannot be fetched afterwards.
     pub(super) fn assign_offsets(&self, mut records: &[u8]) -> Result<i64, AppendError> {
-        check(records)?;
+        validate_batches(records)?;
         let mut log = self.log();
         let base_offset = log.end_offset;
         while !records.is_empty() {
-            log.end_offset += i64::from(read_i32(records, LAST_OFFSET_DELTA)) + 1;
+            log.end_offset += i64::from(read_i32(records, LAST_OFFSET_DELTA_POS)) + 1;
             records = &records[size(records)..];
         }
         Ok(base_offset)
@@ -145,7 +145,7 @@ impl Partition {
 
     /// Returns up to `limit` bytes of whole batches, starting with the one that contains `offset`. With `at_least_one`,
     /// the first batch may exceed the limit.
-    pub(super) fn find(&self, offset: i64, limit: usize, at_least_one: bool) -> LogSlice {
+    pub(super) fn find_batches(&self, offset: i64, limit: usize, at_least_one: bool) -> LogSlice {
         let log = self.log();
         let Log {
             end_offset,
@@ -205,18 +205,22 @@ impl Partition {
 }
 
 /// Checks that `records` are one or more whole batches with valid CRCs.
-fn check(records: &[u8]) -> Result<(), AppendError> {
+fn validate_batches(records: &[u8]) -> Result<(), AppendError> {
     let mut rest = records;
     while {
-        if rest.len() < HEADER || rest[MAGIC] != 2 || read_i32(rest, 8) < 0 || read_i32(rest, LAST_OFFSET_DELTA) < 0 {
+        if rest.len() < BATCH_HEADER_BYTES
+            || rest[MAGIC_POS] != 2
+            || read_i32(rest, 8) < 0
+            || read_i32(rest, LAST_OFFSET_DELTA_POS) < 0
+        {
             return Err(AppendError::Corrupt);
         }
         let size = size(rest);
-        if !(HEADER..=rest.len()).contains(&size) {
+        if !(BATCH_HEADER_BYTES..=rest.len()).contains(&size) {
             return Err(AppendError::Corrupt);
         }
         let (batch, tail) = rest.split_at(size);
-        if crc32c::crc32c(&batch[CRC + 4..]).to_be_bytes() != batch[CRC..CRC + 4] {
+        if crc32c::crc32c(&batch[CRC_POS + 4..]).to_be_bytes() != batch[CRC_POS..CRC_POS + 4] {
             return Err(AppendError::Corrupt);
         }
         rest = tail;
@@ -227,7 +231,7 @@ fn check(records: &[u8]) -> Result<(), AppendError> {
 
 /// Returns a batch's total size from its header.
 fn size(batch: &[u8]) -> usize {
-    LENGTH_END + usize::try_from(read_i32(batch, 8)).expect("checked not to be negative")
+    LOG_OVERHEAD + usize::try_from(read_i32(batch, 8)).expect("checked not to be negative")
 }
 
 fn read_i32(batch: &[u8], at: usize) -> i32 {

@@ -40,7 +40,7 @@ impl Ring {
             next: Mutex::new(0),
         };
         removed?;
-        let (mut filler, start) = aligned(HUGE_PAGE);
+        let (mut filler, start) = alloc_aligned(HUGE_PAGE);
         filler.fill(1);
         for _ in 0..RING_BYTES / HUGE_PAGE {
             ring.write(&filler[start..])?;
@@ -48,7 +48,7 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Durably writes whole blocks from an [`aligned`] buffer.
+    /// Durably writes whole blocks from an [`alloc_aligned`] buffer.
     pub(crate) fn write(&self, blocks: &[u8]) -> io::Result<()> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let position = if *next + blocks.len() > RING_BYTES { 0 } else { *next };
@@ -59,7 +59,7 @@ impl Ring {
 }
 
 /// Returns zeroed memory, and the index at which its last `length` bytes start on a huge page.
-pub(crate) fn aligned(length: usize) -> (Vec<u8>, usize) {
+pub(crate) fn alloc_aligned(length: usize) -> (Vec<u8>, usize) {
     let mut memory = vec![0_u8; length + HUGE_PAGE];
     let start = memory.as_ptr().align_offset(HUGE_PAGE);
     memory.truncate(start + length);

@@ -161,12 +161,12 @@ impl Admin {
     }
 
     /// Returns the end offsets of partitions `0..partitions`, retrying until all are available.
-    pub(super) fn await_ends(&mut self, name: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
-        self.await_ends_of(name, &Vec::from_iter(0..partitions))
+    pub(super) fn await_end_offsets(&mut self, name: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
+        self.await_end_offsets_of(name, &Vec::from_iter(0..partitions))
     }
 
-    /// Like `await_ends`, for a sorted list of partitions.
-    pub(super) fn await_ends_of(&mut self, name: &str, partitions: &[i32]) -> Result<Vec<i64>, Problem> {
+    /// Like `await_end_offsets`, for a sorted list of partitions.
+    pub(super) fn await_end_offsets_of(&mut self, name: &str, partitions: &[i32]) -> Result<Vec<i64>, Problem> {
         let began = Instant::now();
         let mut all = Vec::new();
         while let Some(chunk) = partitions[all.len()..].chunks(PARTITIONS_PER_REQUEST).next() {

@@ -40,9 +40,9 @@ impl Options {
         let new = *new.ok_or(Problem::Unexpected("each broker has a replica already"))?;
         let mut leader = Admin::connect(layout.leader_of(0)?)?;
 
-        let mut load = self.live.load()?;
+        let mut load = self.live.build_load()?;
         let alone = load.run()?.latency_ms;
-        let copied_records = leader.await_ends(&self.grown, 1)?[0];
+        let copied_records = leader.await_end_offsets(&self.grown, 1)?[0];
         load.span.seconds = f64::INFINITY;
         let connections = load.connect(None)?;
         let copy = || {

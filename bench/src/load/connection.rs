@@ -5,14 +5,14 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::time::Instant;
 
 use super::Problem;
-use super::dialogue::{Latencies, Outcome, Request, Workload};
+use super::dialogue::{Latencies, Request, ResponseStats, Workload};
 use super::stream::{Stream, Tls};
 
 /// Length of a frame's size prefix.
-const SIZE: usize = 4;
+const SIZE_PREFIX_BYTES: usize = 4;
 
 /// Called for each complete response.
-pub(super) type OnResponse<'a> = dyn FnMut(Outcome) + 'a;
+pub(super) type OnResponse<'a> = dyn FnMut(ResponseStats) + 'a;
 
 /// A connection with its workload and in-flight requests.
 pub(super) struct Connection {
@@ -27,7 +27,7 @@ pub(super) struct Connection {
     outgoing: VecDeque<Request>,
     /// Bytes of the first outgoing request that are already written.
     written: usize,
-    size: [u8; SIZE],
+    size: [u8; SIZE_PREFIX_BYTES],
     size_filled: usize,
     remaining: usize,
     /// Whether the poller also waits for the socket to become writable.
@@ -51,7 +51,7 @@ impl Connection {
             due: VecDeque::new(),
             outgoing: VecDeque::new(),
             written: 0,
-            size: [0; SIZE],
+            size: [0; SIZE_PREFIX_BYTES],
             size_filled: 0,
             remaining: 0,
             wants_write: false,
@@ -134,8 +134,8 @@ impl Connection {
     ) -> Result<(), Problem> {
         let now = Instant::now();
         while !bytes.is_empty() {
-            if self.size_filled < SIZE {
-                let taken = bytes.len().min(SIZE - self.size_filled);
+            if self.size_filled < SIZE_PREFIX_BYTES {
+                let taken = bytes.len().min(SIZE_PREFIX_BYTES - self.size_filled);
                 self.size[self.size_filled..self.size_filled + taken].copy_from_slice(&bytes[..taken]);
                 self.size_filled += taken;
                 self.remaining = u32::from_be_bytes(self.size) as usize;

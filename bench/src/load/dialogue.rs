@@ -51,7 +51,7 @@ impl Request {
 
 /// What one response adds to the benchmark's counters.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Outcome {
+pub(super) struct ResponseStats {
     /// Records written or read.
     pub(super) records: u64,
     /// Total size of the record values.
@@ -105,5 +105,5 @@ pub(super) trait Workload: Send {
         due: Instant,
         now: Instant,
         latencies: Option<&mut Latencies>,
-    ) -> Result<Outcome, Problem>;
+    ) -> Result<ResponseStats, Problem>;
 }

@@ -9,12 +9,12 @@ use storage::compression::Codec;
 use super::Problem;
 use super::admin::Admin;
 use super::connection::Connection;
-use super::dialogue::{Latencies, Outcome, Request, Workload};
+use super::dialogue::{Latencies, Request, ResponseStats, Workload};
 use super::fetch::{Fetch, FetchLimits, SendTimes};
 use super::measure::{Report, Span, measure};
 use super::plan::EndToEndLoad;
 use super::produce::{Batch, Produce};
-use super::steady::{Records, Target};
+use super::steady::{RecordOptions, Target};
 
 /// High enough that a slow response never delays a request.
 const IN_FLIGHT: usize = 100_000;
@@ -31,7 +31,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
-    records: Records,
+    records: RecordOptions,
     /// Records per second
     #[arg(long, default_value_t = 1000.0)]
     rate: f64,
@@ -41,7 +41,7 @@ pub(crate) struct Options {
 
 impl Options {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        let ends = Admin::connect(&self.target.server)?.await_ends(&self.target.topic, 1)?;
+        let ends = Admin::connect(&self.target.server)?.await_end_offsets(&self.target.topic, 1)?;
         let first = *ends.first().ok_or(Problem::Unexpected("the topic has no partition"))?;
         let load = EndToEndLoad {
             topic: self.target.topic.clone(),
@@ -69,7 +69,7 @@ impl EndToEndLoad {
         };
         let record_bytes = self.record_bytes as u64;
         let consumer = Fetch::new(topic, partition, first, None, FETCH, record_bytes)?;
-        let consumer = consumer.with_send_times(Box::new(SharedTimes(times)));
+        let consumer = consumer.with_send_times(Box::new(SharedSendTimes(times)));
         let connections = vec![
             Connection::open(server, None, Box::new(producer), IN_FLIGHT)?.paced(),
             Connection::open(server, None, Box::new(consumer), 1)?,
@@ -101,9 +101,9 @@ impl SendTimeRing {
 }
 
 #[derive(Debug)]
-struct SharedTimes(Arc<SendTimeRing>);
+struct SharedSendTimes(Arc<SendTimeRing>);
 
-impl SendTimes for SharedTimes {
+impl SendTimes for SharedSendTimes {
     fn due(&self, offset: i64) -> Option<Instant> {
         let record = u64::try_from(offset - self.0.first).ok()?;
         let nanos = self.0.slot(record).load(Ordering::Acquire);
@@ -135,11 +135,11 @@ impl Workload for TimedProducer {
         due: Instant,
         now: Instant,
         latencies: Option<&mut Latencies>,
-    ) -> Result<Outcome, Problem> {
+    ) -> Result<ResponseStats, Problem> {
         let outcome = self.produce.on_response(due, now, latencies)?;
         match outcome.error {
             // An error is fatal, because offsets would no longer match the send times.
-            0 => Ok(Outcome::default()),
+            0 => Ok(ResponseStats::default()),
             code => Err(Problem::Refused("a record".into(), code)),
         }
     }

@@ -11,7 +11,7 @@ use rustix::time::Timespec;
 
 use super::Problem;
 use super::connection::Connection;
-use super::dialogue::{Latencies, Outcome};
+use super::dialogue::{Latencies, ResponseStats};
 use super::poller::Poller;
 
 /// Small enough to stay in the CPU cache.
@@ -19,7 +19,7 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 /// Maximum poll timeout, so that a thread notices the end of the run.
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 /// Maximum number of overdue requests. Beyond it, the rate is far too high for the broker and the run fails.
-const MAX_OVERDUE: usize = 10_000_000;
+const MAX_OVERDUE_REQUESTS: usize = 10_000_000;
 
 /// Counters and flags shared by all load threads.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    fn count(&self, outcome: Outcome) {
+    fn record_response(&self, outcome: ResponseStats) {
         if outcome.error != 0 {
             self.error_code.store(outcome.error, Ordering::Relaxed);
             self.errors.fetch_add(1, Ordering::Relaxed);
@@ -47,7 +47,7 @@ impl Counts {
 }
 
 /// A connection that is readable, writable or broken.
-pub(super) struct Ready {
+pub(super) struct ReadyConnection {
     pub(super) index: usize,
     pub(super) is_readable: bool,
     pub(super) is_broken: bool,
@@ -64,7 +64,7 @@ struct Pacer {
 }
 
 /// Runs one thread's connections, with `rate` requests per second across the paced ones.
-pub(super) fn drive(
+pub(super) fn run_event_loop(
     mut connections: Vec<Connection>,
     rate: Option<f64>,
     counts: &Counts,
@@ -96,7 +96,7 @@ pub(super) fn drive(
             if event.is_readable {
                 connection.read(&mut buffer, is_measuring.then_some(&mut latencies), &mut |outcome| {
                     if is_measuring {
-                        counts.count(outcome);
+                        counts.record_response(outcome);
                     }
                 })?;
             } else if event.is_broken {
@@ -132,7 +132,7 @@ impl Pacer {
             self.overdue.push_back(self.next);
             self.next += self.interval;
         }
-        match self.overdue.len() > MAX_OVERDUE {
+        match self.overdue.len() > MAX_OVERDUE_REQUESTS {
             true => Err(Problem::Unexpected("the broker is far behind the rate")),
             false => Ok(()),
         }

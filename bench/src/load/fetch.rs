@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::Problem;
-use super::dialogue::{Latencies, Outcome, Request, Workload, micros};
+use super::dialogue::{Latencies, Request, ResponseStats, Workload, micros};
 use super::request::{begin_request, set_correlation, set_i64};
 use crate::wire::{Malformed, Put as _, Reader, end_frame};
 
@@ -191,7 +191,7 @@ impl Workload for Fetch {
         due: Instant,
         now: Instant,
         latencies: Option<&mut Latencies>,
-    ) -> Result<Outcome, Problem> {
+    ) -> Result<ResponseStats, Problem> {
         let (error, _) = Self::parse_fields(&mut self.response)?;
         let next = self.scanner.end_offset.unwrap_or(self.offset);
         let from = std::mem::replace(&mut self.offset, next);
@@ -210,7 +210,7 @@ impl Workload for Fetch {
         if self.end.is_some_and(|end| self.offset >= end) {
             self.offset = 0;
         }
-        Ok(Outcome {
+        Ok(ResponseStats {
             records,
             payload_bytes: records * self.record_bytes,
             error,

@@ -12,7 +12,7 @@ use storage::record_batch::BatchBuilder;
 use super::Problem;
 use super::admin::Admin;
 use super::connection::Connection;
-use super::dialogue::{Latencies, Outcome, Request, Workload, micros};
+use super::dialogue::{Latencies, Request, ResponseStats, Workload, micros};
 use super::fetch::FETCH;
 use super::measure::{Report, Span, measure};
 use super::produce::{PRODUCE, TIMEOUT_MS};
@@ -61,7 +61,7 @@ impl Options {
             topic,
             partitions,
         } = &self.target;
-        let ends = Admin::connect(server)?.await_ends(topic, *partitions)?;
+        let ends = Admin::connect(server)?.await_end_offsets(topic, *partitions)?;
         let ends: Vec<(i32, i64)> = (0..).zip(ends).collect();
         let began = Instant::now();
         let mut connections = Vec::new();
@@ -131,7 +131,7 @@ impl Workload for Producer {
             let batch = builder.try_build().expect("the options bound the size of a batch");
             request.i32(partition(&keys[0])).count(batch.len()).raw(&batch);
         }
-        finish(request, correlation)
+        finish_request(request, correlation)
     }
 
     fn on_bytes(&mut self, bytes: &[u8]) {
@@ -143,19 +143,19 @@ impl Workload for Producer {
         due: Instant,
         now: Instant,
         latencies: Option<&mut Latencies>,
-    ) -> Result<Outcome, Problem> {
+    ) -> Result<ResponseStats, Problem> {
         let mut response = Reader::new(&mut self.response);
         let (_correlation, _topics, _topic) = (response.i32()?, response.i32()?, response.string()?);
         for _ in 0..response.array()? {
             let _partition = response.i32()?;
-            check("produce", response.i16()?)?;
+            check_error_code("produce", response.i16()?)?;
             let (_offset, _time, _start) = (response.i64()?, response.i64()?, response.i64()?);
         }
         self.response.clear();
         if let Some(latencies) = latencies {
             latencies.request.saturating_record(micros(due, now));
         }
-        Ok(Outcome::default())
+        Ok(ResponseStats::default())
     }
 }
 
@@ -182,7 +182,7 @@ impl Workload for Consumer {
         }
         // No forgotten topics, no rack.
         request.count(0).string(b"");
-        finish(request, correlation)
+        finish_request(request, correlation)
     }
 
     fn on_bytes(&mut self, bytes: &[u8]) {
@@ -194,15 +194,15 @@ impl Workload for Consumer {
         _due: Instant,
         now: Instant,
         mut latencies: Option<&mut Latencies>,
-    ) -> Result<Outcome, Problem> {
+    ) -> Result<ResponseStats, Problem> {
         let mut response = Reader::new(&mut self.response);
         let (_correlation, _throttle) = (response.i32()?, response.i32()?);
-        check("fetch", response.i16()?)?;
+        check_error_code("fetch", response.i16()?)?;
         let (_session, _topics, _topic) = (response.i32()?, response.i32()?, response.string()?);
         let mut records = 0;
         for _ in 0..response.array()? {
             let partition = response.i32()?;
-            check("fetch", response.i16()?)?;
+            check_error_code("fetch", response.i16()?)?;
             let (_watermark, _stable, _start) = (response.i64()?, response.i64()?, response.i64()?);
             let (_none_aborted, _preferred_replica) = (response.i32()?, response.i32()?);
             let (_, offset) = self.offsets.iter_mut().find(|it| it.0 == partition).ok_or(Malformed)?;
@@ -212,7 +212,7 @@ impl Workload for Consumer {
                 if base_offset != *offset {
                     return Err(Problem::Unexpected("a fetch skipped or repeated records"));
                 }
-                let (count, due) = count_and_due(batch)?;
+                let (count, due) = record_count_and_send_time(batch)?;
                 *offset += i64::from(count);
                 records += u64::from(count);
                 if let Some(latencies) = &mut latencies {
@@ -223,7 +223,7 @@ impl Workload for Consumer {
             }
         }
         self.response.clear();
-        Ok(Outcome {
+        Ok(ResponseStats {
             records,
             payload_bytes: records * self.record_bytes,
             error: 0,
@@ -232,7 +232,7 @@ impl Workload for Consumer {
 }
 
 /// Returns a batch's record count and scheduled send time. All records share that time, so only the last is read.
-fn count_and_due(batch: &mut [u8]) -> Result<(u32, Duration), Malformed> {
+fn record_count_and_send_time(batch: &mut [u8]) -> Result<(u32, Duration), Malformed> {
     let mut batch = Reader::new(batch);
     batch.take(BEFORE_RECORD_COUNT)?;
     let count = batch.i32()?.cast_unsigned();
@@ -240,13 +240,13 @@ fn count_and_due(batch: &mut [u8]) -> Result<(u32, Duration), Malformed> {
     Ok((count, Duration::from_nanos(u64::from_be_bytes(due))))
 }
 
-fn finish(mut request: Vec<u8>, correlation: i32) -> Request {
+fn finish_request(mut request: Vec<u8>, correlation: i32) -> Request {
     set_correlation(&mut request, correlation);
     end_frame(&mut request, 0, 0);
     Request::new(&[], Arc::from(request))
 }
 
-fn check(api: &str, code: i16) -> Result<(), Problem> {
+fn check_error_code(api: &str, code: i16) -> Result<(), Problem> {
     match code {
         0 => Ok(()),
         code => Err(Problem::Refused(api.into(), code)),

@@ -103,7 +103,7 @@ impl Layout {
         let mut partitions = BTreeMap::new();
         for _ in 0..reader.array()? {
             let (_error, partition, leader) = (reader.i16()?, reader.i32()?, reader.i32()?);
-            let (replicas, in_sync) = (ids(&mut reader)?, ids(&mut reader)?);
+            let (replicas, in_sync) = (read_broker_ids(&mut reader)?, read_broker_ids(&mut reader)?);
             partitions.insert(
                 partition,
                 PartitionInfo {
@@ -117,6 +117,6 @@ impl Layout {
     }
 }
 
-fn ids(reader: &mut Reader<'_>) -> Result<Vec<i32>, Malformed> {
+fn read_broker_ids(reader: &mut Reader<'_>) -> Result<Vec<i32>, Malformed> {
     (0..reader.array()?).map(|_| reader.i32()).collect()
 }

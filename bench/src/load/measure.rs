@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::Problem;
 use super::connection::Connection;
 use super::dialogue::Latencies;
-use super::engine::{Counts, drive};
+use super::engine::{Counts, run_event_loop};
 use crate::process::{Cpu, Process};
 
 /// How often the broker's memory is sampled.
@@ -158,7 +158,7 @@ pub(super) fn measure_until(
                 let rate = rate.map(|rate| rate * paced as f64 / all_paced as f64);
                 let counts = &counts;
                 scope.spawn(move || {
-                    let driven = drive(part, rate, counts);
+                    let driven = run_event_loop(part, rate, counts);
                     counts.is_over.store(true, Ordering::Relaxed);
                     driven
                 })

@@ -33,7 +33,7 @@ use crate::wire::Malformed;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Creates a topic and waits until every partition responds
-    Topic(steady::Topic),
+    Topic(steady::CreateTopicOptions),
     /// Deletes a topic
     DeleteTopic(steady::DeleteTopic),
     /// Produces pre-built batches, unthrottled or at a fixed rate

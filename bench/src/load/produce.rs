@@ -8,7 +8,7 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
 use super::Problem;
-use super::dialogue::{Latencies, Outcome, Request, Workload, micros};
+use super::dialogue::{Latencies, Request, ResponseStats, Workload, micros};
 use super::request::{begin_request, set_correlation, set_i32};
 use crate::wire::{Put as _, Reader, end_frame};
 
@@ -114,7 +114,7 @@ impl Workload for Produce {
         due: Instant,
         now: Instant,
         latencies: Option<&mut Latencies>,
-    ) -> Result<Outcome, Problem> {
+    ) -> Result<ResponseStats, Problem> {
         let mut response = Reader::new(&mut self.response);
         let (_correlation, _topics, _) = (response.i32()?, response.i32()?, response.string()?);
         let (_partitions, _partition, error) = (response.i32()?, response.i32()?, response.i16()?);
@@ -123,14 +123,14 @@ impl Workload for Produce {
             latencies.request.saturating_record(micros(due, now));
         }
         Ok(match error {
-            0 => Outcome {
+            0 => ResponseStats {
                 records: self.batch.records,
                 payload_bytes: self.batch.payload_bytes,
                 error,
             },
-            error => Outcome {
+            error => ResponseStats {
                 error,
-                ..Outcome::default()
+                ..ResponseStats::default()
             },
         })
     }

@@ -54,7 +54,7 @@ struct TlsOptions {
 
 impl TlsOptions {
     /// Points the load at the TLS listener, if one is configured.
-    fn redirect(&self, leaders: &mut [Leader]) -> Result<Option<&Tls>, Problem> {
+    fn redirect_to_tls(&self, leaders: &mut [Leader]) -> Result<Option<&Tls>, Problem> {
         match (&self.tls_server, leaders) {
             (None, _) => {}
             (Some(server), [only]) => only.server.clone_from(server),
@@ -66,7 +66,7 @@ impl TlsOptions {
 
 /// Options of `topic`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Topic {
+pub(crate) struct CreateTopicOptions {
     #[command(flatten)]
     target: Target,
     /// Replication factor
@@ -88,7 +88,7 @@ pub(super) struct Elapsed {
     seconds: f64,
 }
 
-impl Topic {
+impl CreateTopicOptions {
     pub(super) fn run(&self) -> Result<Elapsed, Problem> {
         let began = Instant::now();
         let Target {
@@ -101,7 +101,7 @@ impl Topic {
         Layout::await_in_sync(&mut admin, topic, *partitions)?;
         for leader in self.target.leaders()? {
             let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
-            Admin::connect(&leader.server)?.await_ends_of(topic, &led)?;
+            Admin::connect(&leader.server)?.await_end_offsets_of(topic, &led)?;
         }
         let seconds = began.elapsed().as_secs_f64();
         Ok(Elapsed { seconds })
@@ -130,16 +130,16 @@ impl DeleteTopic {
 
 /// The record size and acks of produce requests.
 #[derive(Debug, Clone, clap::Args)]
-pub(super) struct Records {
+pub(super) struct RecordOptions {
     /// Record value size in bytes
     #[arg(long, default_value_t = 1000)]
     pub(super) record_bytes: usize,
     /// Required acknowledgements: 1 (the leader) or all
-    #[arg(long, default_value = "1", value_parser = acks, allow_hyphen_values = true)]
+    #[arg(long, default_value = "1", value_parser = parse_acks, allow_hyphen_values = true)]
     pub(super) acks: i16,
 }
 
-fn acks(name: &str) -> Result<i16, String> {
+fn parse_acks(name: &str) -> Result<i16, String> {
     match name {
         "1" => Ok(1),
         "all" | "-1" => Ok(-1),
@@ -153,12 +153,12 @@ pub(crate) struct ProduceOptions {
     #[command(flatten)]
     pub(super) target: Target,
     #[command(flatten)]
-    records: Records,
+    records: RecordOptions,
     /// Uncompressed batch size in bytes; a batch has at least one record
     #[arg(long, default_value_t = 16384)]
     batch_bytes: usize,
     /// none, gzip, snappy, lz4 or zstd
-    #[arg(long, default_value = "none", value_parser = codec)]
+    #[arg(long, default_value = "none", value_parser = parse_codec)]
     codec: Codec,
     /// Number of connections
     #[arg(long, default_value_t = 4)]
@@ -175,7 +175,7 @@ pub(crate) struct ProduceOptions {
     encrypted: TlsOptions,
 }
 
-fn codec(name: &str) -> Result<Codec, String> {
+fn parse_codec(name: &str) -> Result<Codec, String> {
     match name {
         "none" => Ok(Codec::None),
         "gzip" => Ok(Codec::Gzip),
@@ -188,13 +188,13 @@ fn codec(name: &str) -> Result<Codec, String> {
 
 impl ProduceOptions {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        let mut load = self.load()?;
-        let tls = self.encrypted.redirect(&mut load.leaders)?;
+        let mut load = self.build_load()?;
+        let tls = self.encrypted.redirect_to_tls(&mut load.leaders)?;
         load.run_with_tls(tls)
     }
 
     /// Builds the produce load for the current leaders.
-    pub(super) fn load(&self) -> Result<ProduceLoad, Problem> {
+    pub(super) fn build_load(&self) -> Result<ProduceLoad, Problem> {
         Ok(ProduceLoad {
             topic: self.target.topic.clone(),
             leaders: self.target.leaders()?,
@@ -232,7 +232,8 @@ pub(crate) struct FetchOptions {
 
 impl FetchOptions {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        let ends = Admin::connect(&self.target.server)?.await_ends(&self.target.topic, self.target.partitions)?;
+        let ends =
+            Admin::connect(&self.target.server)?.await_end_offsets(&self.target.topic, self.target.partitions)?;
         let mut load = FetchLoad {
             topic: self.target.topic.clone(),
             leaders: vec![Leader {
@@ -244,7 +245,7 @@ impl FetchOptions {
             connections: self.connections,
             span: self.span.clone(),
         };
-        let tls = self.encrypted.redirect(&mut load.leaders)?;
+        let tls = self.encrypted.redirect_to_tls(&mut load.leaders)?;
         load.run_with_tls(tls)
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::floor::ring::{Ring, aligned};
+use crate::floor::ring::{Ring, alloc_aligned};
 
 /// Write size in the bandwidth probes.
 const CHUNK: usize = 1_000_000;
@@ -40,7 +40,7 @@ pub(super) struct Latency {
 
 /// Repeatedly overwrites the same cached pages. The first pass is not timed, because a VM may have to fault in that
 /// memory.
-pub(super) fn write(file: &File, time: Duration) -> io::Result<Bandwidth> {
+pub(super) fn measure_cached_writes(file: &File, time: Duration) -> io::Result<Bandwidth> {
     let chunk = vec![0x5a; CHUNK];
     let fill = || {
         (0..CACHED_BYTES)
@@ -57,7 +57,7 @@ pub(super) fn write(file: &File, time: Duration) -> io::Result<Bandwidth> {
 }
 
 /// Writes a growing file, synced every [`BYTES_PER_SYNC`] bytes.
-pub(super) fn sync(file: &File, time: Duration) -> io::Result<Bandwidth> {
+pub(super) fn measure_synced_writes(file: &File, time: Duration) -> io::Result<Bandwidth> {
     let chunk = vec![0x5a; CHUNK];
     let (mut bytes, begun) = (0, Instant::now());
     while begun.elapsed() < time {
@@ -74,10 +74,10 @@ pub(super) fn sync(file: &File, time: Duration) -> io::Result<Bandwidth> {
 }
 
 /// Measures the latency of an append followed by fdatasync.
-pub(super) fn fsync(file: &File, time: Duration) -> io::Result<Latency> {
+pub(super) fn measure_fsync_latency(file: &File, time: Duration) -> io::Result<Latency> {
     let append = [0x5a; APPEND_BYTES];
     let mut position = 0;
-    timed(time, || {
+    measure_latency(time, || {
         file.write_all_at(&append, position)?;
         position += APPEND_BYTES as u64;
         file.sync_data()
@@ -85,14 +85,14 @@ pub(super) fn fsync(file: &File, time: Duration) -> io::Result<Latency> {
 }
 
 /// Measures the latency of an `O_DIRECT | O_DSYNC` overwrite.
-pub(super) fn dsync(directory: &Path, time: Duration) -> io::Result<Latency> {
+pub(super) fn measure_dsync_latency(directory: &Path, time: Duration) -> io::Result<Latency> {
     let ring = Ring::create(directory)?;
-    let (mut memory, start) = aligned(APPEND_BYTES);
+    let (mut memory, start) = alloc_aligned(APPEND_BYTES);
     memory.fill(0x5a);
-    timed(time, || ring.write(&memory[start..]))
+    measure_latency(time, || ring.write(&memory[start..]))
 }
 
-fn timed(time: Duration, mut write: impl FnMut() -> io::Result<()>) -> io::Result<Latency> {
+fn measure_latency(time: Duration, mut write: impl FnMut() -> io::Result<()>) -> io::Result<Latency> {
     let mut times = Histogram::<u64>::new_with_max(MAX_LATENCY_NS, 3).map_err(io::Error::other)?;
     let begun = Instant::now();
     while begun.elapsed() < time {

@@ -49,10 +49,10 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
         .map_err(|error| format!("cannot make a file in {}: {error}", options.dir.display()))?;
     match options.what {
         ProbeKind::Loopback => print(&loopback::loopback(&file, time)?),
-        ProbeKind::Write => print(&disk::write(&file, time)?),
-        ProbeKind::Sync => print(&disk::sync(&file, time)?),
-        ProbeKind::Dsync => print(&disk::dsync(&options.dir, time)?),
-        ProbeKind::Fsync => print(&disk::fsync(&file, time)?),
+        ProbeKind::Write => print(&disk::measure_cached_writes(&file, time)?),
+        ProbeKind::Sync => print(&disk::measure_synced_writes(&file, time)?),
+        ProbeKind::Dsync => print(&disk::measure_dsync_latency(&options.dir, time)?),
+        ProbeKind::Fsync => print(&disk::measure_fsync_latency(&file, time)?),
     }
 }
 

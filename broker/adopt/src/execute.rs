@@ -77,7 +77,7 @@ impl Plan {
         let (sharing, progress) = (sharing.as_ref(), target.progress);
         let defers = sharing.filter(|_| !target.verifies);
         let unread = workers::parallel_map(&self.partitions, |it| match defers {
-            Some(sharing) => it.unread(sharing, &inner),
+            Some(sharing) => it.find_unread_prefix(sharing, &inner),
             None => Ok(None),
         })?;
         if unread.iter().any(Option::is_some) {
@@ -107,7 +107,7 @@ impl Plan {
 
 impl Partition {
     /// The segments that need not be read. There are none unless they can be shared into `dir`: a copy reads them anyway.
-    fn unread(&self, sharing: &SegmentLinker, dir: &Path) -> Result<Option<UnreadPrefix>> {
+    fn find_unread_prefix(&self, sharing: &SegmentLinker, dir: &Path) -> Result<Option<UnreadPrefix>> {
         let Some(replica) = &self.replica else { return Ok(None) };
         let Some(unread) = UnreadPrefix::find(replica)? else {
             return Ok(None);
@@ -132,8 +132,11 @@ impl Partition {
             seed.log(&self.topic, self.group, 0).finish(self.leader_epoch)?;
             return Ok(written);
         };
-        let mut log = seed.log(&self.topic, self.group, replica.start());
-        let (snapshot, offset) = unread.map_or_else(|| replica.producers(), |it| Ok((it.producers.clone(), it.end)))?;
+        let mut log = seed.log(&self.topic, self.group, replica.log_start_offset());
+        let (snapshot, offset) = unread.map_or_else(
+            || replica.latest_producer_snapshot(),
+            |it| Ok((it.producers.clone(), it.end)),
+        )?;
         log.remember(snapshot, offset, SystemClock::default().wall_ms());
         let (mut rest, mut epoch) = (&replica.segments[..], 0);
         if let Some((unread, sharing)) = unread.zip(sharing) {
@@ -153,7 +156,9 @@ impl Partition {
         for segment in rest {
             let mut shared = Ok(false);
             log.roll(segment.base, |to| {
-                shared = sharing.map_or(Ok(false), |it| it.share(segment, to).map_err(write_error(to)));
+                shared = sharing.map_or(Ok(false), |it| {
+                    it.reflink_or_hard_link(segment, to).map_err(write_error(to))
+                });
                 matches!(shared, Ok(true))
             })?;
             let (is_shared, mut batches, mut records) = (shared?, segment.batches()?, 0);

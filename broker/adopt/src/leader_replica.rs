@@ -31,7 +31,7 @@ pub(crate) struct ReplicaEnd {
 
 /// The selected replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Choice {
+pub(crate) struct ChosenReplica {
     /// The index into the candidates.
     pub(crate) index: usize,
     /// Kafka would elect it without `unclean.leader.election.enable`.
@@ -85,7 +85,7 @@ impl PartitionState {
     }
 
     /// Selects the best of the available replicas. Ties go to the leader, then to the preferred replica order.
-    pub(crate) fn choose(&self, found: &[ReplicaEnd]) -> Option<Choice> {
+    pub(crate) fn choose_replica(&self, found: &[ReplicaEnd]) -> Option<ChosenReplica> {
         // With an empty ISR and ELR, Kafka waits for all replicas and compares their logs.
         let none_eligible = self.in_sync.is_empty() && self.eligible.is_empty();
         let is_clean = |node| match none_eligible {
@@ -113,6 +113,6 @@ impl PartitionState {
         };
         let (index, best) = found.iter().enumerate().max_by_key(|(_, it)| rank(it))?;
         let is_clean = is_clean(best.node);
-        Some(Choice { index, is_clean })
+        Some(ChosenReplica { index, is_clean })
     }
 }

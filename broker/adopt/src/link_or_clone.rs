@@ -30,7 +30,7 @@ impl SegmentLinker {
     }
 
     /// Reflinks or hard-links a segment to `to`. Returns false, and creates no file, if neither is possible.
-    pub(crate) fn share(&self, segment: &Segment, to: &Path) -> io::Result<bool> {
+    pub(crate) fn reflink_or_hard_link(&self, segment: &Segment, to: &Path) -> io::Result<bool> {
         let is_shared = !segment.is_torn && (self.clone_file(&segment.path, to)? || self.link(segment, to));
         if is_shared && !self.is_synced_later {
             File::open(to)?.sync_all()?;
@@ -48,7 +48,7 @@ impl SegmentLinker {
 
     /// Puts a whole segment at this path, as a copy if it cannot be shared. Returns whether it is shared.
     pub(crate) fn share_or_copy(&self, segment: &Segment, to: &Path) -> io::Result<bool> {
-        if self.share(segment, to)? {
+        if self.reflink_or_hard_link(segment, to)? {
             return Ok(true);
         }
         let mut copy = File::create_new(to)?;

@@ -17,7 +17,7 @@ impl Batch {
     }
 
     /// Whether any offset from `position` to the end of this batch has no record.
-    pub(crate) fn has_hole_from(&self, position: i64) -> bool {
+    pub(crate) fn has_offset_gap_from(&self, position: i64) -> bool {
         let header = &self.header;
         header.base_offset > position || header.record_count <= header.last_offset_delta && !header.is_skipping()
     }

@@ -46,7 +46,7 @@ pub use {
 };
 
 /// Number of partitions copied concurrently. Each holds up to two files in memory.
-const CONCURRENCY: usize = 8;
+const MAX_CONCURRENT_PARTITIONS: usize = 8;
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
 const REGISTRY_TOPIC: &str = "_schemas";
 const TIERING_SETTING: &str = "remote.storage.enable";
@@ -55,7 +55,7 @@ const TIERING_SETTING: &str = "remote.storage.enable";
 pub type Progress<'a> = &'a dyn Fn(u64, u64);
 
 /// Formats a list as its first few names, followed by "and N more".
-fn abbreviate(names: &[String]) -> String {
+fn abbreviate_list(names: &[String]) -> String {
     const MAX_NAMES: usize = 8;
     match names.split_at_checked(MAX_NAMES).filter(|(_, more)| !more.is_empty()) {
         Some((named, more)) => format!("{} and {} more", named.join(", "), more.len()),

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::Error;
 
 /// Format version of the manifests and the directory layout.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// The time format in backup ids. It sorts chronologically.
 const TIMESTAMP_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 const TIMESTAMP_LEN: usize = 20;
@@ -119,7 +119,7 @@ pub struct ClusterState {
     pub(crate) quotas: Vec<Quota>,
     /// Empty in backups of earlier releases.
     #[serde(default)]
-    pub(crate) shares: Shares,
+    pub(crate) shares: ShareGroupOffsets,
     /// The users' credentials, encrypted by a broker and hex-encoded. Earlier releases ignore this field and show its
     /// note in `left_out`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -130,15 +130,15 @@ pub struct ClusterState {
 
 /// The start offsets of share groups.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Shares {
+pub(crate) struct ShareGroupOffsets {
     /// The number of partitions of `__share_group_state`.
     pub(crate) state_partitions: i32,
-    pub(crate) groups: BTreeMap<String, Vec<ShareStart>>,
+    pub(crate) groups: BTreeMap<String, Vec<ShareStartOffset>>,
 }
 
 /// A share group has finished all records of a partition below `offset`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ShareStart {
+pub(crate) struct ShareStartOffset {
     pub(crate) topic: String,
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
@@ -210,7 +210,7 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let body = serde_json::to_vec(self).expect("its keys are texts");
         let head = Header {
-            format: FORMAT,
+            format: FORMAT_VERSION,
             crc32c: crc32c::crc32c(&body),
         };
         let head = serde_json::to_vec(&head).expect("it has two numbers");
@@ -226,7 +226,7 @@ impl Manifest {
         let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
         let (head, body) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
         let head: Header = serde_json::from_slice(head).map_err(|error| corrupt(&error))?;
-        if head.format > FORMAT {
+        if head.format > FORMAT_VERSION {
             return Err(Error::Future(file.to_owned()));
         }
         if head.crc32c != crc32c::crc32c(body) {
@@ -272,7 +272,7 @@ impl SegmentFile {
     }
 
     /// Whether every offset in the segment has a record.
-    pub(crate) fn is_dense(&self) -> bool {
+    pub(crate) fn has_no_offset_gaps(&self) -> bool {
         self.records == self.end.abs_diff(self.base)
     }
 }

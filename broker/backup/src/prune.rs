@@ -14,8 +14,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::manifest::new_backup_id;
-use crate::store::{backup_id_of, is_segment_name, manifest_path, running_path};
-use crate::{CONCURRENCY, Error, Store};
+use crate::store::{backup_id_of, heartbeat_path, is_segment_name, manifest_path};
+use crate::{Error, MAX_CONCURRENT_PARTITIONS, Store};
 
 /// A running backup counts as killed if its heartbeat file is older than this.
 const HEARTBEAT_TIMEOUT_MS: i64 = 10 * 60_000;
@@ -35,7 +35,7 @@ pub struct Pruned {
 
 /// Deletes all but the newest `keep` backups. Fails without deleting any if the newest is missing a file.
 pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
-    let mut orphans = store.sizes().await?.0;
+    let mut orphans = store.list_segment_sizes().await?.0;
     let mut old = store.ids().await?;
     if old.is_empty() {
         return Err(Error::NoBackup(store.to_string()));
@@ -49,9 +49,9 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     }
     let mut kept = store.ids().await?;
     kept.retain(|id| old.binary_search(id).is_err());
-    match exclude_kept(store, &kept, !old.is_empty(), &mut orphans).await {
+    match exclude_referenced_files(store, &kept, !old.is_empty(), &mut orphans).await {
         // Another prune has removed one of them in favour of a newer backup, whose files are not known here: start again.
-        Err(Error::Missing(_)) if store.remaining(&kept).await?.len() < kept.len() => {
+        Err(Error::Missing(_)) if store.unpruned_backups(&kept).await?.len() < kept.len() => {
             return Box::pin(prune(store, keep)).await;
         }
         excluded => excluded?,
@@ -60,7 +60,10 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
         store.delete(&manifest_path(id)).await?;
     }
     let deleting = stream::iter(orphans.keys()).map(|path| store.delete(path));
-    deleting.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+    deleting
+        .buffer_unordered(MAX_CONCURRENT_PARTITIONS)
+        .try_collect::<()>()
+        .await?;
     if let Some(folder) = &store.location.local {
         remove_leftovers(folder, orphans.keys());
     }
@@ -73,7 +76,7 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
 }
 
 /// Removes the files of the `kept` backups from `orphans`. With `check_newest`, fails if the newest is missing a file.
-async fn exclude_kept(
+async fn exclude_referenced_files(
     store: &Store,
     kept: &[String],
     check_newest: bool,
@@ -86,8 +89,8 @@ async fn exclude_kept(
         }
         // The newest backup may have finished after the files were listed.
         if index == 0 && !is_complete && check_newest {
-            let sizes = store.sizes().await?;
-            (manifest.files()).try_for_each(|(path, segment)| store.check_size(&path, segment, sizes.of(&path)))?;
+            let sizes = store.list_segment_sizes().await?;
+            (manifest.files()).try_for_each(|(path, segment)| store.check_size(&path, segment, sizes.get(&path)))?;
         }
     }
     Ok(())
@@ -96,20 +99,20 @@ async fn exclude_kept(
 /// Returns the id of a running backup, if any. Deletes expired heartbeat files, which makes a merely stalled backup
 /// abort.
 async fn running_backup(store: &Store) -> Result<Option<String>, Error> {
-    if store.running().await?.is_empty() {
+    if store.running_backups().await?.is_empty() {
         return Ok(None);
     }
     // Heartbeat times come from the store's clock, which can only be read by writing a file.
     let own = new_backup_id(Timestamp::now().as_millisecond());
-    store.put(&running_path(&own), "").await?;
-    let heartbeats = store.running().await;
-    store.delete(&running_path(&own)).await?;
+    store.put(&heartbeat_path(&own), "").await?;
+    let heartbeats = store.running_backups().await;
+    store.delete(&heartbeat_path(&own)).await?;
     let heartbeats = heartbeats?;
     let now_ms = heartbeats.iter().find(|(id, _)| *id == own).map_or(0, |(_, ms)| *ms);
     for (id, modified_ms) in heartbeats.into_iter().filter(|(id, _)| *id != own) {
         match now_ms - modified_ms < HEARTBEAT_TIMEOUT_MS {
             true => return Ok(Some(id)),
-            false => store.delete(&running_path(&id)).await?,
+            false => store.delete(&heartbeat_path(&id)).await?,
         }
     }
     Ok(None)
@@ -124,8 +127,8 @@ fn remove_leftovers<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>
     };
     for id in removed.filter_map(|path| backup_id_of(path)).collect::<BTreeSet<_>>() {
         let own = folder.join("segments").join(id);
-        for partition in entries(&own) {
-            for file in entries(&partition).filter(is_partial) {
+        for partition in list_dir(&own) {
+            for file in list_dir(&partition).filter(is_partial) {
                 _ = fs::remove_file(file);
             }
             _ = fs::remove_dir(partition);
@@ -135,7 +138,7 @@ fn remove_leftovers<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>
 }
 
 /// Lists a directory, ignoring errors.
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+fn list_dir(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(folder).into_iter().flatten();
     entries.map_while(|entry| Some(entry.ok()?.path()))
 }

@@ -25,7 +25,7 @@ pub struct Store {
 }
 
 /// Segment file sizes, by path.
-pub(crate) struct Sizes(pub(crate) HashMap<String, u64>);
+pub(crate) struct SegmentSizes(pub(crate) HashMap<String, u64>);
 
 impl Store {
     /// Does not access or create the location.
@@ -45,7 +45,7 @@ impl Store {
     }
 
     /// Returns the subset of `ids` that has not been pruned.
-    pub(crate) async fn remaining(&self, ids: &[String]) -> Result<Vec<String>, Error> {
+    pub(crate) async fn unpruned_backups(&self, ids: &[String]) -> Result<Vec<String>, Error> {
         let mut listed = self.ids().await?;
         listed.retain(|id| ids.contains(id));
         Ok(listed)
@@ -70,19 +70,19 @@ impl Store {
     }
 
     /// Reads a segment file and verifies its size and checksums.
-    pub(crate) async fn batches(&self, path: &str, segment: &SegmentFile) -> Result<Vec<Batch>, Error> {
+    pub(crate) async fn read_batches(&self, path: &str, segment: &SegmentFile) -> Result<Vec<Batch>, Error> {
         let bytes = self.get(path).await?;
         self.check_size(path, segment, Some(bytes.len() as u64))?;
         if crc32c::crc32c(&bytes) != segment.crc32c {
-            return Err(self.corrupt(path, "checksum mismatch"));
+            return Err(self.corruption_error(path, "checksum mismatch"));
         }
         let batches: Result<_, _> = split(bytes).collect();
-        batches.map_err(|reason| self.corrupt(path, reason))
+        batches.map_err(|reason| self.corruption_error(path, reason))
     }
 
-    pub(crate) async fn sizes(&self) -> Result<Sizes, Error> {
+    pub(crate) async fn list_segment_sizes(&self) -> Result<SegmentSizes, Error> {
         let size = |path: &str, meta: &ObjectMeta| backup_id_of(path).map(|_| (path.to_owned(), meta.size));
-        Ok(Sizes(self.list("segments", size).await?))
+        Ok(SegmentSizes(self.list("segments", size).await?))
     }
 
     /// Fails if a file is missing or its size differs from the manifest.
@@ -90,12 +90,12 @@ impl Store {
         match size {
             None => Err(Error::Missing(self.display_path(path))),
             Some(size) if size == segment.bytes => Ok(()),
-            Some(size) => Err(self.corrupt(path, format!("it has {size} bytes, expected {}", segment.bytes))),
+            Some(size) => Err(self.corruption_error(path, format!("it has {size} bytes, expected {}", segment.bytes))),
         }
     }
 
     /// Lists the running backups, each with the time of its last heartbeat on the store's clock.
-    pub(crate) async fn running(&self) -> Result<Vec<(String, i64)>, Error> {
+    pub(crate) async fn running_backups(&self) -> Result<Vec<(String, i64)>, Error> {
         let heartbeat = |path: &str, meta: &ObjectMeta| {
             let id = path.strip_prefix("running/").filter(|id| is_backup_id(id))?;
             Some((id.to_owned(), meta.last_modified.timestamp_millis()))
@@ -121,7 +121,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn corrupt(&self, path: &str, reason: impl ToString) -> Error {
+    pub(crate) fn corruption_error(&self, path: &str, reason: impl ToString) -> Error {
         Error::Damaged {
             file: self.display_path(path),
             reason: reason.to_string(),
@@ -172,8 +172,8 @@ impl fmt::Display for Store {
     }
 }
 
-impl Sizes {
-    pub(crate) fn of(&self, path: &str) -> Option<u64> {
+impl SegmentSizes {
+    pub(crate) fn get(&self, path: &str) -> Option<u64> {
         self.0.get(path).copied()
     }
 }
@@ -182,7 +182,7 @@ pub(crate) fn manifest_path(id: &str) -> String {
     format!("backups/{id}.json")
 }
 
-pub(crate) fn running_path(id: &str) -> String {
+pub(crate) fn heartbeat_path(id: &str) -> String {
     format!("running/{id}")
 }
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use crate::{CONCURRENCY, Error, Progress, Store};
+use crate::{Error, MAX_CONCURRENT_PARTITIONS, Progress, Store};
 
 /// The result of a verification.
 #[derive(Debug, Default, Serialize)]
@@ -29,8 +29,8 @@ pub async fn verify(store: &Store, ids: Vec<String>, progress: Progress<'_>) -> 
         };
         let unseen = manifest.files().filter(|(path, _)| seen.insert(path.clone()));
         let mut reading = stream::iter(unseen)
-            .map(|(path, segment)| async move { (segment, store.batches(&path, segment).await.map(drop)) })
-            .buffered(CONCURRENCY);
+            .map(|(path, segment)| async move { (segment, store.read_batches(&path, segment).await.map(drop)) })
+            .buffered(MAX_CONCURRENT_PARTITIONS);
         while let Some((segment, read)) = reading.next().await {
             verified.record_problem(read)?;
             verified.files += 1;
@@ -39,7 +39,7 @@ pub async fn verify(store: &Store, ids: Vec<String>, progress: Progress<'_>) -> 
         }
     }
     if !verified.problems.is_empty() {
-        let remaining = store.remaining(&ids).await?;
+        let remaining = store.unpruned_backups(&ids).await?;
         if (1..ids.len()).contains(&remaining.len()) {
             return Box::pin(verify(store, remaining, progress)).await;
         }

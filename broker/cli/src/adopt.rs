@@ -88,7 +88,7 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
     for line in found.losses.iter().chain(&found.notes) {
         eprintln!("weir: {}", line.replace(char::is_control, " "));
     }
-    let written = Some(args.write(plan, data_dir)?);
+    let written = Some(args.write_data_dir(plan, data_dir)?);
     args.output.show(&AdoptReport { found, written })
 }
 
@@ -136,11 +136,11 @@ impl AdoptArgs {
         Ok(plan)
     }
 
-    fn write(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
+    fn write_data_dir(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
         // Use the same file permissions as the broker.
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
         let disk = |dir: &Path| self.key.new_disk(dir);
-        let (bar, done) = (Progress::records(None, true), Mutex::new((0, 0)));
+        let (bar, done) = (Progress::for_records(None, true), Mutex::new((0, 0)));
         let progress = |records: u64, bytes: u64| {
             let mut done = done.lock();
             *done = (done.0 + records, done.1 + bytes);

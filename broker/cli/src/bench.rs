@@ -27,7 +27,7 @@ const MAX_IN_FLIGHT: usize = 8;
 const FETCH_BYTES: i32 = 4 << 20;
 const DEFAULT_RECORD_BYTES: u32 = 1000;
 /// Required free disk space, as a multiple of `--max-mib`, which does not include the warm-up.
-const HEADROOM: u64 = 3;
+const FREE_SPACE_FACTOR: u64 = 3;
 
 /// Arguments of `weir bench`.
 #[derive(Debug, Args)]
@@ -123,7 +123,7 @@ impl Report for Vec<WorkloadResult> {
             .column(">p50 ms", |it| ms(it.latency_ms.p50))
             .column(">p99 ms", |it| ms(it.latency_ms.p99))
             .column(">max ms", |it| ms(it.latency_ms.max))
-            .column(">errors", |it| Cell::problems(it.errors))
+            .column(">errors", |it| Cell::problem_count(it.errors))
             .draw(page);
     }
 }
@@ -133,7 +133,7 @@ impl BenchArgs {
         self.loads.is_empty() || self.loads.contains(&load)
     }
 
-    fn span(&self) -> Span {
+    fn measurement_span(&self) -> Span {
         Span {
             warm_seconds: WARM_UP.as_secs_f64(),
             seconds: self.seconds as f64,
@@ -165,7 +165,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     args.output
         .note(&format!("benchmarking with topic {name}, which is deleted afterwards"));
     let measured = tokio::select! {
-        measured = measure(args, &cluster, &name) => measured,
+        measured = run_workloads(args, &cluster, &name) => measured,
         () = shutdown_signal() => Err(ToolError::failed("interrupted")),
     };
     let deleted = cluster.delete_topics(&[&name]).await;
@@ -182,13 +182,16 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     let results = measured?;
     args.output.show(&results)?;
     deleted?;
-    ToolError::reported_if(results.iter().any(|result| result.errors > 0))
+    ToolError::fail_silently_if(results.iter().any(|result| result.errors > 0))
 }
 
 /// Fails if the benchmark could fill a broker's disk.
 async fn check_free_space(cluster: &Cluster, bytes: u64) -> Result<(), ToolError> {
     for dir in cluster.disks().await?.dirs {
-        if let Some((_, free)) = dir.space.filter(|(_, free)| *free < bytes.saturating_mul(HEADROOM)) {
+        if let Some((_, free)) = dir
+            .space
+            .filter(|(_, free)| *free < bytes.saturating_mul(FREE_SPACE_FACTOR))
+        {
             return Err(ToolError::Failed(format!(
                 "broker {} has {} free in {}, not enough to write up to {}\n  lower --max-mib",
                 dir.broker,
@@ -201,7 +204,11 @@ async fn check_free_space(cluster: &Cluster, bytes: u64) -> Result<(), ToolError
     Ok(())
 }
 
-async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Result<Vec<WorkloadResult>, ToolError> {
+async fn run_workloads(
+    args: &BenchArgs,
+    cluster: &Arc<Cluster>,
+    topic: &str,
+) -> Result<Vec<WorkloadResult>, ToolError> {
     let count = args.partitions.unsigned_abs() as usize;
     cluster.await_leaders(topic, count).await?;
     let mut results = Vec::new();
@@ -219,7 +226,7 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             rate: None,
             span: Span {
                 max_bytes: Some(args.max_mib << 20),
-                ..args.span()
+                ..args.measurement_span()
             },
         };
         let measured = run_blocking(move || load.run()).await?;
@@ -240,7 +247,7 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             record_bytes: args.record_bytes.into(),
             fetch_bytes: FETCH_BYTES,
             connections: args.connections.into(),
-            span: args.span(),
+            span: args.measurement_span(),
         };
         let measured = run_blocking(move || load.run()).await?;
         results.push(WorkloadResult::of("fetch", &measured));
@@ -256,7 +263,7 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             record_bytes: args.record_bytes as usize,
             acks: args.acks(),
             rate: args.rate.into(),
-            span: args.span(),
+            span: args.measurement_span(),
         };
         let measured = run_blocking(move || load.run()).await?;
         results.push(WorkloadResult::of("end to end", &measured));

@@ -30,7 +30,7 @@ pub(super) struct ClusterArgs {
         short = 'b',
         value_delimiter = ',',
         value_name = "HOST:PORT",
-        value_parser = address,
+        value_parser = parse_address,
         help_heading = "Cluster"
     )]
     bootstrap_server: Vec<HostPort>,
@@ -93,12 +93,12 @@ impl ClusterArgs {
     /// Resolves the connection settings from flags, the environment and profiles.
     pub(super) fn settings(&self) -> Result<ConnectionSettings, ToolError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        self.resolve(variable, Profiles::read)
+        self.resolve_settings(variable, Profiles::read)
     }
 
     /// Precedence, highest first: --bootstrap-server, --profile, the brokers in --command-config, WEIR_BOOTSTRAP,
     /// WEIR_PROFILE, the current profile, the brokers in WEIR_COMMAND_CONFIG.
-    fn resolve(
+    fn resolve_settings(
         &self,
         variable: impl Fn(&str) -> Option<String>,
         profiles: impl Fn() -> Result<Profiles, ToolError>,
@@ -117,7 +117,7 @@ impl ClusterArgs {
         };
         let parse = |texts: &mut dyn Iterator<Item = &str>, source: &str| {
             let parsed = texts.map(|text| {
-                address(text.trim()).map_err(|problem| ToolError::Usage(format!("{source}: {text:?}: {problem}")))
+                parse_address(text.trim()).map_err(|problem| ToolError::Usage(format!("{source}: {text:?}: {problem}")))
             });
             parsed.collect::<Result<Vec<_>, _>>()
         };
@@ -172,7 +172,7 @@ fn report_delay(delay: &Delay) {
 }
 
 /// Parses `HOST:PORT`, or `HOST` with the default port.
-pub(super) fn address(text: &str) -> Result<HostPort, String> {
+pub(super) fn parse_address(text: &str) -> Result<HostPort, String> {
     let lacks_port = !text.contains(':') || (text.starts_with('[') && text.ends_with(']'));
     let text = if lacks_port {
         format!("{text}:{DEFAULT_PORT}")
@@ -203,14 +203,14 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, ToolError>>) -> R
 pub(super) async fn existing_topic(cluster: &Cluster, name: &str) -> Result<Topic, ToolError> {
     match cluster.topic(name).await {
         Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-            Err(unknown_topic(cluster, name).await)
+            Err(unknown_topic_error(cluster, name).await)
         }
         result => Ok(result?),
     }
 }
 
 /// Builds the error for a missing topic, with a suggestion.
-pub(super) async fn unknown_topic(cluster: &Cluster, name: &str) -> ToolError {
+pub(super) async fn unknown_topic_error(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
     ToolError::Failed(format!(
@@ -221,7 +221,7 @@ pub(super) async fn unknown_topic(cluster: &Cluster, name: &str) -> ToolError {
 /// Converts a client error, reporting `UNKNOWN_TOPIC_OR_PARTITION` as a missing topic.
 pub(super) async fn with_topic_hint(cluster: &Cluster, name: &str, problem: ClientError) -> ToolError {
     match problem.code() {
-        Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => unknown_topic(cluster, name).await,
+        Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => unknown_topic_error(cluster, name).await,
         _ => problem.into(),
     }
 }
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn address_port_defaults_to_9092() {
-        let said = |text: &str| address(text).map(|address| address.to_string());
+        let said = |text: &str| parse_address(text).map(|address| address.to_string());
         assert_eq!(said("kafka").as_deref(), Ok("kafka:9092"));
         assert_eq!(said("kafka:1").as_deref(), Ok("kafka:1"));
         assert_eq!(said("[::1]").as_deref(), Ok("[::1]:9092"));
@@ -273,7 +273,7 @@ mod tests {
         let chosen = |flag: &str, profile: &str, variables: &[(&str, &str)]| {
             let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
             let args = ClusterArgs {
-                bootstrap_server: some(flag).iter().map(|text| address(text).unwrap()).collect(),
+                bootstrap_server: some(flag).iter().map(|text| parse_address(text).unwrap()).collect(),
                 profile: some(profile),
                 ..ClusterArgs::default()
             };
@@ -283,7 +283,7 @@ mod tests {
                     .find(|(it, _)| *it == name)
                     .map(|(_, value)| (*value).to_owned())
             };
-            let settings = args.resolve(variable, profiles).unwrap();
+            let settings = args.resolve_settings(variable, profiles).unwrap();
             let bootstrap: Vec<_> = settings.bootstrap.iter().map(HostPort::to_string).collect();
             (bootstrap.join(","), settings.timeout.as_secs())
         };
@@ -297,11 +297,11 @@ mod tests {
         assert_eq!(chosen("", "", &[]), said("h:2", 30));
         let args = ClusterArgs::default();
         let nothing = || Ok(Profiles::default());
-        let settings = args.resolve(|_| None, nothing).unwrap();
-        assert_eq!(settings.bootstrap, [address("127.0.0.1").unwrap()]);
-        let wrong = args.resolve(|name| (name == "WEIR_BOOTSTRAP").then(|| "a:b".to_owned()), nothing);
+        let settings = args.resolve_settings(|_| None, nothing).unwrap();
+        assert_eq!(settings.bootstrap, [parse_address("127.0.0.1").unwrap()]);
+        let wrong = args.resolve_settings(|name| (name == "WEIR_BOOTSTRAP").then(|| "a:b".to_owned()), nothing);
         assert!(matches!(wrong, Err(ToolError::Usage(said)) if said.starts_with("WEIR_BOOTSTRAP: \"a:b\": ")));
-        let missing = args.resolve(|name| (name == "WEIR_PROFILE").then(|| "aa".to_owned()), profiles);
+        let missing = args.resolve_settings(|name| (name == "WEIR_PROFILE").then(|| "aa".to_owned()), profiles);
         assert!(
             matches!(missing, Err(ToolError::Failed(said)) if said.contains("profile aa does not exist; did you mean a?"))
         );

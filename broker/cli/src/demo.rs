@@ -46,7 +46,7 @@ struct Node {
 }
 
 impl DemoArgs {
-    fn command(&self, program: &Path, id: u16) -> Result<Command, ToolError> {
+    fn broker_command(&self, program: &Path, id: u16) -> Result<Command, ToolError> {
         let dir = self.data_dir.join(id.to_string());
         let failed = |problem| ToolError::Failed(format!("{}: {problem}", dir.display()));
         std::fs::create_dir_all(&dir).map_err(failed)?;
@@ -137,7 +137,7 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
         .map_err(|problem| ToolError::Failed(format!("cannot locate the weir executable: {problem}")))?;
     let mut nodes = Vec::new();
     for id in 1..=args.nodes {
-        let (command, process) = (args.command(&program, id)?, Err(Instant::now()));
+        let (command, process) = (args.broker_command(&program, id)?, Err(Instant::now()));
         nodes.push(Node { id, command, process });
     }
     let addresses: Vec<HostPort> = (0..args.nodes)

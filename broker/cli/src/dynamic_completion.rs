@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap_complete::CompletionCandidate;
 
-use super::cluster_args::{ClusterArgs, address, block_on};
+use super::cluster_args::{ClusterArgs, block_on, parse_address};
 use super::error::ToolError;
 use super::profile::Profiles;
 use client::{ClientError, Cluster, Options};
@@ -76,7 +76,7 @@ fn parse_args(words: impl Iterator<Item = OsString>) -> ClusterArgs {
         value.map(str::to_owned)
     };
     let bootstrap = value(["--bootstrap-server", "-b"]).unwrap_or_default();
-    let addresses = bootstrap.split(',').filter_map(|text| address(text).ok());
+    let addresses = bootstrap.split(',').filter_map(|text| parse_address(text).ok());
     let command_config = value(["--command-config"; 2]).map(Into::into);
     ClusterArgs::new(addresses.collect(), value(["--profile"; 2])).with_command_config(command_config)
 }
@@ -108,7 +108,7 @@ mod tests {
                 .unwrap()
                 .bootstrap
         };
-        let h = [address("h:1").unwrap()];
+        let h = [parse_address("h:1").unwrap()];
         assert_eq!(of("weir -- weir topic describe -b h:1 a"), h);
         assert_eq!(of("weir -- weir --bootstrap-server=h:1 topic describe "), h);
         assert_eq!(of("weir -- weir -b h : 1 topic describe a"), h);

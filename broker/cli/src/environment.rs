@@ -8,19 +8,23 @@ use std::ffi::{OsStr, OsString};
 use clap::builder::Resettable;
 use clap::{Arg, Command};
 
-const SERVE: &str = "serve";
+const SERVE_SUBCOMMAND: &str = "serve";
 
 /// Returns `root` without the environment bindings that do not apply to `words`, which start with the program name.
-pub(super) fn filter_env(root: Command, words: &[OsString], value: impl Fn(&OsStr) -> Option<OsString>) -> Command {
+pub(super) fn filter_env_bindings(
+    root: Command,
+    words: &[OsString],
+    value: impl Fn(&OsStr) -> Option<OsString>,
+) -> Command {
     let named = words.get(1).and_then(|word| word.to_str());
-    let is_tool = named.is_some_and(|name| name != SERVE && root.find_subcommand(name).is_some());
+    let is_tool = named.is_some_and(|name| name != SERVE_SUBCOMMAND && root.find_subcommand(name).is_some());
     let is_empty = |arg: &Arg| {
         let value = arg.get_env().and_then(&value);
         value.is_some_and(|value| value.is_empty())
     };
     let without = |arg: Arg| arg.env(Resettable::Reset);
     root.mut_args(|arg| if is_tool || is_empty(&arg) { without(arg) } else { arg })
-        .mut_subcommand(SERVE, |serve| {
+        .mut_subcommand(SERVE_SUBCOMMAND, |serve| {
             serve.mut_args(|arg| if is_empty(&arg) { without(arg) } else { arg })
         })
 }
@@ -36,12 +40,12 @@ mod tests {
     fn active_vars(words: &[&str], empty: &str) -> [Vec<String>; 2] {
         let words: Vec<OsString> = words.iter().map(Into::into).collect();
         let value = |name: &OsStr| Some(if name == empty { OsString::new() } else { "x".into() });
-        let command = filter_env(Cli::command(), &words, value);
+        let command = filter_env_bindings(Cli::command(), &words, value);
         let variables = |command: &Command| {
             let of_args = command.get_arguments().filter_map(Arg::get_env);
             of_args.map(|name| name.to_string_lossy().into_owned()).collect()
         };
-        let serve = command.find_subcommand(SERVE).expect("it is there");
+        let serve = command.find_subcommand(SERVE_SUBCOMMAND).expect("it is there");
         [variables(&command), variables(serve)]
     }
 

@@ -49,7 +49,7 @@ impl ToolError {
     }
 
     /// Exit status 1 if the output, which is already printed, reports a failure.
-    pub(crate) fn reported_if(has_failed: bool) -> Result<(), Self> {
+    pub(crate) fn fail_silently_if(has_failed: bool) -> Result<(), Self> {
         if has_failed { Err(ToolError::Reported) } else { Ok(()) }
     }
 

@@ -5,7 +5,11 @@ pub(super) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [byte, tail @ ..] = rest {
-        let (byte, length) = if *byte == b'\\' { decode(tail)? } else { (*byte, 0) };
+        let (byte, length) = if *byte == b'\\' {
+            decode_escape(tail)?
+        } else {
+            (*byte, 0)
+        };
         bytes.push(byte);
         rest = &tail[length..];
     }
@@ -13,7 +17,7 @@ pub(super) fn unescape(text: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Decodes one escape from the text after its backslash. Returns the byte and the length consumed.
-pub(super) fn decode(tail: &[u8]) -> Result<(u8, usize), String> {
+pub(super) fn decode_escape(tail: &[u8]) -> Result<(u8, usize), String> {
     let byte = match tail.first() {
         Some(b'n') => b'\n',
         Some(b'r') => b'\r',
@@ -39,7 +43,7 @@ pub(super) fn decode(tail: &[u8]) -> Result<(u8, usize), String> {
 }
 
 /// Parses a delimiter, which must not be empty.
-pub(super) fn delimiter(text: &str) -> Result<Delimiter, String> {
+pub(super) fn parse_delimiter(text: &str) -> Result<Delimiter, String> {
     match unescape(text)? {
         bytes if bytes.is_empty() => Err("must not be empty".to_owned()),
         bytes => Ok(Delimiter(bytes)),
@@ -67,7 +71,7 @@ impl Delimiter {
 
 #[cfg(test)]
 mod tests {
-    use super::{Delimiter, delimiter, unescape};
+    use super::{Delimiter, parse_delimiter, unescape};
 
     #[test]
     fn decodes_escapes_and_rejects_invalid_ones() {
@@ -78,7 +82,7 @@ mod tests {
         for wrong in ["\\", "\\q", "\\x1", "\\xzz", "\\xö"] {
             assert!(unescape(wrong).is_err(), "{wrong}");
         }
-        assert!(delimiter("").is_err());
+        assert!(parse_delimiter("").is_err());
     }
 
     #[test]

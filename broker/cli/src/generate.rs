@@ -75,7 +75,7 @@ pub(super) fn man(args: &ManArgs) -> Result<(), ToolError> {
 }
 
 /// Prints the `.proto` file that the broker was built from.
-pub(super) fn proto() -> Result<(), ToolError> {
+pub(super) fn print_proto() -> Result<(), ToolError> {
     print(grpc::PROTO.as_bytes())
 }
 

@@ -10,26 +10,26 @@ use clap::{Arg, Args, Command};
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct GlobalArgs {
     /// Bootstrap brokers
-    #[arg(long, short = 'b', value_name = "HOST:PORT", help_heading = HEADING)]
+    #[arg(long, short = 'b', value_name = "HOST:PORT", help_heading = HELP_HEADING)]
     bootstrap_server: Option<String>,
     /// Connection profile (see `weir profile add`)
-    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    #[arg(long, value_name = "NAME", help_heading = HELP_HEADING)]
     profile: Option<String>,
     /// Kafka client properties file for TLS and SASL
-    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    #[arg(long, value_name = "FILE", help_heading = HELP_HEADING)]
     command_config: Option<String>,
     /// Timeout for each operation
-    #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
+    #[arg(long, value_name = "SECONDS", help_heading = HELP_HEADING)]
     timeout: Option<String>,
     /// Output format: table, json or yaml
-    #[arg(long, value_name = "FORMAT", help_heading = HEADING)]
+    #[arg(long, value_name = "FORMAT", help_heading = HELP_HEADING)]
     output: Option<String>,
     /// When to use color: auto, always or never
-    #[arg(long, value_name = "WHEN", help_heading = HEADING)]
+    #[arg(long, value_name = "WHEN", help_heading = HELP_HEADING)]
     color: Option<String>,
 }
 
-const HEADING: &str = "Client options (before or after the command)";
+const HELP_HEADING: &str = "Client options (before or after the command)";
 
 impl GlobalArgs {
     /// Returns a client option that is still at the top level, which means that no client command followed it.

@@ -83,7 +83,7 @@ impl HttpClient {
     }
 
     /// Restricts the client to one broker.
-    pub(crate) fn at(self, broker: HostPort) -> Self {
+    pub(crate) fn for_broker(self, broker: HostPort) -> Self {
         let brokers = vec![broker];
         HttpClient { brokers, ..self }
     }

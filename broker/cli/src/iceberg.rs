@@ -51,7 +51,7 @@ struct AppendArgs {
     every: Duration,
     /// Which values are split into columns
     #[arg(long, value_enum, default_value = "any", value_name = "KIND")]
-    values: ValuesName,
+    values: ValueFormatArg,
     /// Set the type of a field's column: boolean, int, long, double, string, timestamptz or json
     #[arg(long, value_name = "FIELD=TYPE")]
     column: Vec<Declared>,
@@ -82,7 +82,7 @@ struct AppendArgs {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum ValuesName {
+enum ValueFormatArg {
     /// JSON objects, and values with a schema registry id
     Any,
     /// JSON objects
@@ -149,9 +149,9 @@ impl AppendArgs {
         }
         Ok(Options {
             values: match self.values {
-                ValuesName::Any => Values::Any,
-                ValuesName::Json => Values::Json,
-                ValuesName::Bytes => Values::Bytes,
+                ValueFormatArg::Any => Values::Any,
+                ValueFormatArg::Json => Values::Json,
+                ValueFormatArg::Bytes => Values::Bytes,
             },
             columns: self.column.clone(),
             keep: self.keep,
@@ -189,7 +189,7 @@ fn report_event(args: &AppendArgs, event: Event) {
     if misfits > 0 {
         print_stderr(format!("  {misfits} with fields that fit no column: see _rest"));
     }
-    if opaque > 0 && !matches!(args.values, ValuesName::Bytes) {
+    if opaque > 0 && !matches!(args.values, ValueFormatArg::Bytes) {
         print_stderr(format!("  {opaque} whose value has no fields: see _kafka_value"));
     }
 }

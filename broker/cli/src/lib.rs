@@ -102,12 +102,12 @@ pub use user::UserArgs;
 pub use view::ViewArgs;
 
 /// The footer of every help page.
-const EXIT_STATUS: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage error.";
+const EXIT_STATUS_HELP: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage error.";
 
 /// A Kafka-compatible broker in which a topic can also be a table, with client commands for Weir and Apache Kafka.
 #[derive(Debug, Parser)]
-#[command(name = "weir", version, args_conflicts_with_subcommands = true, after_help = EXIT_STATUS)]
-#[command(mut_subcommands = |command| command.after_help(EXIT_STATUS))]
+#[command(name = "weir", version, args_conflicts_with_subcommands = true, after_help = EXIT_STATUS_HELP)]
+#[command(mut_subcommands = |command| command.after_help(EXIT_STATUS_HELP))]
 pub struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
@@ -205,7 +205,7 @@ impl Cli {
     pub fn read(words: Vec<OsString>) -> Result<Self, clap::Error> {
         let command = Cli::command();
         let words = global_options::move_after_subcommand(words, &command);
-        let mut command = environment::filter_env(command, &words, |name| std::env::var_os(name));
+        let mut command = environment::filter_env_bindings(command, &words, |name| std::env::var_os(name));
         let matches = command.try_get_matches_from_mut(words).map_err(with_kafka_hint)?;
         let cli = Cli::from_arg_matches(&matches).map_err(|problem| problem.format(&mut command))?;
         match cli.leading.stray_option() {
@@ -253,7 +253,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Bench(args) => block_on(bench::run(args)),
         Command::Profile(args) => profile::run(args),
         Command::Log(args) => log::run_log(args),
-        Command::Proto => generate::proto(),
+        Command::Proto => generate::print_proto(),
         Command::Completions(args) => generate::completions(args),
         Command::Man(args) => generate::man(args),
     }

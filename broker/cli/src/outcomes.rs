@@ -70,7 +70,7 @@ impl Outcomes {
     /// Prints the results. Fails if any item failed.
     pub(super) fn show(self, output: &OutputArgs) -> Result<(), ToolError> {
         output.show(&self)?;
-        ToolError::reported_if(self.outcomes.iter().any(|outcome| outcome.error.is_some()))
+        ToolError::fail_silently_if(self.outcomes.iter().any(|outcome| outcome.error.is_some()))
     }
 }
 

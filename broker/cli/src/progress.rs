@@ -16,7 +16,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Counts records, up to `total` if it is known. Hidden unless `is_enabled`.
-    pub(super) fn records(total: Option<u64>, is_enabled: bool) -> Self {
+    pub(super) fn for_records(total: Option<u64>, is_enabled: bool) -> Self {
         let is_shown = is_enabled && std::io::stderr().is_terminal();
         let target = if is_shown {
             ProgressDrawTarget::stderr_with_hz(REFRESH_HZ)

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use client::produce::NewRecord;
 
 /// Timestamps that are probably in seconds: the years 1973 to 5138, which as milliseconds would be 1970 to 1973.
-const LIKELY_SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
+const LIKELY_SECONDS_TIMESTAMPS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
 /// Bytes of a key, value or header.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +115,7 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
     let is_custom = record.timestamp_type.is_none();
     if let Some(time) = record
         .timestamp
-        .filter(|time| is_custom && LIKELY_SECONDS.contains(time))
+        .filter(|time| is_custom && LIKELY_SECONDS_TIMESTAMPS.contains(time))
     {
         return Err(format!(
             "timestamps are in ms since 1970, so {time} would be in the 1970s: use {time}000 if it is in seconds"

@@ -18,7 +18,7 @@ use weir_config::{
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// One setting, parsed from a file, an environment variable or a flag.
-type Parsed = Result<Assignment, ConfigError>;
+type ParsedSetting = Result<Assignment, ConfigError>;
 
 /// Arguments of `weir serve`.
 #[derive(Debug, Clone, Default, Args)]
@@ -46,13 +46,13 @@ pub struct ServeArgs {
     #[arg(long, value_name = "DIR", hide = true)]
     pub remove_with_stdin: Option<PathBuf>,
     /// Listen address for clients; port 0 picks a free port [default: 127.0.0.1:9092]
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub listen: Option<HostPort>,
     /// Address advertised to clients [default: the listen address]
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub advertise: Option<HostPort>,
     /// Listen address for /livez, /readyz, /metrics, the console and the schema registry [default: 127.0.0.1:9644]
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub admin_listen: Option<HostPort>,
     /// Id of this node in its cluster [default: 1]
     #[arg(long, value_name = "ID")]
@@ -61,7 +61,7 @@ pub struct ServeArgs {
     #[arg(long, value_name = "NODES")]
     pub cluster: Option<String>,
     /// Listen address for other nodes [default: this node's address in --cluster]
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub peer_listen: Option<HostPort>,
     /// File with the secret shared by all nodes of the cluster
     #[arg(long, value_name = "FILE")]
@@ -120,19 +120,19 @@ impl ServeArgs {
             let config = BrokerConfig::at_start(references::resolve(assignments, &HostEnv), Vec::new(), host_name);
             Some(config.ok()?.with_reloadable(reloadable))
         };
-        vendor::fallback::choose(self.vendor_config(&files, &overrides, host_name), explicit)
+        vendor::fallback::choose(self.kafka_image_config(&files, &overrides, host_name), explicit)
     }
 
     /// Builds the configuration including the conventions of Kafka images: a mounted file, and settings derived from
     /// the environment.
-    fn vendor_config(
+    fn kafka_image_config(
         &self,
-        files: &[Parsed],
-        overrides: &[Parsed],
+        files: &[ParsedSetting],
+        overrides: &[ParsedSetting],
         host_name: &str,
     ) -> Result<BrokerConfig, LoadError> {
-        let mounted = match self.mounted_file()? {
-            Some(path) => file_assignments(path, &read(path)?),
+        let mounted = match self.mounted_config_file()? {
+            Some(path) => file_assignments(path, &read_config_file(path)?),
             None => Vec::new(),
         };
         let (mut assignments, mut problems) = (Vec::new(), Vec::new());
@@ -156,25 +156,25 @@ impl ServeArgs {
     }
 
     /// `--defaults`, then `--config`.
-    fn file_layers(&self) -> Result<Vec<Parsed>, LoadError> {
+    fn file_layers(&self) -> Result<Vec<ParsedSetting>, LoadError> {
         let mut layers = Vec::new();
         if let Some(path) = &self.defaults {
             let preset = |assignment| Assignment {
                 origin: Origin::Preset("--defaults"),
                 ..assignment
             };
-            let assignments = file_assignments(path, &read(path)?).into_iter();
+            let assignments = file_assignments(path, &read_config_file(path)?).into_iter();
             layers.extend(assignments.map(|it| it.map(preset)));
         }
         if let Some(path) = &self.config {
-            layers.extend(file_assignments(path, &read(path)?));
+            layers.extend(file_assignments(path, &read_config_file(path)?));
         }
         Ok(layers)
     }
 
     /// The environment, then the command line.
-    fn override_layers(&self) -> Vec<Parsed> {
-        let mut layers: Vec<Parsed> = Vec::new();
+    fn override_layers(&self) -> Vec<ParsedSetting> {
+        let mut layers: Vec<ParsedSetting> = Vec::new();
         if self.kafka_env {
             let text = |text: OsString| text.to_string_lossy().into_owned();
             let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
@@ -183,7 +183,7 @@ impl ServeArgs {
         if self.ephemeral.is_some() {
             layers.extend(ephemeral_defaults().map(Ok));
         }
-        let set = |text: &String| set_assignment(text).and_then(|set| self.check_ephemeral(set));
+        let set = |text: &String| parse_set_option(text).and_then(|set| self.reject_ephemeral_log_dirs(set));
         layers.extend(self.set.iter().map(set));
         layers.extend(self.flag_assignments());
         layers
@@ -191,11 +191,11 @@ impl ServeArgs {
 
     /// Returns a file that is mounted where a Kafka image expects it. It is used only if `--config` is absent or empty,
     /// as in Weir's image.
-    fn mounted_file(&self) -> Result<Option<&'static Path>, LoadError> {
+    fn mounted_config_file(&self) -> Result<Option<&'static Path>, LoadError> {
         let mut paths = vendor::MOUNTED_FILES.into_iter().map(Path::new);
         let mounted = paths.find(|path| self.kafka_env && path.exists());
         match (mounted, &self.config) {
-            (Some(_), Some(path)) if !java_properties::entries(&read(path)?).is_empty() => Ok(None),
+            (Some(_), Some(path)) if !java_properties::entries(&read_config_file(path)?).is_empty() => Ok(None),
             _ => Ok(mounted),
         }
     }
@@ -209,7 +209,7 @@ impl ServeArgs {
     }
 
     /// Rejects `--set log.dirs` together with `--ephemeral`.
-    fn check_ephemeral(&self, set: Assignment) -> Result<Assignment, ConfigError> {
+    fn reject_ephemeral_log_dirs(&self, set: Assignment) -> Result<Assignment, ConfigError> {
         if self.ephemeral.is_none() || !["log.dir", "log.dirs"].contains(&set.name.as_str()) {
             return Ok(set);
         }
@@ -241,7 +241,7 @@ impl ServeArgs {
             false => "controller.quorum.bootstrap.servers",
         };
         let assignments = [
-            flag("--data-dir", "log.dirs", self.data_dir.as_deref().map(path_text)),
+            flag("--data-dir", "log.dirs", self.data_dir.as_deref().map(log_dirs_value)),
             flag("--listen", "listeners", listener(&self.listen)),
             flag("--advertise", "advertised.listeners", listener(&self.advertise)),
             flag("--admin-listen", "weir.admin.listen", admin_listen),
@@ -270,7 +270,7 @@ impl ServeArgs {
     }
 }
 
-fn set_assignment(text: &str) -> Result<Assignment, ConfigError> {
+fn parse_set_option(text: &str) -> Result<Assignment, ConfigError> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => Ok(Assignment {
             name: name.trim().to_owned(),
@@ -293,7 +293,7 @@ impl Outside for HostEnv {
     }
 
     fn file(&self, path: &Path) -> Option<Vec<u8>> {
-        read(path).ok()
+        read_config_file(path).ok()
     }
 }
 
@@ -321,11 +321,11 @@ pub fn host_name() -> String {
         return "localhost".to_owned();
     }
     let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
-    qualified_name(&name, &hosts).unwrap_or(name)
+    qualified_host_name(&name, &hosts).unwrap_or(name)
 }
 
 /// Finds the fully qualified name on the line of `/etc/hosts` that lists `name`.
-fn qualified_name(name: &str, hosts: &str) -> Option<String> {
+fn qualified_host_name(name: &str, hosts: &str) -> Option<String> {
     let is_qualified = |other: &&str| other.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
     hosts
         .lines()
@@ -340,12 +340,12 @@ fn qualified_name(name: &str, hosts: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-fn address(text: &str) -> Result<HostPort, String> {
+fn parse_address(text: &str) -> Result<HostPort, String> {
     text.parse::<HostPort>().map_err(|problem| problem.to_string())
 }
 
 /// Converts a path to a value for `log.dirs`, which is a comma-separated list.
-fn path_text(path: &Path) -> Result<String, ConfigError> {
+fn log_dirs_value(path: &Path) -> Result<String, ConfigError> {
     match path.to_str() {
         Some(text) if !text.contains(',') && text.trim() == text && !text.is_empty() => Ok(text.to_owned()),
         _ => {
@@ -367,7 +367,7 @@ fn secret_path_text(path: &Path) -> Result<String, ConfigError> {
     })
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
+fn read_config_file(path: &Path) -> Result<Vec<u8>, LoadError> {
     let failed = |source| LoadError::Read {
         path: path.to_owned(),
         source,
@@ -402,17 +402,17 @@ fn file_assignments(path: &Path, bytes: &[u8]) -> Vec<Result<Assignment, ConfigE
 
 #[cfg(test)]
 mod tests {
-    use super::{ServeArgs, qualified_name};
+    use super::{ServeArgs, qualified_host_name};
 
     #[test]
     fn finds_qualified_host_name_in_etc_hosts() {
         let pod = "127.0.0.1\tlocalhost\n10.0.0.7\tkafka-0.kafka.default.svc.cluster.local\tkafka-0\n";
         assert_eq!(
-            qualified_name("kafka-0", pod).as_deref(),
+            qualified_host_name("kafka-0", pod).as_deref(),
             Some("kafka-0.kafka.default.svc.cluster.local")
         );
         assert_eq!(
-            qualified_name("db1", "127.0.1.1 db1.example.com db1 # db1.old").as_deref(),
+            qualified_host_name("db1", "127.0.1.1 db1.example.com db1 # db1.old").as_deref(),
             Some("db1.example.com")
         );
         for without in [
@@ -421,7 +421,7 @@ mod tests {
             "# 10.0.0.1 db1.example.com db1",
             "",
         ] {
-            assert_eq!(qualified_name("db1", without), None, "{without}");
+            assert_eq!(qualified_host_name("db1", without), None, "{without}");
         }
     }
 

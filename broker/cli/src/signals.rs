@@ -10,17 +10,17 @@ pub(super) async fn shutdown_signal() {
     let hang_up = async {
         match sighup::is_ignored() {
             true => std::future::pending().await,
-            false => received(SignalKind::hangup()).await,
+            false => wait_for_signal(SignalKind::hangup()).await,
         }
     };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => {}
-        () = received(SignalKind::terminate()) => {}
+        () = wait_for_signal(SignalKind::terminate()) => {}
         () = hang_up => {}
     }
 }
 
-async fn received(kind: SignalKind) {
+async fn wait_for_signal(kind: SignalKind) {
     match signal(kind) {
         Ok(mut signals) => drop(signals.recv().await),
         // Without a handler, the signal keeps its default action.

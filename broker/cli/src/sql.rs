@@ -78,7 +78,7 @@ impl QueryResponse<'_> {
         let names: Vec<_> = self.columns.iter().map(|column| csv_field(&column.name)).collect();
         writeln!(out, "{}", names.join(","))?;
         for row in &self.rows {
-            let fields = row.iter().map(|value| match text(value) {
+            let fields = row.iter().map(|value| match value_text(value) {
                 Some(text) if value.get().starts_with('"') => csv_field(&text),
                 other => other.unwrap_or_default(),
             });
@@ -95,7 +95,7 @@ impl Report for QueryResponse<'_> {
             false => name.clone(),
         };
         let heads: Vec<_> = self.columns.iter().map(head).collect();
-        let cells = |row: &Vec<&RawValue>| row.iter().map(|value| Cell::or_dash(text(value))).collect();
+        let cells = |row: &Vec<&RawValue>| row.iter().map(|value| Cell::or_dash(value_text(value))).collect();
         let heads: Vec<_> = heads.iter().map(String::as_str).collect();
         page.table(&heads, self.rows.iter().map(cells).collect());
         if self.rows.is_empty() {
@@ -105,7 +105,7 @@ impl Report for QueryResponse<'_> {
 }
 
 /// Returns a value as text, or `None` for NULL.
-fn text(value: &RawValue) -> Option<String> {
+fn value_text(value: &RawValue) -> Option<String> {
     serde_json::from_str(value.get()).unwrap_or_else(|_| Some(value.get().to_owned()))
 }
 

@@ -6,7 +6,7 @@ use jiff::civil::{Date, DateTime};
 use jiff::{Span, Timestamp, Zoned};
 
 /// The error message that lists the accepted formats.
-const EXPECTED: &str = "expected a time: -1h or 15m (ago), +1h (from now), now, today, yesterday, 2026-01-31, \"2026-01-31 08:00\" \
+const EXPECTED_TIME_MESSAGE: &str = "expected a time: -1h or 15m (ago), +1h (from now), now, today, yesterday, 2026-01-31, \"2026-01-31 08:00\" \
     (both in the local time zone), 2026-01-31T08:00:00Z, or ms since 1970";
 
 /// Smaller positive numbers are rejected: they are probably seconds, or dates without dashes.
@@ -16,10 +16,10 @@ const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
 
 /// Parses an absolute or relative time into ms since 1970. The time zone defaults to the local one (`TZ`).
 pub(super) fn parse_time(text: &str) -> Result<i64, String> {
-    parse_at(text.trim(), &Zoned::now())
+    parse_relative_to(text.trim(), &Zoned::now())
 }
 
-fn parse_at(text: &str, now: &Zoned) -> Result<i64, String> {
+fn parse_relative_to(text: &str, now: &Zoned) -> Result<i64, String> {
     const TOO_EARLY: &str = "the time is before 1970";
     let ms = match text.parse::<i64>() {
         Ok(1..MIN_TIMESTAMP_MS) => {
@@ -28,7 +28,9 @@ fn parse_at(text: &str, now: &Zoned) -> Result<i64, String> {
             ));
         }
         Ok(ms) => ms,
-        Err(_) => parse_date_or_span(text, now).ok_or(EXPECTED)?.as_millisecond(),
+        Err(_) => parse_date_or_span(text, now)
+            .ok_or(EXPECTED_TIME_MESSAGE)?
+            .as_millisecond(),
     };
     match ms {
         0.. => Ok(ms),
@@ -121,8 +123,8 @@ mod tests {
         const HOUR: i64 = 3_600_000;
         let now: Timestamp = "2026-01-31T10:30:00Z".parse().unwrap();
         let here = now.to_zoned(TimeZone::fixed(Offset::constant(2)));
-        let read = |text: &str| parse_at(text, &here).map(format_time);
-        let ago = |text: &str| (now.as_millisecond() - parse_at(text, &here).unwrap()) / 1000;
+        let read = |text: &str| parse_relative_to(text, &here).map(format_time);
+        let ago = |text: &str| (now.as_millisecond() - parse_relative_to(text, &here).unwrap()) / 1000;
         for text in ["-1h", "1h", "1h ago", "1 hour ago", "-60m", "60 min"] {
             assert_eq!(ago(text) * 1000, HOUR, "{text}");
         }
@@ -161,7 +163,7 @@ mod tests {
             "-99999y",
             "P1D",
         ] {
-            assert!(parse_at(wrong, &here).is_err(), "{wrong}");
+            assert!(parse_relative_to(wrong, &here).is_err(), "{wrong}");
         }
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::address::{Unreachable, dial, in_words};
 use super::connection::Connection;
-use super::error::{ClientError, ErrorCode, check, missing_entry};
+use super::error::{ClientError, ErrorCode, check_error_code, missing_entry};
 use super::{str_bytes, topic_name};
 use node::config::HostPort;
 
@@ -172,7 +172,7 @@ impl Cluster {
         let known = state.nodes.values().map(|node| &node.address);
         let known = known.filter(|address| !self.options.bootstrap.contains(address));
         let addresses: Vec<HostPort> = self.options.bootstrap.iter().chain(known).cloned().collect();
-        let reasons: Vec<_> = match self.open_first(&addresses).await? {
+        let reasons: Vec<_> = match self.connect_first_reachable(&addresses).await? {
             Ok(connection) => return Ok(state.bootstrap.insert(Arc::new(connection)).clone()),
             Err(reasons) => addresses.iter().zip(reasons).collect(),
         };
@@ -213,7 +213,7 @@ impl Cluster {
             is_wrong: is_wrong && !self.options.bootstrap.contains(&node.address),
         };
         let opened = tokio::select! {
-            opened = self.open(Some(id), &node.address, name.clone()) => opened?,
+            opened = self.open_connection(Some(id), &node.address, name.clone()) => opened?,
             () = self.wait_until_unlisted(Some(id), &node.address) => return Err(unreachable(hung::HUNG_REASON.to_owned(), false)),
         };
         let connection = match opened {
@@ -328,10 +328,10 @@ impl Cluster {
         let response = connection.call(&request.with_key_type(key_type)).await?;
         let subject = || format!("{prefix}{key}");
 
-        check(response.error_code, &response.error_message, subject)?;
+        check_error_code(response.error_code, &response.error_message, subject)?;
         let (id, host, port) = match response.coordinators.first() {
             Some(found) => {
-                check(found.error_code, &found.error_message, subject)?;
+                check_error_code(found.error_code, &found.error_message, subject)?;
                 (found.node_id.0, &found.host, found.port)
             }
             None if !response.host.is_empty() => (response.node_id.0, &response.host, response.port),
@@ -374,7 +374,7 @@ impl Cluster {
         loop {
             let error = match attempt().await {
                 Ok(response) => return Ok(response),
-                Err(error) => self.diagnose(error).await,
+                Err(error) => self.explain_offline_error(error).await,
             };
             if let ClientError::Lost { broker, .. } = &error {
                 disconnects += 1;
@@ -430,7 +430,7 @@ impl Cluster {
 
     /// Connects to an address, and reports a slow attempt. The inner error means that the address is unreachable. The
     /// outer error is an authentication failure, which would recur at other addresses.
-    async fn open(
+    async fn open_connection(
         &self,
         id: Option<i32>,
         address: &HostPort,

@@ -73,13 +73,13 @@ struct PendingRequests {
 
 /// Closes the connection if a request is cancelled in mid-frame, because the broker would read the next request as the
 /// rest of that frame.
-struct FrameWrite<'a> {
+struct PartialFrameGuard<'a> {
     pending: &'a Mutex<PendingRequests>,
     length: usize,
     unwritten: &'a [u8],
 }
 
-impl Drop for FrameWrite<'_> {
+impl Drop for PartialFrameGuard<'_> {
     fn drop(&mut self) {
         if (1..self.length).contains(&self.unwritten.len()) {
             self.pending.lock().close("a request was only partly sent".to_owned());
@@ -183,7 +183,7 @@ impl Connection {
     ) -> Result<T, ClientError> {
         let mut response = self.exchange(request, version, Duration::ZERO).await?;
         self.validate_response::<R::Response>(&mut response, R::KEY, version)?;
-        read(&mut response).map_err(|error| self.malformed(R::KEY, version, &error))
+        read(&mut response).map_err(|error| self.malformed_response_error(R::KEY, version, &error))
     }
 
     /// Sends a request that has no response: Produce with `acks=0`.
@@ -285,7 +285,7 @@ impl Connection {
     }
 
     async fn write_frame(&self, Writer { stream, .. }: &mut Writer, frame: &[u8]) -> Result<(), ClientError> {
-        let mut write = FrameWrite {
+        let mut write = PartialFrameGuard {
             pending: &self.pending,
             length: frame.len(),
             unwritten: frame,
@@ -313,7 +313,7 @@ impl Connection {
         version: i16,
     ) -> Result<T, ClientError> {
         self.validate_response::<T>(response, key, version)?;
-        T::decode(response, version).map_err(|error| self.malformed(key, version, &error))
+        T::decode(response, version).map_err(|error| self.malformed_response_error(key, version, &error))
     }
 
     /// Strips the response header and validates the body against its schema.
@@ -324,11 +324,12 @@ impl Connection {
         version: i16,
     ) -> Result<(), ClientError> {
         let header = ResponseHeader::decode(response, T::header_version(version));
-        header.map_err(|error| self.malformed(key, version, &error))?;
-        schema::check_response(key, version, response).map_err(|error| self.malformed(key, version, &error))
+        header.map_err(|error| self.malformed_response_error(key, version, &error))?;
+        schema::check_response(key, version, response)
+            .map_err(|error| self.malformed_response_error(key, version, &error))
     }
 
-    fn malformed(&self, key: i16, version: i16, error: &dyn std::fmt::Display) -> ClientError {
+    fn malformed_response_error(&self, key: i16, version: i16, error: &dyn std::fmt::Display) -> ClientError {
         let api = api_name(key);
         self.protocol_error(format!("malformed response to {api} v{version}: {error}"))
     }

@@ -211,7 +211,7 @@ impl ClientError {
 }
 
 /// Converts a non-zero error code into an error.
-pub(super) fn check(
+pub(super) fn check_error_code(
     code: i16,
     message: &Option<impl Deref<Target = str>>,
     subject: impl FnOnce() -> String,
@@ -234,7 +234,7 @@ pub(super) fn missing_entry(broker: &str, subject: &str) -> ClientError {
     }
 }
 
-/// Like [`check`], for a response without an error message.
+/// Like [`check_error_code`], for a response without an error message.
 pub(super) fn check_code(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
-    check(code, &None::<String>, subject)
+    check_error_code(code, &None::<String>, subject)
 }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::protocol::{Message, Request, VersionRange};
 
 /// Later versions identify topics only by id, but this client uses names.
-const MAX_VERSIONS_WITH_NAMES: [(ApiKey, i16); 4] = [
+const MAX_VERSIONS_WITH_TOPIC_NAMES: [(ApiKey, i16); 4] = [
     (ApiKey::Produce, 12),
     (ApiKey::Fetch, 12),
     (ApiKey::OffsetCommit, 9),
@@ -44,7 +44,7 @@ impl Versions {
 /// The versions of an API that this client supports.
 pub(super) fn client_range<R: Request>() -> VersionRange {
     let (request, response) = (R::VERSIONS, <R::Response as Message>::VERSIONS);
-    let mut caps = MAX_VERSIONS_WITH_NAMES.iter().chain(&MAX_STABLE_VERSIONS);
+    let mut caps = MAX_VERSIONS_WITH_TOPIC_NAMES.iter().chain(&MAX_STABLE_VERSIONS);
     let cap = caps
         .find(|(key, _)| *key as i16 == R::KEY)
         .map_or(i16::MAX, |(_, cap)| *cap);

@@ -4,10 +4,10 @@
 //! if it is harmless, and an error otherwise.
 
 use super::settings::{Origin, Settings};
-use super::stale_advertised::{listeners_take_precedence, matches_overridden};
+use super::stale_advertised::{has_overridden_listener_port, listeners_take_precedence};
 use super::{ConfigError, HostPort};
 
-const NAME: &str = "advertised.listeners";
+const ADVERTISED_LISTENERS: &str = "advertised.listeners";
 
 /// A listener name and its address.
 type Entry = (String, HostPort);
@@ -21,11 +21,11 @@ pub(super) struct Advertised {
 impl Advertised {
     /// Matches each address in `all` to its listener.
     pub(super) fn new(settings: &Settings, listeners: &[Entry], all: Vec<Entry>) -> Result<Self, ConfigError> {
-        let (origin, listeners_origin) = (settings.origin(NAME), settings.origin("listeners"));
+        let (origin, listeners_origin) = (settings.origin(ADVERTISED_LISTENERS), settings.origin("listeners"));
         let is_overridden = listeners_take_precedence(&listeners_origin, &origin);
         let stale: Vec<HostPort> = all
             .iter()
-            .filter(|(name, address)| is_overridden && matches_overridden(settings, &origin, name, address))
+            .filter(|(name, address)| is_overridden && has_overridden_listener_port(settings, &origin, name, address))
             .map(|(_, address)| address.clone())
             .collect();
         let conflict = |problem| {
@@ -44,30 +44,30 @@ impl Advertised {
             // A single address applies to a single listener, even if their names differ.
             by_listener.extend(unmatched.pop().map(|(_, address)| (listener.0.clone(), address)));
         } else if !unmatched.is_empty() {
-            let names = names(&unmatched);
+            let names = join_listener_names(&unmatched);
             if is_overridden {
                 warnings.push(format!(
-                    "{origin}: {NAME} entry {names} has no effect: {listeners_origin} sets other listeners"
+                    "{origin}: {ADVERTISED_LISTENERS} entry {names} has no effect: {listeners_origin} sets other listeners"
                 ));
             } else if missing.is_empty() {
                 warnings.push(format!(
-                    "{origin}: {NAME} has {names}, which is not in listeners and is not advertised. Add it to listeners, or remove it here"
+                    "{origin}: {ADVERTISED_LISTENERS} has {names}, which is not in listeners and is not advertised. Add it to listeners, or remove it here"
                 ));
             } else {
                 let each: Vec<String> = missing.iter().map(|name| format!("{name}://HOST:PORT")).collect();
                 // The flag takes only one address, so suggest `--set`.
                 let how = match origin {
-                    Origin::Flag(_) => format!("with --set {NAME}={}", each.join(",")),
+                    Origin::Flag(_) => format!("with --set {ADVERTISED_LISTENERS}={}", each.join(",")),
                     _ => format!("as {}", each[0]),
                 };
                 return conflict(format!(
-                    "{NAME} has {names}, which is not a listener, and no entry for {}: add one for each listener, {how}",
+                    "{ADVERTISED_LISTENERS} has {names}, which is not a listener, and no entry for {}: add one for each listener, {how}",
                     missing.join(", ")
                 ));
             }
         } else if !by_listener.is_empty() && !missing.is_empty() {
             warnings.push(format!(
-                "{origin}: {NAME} has no entry for {}: its listen address is advertised",
+                "{origin}: {ADVERTISED_LISTENERS} has no entry for {}: its listen address is advertised",
                 missing.join(", ")
             ));
         }
@@ -79,7 +79,10 @@ impl Advertised {
             };
             let (dropped, kept): (Vec<Entry>, _) = by_listener.into_iter().partition(is_stale);
             by_listener = kept;
-            warnings.extend((!dropped.is_empty()).then(|| warning(&origin, &listeners_origin, listeners, &dropped)));
+            warnings.extend(
+                (!dropped.is_empty())
+                    .then(|| ignored_addresses_warning(&origin, &listeners_origin, listeners, &dropped)),
+            );
         }
         if matches!(origin, Origin::Preset(_)) {
             // The value comes from a preset, not from the user, so do not warn about it.
@@ -117,19 +120,24 @@ fn find<'a>(all: &'a [Entry], name: &str) -> Option<&'a HostPort> {
 }
 
 /// The warning that lists the ignored addresses and the addresses advertised instead.
-fn warning(origin: &Origin, listeners_origin: &Origin, listeners: &[Entry], dropped: &[Entry]) -> String {
+fn ignored_addresses_warning(
+    origin: &Origin,
+    listeners_origin: &Origin,
+    listeners: &[Entry],
+    dropped: &[Entry],
+) -> String {
     let old: Vec<String> = dropped.iter().map(|(_, address)| address.to_string()).collect();
     let new = dropped.iter().filter_map(|(name, _)| find(listeners, name));
     let new: Vec<String> = new.map(HostPort::to_string).collect();
     format!(
-        "{origin}: {} of {NAME} has no effect: {listeners_origin} listens on {} instead, and that address is advertised. Set \
-         --advertise (or {NAME}) to advertise another",
+        "{origin}: {} of {ADVERTISED_LISTENERS} has no effect: {listeners_origin} listens on {} instead, and that address is advertised. Set \
+         --advertise (or {ADVERTISED_LISTENERS}) to advertise another",
         old.join(", "),
         new.join(", ")
     )
 }
 
-fn names(all: &[Entry]) -> String {
+fn join_listener_names(all: &[Entry]) -> String {
     let names: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
     names.join(", ")
 }

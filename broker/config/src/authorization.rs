@@ -16,7 +16,7 @@ const AUTHORIZER_CLASSES: [&str; 2] = [
     "kafka.security.authorizer.AclAuthorizer",
 ];
 const SUPER_USERS: &str = "super.users";
-const OPEN: &str = "allow.everyone.if.no.acl.found";
+const ALLOW_IF_NO_ACL: &str = "allow.everyone.if.no.acl.found";
 const AUDIT_TO: &str = "weir.audit.to";
 
 /// ACL and audit log settings.
@@ -46,7 +46,7 @@ pub enum AuditTarget {
 impl AccessConfig {
     pub(super) fn new(settings: &Settings) -> Result<Self, ConfigError> {
         let policy = policy(settings)?;
-        let audit_to = match text(settings, AUDIT_TO) {
+        let audit_to = match non_blank_setting(settings, AUDIT_TO) {
             Some(text) => parse_audit_target(&text).map_err(|problem| conflict(settings, AUDIT_TO, problem))?,
             None => policy.as_ref().map(|_| AuditTarget::Log),
         };
@@ -61,9 +61,10 @@ impl AccessConfig {
 
 /// Warns about authorizer settings that are set without an authorizer.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
-    let has_no_effect = |name: &&str| text(settings, name).is_some() && text(settings, AUTHORIZER).is_none();
+    let has_no_effect =
+        |name: &&str| non_blank_setting(settings, name).is_some() && non_blank_setting(settings, AUTHORIZER).is_none();
     let warning = |name| format!("{}: {name} has no effect: {NO_AUTHORIZER}", settings.origin(name));
-    [SUPER_USERS, OPEN]
+    [SUPER_USERS, ALLOW_IF_NO_ACL]
         .into_iter()
         .filter(has_no_effect)
         .map(warning)
@@ -71,7 +72,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
 }
 
 fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
-    let Some(class) = text(settings, AUTHORIZER) else {
+    let Some(class) = non_blank_setting(settings, AUTHORIZER) else {
         return Ok(None);
     };
     if !AUTHORIZER_CLASSES.contains(&class.as_str()) {
@@ -81,13 +82,22 @@ fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
         );
         return Err(conflict(settings, AUTHORIZER, problem));
     }
-    let mut super_users = Policy::read_super_users(&text(settings, SUPER_USERS).unwrap_or_default())
+    let mut super_users = Policy::read_super_users(&non_blank_setting(settings, SUPER_USERS).unwrap_or_default())
         .map_err(|error| conflict(settings, SUPER_USERS, error.to_string()))?;
-    super_users.extend(text(settings, "weir.admin.user").map(Principal::user));
-    let is_open_without_rules = match text(settings, OPEN).map(|it| it.to_ascii_lowercase()).as_deref() {
+    super_users.extend(non_blank_setting(settings, "weir.admin.user").map(Principal::user));
+    let is_open_without_rules = match non_blank_setting(settings, ALLOW_IF_NO_ACL)
+        .map(|it| it.to_ascii_lowercase())
+        .as_deref()
+    {
         Some("true") => true,
         Some("false") | None => false,
-        Some(_) => return Err(conflict(settings, OPEN, format!("{OPEN} must be true or false"))),
+        Some(_) => {
+            return Err(conflict(
+                settings,
+                ALLOW_IF_NO_ACL,
+                format!("{ALLOW_IF_NO_ACL} must be true or false"),
+            ));
+        }
     };
     Ok(Some(Policy {
         super_users,
@@ -108,7 +118,7 @@ fn parse_audit_target(text: &str) -> Result<Option<AuditTarget>, String> {
     }
 }
 
-fn text(settings: &Settings, name: &str) -> Option<String> {
+fn non_blank_setting(settings: &Settings, name: &str) -> Option<String> {
     Some(settings.text(name)?.trim().to_owned()).filter(|text| !text.is_empty())
 }
 

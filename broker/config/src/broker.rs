@@ -314,10 +314,10 @@ impl BrokerConfig {
                     .expect("the table says SHORT, and the value was read as one"),
                 topic_segment_bytes: settings.int("offsets.topic.segment.bytes"),
                 retention_ms: settings.long("offsets.retention.minutes") * 60_000,
-                retention_check_interval_ms: unsigned(&settings, "offsets.retention.check.interval.ms"),
+                retention_check_interval_ms: unsigned_setting(&settings, "offsets.retention.check.interval.ms"),
                 metadata_max_bytes: settings.count("offset.metadata.max.bytes"),
                 load_buffer_size: settings.count("offsets.load.buffer.size"),
-                commit_timeout_ms: unsigned(&settings, "offsets.commit.timeout.ms"),
+                commit_timeout_ms: unsigned_setting(&settings, "offsets.commit.timeout.ms"),
             },
             transactions: TransactionsConfig::new(&settings),
             shares: super::share_delivery::read(&settings)?,
@@ -367,10 +367,10 @@ impl BrokerConfig {
     pub fn with_reloadable(mut self, reloadable: Reloadable) -> Self {
         let settings = self.settings().clone();
         for listener in self.listeners.clients.iter_mut().chain(&mut self.listeners.controller) {
-            reloadable.attach(&settings, &listener.name, &mut listener.security);
+            reloadable.attach_reload_sources(&settings, &listener.name, &mut listener.security);
         }
         if let Some(tls) = self.cluster.as_mut().and_then(|cluster| cluster.tls.as_mut()) {
-            reloadable.attach(&settings, &tls.listener, &mut tls.properties);
+            reloadable.attach_reload_sources(&settings, &tls.listener, &mut tls.properties);
         }
         BrokerConfig { reloadable, ..self }
     }
@@ -418,11 +418,11 @@ impl BrokerConfig {
         warnings.extend(self.listeners.warnings.iter().cloned());
         match &self.cluster {
             None => warnings.extend(standalone::warnings(self.settings(), self.node_id)),
-            Some(cluster) => warnings.extend(roles::warning(self.settings(), cluster)),
+            Some(cluster) => warnings.extend(roles::role_mismatch_warning(self.settings(), cluster)),
         }
-        warnings.extend(node_id::warning(self.settings()));
+        warnings.extend(node_id::generated_id_warning(self.settings()));
         warnings.extend(authorization::warnings(self.settings()));
-        warnings.extend(super::secured::warnings(self.settings()));
+        warnings.extend(super::secured::command_line_secret_warnings(self.settings()));
         warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
         warnings.extend(overridden::warnings(self.settings()));
         warnings.extend(self.environment_warnings.iter().cloned());
@@ -435,8 +435,8 @@ impl TransactionsConfig {
         TransactionsConfig {
             coordinator: TransactionConfig {
                 max_timeout_ms: settings.int("transaction.max.timeout.ms"),
-                id_expiration_ms: unsigned(settings, "transactional.id.expiration.ms"),
-                grace_ms: unsigned(settings, "transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+                id_expiration_ms: unsigned_setting(settings, "transactional.id.expiration.ms"),
+                grace_ms: unsigned_setting(settings, "transaction.abort.timed.out.transaction.cleanup.interval.ms"),
                 max_memory_bytes: settings.memory(Budget::Transactions),
             },
             verifies_partitions: settings.bool("transaction.partition.verification.enable"),
@@ -460,7 +460,7 @@ impl NetworkConfig {
             max_pipelined_requests: settings.count("weir.max.pipelined.requests"),
             max_connection_response_bytes: settings.count("weir.max.connection.response.bytes"),
             max_response_bytes: settings.memory(Budget::Responses),
-            frame_timeout_ms: unsigned(settings, "weir.frame.timeout.ms"),
+            frame_timeout_ms: unsigned_setting(settings, "weir.frame.timeout.ms"),
             max_cold_reads: settings.count("weir.max.cold.reads"),
             max_connections: settings.count("max.connections"),
             max_connections_per_ip: settings.count("max.connections.per.ip"),
@@ -478,7 +478,7 @@ impl NetworkConfig {
 }
 
 /// Reads a LONG or INT property that is validated to be non-negative.
-fn unsigned(settings: &Settings, name: &str) -> u64 {
+fn unsigned_setting(settings: &Settings, name: &str) -> u64 {
     u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
 }
 

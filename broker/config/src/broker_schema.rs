@@ -30,7 +30,7 @@ impl BrokerSchema<'_> {
                 return checked.map_err(|problem| Refusal::new(RefusalKind::Config, problem));
             }
         };
-        checked.map_err(|error| Refusal::new(refusal_kind(kind, &error), message(kind, &error)))?;
+        checked.map_err(|error| Refusal::new(refusal_kind(kind, &error), client_error_message(kind, &error)))?;
         match kind {
             ResourceType::Topic => {
                 tables::check_settings(overrides).and_then(|()| tables::check_list_indexes(self.image, overrides))
@@ -99,7 +99,7 @@ fn refusal_kind(kind: ResourceType, error: &ConfigError) -> RefusalKind {
 }
 
 /// The error message for clients. It keeps Kafka's wording for the kind of error, because scripts match on it.
-fn message(kind: ResourceType, error: &ConfigError) -> String {
+fn client_error_message(kind: ResourceType, error: &ConfigError) -> String {
     match error {
         ConfigError::Unknown { name, nearest, .. } => {
             let what = match kind {

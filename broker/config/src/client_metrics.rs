@@ -95,13 +95,13 @@ impl Subscription {
                     return Err(invalid(name, text, problem));
                 }
                 (METRICS, _) => {
-                    if elements(text).nth(MAX_METRICS).is_some() {
+                    if split_list(text).nth(MAX_METRICS).is_some() {
                         let expected = "at most 256 metric name prefixes";
                         return Err(invalid(name, text, InvalidValue::Malformed { expected }));
                     }
-                    subscription.metrics = elements(text).map(str::to_owned).collect();
+                    subscription.metrics = split_list(text).map(str::to_owned).collect();
                 }
-                (MATCH, _) => subscription.patterns = patterns(text)?,
+                (MATCH, _) => subscription.patterns = parse_match_patterns(text)?,
                 _ => {}
             }
         }
@@ -109,13 +109,13 @@ impl Subscription {
     }
 }
 
-fn patterns(text: &str) -> Result<Vec<(ClientField, Regex)>, ConfigError> {
+fn parse_match_patterns(text: &str) -> Result<Vec<(ClientField, Regex)>, ConfigError> {
     let malformed = || {
         let expected = "at most 16 entries CLIENT_FIELD=REGULAR_EXPRESSION of at most 1024 bytes each";
         invalid(MATCH, text, InvalidValue::Malformed { expected })
     };
     let mut patterns: Vec<(ClientField, Regex)> = Vec::new();
-    for (index, element) in elements(text).enumerate() {
+    for (index, element) in split_list(text).enumerate() {
         let (name, pattern) = element.split_once('=').ok_or_else(malformed)?;
         let field = ClientField::from_name(name.trim()).ok_or_else(malformed)?;
         let pattern = pattern.trim();
@@ -141,7 +141,7 @@ fn compile(pattern: &str, unicode: bool) -> Result<Regex, regex::Error> {
         .build()
 }
 
-fn elements(list: &str) -> impl Iterator<Item = &str> {
+fn split_list(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 

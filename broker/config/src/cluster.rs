@@ -92,7 +92,7 @@ impl ClusterConfig {
             voters if voters.is_empty() => (BOOTSTRAP, settings.list(BOOTSTRAP)),
             voters => (VOTERS, voters),
         };
-        let roles = roles::configured(settings);
+        let roles = roles::configured_roles(settings);
         if entries.is_empty() && roles == Roles::Controller {
             let problem = format!("a controller-only node needs the list of controllers: set {VOTERS} or {BOOTSTRAP}");
             return Err(conflict(settings, roles::ROLES, problem));
@@ -139,7 +139,7 @@ impl ClusterConfig {
             None => match peer_address(settings, own) {
                 Some(address) => address,
                 None if roles == Roles::Broker => {
-                    let listener = fallback.insert(inter_broker(settings, clients));
+                    let listener = fallback.insert(inter_broker_listener(settings, clients));
                     HostPort {
                         host: listener.listen.host.clone(),
                         port: founders[0].address.port,
@@ -164,7 +164,7 @@ impl ClusterConfig {
             (Some(listener), _) => Some(on_host(&listener.advertised.host)),
             _ if !peer_listen.is_wildcard() => None,
             _ if advertised.as_ref().is_some_and(|it| !it.is_wildcard()) => advertised,
-            (None, Roles::Broker) => Some(on_host(&inter_broker(settings, clients).advertised.host)),
+            (None, Roles::Broker) => Some(on_host(&inter_broker_listener(settings, clients).advertised.host)),
             (None, Roles::Controller) => Some(on_host(host_name)),
             (None, Roles::Combined) => None,
         };
@@ -172,7 +172,7 @@ impl ClusterConfig {
             is_peer_port_default: fallback.is_some(),
             peer_advertised,
             roles,
-            declaration: roles::declaration(settings, roles, &founders),
+            declaration: roles::role_declaration(settings, roles, &founders),
             founders,
             peer_listen,
             secret_file: settings.text("weir.cluster.secret.file").map(PathBuf::from),
@@ -220,7 +220,7 @@ fn is_cluster(settings: &Settings, node_id: i32, entries: &[String]) -> bool {
         // In Kafka, only controllers have a controller listener.
         None => peer_address(settings, None).is_some(),
     };
-    match roles::configured(settings) {
+    match roles::configured_roles(settings) {
         Roles::Controller => true,
         Roles::Broker => !is_this_node,
         Roles::Combined => false,
@@ -228,7 +228,7 @@ fn is_cluster(settings: &Settings, node_id: i32, entries: &[String]) -> bool {
 }
 
 /// The listener that Kafka would use for inter-broker traffic.
-fn inter_broker<'a>(settings: &Settings, clients: &'a [Listener]) -> &'a Listener {
+fn inter_broker_listener<'a>(settings: &Settings, clients: &'a [Listener]) -> &'a Listener {
     let by_protocol = || settings.text("security.inter.broker.protocol");
     let name = settings.text("inter.broker.listener.name").or_else(by_protocol);
     let named = name.and_then(|name| clients.iter().find(|it| it.name.eq_ignore_ascii_case(&name)));

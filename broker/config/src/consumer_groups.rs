@@ -6,7 +6,7 @@ use super::settings::Settings;
 use weir_coordinator::group::{Assignor, Bounded, ConsumerConfig, Family, Timing};
 
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, ConfigError> {
-    let timing = timing(settings, Family::Consumer, node_id)?;
+    let timing = read_group_timing(settings, Family::Consumer, node_id)?;
     let policy = settings.text("group.consumer.migration.policy").unwrap_or_default();
     let allows = |way: &str| policy.eq_ignore_ascii_case(way) || policy.eq_ignore_ascii_case("bidirectional");
     let protocols = settings.list("group.coordinator.rebalance.protocols");
@@ -22,9 +22,9 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, 
 }
 
 /// Reads the session, heartbeat and assignment timing of a group type.
-pub(super) fn timing(settings: &Settings, family: Family, node_id: i32) -> Result<Timing, ConfigError> {
-    let session_timeout = bounded(settings, family, "session.timeout.ms")?;
-    let heartbeat_interval = bounded(settings, family, "heartbeat.interval.ms")?;
+pub(super) fn read_group_timing(settings: &Settings, family: Family, node_id: i32) -> Result<Timing, ConfigError> {
+    let session_timeout = read_bounded_setting(settings, family, "session.timeout.ms")?;
+    let heartbeat_interval = read_bounded_setting(settings, family, "heartbeat.interval.ms")?;
     if heartbeat_interval.default_ms >= session_timeout.default_ms {
         let name = format!("group.{family}.heartbeat.interval.ms");
         let problem = format!("{name} must be below group.{family}.session.timeout.ms");
@@ -34,13 +34,13 @@ pub(super) fn timing(settings: &Settings, family: Family, node_id: i32) -> Resul
         family,
         session_timeout,
         heartbeat_interval,
-        assignment_interval: bounded(settings, family, "assignment.interval.ms")?,
+        assignment_interval: read_bounded_setting(settings, family, "assignment.interval.ms")?,
         settling_heartbeat_interval_ms: settings.int("weir.group.settling.heartbeat.interval.ms"),
         node_id: node_id.to_string(),
     })
 }
 
-pub(super) fn bounded(settings: &Settings, family: Family, rest: &str) -> Result<Bounded, ConfigError> {
+pub(super) fn read_bounded_setting(settings: &Settings, family: Family, rest: &str) -> Result<Bounded, ConfigError> {
     let [name, min, max] = ["", "min.", "max."].map(|which| format!("group.{family}.{which}{rest}"));
     let [default_ms, min_ms, max_ms] = [&name, &min, &max].map(|name| settings.int(name));
     if !(min_ms..=max_ms).contains(&default_ms) {

@@ -61,14 +61,15 @@ pub(super) fn new(
         name,
     };
     let only = std::slice::from_ref(&listener);
-    let checked = secured::check_principals(settings, only).and_then(|()| secured::check_secrets(settings, only));
+    let checked = secured::reject_custom_principal_builder(settings, only)
+        .and_then(|()| secured::reject_unresolved_secrets(settings, only));
     if cluster.roles == Roles::Controller {
         return checked.map(|()| Some(listener));
     }
     // Earlier releases did not read these settings, so they must not prevent a start.
     let is_named = !settings.list("controller.listener.names").is_empty();
-    let is_allowed =
-        settings.bool(ANONYMOUS) || (is_named && (authenticates(&listener) || is_equally_exposed(clients, &listener)));
+    let is_allowed = settings.bool(ANONYMOUS)
+        || (is_named && (authenticates(&listener) || adds_no_anonymous_exposure(clients, &listener)));
     Ok((checked.is_ok() && is_allowed).then_some(listener))
 }
 
@@ -78,7 +79,7 @@ fn authenticates(listener: &Listener) -> bool {
 }
 
 /// Whether no client listener authenticates, and one of them is reachable wherever the controller listener is.
-fn is_equally_exposed(clients: &[Listener], controller: &Listener) -> bool {
+fn adds_no_anonymous_exposure(clients: &[Listener], controller: &Listener) -> bool {
     let peer = &controller.listen;
     let covers =
         |client: &Listener| client.listen.is_wildcard() || client.listen.host == peer.host || peer.is_loopback();

@@ -156,7 +156,13 @@ pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<Confi
             }],
         };
         let inherited = of_broker.map_or_else(|| property.default_value(), |name| broker.settings().value(name));
-        Some(simple_entry(property, overrides, ConfigSource::Group, inherited, list))
+        Some(entry_from_overrides(
+            property,
+            overrides,
+            ConfigSource::Group,
+            inherited,
+            list,
+        ))
     };
     properties::group_properties().filter_map(entry).collect()
 }
@@ -173,12 +179,12 @@ fn broker_synonym(property: &Property) -> Option<&'static Property> {
 pub fn describe_client_metrics(overrides: &Overrides) -> Vec<ConfigEntry> {
     let entry = |property: &'static Property| {
         let default = property.default_value();
-        simple_entry(property, overrides, ConfigSource::ClientMetrics, default, Vec::new())
+        entry_from_overrides(property, overrides, ConfigSource::ClientMetrics, default, Vec::new())
     };
     properties::client_metrics_properties().map(entry).collect()
 }
 
-fn simple_entry(
+fn entry_from_overrides(
     property: &Property,
     overrides: &Overrides,
     source: ConfigSource,
@@ -205,10 +211,10 @@ fn broker_entry(broker: &BrokerConfig, name: &str) -> Option<ConfigEntry> {
         Some(BrokerName::Property(property)) => (property, None),
         Some(BrokerName::OfListener(property)) => (property, Some(property.name)),
         // A plugin's property may be a secret, so its value is hidden.
-        Some(BrokerName::OfPlugin(reason)) => return Some(foreign_entry(name, reason)),
+        Some(BrokerName::OfPlugin(reason)) => return Some(unrecognized_property_entry(name, reason)),
         None => {
             settings.at(ConfigSource::StaticBroker, name)?;
-            return Some(foreign_entry(name, properties::Reason::Unknown));
+            return Some(unrecognized_property_entry(name, properties::Reason::Unknown));
         }
     };
     let groups = super::topic::SYNONYMS.iter().map(|(_, synonyms)| *synonyms);
@@ -249,7 +255,7 @@ fn adjust_node_id_synonyms(broker: &BrokerConfig, name: &str, synonyms: &mut Vec
     }
 }
 
-fn foreign_entry(name: &str, reason: properties::Reason) -> ConfigEntry {
+fn unrecognized_property_entry(name: &str, reason: properties::Reason) -> ConfigEntry {
     ConfigEntry {
         name: name.to_owned(),
         value: None,

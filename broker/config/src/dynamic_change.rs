@@ -5,7 +5,7 @@ use super::broker::BrokerConfig;
 use super::settings::Origin;
 
 /// Thread pool sizes that can be changed dynamically.
-const THREADS: [&str; 6] = [
+const THREAD_POOL_SETTINGS: [&str; 6] = [
     "background.threads",
     "log.cleaner.threads",
     "num.io.threads",
@@ -22,7 +22,7 @@ impl BrokerConfig {
             Err(ConfigError::Conflict { origin, problem })
         };
         // Kafka's rule for resizing thread pools. It also applies to pools that Weir does not have.
-        for name in THREADS {
+        for name in THREAD_POOL_SETTINGS {
             let (old, new) = (current.settings().long(name), self.settings().long(name));
             if new < old / 2 || new > old.saturating_mul(2) {
                 return conflict(format!(

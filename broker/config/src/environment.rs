@@ -17,7 +17,7 @@ const SCRIPT_PREFIXES: [&str; 4] = ["JMX_", "LOG4J_", "TOOLS_LOG4J_", "VERSION"]
 pub fn assignments(variables: impl IntoIterator<Item = (String, String)>) -> Vec<Assignment> {
     let mut variables: Vec<_> = variables
         .into_iter()
-        .filter_map(|(variable, value)| assignment(variable, value))
+        .filter_map(|(variable, value)| variable_to_assignment(variable, value))
         .collect();
     // `KAFKA_X` takes precedence over Bitnami's `KAFKA_CFG_X`.
     variables.sort_by_key(|(is_bitnami, assignment)| (!is_bitnami, assignment.origin.clone()));
@@ -38,7 +38,7 @@ pub fn variable(property: &str) -> String {
 }
 
 /// Converts one variable. The flag says whether it uses Bitnami's prefix.
-fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
+fn variable_to_assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
     let rest = variable.strip_prefix(PREFIX)?;
     if is_script_variable(rest) || is_entry_point_variable(&variable) || is_kubernetes_variable(rest, &value) {
         return None;
@@ -52,7 +52,11 @@ fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
         .replace('_', ".")
         .replace("...", "-")
         .replace("..", "_");
-    let name = if is_bitnami { with_sasl_listener(name) } else { name };
+    let name = if is_bitnami {
+        restore_sasl_underscores(name)
+    } else {
+        name
+    };
     let value = unescape(&name, &value);
     // Docker Compose passes an empty value if an interpolated variable is unset.
     let is_unset = |property: &properties::Property| value.trim().is_empty() && property.parse("").is_err();
@@ -65,7 +69,7 @@ fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
 
 /// Bitnami's variable names cannot express `_`, so its image restores it in the listener names `SASL_SSL` and
 /// `SASL_PLAINTEXT`.
-fn with_sasl_listener(name: String) -> String {
+fn restore_sasl_underscores(name: String) -> String {
     let restored = name
         .replacen("listener.name.sasl.ssl.", "listener.name.sasl_ssl.", 1)
         .replacen("listener.name.sasl.plaintext.", "listener.name.sasl_plaintext.", 1);

@@ -19,7 +19,7 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
         let property = properties::group_property(name);
         let property = property.ok_or_else(|| unknown(&origin, name, properties::group_properties()))?;
         let value = checked_property(property, name, text, &origin)?;
-        super::share_delivery::check_text(name, text, &origin)?;
+        super::share_delivery::validate_string_property(name, text, &origin)?;
         super::streams_groups::check_tags(name, text, &origin)?;
         if let Value::Int(value) = value {
             check_bounds(broker, name, value, &origin)?;
@@ -27,7 +27,7 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
     }
     GROUP_TYPES
         .iter()
-        .try_for_each(|family| check_session(broker, family, overrides, &origin))
+        .try_for_each(|family| check_session_timeout(broker, family, overrides, &origin))
 }
 
 fn check_bounds(broker: &Settings, name: &str, value: i64, origin: &Origin) -> Result<(), ConfigError> {
@@ -39,7 +39,7 @@ fn check_bounds(broker: &Settings, name: &str, value: i64, origin: &Origin) -> R
         let (family, rest) = name.split_once('.')?;
         let rest = rest.strip_prefix("num.").unwrap_or(rest);
         let bound = properties::broker_property(&format!("group.{family}.{which}.{rest}"))?;
-        Some((bound.name, number(broker.value(bound.name))?))
+        Some((bound.name, as_int(broker.value(bound.name))?))
     };
     if let Some((bound, min)) = bound("min").filter(|(_, min)| value < *min) {
         return conflict(format!("{name} must be at least {min} ({bound})"));
@@ -51,11 +51,16 @@ fn check_bounds(broker: &Settings, name: &str, value: i64, origin: &Origin) -> R
 }
 
 /// The session timeout must exceed the heartbeat interval.
-fn check_session(broker: &Settings, family: &str, overrides: &Overrides, origin: &Origin) -> Result<(), ConfigError> {
+fn check_session_timeout(
+    broker: &Settings,
+    family: &str,
+    overrides: &Overrides,
+    origin: &Origin,
+) -> Result<(), ConfigError> {
     let [session, heartbeat] = ["session.timeout.ms", "heartbeat.interval.ms"].map(|rest| format!("{family}.{rest}"));
     let in_force = |name: &str| {
         let property = properties::group_property(name)?;
-        effective(broker, property, overrides)
+        effective_int_value(broker, property, overrides)
     };
     match (in_force(&session), in_force(&heartbeat)) {
         (Some(timeout), Some(interval)) if timeout <= interval => Err(ConfigError::Conflict {
@@ -66,15 +71,15 @@ fn check_session(broker: &Settings, family: &str, overrides: &Overrides, origin:
     }
 }
 
-fn effective(broker: &Settings, property: &'static Property, overrides: &Overrides) -> Option<i64> {
+fn effective_int_value(broker: &Settings, property: &'static Property, overrides: &Overrides) -> Option<i64> {
     if let Some(text) = overrides.get(property.name) {
         return text.trim().parse().ok();
     }
     let of_broker = properties::broker_property(&format!("group.{}", property.name));
-    number(of_broker.map_or_else(|| property.default_value(), |of_broker| broker.value(of_broker.name)))
+    as_int(of_broker.map_or_else(|| property.default_value(), |of_broker| broker.value(of_broker.name)))
 }
 
-fn number(value: Value) -> Option<i64> {
+fn as_int(value: Value) -> Option<i64> {
     match value {
         Value::Int(value) => Some(value),
         _ => None,

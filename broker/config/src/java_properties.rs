@@ -129,7 +129,7 @@ fn unescape(text: &str) -> Option<String> {
         } else {
             match chars.next() {
                 Some('u') => {
-                    units.push(hex_unit(&mut chars)?);
+                    units.push(parse_utf16_escape(&mut chars)?);
                     continue;
                 }
                 Some('t') => '\t',
@@ -145,7 +145,7 @@ fn unescape(text: &str) -> Option<String> {
     Some(String::from_utf16_lossy(&units))
 }
 
-fn hex_unit(chars: &mut std::str::Chars<'_>) -> Option<u16> {
+fn parse_utf16_escape(chars: &mut std::str::Chars<'_>) -> Option<u16> {
     let mut unit = 0;
     for _ in 0..4 {
         let digit = chars.next()?.to_digit(16)?;

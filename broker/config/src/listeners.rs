@@ -45,8 +45,8 @@ impl Listeners {
     /// Reads `listeners`, `advertised.listeners` and related settings. `host_name` is advertised for wildcard listeners
     /// without an advertised address.
     pub fn new(settings: &Settings, host_name: &str) -> Result<Self, ConfigError> {
-        let clients = client_entries(settings, "listeners")?;
-        if roles::configured(settings) == Roles::Controller {
+        let clients = parse_client_listeners(settings, "listeners")?;
+        if roles::configured_roles(settings) == Roles::Controller {
             return Self::for_controller_only(settings, &clients);
         }
         if clients.is_empty() {
@@ -55,7 +55,11 @@ impl Listeners {
         }
         let protocols = protocols(settings, &clients)?;
         check_ports(settings, &clients)?;
-        let advertised = Advertised::new(settings, &clients, client_entries(settings, "advertised.listeners")?)?;
+        let advertised = Advertised::new(
+            settings,
+            &clients,
+            parse_client_listeners(settings, "advertised.listeners")?,
+        )?;
         let mut warnings = advertised.warnings.clone();
         warnings.extend(inter_broker_warning(settings, &clients));
         warnings.extend(default_listener_warning(settings, &clients));
@@ -67,8 +71,8 @@ impl Listeners {
             listen,
         };
         let clients: Vec<Listener> = clients.into_iter().zip(protocols).map(listener).collect();
-        secured::check_principals(settings, &clients)?;
-        secured::check_secrets(settings, &clients)?;
+        secured::reject_custom_principal_builder(settings, &clients)?;
+        secured::reject_unresolved_secrets(settings, &clients)?;
         Ok(Listeners {
             clients,
             controller: None,
@@ -106,7 +110,7 @@ impl Listeners {
 }
 
 /// Parses a listener property, omitting the controller listeners.
-fn client_entries(settings: &Settings, property: &str) -> Result<Vec<(String, HostPort)>, ConfigError> {
+fn parse_client_listeners(settings: &Settings, property: &str) -> Result<Vec<(String, HostPort)>, ConfigError> {
     let quorum = settings.list("controller.listener.names");
     let mut all = parse_all(settings, property)?;
     all.retain(|(listener, _)| !quorum.iter().any(|name| name.eq_ignore_ascii_case(listener)));
@@ -160,7 +164,7 @@ fn default_listener_warning(settings: &Settings, clients: &[(String, HostPort)])
     if let Some(before) = legacy_address_warning(settings) {
         return Some(before);
     }
-    let advertised = client_entries(settings, "advertised.listeners").ok()?;
+    let advertised = parse_client_listeners(settings, "advertised.listeners").ok()?;
     if let Some((_, address)) = advertised.iter().find(|(_, address)| !address.is_loopback()) {
         return Some(format!(
             "{}: {address} is advertised, but the broker listens only on {listen}, which other hosts cannot reach: set \

@@ -27,7 +27,7 @@ pub(super) fn read(settings: &Settings) -> Result<(PathBuf, Vec<PathBuf>), Confi
         return Err(conflict(settings, name, format!("{name} {problem}")));
     }
     // Check only the static value. A dynamic value is validated by the broker that it applies to.
-    if let Some(problem) = unknown_cordon(&dirs, &cordoned_at_start(settings)) {
+    if let Some(problem) = unknown_cordoned_dir(&dirs, &cordoned_at_start(settings)) {
         return Err(conflict(settings, CORDONED, problem));
     }
     Ok((dirs.remove(0), dirs))
@@ -53,7 +53,7 @@ fn find_overlap(dirs: &[PathBuf]) -> Option<String> {
 }
 
 /// With a single log directory, any name refers to that directory.
-fn unknown_cordon(dirs: &[PathBuf], names: &[String]) -> Option<String> {
+fn unknown_cordoned_dir(dirs: &[PathBuf], names: &[String]) -> Option<String> {
     let is_unknown = |name: &&String| dirs.len() > 1 && !dirs.iter().any(|dir| names_dir(name, dir));
     let unknown = names.iter().filter(|name| !name.is_empty()).find(is_unknown)?;
     Some(format!(
@@ -81,6 +81,6 @@ impl BrokerConfig {
             .cloned()
             .collect();
         let names: Vec<_> = value.split(',').map(|name| name.trim().to_owned()).collect();
-        unknown_cordon(&dirs, &names)
+        unknown_cordoned_dir(&dirs, &names)
     }
 }

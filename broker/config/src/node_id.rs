@@ -27,7 +27,7 @@ pub(super) fn is_given(settings: &Settings) -> bool {
 
 /// Warns if the settings ask for a generated id. Old Kafka releases generated ids, and current releases reject such a
 /// file.
-pub(super) fn warning(settings: &Settings) -> Option<String> {
+pub(super) fn generated_id_warning(settings: &Settings) -> Option<String> {
     let name = NAMES.iter().rfind(|name| settings.origin(name).layer() > 0)?;
     (!is_given(settings)).then(|| {
         format!(

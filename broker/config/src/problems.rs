@@ -24,7 +24,7 @@ impl fmt::Display for Problems {
 impl std::error::Error for Problems {}
 
 /// Properties that are validated together. If one is invalid, the rest are dropped too, to avoid follow-on errors.
-const RELATED: [&[&str]; 6] = [
+const RELATED_PROPERTY_GROUPS: [&[&str]; 6] = [
     &[
         "advertised.listeners",
         "controller.listener.names",
@@ -51,7 +51,7 @@ impl BrokerConfig {
         let mut warnings = Vec::new();
         for (name, problem) in found {
             drop_with_related(&mut settings, &name);
-            match remote::tolerates(&settings, &problem) {
+            match remote::is_tolerated_error(&settings, &problem) {
                 true => warnings.push(format!("{problem}; the default applies")),
                 false => problems.push(problem),
             }
@@ -91,7 +91,7 @@ fn offending_property(settings: &Settings, problem: &ConfigError) -> Option<Stri
 
 fn drop_with_related(settings: &mut Settings, name: &str) {
     settings.forget(name);
-    for related in RELATED.iter().filter(|related| related.contains(&name)) {
+    for related in RELATED_PROPERTY_GROUPS.iter().filter(|related| related.contains(&name)) {
         related.iter().for_each(|name| settings.forget(name));
     }
 }

@@ -45,7 +45,7 @@ impl Reloadable {
 
     /// Attaches reload sources to a listener's properties, unless a higher-precedence, dynamic or listener-specific
     /// value overrides them.
-    pub(super) fn attach(&self, settings: &Settings, listener: &str, properties: &mut Properties) {
+    pub(super) fn attach_reload_sources(&self, settings: &Settings, listener: &str, properties: &mut Properties) {
         let (prefix, names) = (format!("listener.name.{listener}."), settings.names());
         let short_names: Vec<_> = properties.iter().map(|(name, _)| name.to_owned()).collect();
         for short in short_names {

@@ -61,7 +61,7 @@ impl RemoteConfig {
 
 /// Whether an invalid value causes only a warning at startup. Kafka's tiering settings matter only if tiering is
 /// enabled, and Kafka 3.9 uses -1 for a thread pool's default size.
-pub(super) fn tolerates(settings: &Settings, problem: &ConfigError) -> bool {
+pub(super) fn is_tolerated_error(settings: &Settings, problem: &ConfigError) -> bool {
     const PREFIXES: [&str; 4] = [
         "remote.",
         "log.remote.",

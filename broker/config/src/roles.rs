@@ -25,7 +25,7 @@ const TOPIC_DEFAULTS: [&str; 13] = [
     "transaction.state.log.segment.bytes",
 ];
 
-pub(super) fn configured(settings: &Settings) -> Roles {
+pub(super) fn configured_roles(settings: &Settings) -> Roles {
     let roles = settings.list(ROLES);
     match &roles[..] {
         [first, others @ ..] if others.iter().all(|other| other == first) => Roles::named(first),
@@ -35,8 +35,8 @@ pub(super) fn configured(settings: &Settings) -> Roles {
 
 /// Kafka rejects a broker-only node in the voter list. Weir only warns: earlier releases ignored the role, so existing
 /// clusters rely on the node's vote.
-pub(super) fn warning(settings: &Settings, cluster: &ClusterConfig) -> Option<String> {
-    (configured(settings) != cluster.roles).then(|| {
+pub(super) fn role_mismatch_warning(settings: &Settings, cluster: &ClusterConfig) -> Option<String> {
+    (configured_roles(settings) != cluster.roles).then(|| {
         format!(
             "{}: {ROLES} is broker, but this node is one of the listed voters, so it is a controller too. Set \
              {ROLES}=broker,controller, or remove it from the list",
@@ -46,7 +46,7 @@ pub(super) fn warning(settings: &Settings, cluster: &ClusterConfig) -> Option<St
 }
 
 /// The roles, voter list and topic defaults that the node reports to the controller.
-pub(super) fn declaration(settings: &Settings, roles: Roles, list: &[super::Founder]) -> Declaration {
+pub(super) fn role_declaration(settings: &Settings, roles: Roles, list: &[super::Founder]) -> Declaration {
     let mut declaration = Declaration::new(roles);
     for entry in list {
         match entry.id {

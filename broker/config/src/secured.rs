@@ -66,7 +66,7 @@ pub fn of_listener(settings: &Settings, listener: &str, protocol: Protocol) -> P
 
 /// Rejects a custom principal builder. Ignoring it would change principal names, so ACLs would apply to the wrong
 /// users.
-pub(super) fn check_principals(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
+pub(super) fn reject_custom_principal_builder(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
     let secured = listeners
         .iter()
         .filter(|listener| listener.protocol != Protocol::Plaintext);
@@ -119,7 +119,7 @@ fn is_secret(name: &str) -> bool {
 }
 
 /// Rejects a secret with an unresolved reference, unless it cannot be used to authenticate.
-pub(super) fn check_secrets(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
+pub(super) fn reject_unresolved_secrets(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
     if !listeners.iter().any(|listener| listener.protocol.has_sasl()) {
         return Ok(());
     }
@@ -133,7 +133,7 @@ pub(super) fn check_secrets(settings: &Settings, listeners: &[Listener]) -> Resu
 }
 
 /// Warns about each secret that is passed on the command line.
-pub(super) fn warnings(settings: &Settings) -> Vec<String> {
+pub(super) fn command_line_secret_warnings(settings: &Settings) -> Vec<String> {
     let shown = settings
         .set_at_start()
         .filter(|(name, _, origin)| **origin == Origin::Set && is_secret(name));

@@ -1,14 +1,14 @@
 //! Reads and validates the settings for record delivery to share groups.
 
 use super::ConfigError;
-use super::consumer_groups::bounded;
+use super::consumer_groups::read_bounded_setting;
 use super::settings::{Origin, Settings};
 use node::metadata::topic_name::validate_topic_name;
 use weir_coordinator::group::Family;
 use weir_coordinator::share::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rules, ShareConfig};
 
 pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
-    let bounded = |rest| bounded(settings, Family::Share, rest).map(|it| it.default_ms);
+    let bounded = |rest| read_bounded_setting(settings, Family::Share, rest).map(|it| it.default_ms);
     let short = |value: i32| i16::try_from(value).expect("the table bounds it");
     Ok(ShareConfig {
         rules: Rules {
@@ -24,7 +24,7 @@ pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
 }
 
 /// Validates a share group's string-valued properties.
-pub(super) fn check_text(name: &str, text: &str, origin: &Origin) -> Result<(), ConfigError> {
+pub(super) fn validate_string_property(name: &str, text: &str, origin: &Origin) -> Result<(), ConfigError> {
     let problem = match (name, text.trim()) {
         (OFFSET_RESET, text) if OffsetReset::parse(text).is_none() => {
             format!("{name} needs a duration in days, hours, minutes and seconds, such as by_duration:P1DT12H")

@@ -17,7 +17,12 @@ pub(super) fn listeners_take_precedence(listeners: &Origin, advertised: &Origin)
 }
 
 /// Whether an advertised address has the port of the overridden listener with the same name and source.
-pub(super) fn matches_overridden(settings: &Settings, advertised: &Origin, name: &str, address: &HostPort) -> bool {
+pub(super) fn has_overridden_listener_port(
+    settings: &Settings,
+    advertised: &Origin,
+    name: &str,
+    address: &HostPort,
+) -> bool {
     let same_layer = settings.hidden().iter().rfind(|hidden| {
         let is_same_layer = hidden.origin.layer() == advertised.layer();
         // Listeners derived from `KAFKA_ADVERTISED_LISTENERS` always have the same ports, so a match proves nothing.

@@ -26,7 +26,7 @@ pub(super) fn startup_error(settings: &Settings, node_id: i32, local: LocalAddre
         ([], [server, ..]) if is_another_node(settings, node_id, &server.parse().ok()?, local) => {
             (BOOTSTRAP, format!("names only {server}, which is another node"))
         }
-        ([], []) => (ZOOKEEPER, shared_zookeeper(settings, node_id)?),
+        ([], []) => (ZOOKEEPER, shared_zookeeper_evidence(settings, node_id)?),
         _ => return None,
     };
     Some(format!(
@@ -66,7 +66,7 @@ fn addresses(listeners: &[String]) -> Vec<HostPort> {
 
 /// Evidence that other brokers share the ZooKeeper. Kafka's old single-broker samples have one ZooKeeper and broker id
 /// 0 or 1.
-fn shared_zookeeper(settings: &Settings, node_id: i32) -> Option<String> {
+fn shared_zookeeper_evidence(settings: &Settings, node_id: i32) -> Option<String> {
     let zookeepers = settings.text(ZOOKEEPER).filter(|text| !text.is_empty())?;
     let evidence = match REPLICA_COUNTS.into_iter().find(|name| settings.int(name) > 1) {
         _ if node_id > 1 => format!("this is node {node_id}"),

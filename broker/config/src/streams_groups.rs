@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::ConfigError;
-use super::consumer_groups::timing;
+use super::consumer_groups::read_group_timing;
 use super::error::conflict;
 use super::settings::{Origin, Settings};
 use weir_coordinator::group::{Family, StreamsConfig};
 
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<StreamsConfig, ConfigError> {
-    let timing = timing(settings, Family::Streams, node_id)?;
+    let timing = read_group_timing(settings, Family::Streams, node_id)?;
     let [name, max] = [
         "group.streams.num.standby.replicas",
         "group.streams.max.standby.replicas",

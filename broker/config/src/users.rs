@@ -53,7 +53,7 @@ impl UsersConfig {
             max_tokens: settings.count("weir.max.delegation.tokens"),
         });
         Ok(UsersConfig {
-            initial: initial(settings).map_err(|problem| conflict(settings, INITIAL_USERS, problem))?,
+            initial: parse_initial_users(settings).map_err(|problem| conflict(settings, INITIAL_USERS, problem))?,
             admin: text("weir.admin.user"),
             admin_password_file: text("weir.admin.password.file").map(PathBuf::from),
             max_users: settings.count("weir.max.users"),
@@ -70,7 +70,7 @@ impl UsersConfig {
     }
 }
 
-fn initial(settings: &Settings) -> Result<Properties, String> {
+fn parse_initial_users(settings: &Settings) -> Result<Properties, String> {
     let text = settings.text(INITIAL_USERS).unwrap_or_default();
     let users = parse_options(&text).map_err(|error| format!("invalid value for {INITIAL_USERS}: {error}"))?;
     if users

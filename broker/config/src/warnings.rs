@@ -12,8 +12,11 @@ use super::{Value, secured};
 pub(super) fn ignored_settings(settings: &Settings) -> Vec<String> {
     let mut groups: BTreeMap<(String, &str), Vec<(&Origin, &str)>> = BTreeMap::new();
     for (name, value, origin) in settings.set_at_start() {
-        if let Some(reason) = reason(settings, name, value) {
-            groups.entry((label(origin), reason)).or_default().push((origin, name));
+        if let Some(reason) = no_effect_reason(settings, name, value) {
+            groups
+                .entry((origin_label(origin), reason))
+                .or_default()
+                .push((origin, name));
         }
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
@@ -27,7 +30,7 @@ pub(super) fn ignored_settings(settings: &Settings) -> Vec<String> {
         .collect()
 }
 
-fn reason(settings: &Settings, name: &str, value: &Value) -> Option<&'static str> {
+fn no_effect_reason(settings: &Settings, name: &str, value: &Value) -> Option<&'static str> {
     // An invalid value is stored as `Null`.
     let differs = |property: &Property| *value == Value::Null || *value != property.default_value();
     match properties::find_broker_name(name) {
@@ -42,7 +45,7 @@ fn reason(settings: &Settings, name: &str, value: &Value) -> Option<&'static str
     }
 }
 
-fn label(origin: &Origin) -> String {
+fn origin_label(origin: &Origin) -> String {
     match origin {
         Origin::File { name, .. } => name.clone(),
         Origin::Environment(_) => "environment".to_owned(),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::group::records::share_group::ShareValue;
-use crate::group::records::{ConsumerValue, GroupMetadata, Key, Part, read_key, read_offset_value};
+use crate::group::records::{ConsumerValue, GroupMetadata, GroupRecordKey, Key, read_key, read_offset_value};
 use crate::machine::RecordError;
 use crate::share::state::{self, Span};
 use crate::transaction::record;
@@ -84,7 +84,7 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
         (
             Ok(Some(Key::Part {
                 group,
-                part: Part::Share(part),
+                part: GroupRecordKey::Share(part),
             })),
             value,
         ) => {
@@ -94,24 +94,27 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
         (
             Ok(Some(Key::Part {
                 group,
-                part: Part::Streams(part),
+                part: GroupRecordKey::Streams(part),
             })),
             value,
         ) => {
-            let what = describe(value.map(|value| part.read(value)), |it| it.to_string());
+            let what = describe(value.map(|value| part.decode_for_display(value)), |it| it.to_string());
             format!("streams group {group:?}, {part}: {what}")
         }
         (Ok(Some(Key::Part { group, part })), value) => {
             let decoded = value.map(|value| ConsumerValue::decode(&part, value));
             let what = describe(decoded, |it| it.map_or("not decoded".to_owned(), |it| it.to_string()));
             let of = match part {
-                Part::Epoch | Part::Classic | Part::Share(_) | Part::Streams(_) => String::new(),
-                Part::TargetEpoch => ", targets".to_owned(),
-                Part::Topics => ", topics".to_owned(),
-                Part::Member(id) => format!(", member {id:?}"),
-                Part::Target(id) => format!(", target of {id:?}"),
-                Part::Current(id) => format!(", assignment of {id:?}"),
-                Part::Regex(regex) => format!(", regular expression {regex:?}"),
+                GroupRecordKey::Epoch
+                | GroupRecordKey::Classic
+                | GroupRecordKey::Share(_)
+                | GroupRecordKey::Streams(_) => String::new(),
+                GroupRecordKey::TargetEpoch => ", targets".to_owned(),
+                GroupRecordKey::Topics => ", topics".to_owned(),
+                GroupRecordKey::Member(id) => format!(", member {id:?}"),
+                GroupRecordKey::Target(id) => format!(", target of {id:?}"),
+                GroupRecordKey::Current(id) => format!(", assignment of {id:?}"),
+                GroupRecordKey::Regex(regex) => format!(", regular expression {regex:?}"),
             };
             format!("consumer group {group:?}{of}: {what}")
         }

@@ -73,7 +73,7 @@ impl TableAuthorizer {
     }
 
     /// See [`Access::is_stale_for`].
-    pub(super) fn is_stale_for(&self, caller: &Caller) -> bool {
+    pub(super) fn has_stale_acls_for(&self, caller: &Caller) -> bool {
         self.access.is_stale_for(caller.info())
     }
 

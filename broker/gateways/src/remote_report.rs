@@ -88,7 +88,9 @@ pub(crate) fn for_node(node: &Node) -> RemoteReport {
         if let Some(epoch) = partition.leader_epoch() {
             // The setting may be off already, while the remote log is still there.
             let tiered = report.topics.entry(name.to_owned()).or_insert_with(|| topic(name));
-            tiered.reported.insert(index, tiers(id, epoch, partition, &status));
+            tiered
+                .reported
+                .insert(index, partition_tier_status(id, epoch, partition, &status));
         }
     }
     report.faults.extend(faults.into_values());
@@ -100,7 +102,7 @@ fn tiered_topics(image: &Image) -> impl Iterator<Item = &str> {
     topics.filter_map(|(name, overrides)| says_tiered(overrides).then_some(name))
 }
 
-fn tiers(leader: i32, leader_epoch: i32, partition: &Partition, status: &RemoteStatus) -> Tiers {
+fn partition_tier_status(leader: i32, leader_epoch: i32, partition: &Partition, status: &RemoteStatus) -> Tiers {
     let remote_end = status.pointer.filter(|it| it.has_uploaded).map(|it| it.end());
     let remote_bytes = status.pointer.map_or(0, |it| it.all.bytes);
     Tiers {

@@ -24,11 +24,11 @@ pub async fn balance_finding(cluster: &Cluster, facts: &Facts) -> Option<Finding
     Some(Finding {
         severity: Severity::Warning,
         broker: None,
-        ..broker_problem("unbalanced", 0, detail(&preview), step)
+        ..broker_problem("unbalanced", 0, describe_imbalance(&preview), step)
     })
 }
 
-fn detail(preview: &Preview) -> String {
+fn describe_imbalance(preview: &Preview) -> String {
     let is_active = |broker: &&BrokerChange| broker.state == "active";
     let range = |of: fn(&Share) -> u64, show: fn(u64) -> String| {
         let all = || preview.brokers.iter().filter(is_active).map(|it| of(&it.before));

@@ -11,13 +11,13 @@ use crate::status::{NodeStatus, RelayedLink, Status};
 use crate::{Facts, advice, human_bytes};
 
 /// A disk with less free space is full, whatever its size. Weir rejects writes below half of this.
-const FULL_BYTES: u64 = 128 << 20;
+const MIN_FREE_DISK_BYTES: u64 = 128 << 20;
 /// A disk is also full if its free space is below both this percentage and this many bytes.
-const FULL_THRESHOLD: (u64, u64) = (1, 1 << 30);
+const DISK_FULL_THRESHOLD: (u64, u64) = (1, 1 << 30);
 /// The percentage and bytes below which free space is low.
-const LOW_THRESHOLD: (u64, u64) = (10, 10 << 30);
+const LOW_DISK_THRESHOLD: (u64, u64) = (10, 10 << 30);
 /// If more topics share one cause, their findings are collapsed into one line.
-const MAX_UNGROUPED: usize = 4;
+const MAX_UNGROUPED_FINDINGS: usize = 4;
 const MAX_PARTITIONS_SHOWN: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -86,7 +86,9 @@ pub fn group_by_cause(findings: &[Finding]) -> Vec<(String, &Finding)> {
         by_cause.entry(key(finding)).or_default().push(finding);
     }
     let lines = findings.iter().filter_map(|finding| {
-        let all = by_cause.get(&key(finding)).filter(|all| all.len() > MAX_UNGROUPED);
+        let all = by_cause
+            .get(&key(finding))
+            .filter(|all| all.len() > MAX_UNGROUPED_FINDINGS);
         let Some(all) = all else {
             return Some((finding.subject(), finding));
         };
@@ -273,9 +275,9 @@ fn check_disks(disks: &Disks) -> Vec<Finding> {
         let is_below = |(percent, bytes): (u64, u64)| free < total / 100 * percent && free < bytes;
         let step = "free up disk space: lower retention.ms or retention.bytes of large topics (`weir topic list`), or enlarge the disk";
         let detail = format!("{} of {} free", human_bytes(free), human_bytes(total));
-        if free < FULL_BYTES || is_below(FULL_THRESHOLD) {
+        if free < MIN_FREE_DISK_BYTES || is_below(DISK_FULL_THRESHOLD) {
             note(Severity::Problem, "disk_full", detail, step);
-        } else if is_below(LOW_THRESHOLD) {
+        } else if is_below(LOW_DISK_THRESHOLD) {
             note(Severity::Warning, "disk_low", detail, step);
         }
     }

@@ -7,7 +7,7 @@
 //! 0 and continues with full fetches. A session that grows too large ends with FETCH_SESSION_ID_NOT_FOUND.
 //!
 //! As in Kafka, unknown partitions stay in the session and appear in every response, because the consumer does not
-//! resend them and they may be created later. A request with a session may name at most [`MAX_UNKNOWN`] of them. For a
+//! resend them and they may be created later. A request with a session may name at most [`MAX_UNKNOWN_PARTITIONS`] of them. For a
 //! duplicated partition the last entry wins, as in Kafka.
 
 use std::collections::HashMap;
@@ -35,7 +35,7 @@ pub const FINAL_EPOCH: i32 = -1;
 const MIN_EVICTION_MS: u64 = 120_000;
 
 /// The maximum number of unknown partitions in a request that creates or extends a session.
-const MAX_UNKNOWN: usize = 1_000;
+const MAX_UNKNOWN_PARTITIONS: usize = 1_000;
 
 /// A partition, by topic name or (Fetch v13 on) by id.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -75,7 +75,7 @@ pub struct Session {
     next_epoch: i32,
     uses_topic_ids: bool,
     last_used_ms: u64,
-    /// The number of partitions included in [`Totals::partitions`].
+    /// The number of partitions included in [`SessionCacheTotals::partitions`].
     counted: usize,
     /// Set on removal, so that a request that still holds the session cannot add to it.
     is_closed: bool,
@@ -110,11 +110,11 @@ pub struct FetchSessions {
     /// An incremental fetch needs only this map, unless its partition count changes.
     sessions: DashMap<i32, Arc<Mutex<Session>>>,
     /// Locked to add, remove or recount a session, so that the limits hold. Acquire it before a session's lock.
-    totals: Mutex<Totals>,
+    totals: Mutex<SessionCacheTotals>,
 }
 
 #[derive(Debug, Default)]
-struct Totals {
+struct SessionCacheTotals {
     /// The total over all sessions.
     partitions: usize,
     evicted: u64,
@@ -186,7 +186,7 @@ impl FetchSessions {
             if !is_small {
                 self.limits.reached(Limit::MaxFetchSessionPartitions);
             }
-            let fits = is_small && has_few_unknown(&requested, &exists);
+            let fits = is_small && within_unknown_partition_limit(&requested, &exists);
             let session = fits.then(|| self.create(&requested, uses_topic_ids, now_ms, new_id));
             return Ok(Fetching {
                 session: session.flatten(),
@@ -208,14 +208,14 @@ impl FetchSessions {
         let found = self.sessions.get(&id).map(|session| session.clone());
         let found = found.ok_or(ResponseError::FetchSessionIdNotFound)?;
         let mut session = found.lock();
-        session.check(request, uses_topic_ids)?;
+        session.validate_request(request, uses_topic_ids)?;
         let named = partitions_of(request);
-        let mut fits = has_few_unknown(&named, &exists);
-        let requested = session.advance(request, named, now_ms);
+        let mut fits = within_unknown_partition_limit(&named, &exists);
+        let requested = session.apply_incremental_fetch(request, named, now_ms);
         let is_unchanged = session.partitions.len() == session.counted;
         drop(session);
         if !is_unchanged {
-            let has_room = self.totals.lock().recount(&found, self.max_partitions);
+            let has_room = self.totals.lock().recount_partitions(&found, self.max_partitions);
             if !has_room {
                 self.limits.reached(Limit::MaxFetchSessionPartitions);
             }
@@ -254,7 +254,7 @@ impl FetchSessions {
 
     fn remove(&self, id: i32) {
         if id != 0 {
-            self.remove_from(&mut self.totals.lock(), id);
+            self.remove_and_update_totals(&mut self.totals.lock(), id);
         }
     }
 
@@ -282,7 +282,9 @@ impl FetchSessions {
             last_used_ms: now_ms,
             ..Session::default()
         };
-        requested.iter().for_each(|requested| session.put(requested.clone()));
+        requested
+            .iter()
+            .for_each(|requested| session.upsert_partition(requested.clone()));
         session.counted = session.partitions.len();
         totals.partitions += session.counted;
         let session = Arc::new(Mutex::new(session));
@@ -295,7 +297,7 @@ impl FetchSessions {
         }
     }
 
-    fn remove_from(&self, totals: &mut Totals, id: i32) {
+    fn remove_and_update_totals(&self, totals: &mut SessionCacheTotals, id: i32) {
         if let Some((_, session)) = self.sessions.remove(&id) {
             let mut session = session.lock();
             session.is_closed = true;
@@ -304,12 +306,12 @@ impl FetchSessions {
     }
 
     /// Evicts the least recently used session, if it has been idle long enough.
-    fn evict(&self, totals: &mut Totals, now_ms: u64) -> bool {
+    fn evict(&self, totals: &mut SessionCacheTotals, now_ms: u64) -> bool {
         let sessions = self.sessions.iter();
         let oldest = sessions.map(|entry| (entry.lock().last_used_ms, *entry.key())).min();
         match oldest {
             Some((used, id)) if now_ms.saturating_sub(used) >= MIN_EVICTION_MS => {
-                self.remove_from(totals, id);
+                self.remove_and_update_totals(totals, id);
                 totals.evicted += 1;
                 true
             }
@@ -318,13 +320,13 @@ impl FetchSessions {
     }
 }
 
-fn has_few_unknown(requested: &[PartitionRequest], exists: impl Fn(&FetchKey) -> bool) -> bool {
-    requested.iter().filter(|requested| !exists(&requested.key)).count() <= MAX_UNKNOWN
+fn within_unknown_partition_limit(requested: &[PartitionRequest], exists: impl Fn(&FetchKey) -> bool) -> bool {
+    requested.iter().filter(|requested| !exists(&requested.key)).count() <= MAX_UNKNOWN_PARTITIONS
 }
 
-impl Totals {
+impl SessionCacheTotals {
     /// Updates the total for a session. Returns `false` if the session has grown beyond a limit.
-    fn recount(&mut self, session: &Mutex<Session>, max_partitions: usize) -> bool {
+    fn recount_partitions(&mut self, session: &Mutex<Session>, max_partitions: usize) -> bool {
         let mut session = session.lock();
         let (before, after) = (session.counted, session.partitions.len());
         if session.is_closed || before == after {
@@ -337,7 +339,7 @@ impl Totals {
 }
 
 impl Session {
-    fn put(&mut self, requested: PartitionRequest) {
+    fn upsert_partition(&mut self, requested: PartitionRequest) {
         match self.partitions.get_mut(&requested.key) {
             Some((known, _)) => *known = requested,
             None => {
@@ -347,7 +349,7 @@ impl Session {
         }
     }
 
-    fn check(&self, request: &FetchRequest, uses_topic_ids: bool) -> Result<(), ResponseError> {
+    fn validate_request(&self, request: &FetchRequest, uses_topic_ids: bool) -> Result<(), ResponseError> {
         if self.is_closed {
             Err(ResponseError::FetchSessionIdNotFound)
         } else if request.session_epoch != self.next_epoch {
@@ -359,7 +361,12 @@ impl Session {
         }
     }
 
-    fn advance(&mut self, request: &FetchRequest, named: Vec<PartitionRequest>, now_ms: u64) -> Vec<PartitionRequest> {
+    fn apply_incremental_fetch(
+        &mut self,
+        request: &FetchRequest,
+        named: Vec<PartitionRequest>,
+        now_ms: u64,
+    ) -> Vec<PartitionRequest> {
         self.next_epoch = if self.next_epoch == i32::MAX {
             1
         } else {
@@ -367,7 +374,7 @@ impl Session {
         };
         self.last_used_ms = now_ms;
         for requested in named {
-            self.put(requested);
+            self.upsert_partition(requested);
         }
         // As in Kafka, removals come last, so a partition that is both named and forgotten is removed.
         for forgotten in &request.forgotten_topics_data {

@@ -68,7 +68,7 @@ impl Level {
         }
     }
 
-    fn filter(self) -> LevelFilter {
+    fn to_level_filter(self) -> LevelFilter {
         match self {
             Level::Off | Level::Fatal => LevelFilter::OFF,
             Level::Error => LevelFilter::ERROR,
@@ -79,7 +79,7 @@ impl Level {
         }
     }
 
-    fn of_filter(filter: LevelFilter) -> Self {
+    fn from_level_filter(filter: LevelFilter) -> Self {
         match filter {
             LevelFilter::OFF => Level::Off,
             LevelFilter::ERROR => Level::Error,
@@ -145,7 +145,10 @@ impl Loggers {
     pub fn levels(&self) -> Vec<(String, Level)> {
         let levels = self.levels.lock();
         let root = std::iter::once((ROOT.to_owned(), levels.root));
-        let modules = levels.modules.keys().map(|name| (name.clone(), levels.effective(name)));
+        let modules = levels
+            .modules
+            .keys()
+            .map(|name| (name.clone(), levels.effective_level(name)));
         let mut all: Vec<_> = modules.chain(root).collect();
         all.sort_by(|one, other| one.0.cmp(&other.0));
         all
@@ -156,7 +159,7 @@ impl Loggers {
         let mut levels = self.levels.lock();
         let mut altered = levels.clone();
         for (name, change) in changes {
-            altered.change(name, *change)?;
+            altered.change_level(name, *change)?;
         }
         if !validate_only {
             (self.apply)(&altered.directives());
@@ -178,7 +181,7 @@ impl Levels {
         for directive in directives {
             is_empty = false;
             if let Ok(filter) = directive.parse::<LevelFilter>() {
-                levels.root = Level::of_filter(filter);
+                levels.root = Level::from_level_filter(filter);
                 continue;
             }
             let (module, level) = directive.split_once('=').unwrap_or((directive, "trace"));
@@ -187,7 +190,9 @@ impl Levels {
                 .all(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(&byte));
             match level.parse::<LevelFilter>() {
                 Ok(filter) if is_module && module != ROOT => {
-                    levels.modules.insert(module.to_owned(), Some(Level::of_filter(filter)));
+                    levels
+                        .modules
+                        .insert(module.to_owned(), Some(Level::from_level_filter(filter)));
                 }
                 _ => levels.others.push(directive.to_owned()),
             }
@@ -198,7 +203,7 @@ impl Levels {
         levels
     }
 
-    fn change(&mut self, name: &str, change: Change<'_>) -> Result<(), LoggerError> {
+    fn change_level(&mut self, name: &str, change: Change<'_>) -> Result<(), LoggerError> {
         if change == Change::OfList {
             return Err(LoggerError::NotAList);
         }
@@ -226,7 +231,7 @@ impl Levels {
     }
 
     /// A module's own level, or that of its nearest ancestor.
-    fn effective(&self, module: &str) -> Level {
+    fn effective_level(&self, module: &str) -> Level {
         let mut module = module;
         loop {
             if let Some(level) = self.modules.get(module).copied().flatten() {
@@ -241,8 +246,8 @@ impl Levels {
 
     fn directives(&self) -> String {
         let modules = self.modules.iter().filter_map(|(name, level)| Some((name, (*level)?)));
-        let modules = modules.map(|(name, level)| format!("{name}={}", level.filter()));
-        let all: Vec<String> = std::iter::once(self.root.filter().to_string())
+        let modules = modules.map(|(name, level)| format!("{name}={}", level.to_level_filter()));
+        let all: Vec<String> = std::iter::once(self.root.to_level_filter().to_string())
             .chain(modules)
             .chain(self.others.iter().cloned())
             .collect();

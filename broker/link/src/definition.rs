@@ -111,7 +111,7 @@ impl Definition {
     }
 
     /// Client options for the source. Rereads key and certificate files on each call.
-    pub(crate) fn options(&self) -> Result<Options, String> {
+    pub(crate) fn source_client_options(&self) -> Result<Options, String> {
         Ok(Options {
             bootstrap: self.bootstrap.clone(),
             timeout: SOURCE_TIMEOUT,

@@ -6,10 +6,10 @@ use node::watchdog::{Pending, Work};
 
 use crate::links::Link;
 
-const COPY: Work = work("link LINK is not copying records");
-const ROUND: Work = work("link LINK cannot synchronize with its source");
-const TOPIC: Work = work("link LINK cannot keep the topic the same as at the source");
-const GROUPS: Work = work("link LINK cannot copy group offsets");
+const COPY: Work = link_stall_work("link LINK is not copying records");
+const RECONCILE_ROUND: Work = link_stall_work("link LINK cannot synchronize with its source");
+const TOPIC_SYNC: Work = link_stall_work("link LINK cannot keep the topic the same as at the source");
+const GROUP_OFFSET_SYNC: Work = link_stall_work("link LINK cannot copy group offsets");
 
 /// A round over many topics and groups, with the pause after it, may take this long.
 const MAX_ROUND_MS: u64 = 120_000;
@@ -18,7 +18,7 @@ const RETRY_MS: u64 = crate::reconciler::INTERVAL.as_millis() as u64;
 /// With `max.rate`, the copier pauses after a batch, which may be about this large.
 const BATCH_BYTES: u64 = 1 << 20;
 
-const fn work(symptom: &'static str) -> Work {
+const fn link_stall_work(symptom: &'static str) -> Work {
     Work {
         kind: "link_stalled",
         symptom,
@@ -51,13 +51,13 @@ impl Link {
             .or_else(|| self.relayed.lock().clone())
             .unwrap_or_default();
         if survey.failure.is_some() || survey.age_ms > MAX_ROUND_MS {
-            add(ROUND.at(0).failing(), None);
+            add(RECONCILE_ROUND.at(0).failing(), None);
         }
         if survey.has_failed_groups {
-            add(GROUPS.at(0).after(RETRY_MS).failing(), None);
+            add(GROUP_OFFSET_SYNC.at(0).after(RETRY_MS).failing(), None);
         }
         for (topic, _) in survey.topics.iter().filter(|(_, it)| it.problem.is_some()) {
-            add(TOPIC.at(0).after(RETRY_MS).failing(), Some(topic));
+            add(TOPIC_SYNC.at(0).after(RETRY_MS).failing(), Some(topic));
         }
         all
     }

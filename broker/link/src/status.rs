@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::report::{Comparison, MirrorProgress, Report, TopicComparison};
 
 /// The source's producers count as stopped after this long without new records.
-pub(crate) const MIN_IDLE_MS: u64 = 3_000;
+pub(crate) const MIN_SOURCE_IDLE_MS: u64 = 3_000;
 /// Maximum number of names listed in a message.
 const MAX_NAMES: usize = 3;
 
@@ -64,7 +64,7 @@ impl Status {
             topics: topics.collect(),
             groups: comparison.groups,
             rules: comparison.rules,
-            obstacles: obstacles(comparison, reports),
+            obstacles: promotion_blockers(comparison, reports),
             differences: comparison.differences.clone(),
             is_released: comparison.failure.is_none()
                 && comparison.topics.is_empty()
@@ -86,7 +86,7 @@ pub(crate) fn merged_progress<'a>(reports: impl IntoIterator<Item = &'a Report>,
 }
 
 /// The most serious reason why a topic is not ready for promotion.
-fn topic_obstacle(found: &TopicComparison, progress: &MirrorProgress) -> Option<&'static str> {
+fn topic_promotion_blocker(found: &TopicComparison, progress: &MirrorProgress) -> Option<&'static str> {
     if found.is_in_doubt {
         Some("deletions may have been missed")
     } else if found.problem.is_some() || progress.problem.is_some() {
@@ -102,24 +102,24 @@ fn topic_obstacle(found: &TopicComparison, progress: &MirrorProgress) -> Option<
     }
 }
 
-fn obstacles(comparison: &Comparison, reports: &[Report]) -> Vec<String> {
+fn promotion_blockers(comparison: &Comparison, reports: &[Report]) -> Vec<String> {
     if let Some(failure) = &comparison.failure {
         return vec![failure.clone()];
     }
     let mut flawed = std::collections::BTreeMap::<_, Vec<&str>>::new();
     for (name, found) in &comparison.topics {
-        if let Some(flaw) = topic_obstacle(found, &merged_progress(reports, name)) {
+        if let Some(flaw) = topic_promotion_blocker(found, &merged_progress(reports, name)) {
             flawed.entry(flaw).or_default().push(name);
         }
     }
     let flawed = flawed
         .iter()
-        .map(|(flaw, names)| format!("{flaw}: {}", abbreviate(names)));
+        .map(|(flaw, names)| format!("{flaw}: {}", abbreviate_list(names)));
     let mut obstacles: Vec<String> = flawed.chain(comparison.obstacles.iter().cloned()).collect();
     if comparison.topics.is_empty() {
         obstacles.push("no source topic matches the patterns and is visible to the link".to_owned());
-    } else if comparison.quiet_ms < MIN_IDLE_MS {
-        let seconds = MIN_IDLE_MS / 1000;
+    } else if comparison.quiet_ms < MIN_SOURCE_IDLE_MS {
+        let seconds = MIN_SOURCE_IDLE_MS / 1000;
         obstacles.push(format!(
             "the source has not been idle for {seconds} s: stop its producers"
         ));
@@ -128,7 +128,7 @@ fn obstacles(comparison: &Comparison, reports: &[Report]) -> Vec<String> {
 }
 
 /// Formats a list as its first few names, followed by "and N more".
-pub(crate) fn abbreviate(names: &[impl AsRef<str>]) -> String {
+pub(crate) fn abbreviate_list(names: &[impl AsRef<str>]) -> String {
     let named: Vec<&str> = names.iter().take(MAX_NAMES).map(AsRef::as_ref).collect();
     match names.len() - named.len() {
         0 => named.join(", "),

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 /// The link's name.
 pub(crate) const LINK: &str = "weir.link";
-/// Identifies the source topic: see [`origin`].
+/// Identifies the source topic: see [`source_identity`].
 pub(crate) const SOURCE: &str = "weir.link.source";
 /// The reason why mirroring was stopped.
 pub(crate) const STOPPED: &str = "weir.link.stopped";
@@ -19,7 +19,7 @@ pub(crate) fn topics_of<'a>(image: &'a Image, link: &'a str) -> impl Iterator<It
 }
 
 /// Identifies a source topic by its cluster id and, if it has one, its topic id.
-pub(crate) fn origin(cluster_id: &str, topic_id: Uuid) -> String {
+pub(crate) fn source_identity(cluster_id: &str, topic_id: Uuid) -> String {
     match topic_id.is_nil() {
         true => format!("{cluster_id}/"),
         false => format!("{cluster_id}/{}", node::topic_id::encode(topic_id)),
@@ -27,7 +27,7 @@ pub(crate) fn origin(cluster_id: &str, topic_id: Uuid) -> String {
 }
 
 /// Fails unless these settings belong to a mirror of `origin`. Tolerates a source that has gained topic ids since.
-pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), String> {
+pub(crate) fn check_source_identity(settings: &Overrides, origin: &str) -> Result<(), String> {
     let stored = settings
         .get(SOURCE)
         .map_or("", |it| it.trim_end_matches(UNVERIFIED_SUFFIX));
@@ -42,7 +42,7 @@ pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), Str
 /// Whether a topic with these settings is known to be this link's copy of `origin`, and has not been stopped.
 pub(crate) fn is_mirror(settings: &Overrides, link: &str, origin: &str) -> bool {
     settings.get(LINK).is_some_and(|name| name == link)
-        && check_origin(settings, origin).is_ok()
+        && check_source_identity(settings, origin).is_ok()
         && !settings.contains_key(STOPPED)
         && !is_unverified(settings)
 }

@@ -89,7 +89,7 @@ impl Instruments {
     }
 
     /// The value of a counter.
-    pub(super) fn count(&self, name: &str, label: Option<Label>) -> u64 {
+    pub(super) fn counter_value(&self, name: &str, label: Option<Label>) -> u64 {
         let is_match = |series: &&Series| series.name == name && series.label == label;
         match self.0.iter().find(is_match).map(|series| &series.number) {
             Some(MetricValue::Counter(number)) => number.load(Relaxed),

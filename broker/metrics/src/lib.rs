@@ -71,7 +71,7 @@ impl Metrics {
     /// Renders all metrics in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut out = TextWriter::default();
-        out.families(&instruments::render(&[
+        out.append_families(&instruments::render(&[
             &self.requests.instruments,
             &self.network.instruments,
             &self.limits.instruments,

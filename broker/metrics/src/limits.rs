@@ -121,6 +121,6 @@ impl LimitCounters {
     /// How often the limit was reached.
     #[doc(hidden)]
     pub fn get(&self, limit: Limit) -> u64 {
-        self.instruments.count(FAMILY, Some((LABEL, limit.property())))
+        self.instruments.counter_value(FAMILY, Some((LABEL, limit.property())))
     }
 }

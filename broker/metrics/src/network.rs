@@ -70,6 +70,6 @@ impl Default for NetworkMetrics {
 impl NetworkMetrics {
     /// The value of a counter.
     pub fn count(&self, name: &str) -> u64 {
-        self.instruments.count(name, None)
+        self.instruments.counter_value(name, None)
     }
 }

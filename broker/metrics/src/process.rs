@@ -76,8 +76,8 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     out.counter("process_cpu_seconds_total", help, cpu);
     out.gauge("process_threads", "Threads in the process.", stat.threads);
     // Cached, so that clock adjustments do not change it.
-    static STARTED: OnceLock<Option<f64>> = OnceLock::new();
-    let started = STARTED.get_or_init(|| {
+    static PROCESS_START_TIME: OnceLock<Option<f64>> = OnceLock::new();
+    let started = PROCESS_START_TIME.get_or_init(|| {
         let boot = boot_time(&fs::read_to_string("/proc/stat").ok()?)?;
         Some(boot as f64 + stat.start_ticks as f64 / TICKS_PER_SECOND)
     });

@@ -8,37 +8,37 @@ const MAX_SHARDS: usize = 64;
 /// A broker has at least this many connection threads.
 const MIN_SHARDS: usize = 4;
 
-static PER_THREAD: LazyLock<usize> = LazyLock::new(|| {
+static THREAD_SHARD_COUNT: LazyLock<usize> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     cores.clamp(MIN_SHARDS, MAX_SHARDS)
 });
-static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
+static NEXT_THREAD_INDEX: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    static THREAD: usize = NEXT_THREAD.fetch_add(1, Relaxed);
+    static THREAD: usize = NEXT_THREAD_INDEX.fetch_add(1, Relaxed);
 }
 
 /// Shards that are chosen by the calling thread or by a key. Several threads or keys can have the same shard.
 #[derive(Debug)]
 pub struct Sharded<T> {
-    shards: Box<[Padded<T>]>,
+    shards: Box<[CachePadded<T>]>,
     hasher: RandomState,
 }
 
 /// Two cache lines, because processors prefetch them in pairs.
 #[derive(Debug)]
 #[repr(align(128))]
-struct Padded<T>(T);
+struct CachePadded<T>(T);
 
 impl<T> Sharded<T> {
     /// About one shard for each core, for [`Sharded::local`].
     pub fn per_thread(make: impl FnMut() -> T) -> Self {
-        Self::with_count(*PER_THREAD, make)
+        Self::with_count(*THREAD_SHARD_COUNT, make)
     }
 
     /// Like [`Self::per_thread`], with between 1 and `max` shards. `make` receives the shard count.
     pub fn per_thread_up_to(max: usize, mut make: impl FnMut(usize) -> T) -> Self {
-        let count = max.clamp(1, *PER_THREAD);
+        let count = max.clamp(1, *THREAD_SHARD_COUNT);
         Self::with_count(count, || make(count))
     }
 
@@ -49,7 +49,7 @@ impl<T> Sharded<T> {
 
     fn with_count(count: usize, mut make: impl FnMut() -> T) -> Self {
         Sharded {
-            shards: (0..count).map(|_| Padded(make())).collect(),
+            shards: (0..count).map(|_| CachePadded(make())).collect(),
             hasher: RandomState::new(),
         }
     }

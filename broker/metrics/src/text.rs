@@ -31,14 +31,14 @@ impl TextWriter {
             Kind::Histogram => "histogram",
         };
         self.name = name;
-        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
+        self.write_line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
     }
 
     /// One value of the current family.
     pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.text.push_str(self.name);
-        self.labels(labels, None);
-        self.line(format_args!(" {value}"));
+        self.write_labels(labels, None);
+        self.write_line(format_args!(" {value}"));
     }
 
     /// A family of one value without labels.
@@ -58,7 +58,7 @@ impl TextWriter {
     }
 
     /// Appends already formatted families.
-    pub(super) fn families(&mut self, text: &str) {
+    pub(super) fn append_families(&mut self, text: &str) {
         self.text.push_str(text);
     }
 
@@ -73,14 +73,14 @@ impl TextWriter {
                 .map_or("+Inf".to_owned(), |micros| (*micros as f64 / 1e6).to_string());
             self.text.push_str(self.name);
             self.text.push_str("_bucket");
-            self.labels(labels, Some(&bound));
-            self.line(format_args!(" {cumulative}"));
+            self.write_labels(labels, Some(&bound));
+            self.write_line(format_args!(" {cumulative}"));
         }
         for (suffix, value) in [("_sum", sum_micros as f64 / 1e6), ("_count", cumulative as f64)] {
             self.text.push_str(self.name);
             self.text.push_str(suffix);
-            self.labels(labels, None);
-            self.line(format_args!(" {value}"));
+            self.write_labels(labels, None);
+            self.write_line(format_args!(" {value}"));
         }
     }
 
@@ -88,7 +88,7 @@ impl TextWriter {
         self.text
     }
 
-    fn labels(&mut self, labels: &[(&str, &str)], bound: Option<&str>) {
+    fn write_labels(&mut self, labels: &[(&str, &str)], bound: Option<&str>) {
         let labels = labels.iter().copied().chain(bound.map(|bound| ("le", bound)));
         let mut separator = '{';
         for (name, value) in labels {
@@ -111,7 +111,7 @@ impl TextWriter {
         }
     }
 
-    fn line(&mut self, rest: std::fmt::Arguments<'_>) {
+    fn write_line(&mut self, rest: std::fmt::Arguments<'_>) {
         writeln!(self.text, "{rest}").expect("a String takes any text");
     }
 }

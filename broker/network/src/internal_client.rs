@@ -27,7 +27,7 @@ pub struct InternalClient {
 }
 
 #[derive(Debug)]
-struct BootstrapAt(Arc<InternalClient>, i32);
+struct NodeBootstrapConnector(Arc<InternalClient>, i32);
 
 impl InternalClient {
     /// `accept` serves a local connection with a node's identity.
@@ -56,7 +56,7 @@ impl InternalClient {
         name: &str,
         timeout: Duration,
     ) -> Result<Arc<client::Cluster>, ClientError> {
-        let connector = Arc::new(BootstrapAt(self.clone(), broker));
+        let connector = Arc::new(NodeBootstrapConnector(self.clone(), broker));
         client::Cluster::connect_by(options(name, timeout), Some(connector)).await
     }
 
@@ -64,7 +64,7 @@ impl InternalClient {
     #[doc(hidden)]
     pub async fn stalled(&self, node_id: i32) -> io::Error {
         match &self.cluster {
-            Some(cluster) => cluster.stalled(node_id).await,
+            Some(cluster) => cluster.wait_for_stall(node_id).await,
             None => std::future::pending().await,
         }
     }
@@ -98,7 +98,7 @@ impl Way for InternalClient {
     }
 }
 
-impl Way for BootstrapAt {
+impl Way for NodeBootstrapConnector {
     fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>> {
         self.0.reach(id.or(Some(self.1)))
     }

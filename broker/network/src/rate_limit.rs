@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 /// The maximum wait before the rate is checked again.
 pub const LOOK: Duration = Duration::from_secs(1);
 /// Maximum bytes of I/O between rate checks.
-const MAX_STEP: f64 = (4 << 20) as f64;
+const MAX_BYTES_PER_CHECK: f64 = (4 << 20) as f64;
 /// Rate checks per second while I/O is throttled.
-const STEPS_PER_SECOND: f64 = 10.0;
+const CHECKS_PER_SECOND: f64 = 10.0;
 
 /// The byte debt of all threads together.
 #[derive(Debug)]
@@ -33,9 +33,13 @@ impl RateLimiter {
 
     /// Bytes of I/O to do between checks at `rate` bytes per second; at least one.
     pub fn step(rate: f64) -> u64 {
-        let bytes = rate / STEPS_PER_SECOND;
+        let bytes = rate / CHECKS_PER_SECOND;
         // NaN takes the else branch.
-        if bytes > 1.0 { bytes.min(MAX_STEP) as u64 } else { 1 }
+        if bytes > 1.0 {
+            bytes.min(MAX_BYTES_PER_CHECK) as u64
+        } else {
+            1
+        }
     }
 
     /// Adds completed I/O to the debt.

@@ -18,9 +18,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::internal_client::InternalClient;
 
 /// Time limit for scanning whole topics; well within an admin client's default timeout of 30 s.
-const SCAN_TIME: Duration = Duration::from_secs(10);
+const SCAN_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// The last offsets of each partition are always checked, even after the time limit.
-const TAIL_OFFSETS: i64 = 100;
+const TAIL_OFFSETS_TO_CHECK: i64 = 100;
 /// The scan ends after finding this many keys.
 const MAX_KEYS: usize = 100_000;
 
@@ -37,14 +37,14 @@ pub fn converts(node: &Node, topic: &str, name: &str, value: &str) -> bool {
 pub async fn problem(node: &Arc<Node>, client: &Arc<InternalClient>, topics: &[String]) -> Option<String> {
     let (node, client, topics, runtime) = (node.clone(), client.clone(), topics.to_vec(), Handle::current());
     // The client's futures are not `Send`.
-    let check = tokio::task::spawn_blocking(move || runtime.block_on(first_problem(&node, &client, &topics)));
+    let check = tokio::task::spawn_blocking(move || runtime.block_on(find_conversion_blocker(&node, &client, &topics)));
     check.await.unwrap_or_else(|error| Some(error.to_string()))
 }
 
-async fn first_problem(node: &Node, client: &Arc<InternalClient>, topics: &[String]) -> Option<String> {
-    let deadline = Instant::now() + SCAN_TIME;
+async fn find_conversion_blocker(node: &Node, client: &Arc<InternalClient>, topics: &[String]) -> Option<String> {
+    let deadline = Instant::now() + SCAN_TIME_LIMIT;
     for topic in topics {
-        if Instant::now() > deadline + SCAN_TIME {
+        if Instant::now() > deadline + SCAN_TIME_LIMIT {
             return Some("too many topics to check for `expires` headers: set kv.enable on fewer at a time".to_owned());
         }
         let problem = match has_expiring_rows(node, client, topic, deadline).await {
@@ -72,12 +72,15 @@ async fn has_expiring_rows(
         true => node.clock().wall_ms(),
         false => i64::MAX,
     };
-    let cluster = client.kafka("weir-table-check", SCAN_TIME).await?;
+    let cluster = client.kafka("weir-table-check", SCAN_TIME_LIMIT).await?;
     let all = |spec| Vec::from_iter(partitions.clone().map(|index| ((topic.to_owned(), index), spec)));
     let starts = cluster.offsets(&all(OffsetSpec::Earliest), false).await?;
     let ends = cluster.offsets(&all(OffsetSpec::Latest), false).await?;
     let (hasher, mut keys) = (RandomState::new(), HashSet::new());
-    for (offsets, deadline) in [(TAIL_OFFSETS, Instant::now() + SCAN_TIME), (i64::MAX, deadline)] {
+    for (offsets, deadline) in [
+        (TAIL_OFFSETS_TO_CHECK, Instant::now() + SCAN_TIME_LIMIT),
+        (i64::MAX, deadline),
+    ] {
         let positions = BTreeMap::from_iter(ends.iter().filter_map(|(partition, end)| {
             let (start, end) = ((*starts.get(partition)?)?, (*end)?);
             let next = start.max(end.saturating_sub(offsets));

@@ -16,9 +16,9 @@ use reqwest::Url;
 
 use crate::address::is_url_safe;
 use crate::bucket::Backend;
-use crate::failure::{describe, generic};
-use crate::http::{Connector, chunks};
-use crate::variables::{Variables, check_header_value, endpoint};
+use crate::failure::{describe, generic_error};
+use crate::http::{Connector, body_chunks};
+use crate::variables::{Variables, check_header_value, parse_endpoint};
 use crate::{LocationError, retry};
 
 const NAME: &str = "Azure Blob Storage";
@@ -41,23 +41,23 @@ pub(crate) fn backend(
     stall_timeout: Duration,
 ) -> Result<Backend, LocationError> {
     let unusable = |error: object_store::Error| LocationError::unusable(NAME, describe(&error));
-    let variables = with_aliases(variables);
+    let variables = with_azure_cli_aliases(variables);
     let account = account.or(variables.get(ACCOUNT)).filter(|it| is_url_safe(it));
     let no_account = format!("no valid storage account: set {ACCOUNT} or AZURE_STORAGE_CONNECTION_STRING");
     let account = account
         .ok_or_else(|| LocationError::unusable(NAME, no_account))?
         .to_owned();
     let default = format!("https://{account}.blob.core.windows.net");
-    let mut url = endpoint(
+    let mut url = parse_endpoint(
         ENDPOINT,
-        variables.first(&[ENDPOINT, "AZURE_ENDPOINT"]).unwrap_or(&default),
+        variables.first_set(&[ENDPOINT, "AZURE_ENDPOINT"]).unwrap_or(&default),
     )?;
     url.path_segments_mut().expect("HTTP URLs have paths").pop_if_empty();
     check_header_value("AZURE_STORAGE_TOKEN", variables.get("AZURE_STORAGE_TOKEN"))?;
 
     let mut options = ClientOptions::new();
     let mut builder = MicrosoftAzureBuilder::new();
-    for (key, value) in variables.keys("AZURE_") {
+    for (key, value) in variables.config_entries("AZURE_") {
         match key {
             Key::Client(key) => options = options.with_config(key, value),
             // Ignored, because it would override the endpoint.
@@ -107,7 +107,7 @@ pub(crate) fn backend(
 }
 
 /// Translates the variables of the Azure CLI, its connection string included.
-fn with_aliases(given: &Variables) -> Variables {
+fn with_azure_cli_aliases(given: &Variables) -> Variables {
     let mut variables = given.clone();
     variables.default_to(ACCOUNT, given.get("AZURE_STORAGE_ACCOUNT"));
     variables.default_to(ACCOUNT_KEY, given.get("AZURE_STORAGE_KEY"));
@@ -162,10 +162,10 @@ fn with_credential_type(
 /// again.
 fn add_checksum(request: &mut HttpRequest, account: &str, key: Option<&AzureCredential>) -> object_store::Result<()> {
     let mut crc = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme);
-    chunks(request).for_each(|chunk| crc.update(&chunk));
+    body_chunks(request).for_each(|chunk| crc.update(&chunk));
     let value = BASE64_STANDARD.encode(crc.finalize().to_le_bytes());
     let headers = request.headers_mut();
-    headers.insert("x-ms-content-crc64", value.try_into().map_err(generic)?);
+    headers.insert("x-ms-content-crc64", value.try_into().map_err(generic_error)?);
     let is_signed = headers
         .get(AUTHORIZATION)
         .is_some_and(|it| it.as_bytes().starts_with(b"SharedKey "));
@@ -183,13 +183,13 @@ impl Deleter {
             .expect("HTTP URLs have paths")
             .extend(path.parts());
         let request = hyper::Request::delete(url.as_str()).body(HttpRequestBody::empty());
-        let mut request = request.map_err(generic)?;
+        let mut request = request.map_err(generic_error)?;
         let credential = self.credentials.get_credential().await?;
         AzureAuthorizer::new(&credential, &self.account).try_authorize(&mut request)?;
         // An immutability policy or a lease can cause a 412, which the HTTP client does not treat as an error.
-        match self.http.execute(request).await.map_err(generic)?.status() {
+        match self.http.execute(request).await.map_err(generic_error)?.status() {
             status if status.is_success() => Ok(()),
-            status => Err(generic(format!("cannot delete {path}: {status}"))),
+            status => Err(generic_error(format!("cannot delete {path}: {status}"))),
         }
     }
 }

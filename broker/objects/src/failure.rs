@@ -99,16 +99,19 @@ impl RequestInfo {
         };
         let mut reason = format!("{summary}{status}");
         for detail in [code, text].into_iter().flatten().filter(|it| !it.is_empty()) {
-            reason += &format!(": {}", self.masked(detail));
+            reason += &format!(": {}", self.mask_secrets(detail));
         }
         if let (301 | 400, Some(region)) = (status.as_u16(), header("x-amz-bucket-region")) {
-            reason += &format!("; the bucket is in region {}, check AWS_REGION", self.masked(region));
+            reason += &format!(
+                "; the bucket is in region {}, check AWS_REGION",
+                self.mask_secrets(region)
+            );
         }
         self.failure(kind, reason)
     }
 
     /// Returns the first line of a store's message, with any echoed credentials masked.
-    fn masked(&self, text: &str) -> String {
+    fn mask_secrets(&self, text: &str) -> String {
         let is_secret = |run: &str| run.len() >= MIN_SECRET_CHARS && self.secrets.contains(run);
         let words = text.lines().next().unwrap_or_default().split_whitespace();
         let words = words.map(
@@ -126,7 +129,7 @@ impl RequestInfo {
 }
 
 /// Whether a successful response to a POST reports a failure that began after S3 had sent the status.
-pub(crate) fn is_late_error(body: &str) -> bool {
+pub(crate) fn is_error_in_ok_response(body: &str) -> bool {
     body.contains("<Error>") && !body.contains("<DeleteResult")
 }
 
@@ -152,7 +155,7 @@ pub(crate) fn is_kind(error: &object_store::Error, kind: Kind) -> bool {
 }
 
 /// Wraps an error in `object_store::Error::Generic`.
-pub(crate) fn generic(source: impl Into<Box<dyn Error + Send + Sync>>) -> object_store::Error {
+pub(crate) fn generic_error(source: impl Into<Box<dyn Error + Send + Sync>>) -> object_store::Error {
     let (store, source) = ("store", source.into());
     object_store::Error::Generic { store, source }
 }

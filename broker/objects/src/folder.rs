@@ -17,10 +17,10 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 
-use crate::failure::{causes, generic};
+use crate::failure::{causes, generic_error};
 
 /// A staging file that has not been written to for this long was left by a crash.
-const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+const STAGING_FILE_MAX_AGE: Duration = Duration::from_secs(3600);
 /// Puts are retried because a concurrent delete can remove the directory that a put has just created.
 const PUT_ATTEMPTS: usize = 5;
 
@@ -48,7 +48,7 @@ impl Folder {
                 }
                 Err(error) => format!("is not accessible: {error}"),
             };
-            Err(generic(format!("the folder {} {problem}", root.display())))
+            Err(generic_error(format!("the folder {} {problem}", root.display())))
         });
         checked.await?
     }
@@ -62,7 +62,7 @@ impl Folder {
         let file = self.files.path_to_filesystem(&path)?;
         let deleted = self.with_root(move |root| match fs::remove_file(&file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(generic(format!("cannot delete {}: {error}", file.display())))
+                Err(generic_error(format!("cannot delete {}: {error}", file.display())))
             }
             _ => {
                 remove_empty_parents(&file, root);
@@ -123,7 +123,9 @@ impl ObjectStore for Folder {
         let (folder, prefix) = (self.clone(), prefix.cloned().unwrap_or_default());
         let listing = async move {
             let directory = PathBuf::from(format!("/{prefix}"));
-            folder.with_root(move |root| remove_abandoned(&directory, root)).await?;
+            folder
+                .with_root(move |root| remove_stale_staging_files(&directory, root))
+                .await?;
             let objects = folder.files.list(Some(&prefix));
             // Check the root again, because a directory that vanishes during a listing looks empty.
             let end = stream::once(async move { folder.check_root().await.err().map(Err) });
@@ -162,10 +164,10 @@ fn remove_empty_parents(file: &FilePath, root: &FilePath) {
 }
 
 /// Removes old staging files, `NAME#NUMBER`, and old empty directories. Errors are ignored: the folder may be read-only.
-fn remove_abandoned(directory: &FilePath, root: &FilePath) {
+fn remove_stale_staging_files(directory: &FilePath, root: &FilePath) {
     let is_old = |path: &FilePath| {
         let modified = fs::symlink_metadata(path).and_then(|it| it.modified());
-        modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER))
+        modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > STAGING_FILE_MAX_AGE))
     };
     if !directory.starts_with(root) {
         return;
@@ -174,7 +176,7 @@ fn remove_abandoned(directory: &FilePath, root: &FilePath) {
         let (path, name) = (entry.path(), entry.file_name());
         let suffix = name.to_str().and_then(|it| it.split_once('#')).map_or("", |(_, it)| it);
         if entry.file_type().is_ok_and(|it| it.is_dir()) {
-            remove_abandoned(&path, root);
+            remove_stale_staging_files(&path, root);
         } else if suffix.parse::<u32>().is_ok() && is_old(&path) && fs::remove_file(&path).is_ok() {
             remove_empty_parents(&path, root);
         }

@@ -8,9 +8,9 @@ use object_store::client::HttpRequest;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 
 use crate::bucket::Backend;
-use crate::failure::{describe, generic};
-use crate::http::{Connector, chunks};
-use crate::variables::{Variables, check_header_value, endpoint};
+use crate::failure::{describe, generic_error};
+use crate::http::{Connector, body_chunks};
+use crate::variables::{Variables, check_header_value, parse_endpoint};
 use crate::{LocationError, retry};
 
 const NAME: &str = "Google Cloud Storage";
@@ -28,13 +28,13 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
         ..Connector::new(variables, stall_timeout)
     };
     let mut builder = GoogleCloudStorageBuilder::new();
-    for (key, value) in variables.keys("GOOGLE_") {
+    for (key, value) in variables.config_entries("GOOGLE_") {
         if matches!(key, GoogleConfigKey::Client(_) | GoogleConfigKey::SkipSignature) {
             builder = builder.with_config(key, value);
         }
     }
     if let Some(url) = variables.get("GOOGLE_BASE_URL") {
-        let url = endpoint("GOOGLE_BASE_URL", url)?;
+        let url = parse_endpoint("GOOGLE_BASE_URL", url)?;
         connector.is_plain_http = url.scheme() == "http";
         builder = builder.with_config(GoogleConfigKey::BaseUrl, url.as_str().trim_end_matches('/'));
     }
@@ -67,8 +67,13 @@ fn with_credentials(
     }
     let named = KEY_FILES
         .iter()
-        .find_map(|&name| Some((name, variables.path(variables.get(name)?)?)));
-    let gcloud = || Some((GCLOUD_FILE, variables.path(GCLOUD_FILE).filter(|it| it.exists())?));
+        .find_map(|&name| Some((name, variables.expand_tilde(variables.get(name)?)?)));
+    let gcloud = || {
+        Some((
+            GCLOUD_FILE,
+            variables.expand_tilde(GCLOUD_FILE).filter(|it| it.exists())?,
+        ))
+    };
     if let Some((setting, path)) = named.or_else(gcloud) {
         // The path is not shown: it may be the key itself, in the wrong variable.
         let unreadable = |error| LocationError::unusable(setting, format!("cannot read the file: {error}"));
@@ -101,10 +106,10 @@ fn credential_type(setting: &str, json: &str) -> Result<String, LocationError> {
 }
 
 fn add_checksum(request: &mut HttpRequest) -> object_store::Result<()> {
-    let crc = chunks(request).fold(0, |crc, chunk| crc32c::crc32c_append(crc, &chunk));
+    let crc = body_chunks(request).fold(0, |crc, chunk| crc32c::crc32c_append(crc, &chunk));
     let value = format!("crc32c={}", BASE64_STANDARD.encode(crc.to_be_bytes()));
     request
         .headers_mut()
-        .insert("x-goog-hash", value.try_into().map_err(generic)?);
+        .insert("x-goog-hash", value.try_into().map_err(generic_error)?);
     Ok(())
 }

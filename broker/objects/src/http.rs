@@ -22,7 +22,7 @@ use rustls::ClientConfig;
 use security::Properties;
 use tokio::time::{Instant, Sleep};
 
-use crate::failure::{Failure, Kind, RequestInfo, causes, generic, is_late_error};
+use crate::failure::{Failure, Kind, RequestInfo, causes, generic_error, is_error_in_ok_response};
 use crate::variables::Variables;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// The limit for bodies that are read here: errors, and responses to POST.
 const MAX_BUFFERED_BODY: usize = 4 << 20;
-const NO_ROOTS: &str = "HTTPS needs CA certificates, and this system has none: install the ca-certificates package, \
+const NO_CA_CERTS_MESSAGE: &str = "HTTPS needs CA certificates, and this system has none: install the ca-certificates package, \
                         or set SSL_CERT_FILE to a PEM file";
 
 /// Adds a checksum header to an upload.
@@ -64,7 +64,7 @@ impl Connector {
             .filter(|_| !variables.has("SSL_CERT_DIR"));
         Connector {
             stall_timeout,
-            roots: only_file.and_then(|path| read_roots(path).ok()),
+            roots: only_file.and_then(|path| read_ca_certs(path).ok()),
             is_plain_http: false,
             add_checksum: None,
         }
@@ -109,7 +109,7 @@ impl Connector {
 }
 
 /// Reads a file for [`Connector::roots`].
-pub(crate) fn read_roots(path: &str) -> io::Result<String> {
+pub(crate) fn read_ca_certs(path: &str) -> io::Result<String> {
     let pem = String::from_utf8_lossy(&std::fs::read(path)?).into_owned();
     let invalid = || io::Error::other("the file must contain CA certificates in PEM format");
     tls_config(&pem).map(|_| pem).ok_or_else(invalid)
@@ -137,8 +137,8 @@ impl HttpConnector for Connector {
                 .with_config(ClientConfigKey::NoSystemCertificates, "true");
             match self.client(&without_roots) {
                 Ok(http) if self.is_plain_http => Ok(http),
-                Ok(_) => Err(generic(NO_ROOTS)),
-                Err(_) => Err(generic(root_cause(&error.without_url()))),
+                Ok(_) => Err(generic_error(NO_CA_CERTS_MESSAGE)),
+                Err(_) => Err(generic_error(root_cause(&error.without_url()))),
             }
         })?;
         let connector = self.clone();
@@ -193,7 +193,7 @@ impl Client {
         }
         let body = read_body(body).await?;
         let text = String::from_utf8_lossy(&body);
-        if head.status.is_success() && !is_late_error(&text) {
+        if head.status.is_success() && !is_error_in_ok_response(&text) {
             return Ok(HttpResponse::from_parts(head, body.into()));
         }
         // `object_store` handles these statuses itself: failed preconditions, and an EC2 metadata service without token
@@ -306,7 +306,7 @@ async fn read_body(body: HttpResponseBody) -> Result<Vec<u8>, HttpError> {
 }
 
 /// The chunks of a request's body, without copying them.
-pub(crate) fn chunks(request: &HttpRequest) -> impl Iterator<Item = Bytes> {
+pub(crate) fn body_chunks(request: &HttpRequest) -> impl Iterator<Item = Bytes> {
     let mut body = request.body().clone();
     std::iter::from_fn(move || {
         match Pin::new(&mut body).poll_frame(&mut Context::from_waker(std::task::Waker::noop())) {

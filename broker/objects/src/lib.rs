@@ -74,7 +74,7 @@ impl Default for Options {
 }
 
 /// Whether a folder must exist before it is used.
-enum Root {
+enum RootDirRequirement {
     Optional,
     Required,
 }
@@ -116,13 +116,18 @@ impl Location {
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, LocationError> {
         let retry = Retry::new(Options::default(), None);
-        Self::new(name, &Variables::new(variables), retry, Root::Optional)
+        Self::new(name, &Variables::new(variables), retry, RootDirRequirement::Optional)
     }
 
     /// Like [`Self::named`]. While requests are being retried, `report` gets an occasional line for the user.
     pub fn named_reporting(name: &str, report: fn(&str)) -> Result<Self, LocationError> {
         let retry = Retry::new(Options::default(), Some(report));
-        Self::new(name, &Variables::new(environment()), retry, Root::Optional)
+        Self::new(
+            name,
+            &Variables::new(environment()),
+            retry,
+            RootDirRequirement::Optional,
+        )
     }
 
     /// Parses a path or URL for a server that uses the location exclusively. Sends no request.
@@ -144,11 +149,11 @@ impl Location {
             name,
             &Variables::new(variables),
             Retry::new(options, None),
-            Root::Required,
+            RootDirRequirement::Required,
         )
     }
 
-    fn new(name: &str, variables: &Variables, retry: Retry, root: Root) -> Result<Self, LocationError> {
+    fn new(name: &str, variables: &Variables, retry: Retry, root: RootDirRequirement) -> Result<Self, LocationError> {
         let unusable = |reason: &dyn fmt::Display| LocationError::unusable(name, reason);
         let (store, path, local): (Arc<dyn ObjectStore>, _, _) = match Address::parse(name)? {
             Address::Bucket { cloud, bucket, path } => {
@@ -164,8 +169,8 @@ impl Location {
                 let local = resolve_path(path).map_err(|error| unusable(&error))?;
                 let files = LocalFileSystem::new().with_fsync(true);
                 let store: Arc<dyn ObjectStore> = match root {
-                    Root::Optional => Arc::new(files),
-                    Root::Required => Arc::new(Folder::new(files, &local)),
+                    RootDirRequirement::Optional => Arc::new(files),
+                    RootDirRequirement::Required => Arc::new(Folder::new(files, &local)),
                 };
                 (store, Path::from_absolute_path(&local), Some(local))
             }

@@ -8,7 +8,7 @@ use object_store::{Error, ObjectStoreExt, PutMode, Result, UpdateVersion};
 use remote::{OWNER, Owner};
 
 use crate::Location;
-use crate::failure::{Failure, Kind, generic};
+use crate::failure::{Failure, Kind, generic_error};
 
 /// See [`remote::Store::replace_owner`].
 pub(crate) async fn replace(location: Arc<Location>, expected: Option<Owner>, new: Owner) -> Result<()> {
@@ -36,7 +36,7 @@ async fn replace_in_folder(location: &Location, folder: PathBuf, expected: Optio
     let rename =
         move || fs::rename(folder.join(name), folder.join(OWNER)).and_then(|()| fs::File::open(folder)?.sync_all());
     let result = match check_owner(location, expected, new).await {
-        Ok(_) => tokio::task::spawn_blocking(rename).await?.map_err(generic),
+        Ok(_) => tokio::task::spawn_blocking(rename).await?.map_err(generic_error),
         Err(error) => Err(error),
     };
     if result.is_err() {
@@ -57,5 +57,5 @@ async fn check_owner(location: &Location, expected: Option<&Owner>, new: &Owner)
     };
     new.check_replaces(&stored, expected)
         .map(|()| condition)
-        .map_err(generic)
+        .map_err(generic_error)
 }

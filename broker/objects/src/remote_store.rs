@@ -12,7 +12,7 @@ use remote::{CpuYield, Listed, OWNER, ObjectId, Owner, Reply, Store, StoreError,
 use storage::journal::GroupId;
 use tokio::runtime::Handle;
 
-use crate::failure::{Kind, generic, is_kind};
+use crate::failure::{Kind, generic_error, is_kind};
 use crate::{Location, describe, owner};
 
 /// A download yields the CPU after this many bytes.
@@ -37,7 +37,7 @@ impl RemoteStore {
 
     fn read(&self, name: &str, range: Option<Range<u64>>, buffer: Vec<u8>) -> Reply<Vec<u8>> {
         let (path, needs_mount) = (self.location.below(name), self.needs_mount_check(name));
-        self.request(|location| async move {
+        self.spawn_request(|location| async move {
             let get = || {
                 location
                     .store
@@ -45,7 +45,7 @@ impl RemoteStore {
             };
             let object = match get().await {
                 Err(Error::NotFound { .. }) if needs_mount => {
-                    check_visible(&location, &location.below(OWNER)).await?;
+                    check_object_exists(&location, &location.below(OWNER)).await?;
                     get().await?
                 }
                 Err(error) if is_past_end(&location, &path, range.as_ref(), &error).await => return Ok(buffer),
@@ -61,7 +61,7 @@ impl RemoteStore {
         self.location.local.is_some() && name != OWNER
     }
 
-    fn request<T: Send + 'static, F>(&self, request: impl FnOnce(Arc<Location>) -> F) -> Reply<T>
+    fn spawn_request<T: Send + 'static, F>(&self, request: impl FnOnce(Arc<Location>) -> F) -> Reply<T>
     where
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
@@ -81,13 +81,13 @@ impl Store for RemoteStore {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
         let path = self.location.below(name);
         if self.needs_mount_check(name) {
-            return self.request(|location| put_in_mounted_folder(location, path, bytes));
+            return self.spawn_request(|location| put_in_mounted_folder(location, path, bytes));
         }
-        self.request(|location| async move { location.store.put(&path, bytes.into()).await.map(drop) })
+        self.spawn_request(|location| async move { location.store.put(&path, bytes.into()).await.map(drop) })
     }
 
     fn replace_owner(&self, expected: Option<Owner>, new: Owner) -> Reply<()> {
-        self.request(|location| owner::replace(location, expected, new))
+        self.spawn_request(|location| owner::replace(location, expected, new))
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
@@ -101,9 +101,9 @@ impl Store for RemoteStore {
 
     fn list(&self, directory: &str) -> Reply<Vec<Listed>> {
         let path = self.location.below(directory);
-        self.request(|location| async move {
+        self.spawn_request(|location| async move {
             let listed = location.store.list(Some(&path)).map_ok(|object| Listed {
-                name: relative(&location, &object.location),
+                name: relative_path(&location, &object.location),
                 size: object.size,
             });
             listed.try_collect().await
@@ -112,29 +112,29 @@ impl Store for RemoteStore {
 
     fn list_ids(&self, group: GroupId) -> Reply<Vec<ObjectId>> {
         let path = self.location.below(&partition_prefix(group));
-        self.request(|location| async move {
+        self.spawn_request(|location| async move {
             let (mut listed, mut ids) = (location.store.list(Some(&path)), Vec::new());
             while let Some(object) = listed.try_next().await? {
-                ids.extend(ObjectId::parse(group, &relative(&location, &object.location)));
+                ids.extend(ObjectId::parse(group, &relative_path(&location, &object.location)));
             }
             Ok(ids)
         })
     }
 
     fn list_root(&self) -> Reply<Vec<String>> {
-        self.request(|location| async move {
+        self.spawn_request(|location| async move {
             let listed = location.store.list_with_delimiter(Some(&location.path)).await?;
             Ok(listed
                 .common_prefixes
                 .iter()
-                .map(|it| relative(&location, it))
+                .map(|it| relative_path(&location, it))
                 .collect())
         })
     }
 
     fn delete(&self, names: Vec<String>) -> Reply<()> {
         let paths: Vec<_> = names.iter().map(|name| Ok(self.location.below(name))).collect();
-        self.request(|location| async move {
+        self.spawn_request(|location| async move {
             let deleted = location.store.delete_stream(stream::iter(paths).boxed());
             deleted.try_for_each(|_| async { Ok(()) }).await
         })
@@ -151,7 +151,7 @@ async fn is_past_end(location: &Location, path: &Path, range: Option<&Range<u64>
 
 async fn read_into(object: GetResult, mut buffer: Vec<u8>) -> Result<Vec<u8>, Error> {
     let (start, len) = (object.range.start, object.range.end - object.range.start);
-    buffer.try_reserve_exact(len as usize).map_err(generic)?;
+    buffer.try_reserve_exact(len as usize).map_err(generic_error)?;
     match object.payload {
         GetResultPayload::Stream(mut body) => {
             let mut cpu = CpuYield::every(YIELD_BYTES);
@@ -166,7 +166,7 @@ async fn read_into(object: GetResult, mut buffer: Vec<u8>) -> Result<Vec<u8>, Er
                 file.seek(SeekFrom::Start(start))?;
                 file.take(len).read_to_end(&mut buffer).map(|_| buffer)
             });
-            read.await?.map_err(generic)
+            read.await?.map_err(generic_error)
         }
     }
 }
@@ -176,20 +176,22 @@ async fn read_into(object: GetResult, mut buffer: Vec<u8>) -> Result<Vec<u8>, Er
 /// checked again.
 async fn put_in_mounted_folder(location: Arc<Location>, path: Path, bytes: Bytes) -> Result<(), Error> {
     let owner = location.below(OWNER);
-    check_visible(&location, &owner).await?;
+    check_object_exists(&location, &owner).await?;
     location.store.put(&path, bytes.into()).await?;
-    check_visible(&location, &owner).await?;
-    check_visible(&location, &path).await
+    check_object_exists(&location, &owner).await?;
+    check_object_exists(&location, &path).await
 }
 
-async fn check_visible(location: &Location, path: &Path) -> Result<(), Error> {
+async fn check_object_exists(location: &Location, path: &Path) -> Result<(), Error> {
     match location.store.head(path).await {
-        Err(Error::NotFound { path, .. }) => Err(generic(format!("{path} does not exist: is the folder mounted?"))),
+        Err(Error::NotFound { path, .. }) => {
+            Err(generic_error(format!("{path} does not exist: is the folder mounted?")))
+        }
         found => found.map(drop),
     }
 }
 
-fn relative(location: &Location, path: &Path) -> String {
+fn relative_path(location: &Location, path: &Path) -> String {
     let parts = path.parts().skip(location.path.parts().count());
     parts.collect::<Path>().into()
 }

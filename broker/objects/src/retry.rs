@@ -11,7 +11,7 @@ use object_store::{Error, Result, RetryConfig};
 use parking_lot::Mutex;
 
 use crate::Options;
-use crate::failure::{Failure, Kind, generic};
+use crate::failure::{Failure, Kind, generic_error};
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(20);
@@ -20,7 +20,7 @@ const FIRST_CONNECT_BUDGET: Duration = Duration::from_millis(500);
 /// The retry budget between giving up and the next success, so that a command's cleanup does not wait all over again.
 const BUDGET_AFTER_FAILURE: Duration = Duration::from_secs(3);
 /// Retries are reported once they have lasted this long, and then at most once per interval.
-const REPORT_AFTER: Duration = Duration::from_secs(2);
+const RETRY_REPORT_DELAY: Duration = Duration::from_secs(2);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The retry policy of one store.
@@ -94,7 +94,7 @@ impl Retry {
             false => retry_for,
         };
         let (budget, requested) = match failure.kind {
-            Kind::Refused | Kind::PastEnd => return Err(generic(failure)),
+            Kind::Refused | Kind::PastEnd => return Err(generic_error(failure)),
             Kind::NotFound => {
                 let (path, source) = (path.to_string(), failure.into());
                 return Err(Error::NotFound { path, source });
@@ -114,9 +114,9 @@ impl Retry {
             if failures.count > 1 {
                 failure.message += &format!("; gave up after {} attempts in {spent:.1?}", failures.count);
             }
-            return Err(generic(failure));
+            return Err(generic_error(failure));
         }
-        if spent >= REPORT_AFTER {
+        if spent >= RETRY_REPORT_DELAY {
             self.report(&failure, budget - spent);
         }
         let pause = backoff(failures.count, rand::random()).max(requested.unwrap_or_default());

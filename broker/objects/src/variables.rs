@@ -28,7 +28,7 @@ impl Variables {
     }
 
     /// The value of the first of these that is set.
-    pub(crate) fn first(&self, names: &[&str]) -> Option<&str> {
+    pub(crate) fn first_set(&self, names: &[&str]) -> Option<&str> {
         names.iter().find_map(|name| self.get(name))
     }
 
@@ -49,13 +49,13 @@ impl Variables {
     }
 
     /// The variables with this prefix that are configuration keys of a builder.
-    pub(crate) fn keys<K: std::str::FromStr>(&self, prefix: &str) -> impl Iterator<Item = (K, &str)> {
+    pub(crate) fn config_entries<K: std::str::FromStr>(&self, prefix: &str) -> impl Iterator<Item = (K, &str)> {
         let ours = self.0.iter().filter(move |(name, _)| name.starts_with(prefix));
         ours.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.as_str())))
     }
 
     /// A path, with `~/` expanded. `None` if that needs `HOME` and it is unset.
-    pub(crate) fn path(&self, path: &str) -> Option<PathBuf> {
+    pub(crate) fn expand_tilde(&self, path: &str) -> Option<PathBuf> {
         match path.strip_prefix("~/") {
             Some(rest) => Some(PathBuf::from(self.get("HOME")?).join(rest)),
             None => Some(path.into()),
@@ -64,7 +64,7 @@ impl Variables {
 }
 
 /// Parses a service URL. The error does not echo the URL.
-pub(crate) fn endpoint(setting: &str, url: &str) -> Result<Url, LocationError> {
+pub(crate) fn parse_endpoint(setting: &str, url: &str) -> Result<Url, LocationError> {
     let is_usable = |url: &Url| {
         let has_extras = url.authority().contains('@') || url.query().is_some() || url.fragment().is_some();
         matches!(url.scheme(), "http" | "https") && !has_extras && url.as_str().parse::<hyper::Uri>().is_ok()

@@ -12,7 +12,7 @@ use crate::layout;
 use crate::lua::{Deadline, SCRIPT_TIMED_OUT, Scripts};
 use crate::memory::Charge;
 use crate::reply::Replies;
-use crate::rows::{CANNOT_LIST, Done, Halt, Read, Rows};
+use crate::rows::{CANNOT_LIST_KEYS, Done, Halt, Read, Rows};
 use crate::staging::{self, Staged};
 use crate::subscriptions::{Message, Subscriptions};
 use crate::write_buffer::{BufferedWrite, WriteBuffer};
@@ -34,7 +34,7 @@ const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB
 const READ_OVERHEAD: usize = 128;
 
 /// A larger batch is staged. The margin is for head and owner records.
-const MAX_UNSTAGED: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
+const STAGING_THRESHOLD_BYTES: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
 /// Maximum bytes that a command, script or transaction writes. They stay in memory until the commit.
 const MAX_BUFFERED: usize = 1 << 30;
 const TOO_LARGE: &str =
@@ -120,7 +120,9 @@ impl<'t> BatchRows<'t> {
     pub fn read_atomically(&mut self, handler: OnRows, args: &[Bytes], out: &mut Replies) -> Done {
         // Each key can have a string record and a collection head.
         let _pinned = Charge::of(2 * args.len() * READ_OVERHEAD)?;
-        let done = self.pin(&args[1..]).and_then(|()| self.attempt(handler, args, out));
+        let done = self
+            .pin_key_records(&args[1..])
+            .and_then(|()| self.attempt(handler, args, out));
         self.turn.unpin();
         done
     }
@@ -129,14 +131,14 @@ impl<'t> BatchRows<'t> {
     /// outermost unit ends.
     pub fn atomically(&mut self, work: impl FnOnce(&mut Self) -> Done) -> Done {
         let (mark, messages) = (self.turn.mark(), self.effects.messages.len());
-        if self.buffer.depth() == 0 {
+        if self.buffer.savepoint_depth() == 0 {
             self.read_memory = 0;
         }
-        self.buffer.begin();
-        let done = match (work(self), self.buffer.depth()) {
+        self.buffer.begin_savepoint();
+        let done = match (work(self), self.buffer.savepoint_depth()) {
             (Ok(()), 1) => self.flush(),
             (Ok(()), _) => {
-                self.buffer.release();
+                self.buffer.release_savepoint();
                 return Ok(());
             }
             (failed, _) => failed,
@@ -162,8 +164,9 @@ impl<'t> BatchRows<'t> {
         if self.buffer.bytes() == 0 {
             return Ok(());
         }
-        let (writes, staged) = match self.can_stage && self.turn.bytes() + self.buffer.bytes() > MAX_UNSTAGED {
-            true => self.stage()?,
+        let (writes, staged) = match self.can_stage && self.turn.bytes() + self.buffer.bytes() > STAGING_THRESHOLD_BYTES
+        {
+            true => self.stage_collections()?,
             false => (self.buffer.drain(), Staged::default()),
         };
         for (key, write) in writes {
@@ -181,10 +184,10 @@ impl<'t> BatchRows<'t> {
     }
 
     /// Only a new collection can be staged, so existing ones with too many changes are copied first.
-    fn stage(&mut self) -> Result<(Vec<(Bytes, BufferedWrite)>, Staged), Halt> {
+    fn stage_collections(&mut self) -> Result<(Vec<(Bytes, BufferedWrite)>, Staged), Halt> {
         let (mut unstaged, mut existing) = (self.turn.bytes() + self.buffer.bytes(), Vec::new());
-        for (id, size) in staging::sizes(&self.buffer) {
-            match self.read_untracked(&layout::owner(&id))? {
+        for (id, size) in staging::bytes_per_collection(&self.buffer) {
+            match self.read_untracked(&layout::owner_record_key(&id))? {
                 Some(_) => existing.push((id, size)),
                 None => unstaged -= size,
             }
@@ -193,24 +196,27 @@ impl<'t> BatchRows<'t> {
         // If the other writes are too many on their own, the batch fails anyway.
         let can_fit = unstaged - existing.iter().map(|(_, size)| size).sum::<usize>() <= tables::MAX_BYTES_TOGETHER;
         for (id, size) in &existing {
-            if can_fit && unstaged > MAX_UNSTAGED {
-                Collection::relocate(self, id)?;
+            if can_fit && unstaged > STAGING_THRESHOLD_BYTES {
+                Collection::move_to_new_id(self, id)?;
                 relocated.insert(*id);
                 unstaged -= size;
             }
         }
-        let mut new: HashSet<_> = staging::sizes(&self.buffer).into_iter().map(|(id, _)| id).collect();
+        let mut new: HashSet<_> = staging::bytes_per_collection(&self.buffer)
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect();
         existing.iter().for_each(|(id, _)| _ = new.remove(id));
         let mut writes = self.buffer.drain();
-        let staged = Staged::take(&mut writes, &new, &relocated);
+        let staged = Staged::take_new_collections(&mut writes, &new, &relocated);
         Ok((writes, staged))
     }
 
     /// Whether a write to `key` goes through the write buffer. A single command's string write bypasses it: that is the
     /// common case, and buffering gains nothing.
-    fn is_buffered(&self, key: &[u8]) -> bool {
+    fn uses_write_buffer(&self, key: &[u8]) -> bool {
         let is_of_collection = || self.escapes() && (layout::is_head(key) || layout::part_of(key).is_some());
-        self.buffer.depth() > 0 && (self.tracks_all_reads || is_of_collection()) && self.is_in_one_piece()
+        self.buffer.savepoint_depth() > 0 && (self.tracks_all_reads || is_of_collection()) && self.is_in_one_piece()
     }
 
     fn buffered_row(&self, key: &Bytes, write: &BufferedWrite) -> Option<Row> {
@@ -224,7 +230,7 @@ impl<'t> BatchRows<'t> {
     }
 
     /// Pins every record that a lookup of these keys can read.
-    fn pin(&mut self, keys: &[Bytes]) -> Done {
+    fn pin_key_records(&mut self, keys: &[Bytes]) -> Done {
         let escapes = self.escapes();
         let mut records: Vec<Bytes> = keys
             .iter()
@@ -241,7 +247,7 @@ impl<'t> BatchRows<'t> {
         Ok(())
     }
 
-    fn charge(&self) -> Done {
+    fn update_memory_charge(&self) -> Done {
         self.charge
             .resize(self.read_memory + self.buffer.bytes() + self.turn.bytes())
     }
@@ -268,7 +274,7 @@ impl<'t> BatchRows<'t> {
             }
         }
         self.read_memory += key.len() + READ_OVERHEAD;
-        self.charge()?;
+        self.update_memory_charge()?;
         let row = self.turn.get_to_write(key)?;
         if self.tracks_all_reads {
             self.read_set.insert(key.clone(), offset(&row));
@@ -303,9 +309,9 @@ impl Rows for BatchRows<'_> {
         if layout::is_head(key) {
             self.effects.heads.push(key.clone());
         }
-        if !self.is_buffered(key) {
+        if !self.uses_write_buffer(key) {
             self.turn.write(key, value, expires_ms)?;
-            return self.charge();
+            return self.update_memory_charge();
         }
         // Validates the write now, so that an error is attributed to the right command.
         let mark = self.turn.mark();
@@ -322,7 +328,7 @@ impl Rows for BatchRows<'_> {
         self.buffer.put(key, value, expires_ms);
         match self.buffer.bytes() > MAX_BUFFERED {
             true => Err(TOO_LARGE.into()),
-            false => self.charge(),
+            false => self.update_memory_charge(),
         }
     }
 
@@ -389,7 +395,7 @@ impl Rows for BatchRows<'_> {
         let list = self
             .list_keys
             .filter(|_| self.is_in_one_piece() || !self.tracks_all_reads);
-        let mut page = list.ok_or(CANNOT_LIST)?(cursor, count)?;
+        let mut page = list.ok_or(CANNOT_LIST_KEYS)?(cursor, count)?;
         let exists = |key: &Bytes, write: &BufferedWrite| self.buffered_row(key, write).is_some();
         page.keys
             .retain(|key| self.buffer.get(key).is_none_or(|write| exists(key, write)));

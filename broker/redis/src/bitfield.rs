@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::bitmaps::{bit, modify, parse_offset, set_bit};
+use crate::bitmaps::{bit, modify_bitmap, parse_offset, set_bit};
 use crate::elements::{is_keyword, parse_int};
 use crate::number::whole;
 use crate::reply::Replies;
@@ -40,7 +40,7 @@ pub(crate) fn bitfield<const WRITES: bool>(rows: &mut dyn Rows, args: &[Bytes], 
     out.array(steps.len());
     match written.map(|(field, ..)| field.end()).max() {
         Some(_) if !WRITES => Err("ERR BITFIELD_RO only supports the GET subcommand".into()),
-        Some(bits) => modify(rows, &args[1], bits, |bytes| {
+        Some(bits) => modify_bitmap(rows, &args[1], bits, |bytes| {
             for (field, action, overflow) in &steps {
                 match field.apply(bytes, *action, *overflow) {
                     Some(number) => out.number(number as i64),
@@ -112,23 +112,23 @@ impl Field {
         self.offset + self.width as usize
     }
 
-    fn range(&self) -> RangeInclusive<i128> {
+    fn value_range(&self) -> RangeInclusive<i128> {
         let lowest = if self.is_signed { -1 << (self.width - 1) } else { 0 };
         lowest..=lowest + (1 << self.width) - 1
     }
 
-    fn wrapped(&self, number: i128) -> i128 {
-        let lowest = *self.range().start();
+    fn wrap_to_range(&self, number: i128) -> i128 {
+        let lowest = *self.value_range().start();
         (number - lowest).rem_euclid(1 << self.width) + lowest
     }
 
     fn read(&self, bytes: &[u8]) -> i128 {
-        self.wrapped((self.offset..self.end()).fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
+        self.wrap_to_range((self.offset..self.end()).fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
     }
 
     /// Returns the reply, or `None` if the step fails with an overflow.
     fn apply(&self, bytes: &mut [u8], action: Action, overflow: Overflow) -> Option<i128> {
-        let (before, range) = (self.read(bytes), self.range());
+        let (before, range) = (self.read(bytes), self.value_range());
         let exact = match action {
             Action::Get => return Some(before),
             // Redis converts the value to the field's signedness first.
@@ -141,7 +141,7 @@ impl Field {
             Action::Add(number) => before + i128::from(number),
         };
         let after = match overflow {
-            Overflow::Wrap => self.wrapped(exact),
+            Overflow::Wrap => self.wrap_to_range(exact),
             Overflow::Saturate => exact.clamp(*range.start(), *range.end()),
             Overflow::Fail => range.contains(&exact).then_some(exact)?,
         };

@@ -35,7 +35,7 @@ pub(crate) fn set_bit(bytes: &mut [u8], offset: usize, is_set: bool) {
 }
 
 /// Lets `change` modify a string that is padded to at least `bits` bits, and writes it if it differs.
-pub(crate) fn modify(rows: &mut dyn Rows, key: &Bytes, bits: usize, change: impl FnOnce(&mut [u8])) -> Done {
+pub(crate) fn modify_bitmap(rows: &mut dyn Rows, key: &Bytes, bits: usize, change: impl FnOnce(&mut [u8])) -> Done {
     let row = rows.get_for_update(key)?;
     let (before, expires_ms) = row.map_or((Bytes::new(), None), |row| (row.value, row.ends_ms));
     let len = bits.div_ceil(8).max(before.len());
@@ -64,7 +64,7 @@ pub(crate) fn setbit(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
     let Some(value @ 0..=1) = whole(&args[3]) else {
         return Err("ERR bit is not an integer or out of range".into());
     };
-    modify(rows, &args[1], offset + 1, |bytes| {
+    modify_bitmap(rows, &args[1], offset + 1, |bytes| {
         out.number(i64::from(bit(bytes, offset)));
         set_bit(bytes, offset, value == 1);
     })

@@ -15,18 +15,18 @@ use crate::streams::read::ReadArgs;
 /// A hundred years, which stands in for no timeout.
 const MAX_TIMEOUT_SECS: f64 = 100.0 * 365.0 * 86_400.0;
 /// A blocked read of a stream without `COUNT` gets at most this many entries, as in Redis.
-const BLOCKED_READ_COUNT: &str = "1000";
+const DEFAULT_BLOCKED_XREAD_COUNT: &str = "1000";
 
 /// Parses a timeout in seconds; 0 means no timeout.
 pub(crate) fn parse_timeout(arg: &[u8]) -> Result<Duration, Halt> {
     match score::parse_strict(arg).ok_or("ERR timeout is not a float or out of range")? {
         // Redis reports a huge timeout as negative, because its milliseconds overflow.
         seconds if seconds < 0.0 || seconds * 1e3 >= i64::MAX as f64 => Err("ERR timeout is negative".into()),
-        seconds => Ok(duration(seconds)),
+        seconds => Ok(timeout_from_secs(seconds)),
     }
 }
 
-fn duration(seconds: f64) -> Duration {
+fn timeout_from_secs(seconds: f64) -> Duration {
     Duration::from_secs_f64(if seconds == 0.0 {
         MAX_TIMEOUT_SECS
     } else {
@@ -38,7 +38,10 @@ fn duration(seconds: f64) -> Duration {
 pub fn patience(command: &Command, args: &[Bytes]) -> Option<Duration> {
     match command.name {
         _ if !command.blocks() => None,
-        "xread" | "xreadgroup" => ReadArgs::parse(args).ok()?.block_ms.map(|ms| duration(ms as f64 / 1e3)),
+        "xread" | "xreadgroup" => ReadArgs::parse(args)
+            .ok()?
+            .block_ms
+            .map(|ms| timeout_from_secs(ms as f64 / 1e3)),
         "blmpop" | "bzmpop" => parse_timeout(&args[1]).ok(),
         _ => parse_timeout(args.last()?).ok(),
     }
@@ -83,7 +86,7 @@ pub(crate) fn with_single_key(command: &Command, words: &[Bytes], index: usize) 
             let args = ReadArgs::parse(words).expect("only a valid command waits");
             let mut narrowed = words[..args.keys.start - 1].to_vec();
             if args.count.is_none() {
-                narrowed.extend(["COUNT", BLOCKED_READ_COUNT].map(Bytes::from));
+                narrowed.extend(["COUNT", DEFAULT_BLOCKED_XREAD_COUNT].map(Bytes::from));
             }
             let (key, id) = (&words[args.keys.start + index], &words[args.keys.end + index]);
             narrowed.extend(["STREAMS".into(), key.clone(), id.clone()]);

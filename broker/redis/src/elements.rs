@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::blocking::parse_timeout;
-use crate::collection::{Collection, Kind, MAX_READ_ENTRIES, READ_TOO_LARGE, name_of, number_of};
+use crate::collection::{Collection, Kind, MAX_READ_ENTRIES, READ_TOO_LARGE, name_of, sequence_or_score};
 use crate::expiry::NOT_AN_INTEGER;
 use crate::glob::Matcher;
 use crate::memory::Charge;
@@ -31,17 +31,17 @@ impl Budget {
     const ELEMENT_OVERHEAD: usize = 64;
 
     /// Charges an element that stays in memory until this is dropped.
-    pub(crate) fn retain(&mut self, bytes: usize) -> Done {
+    pub(crate) fn charge_retained(&mut self, bytes: usize) -> Done {
         // Vectors and hash tables can be half empty.
         self.retained_bytes += bytes + 2 * Self::ELEMENT_OVERHEAD;
         self.charge.resize(self.retained_bytes)
     }
 
-    pub(crate) fn spend(&mut self, element: &[u8]) -> Done {
-        self.spend_bytes(element.len() + Self::ELEMENT_OVERHEAD)
+    pub(crate) fn charge_element_read(&mut self, element: &[u8]) -> Done {
+        self.charge_bytes_read(element.len() + Self::ELEMENT_OVERHEAD)
     }
 
-    pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Done {
+    pub(crate) fn charge_bytes_read(&mut self, bytes: usize) -> Done {
         self.read_bytes += bytes;
         match self.read_bytes > Self::MAX_BYTES {
             true => {
@@ -109,13 +109,13 @@ pub(crate) fn parse_positive(arg: &[u8], error: &'static str) -> Result<u64, Hal
 }
 
 /// The ranks of the first or last `count` elements.
-pub(crate) fn end_ranks(collection: &Collection, count: u64, is_first: bool) -> Range<u64> {
+pub(crate) fn first_or_last_ranks(collection: &Collection, count: u64, is_first: bool) -> Range<u64> {
     let (len, count) = (collection.len(), count.min(collection.len()));
     if is_first { 0..count } else { len - count..len }
 }
 
 /// Sorts the members of a small set of integers by value, as Redis does.
-pub(crate) fn order_integers<T>(members: &mut [T], name: impl Fn(&T) -> &[u8]) {
+pub(crate) fn sort_if_intset<T>(members: &mut [T], name: impl Fn(&T) -> &[u8]) {
     const MAX_INTSET: usize = 512;
     if members.len() <= MAX_INTSET && members.iter().all(|member| whole(name(member)).is_some()) {
         members.sort_by_key(|member| whole(name(member)));
@@ -136,7 +136,7 @@ pub(crate) fn len(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: 
     Ok(())
 }
 
-pub(crate) fn has(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+pub(crate) fn has_element(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
     let found = Collection::open(rows, &args[1], kind)?.get(rows, &args[2])?;
     out.number(i64::from(found.is_some()));
     Ok(())
@@ -152,7 +152,7 @@ pub(crate) fn remove(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kin
 }
 
 /// `SRANDMEMBER`, `HRANDFIELD`, `ZRANDMEMBER`.
-pub(crate) fn random(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
+pub(crate) fn random_elements(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
     if kind == Kind::Set && args.len() > 3 {
         return Err(SYNTAX.into());
     }
@@ -176,10 +176,10 @@ pub(crate) fn random(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kin
     match count {
         None if entries.is_empty() => out.null(),
         None => {}
-        Some(_) => out.pairs(entries.len(), with_values),
+        Some(_) => out.begin_member_array(entries.len(), with_values),
     }
     for entry in entries {
-        out.pair(with_values);
+        out.begin_pair(with_values);
         out.bulk(name_of(&entry));
         match kind {
             _ if !with_values => {}
@@ -215,7 +215,7 @@ fn random_entries(
         if bytes > MAX_BYTES {
             return Err(READ_TOO_LARGE.into());
         }
-        budget.retain(entry.len())?;
+        budget.charge_retained(entry.len())?;
         // Copied so that the entry does not keep its whole page in memory.
         found.push(Bytes::copy_from_slice(&entry));
     }
@@ -226,7 +226,7 @@ fn random_entries(
 /// returned together.
 pub(crate) fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind: Kind) -> Done {
     /// A collection up to this size is returned in one page.
-    const MAX_SINGLE_PAGE: u64 = 128;
+    const MAX_SINGLE_PAGE_ELEMENTS: u64 = 128;
     Scan::read(&args[2..3])?;
     let mut collection = Collection::open(rows, &args[1], kind)?;
     // Redis does not look at the options if the key does not exist.
@@ -237,14 +237,14 @@ pub(crate) fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, kind:
     }
     let (len, start) = (collection.len(), collection.rank_of(rows, request.cursor, b"")?);
     let (mut end, mut next) = (len, 0);
-    if len > MAX_SINGLE_PAGE && start + (request.count as u64) < len {
-        let last = number_of(&collection.entry(rows, start + request.count as u64 - 1)?);
+    if len > MAX_SINGLE_PAGE_ELEMENTS && start + (request.count as u64) < len {
+        let last = sequence_or_score(&collection.entry(rows, start + request.count as u64 - 1)?);
         next = last.saturating_add(1);
         end = collection.rank_of(rows, next, b"")?;
     }
     let mut entries = collection.entries(rows, start..end)?;
     if kind == Kind::Set {
-        order_integers(&mut entries, |entry| name_of(entry));
+        sort_if_intset(&mut entries, |entry| name_of(entry));
     }
     let mut matcher = Matcher::default();
     entries.retain(|entry| {

@@ -52,7 +52,7 @@ impl Unit {
             true => ms,
             false => ms.and_then(|ms| ms.checked_add(now_ms)),
         };
-        end.ok_or_else(|| invalid(command))
+        end.ok_or_else(|| invalid_expiry_error(command))
     }
 
     /// Like [`Self::parse_expiry`], but the argument must be positive.
@@ -60,12 +60,12 @@ impl Unit {
         let end = self.parse_expiry(number, now_ms, command)?;
         match whole(number) {
             Some(1..) => Ok(end),
-            _ => Err(invalid(command)),
+            _ => Err(invalid_expiry_error(command)),
         }
     }
 }
 
-fn invalid(command: &str) -> Halt {
+fn invalid_expiry_error(command: &str) -> Halt {
     Halt::Error(format!("ERR invalid expire time in '{command}' command").into())
 }
 

@@ -20,7 +20,7 @@ impl Matcher {
     pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> bool {
         let Some(steps) = &mut self.0 else { return false };
         *steps += STEPS_PER_BYTE * text.len();
-        let found = matches_within(pattern, text, steps);
+        let found = match_with_step_limit(pattern, text, steps);
         self.0 = found.and(self.0);
         found == Some(true)
     }
@@ -35,11 +35,11 @@ impl Matcher {
 
 /// Whether `text` matches `pattern`. Takes O(pattern × text) time in the worst case.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_within(pattern, text, &mut { usize::MAX }) == Some(true)
+    match_with_step_limit(pattern, text, &mut { usize::MAX }) == Some(true)
 }
 
 /// `None` if the steps run out.
-fn matches_within(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) -> Option<bool> {
+fn match_with_step_limit(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) -> Option<bool> {
     // The backtracking point: where to resume if the last `*` must match one more byte.
     let mut backtrack: Option<(&[u8], &[u8])> = None;
     loop {

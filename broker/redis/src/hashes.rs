@@ -9,7 +9,7 @@ use crate::number::{Sum, sum, whole};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 
-fn set_all(rows: &mut dyn Rows, args: &[Bytes], command: &str) -> Result<i64, Halt> {
+fn set_fields(rows: &mut dyn Rows, args: &[Bytes], command: &str) -> Result<i64, Halt> {
     if !args.len().is_multiple_of(2) {
         return Err(wrong_arity(command));
     }
@@ -21,11 +21,11 @@ fn set_all(rows: &mut dyn Rows, args: &[Bytes], command: &str) -> Result<i64, Ha
 }
 
 pub(crate) fn hset(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    set_all(rows, args, "hset").map(|added| out.number(added))
+    set_fields(rows, args, "hset").map(|added| out.number(added))
 }
 
 pub(crate) fn hmset(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    set_all(rows, args, "hmset").map(|_| out.ok())
+    set_fields(rows, args, "hmset").map(|_| out.ok())
 }
 
 pub(crate) fn hsetnx(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use crate::collection::collection_id;
-use crate::layout::{is_head, owner, part_of};
+use crate::layout::{is_head, owner_record_key, part_of};
 
 /// One pass over all imported records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,10 +37,10 @@ impl Pass {
     /// would only be swept.
     pub fn writes(self, key: &[u8], value: &[u8]) -> Written {
         let of_head = collection_id(value).filter(|_| is_head(key) && part_of(key).is_none());
-        let (itself, owner) = match (self, of_head.as_ref().map(owner)) {
+        let (itself, owner) = match (self, of_head.as_ref().map(owner_record_key)) {
             (Pass::Holds, Some(owner)) => (false, Some((owner.clone(), owner))),
             (Pass::Heads, Some(owner)) => (true, Some((owner, Bytes::copy_from_slice(key)))),
-            (Pass::Others, None) => (part_of(key).is_none_or(|id| owner(&id) != key), None),
+            (Pass::Others, None) => (part_of(key).is_none_or(|id| owner_record_key(&id) != key), None),
             _ => (false, None),
         };
         Written { itself, owner }

@@ -20,12 +20,12 @@ pub fn handler(command: KeyspaceCommand) -> OnRows {
     match command {
         KeyspaceCommand::Scan => scan,
         KeyspaceCommand::Keys => keys,
-        KeyspaceCommand::Size => size,
+        KeyspaceCommand::Size => dbsize,
     }
 }
 
 /// Returns a page of client-visible keys and the next cursor.
-fn page(rows: &mut dyn Rows, cursor: u64, count: usize) -> Result<(Vec<Bytes>, u64), Halt> {
+fn list_key_page(rows: &mut dyn Rows, cursor: u64, count: usize) -> Result<(Vec<Bytes>, u64), Halt> {
     let (page, escapes) = (rows.keys(cursor, count)?, rows.escapes());
     Ok((
         page.keys.into_iter().filter_map(|key| shown(key, escapes)).collect(),
@@ -37,7 +37,7 @@ fn page(rows: &mut dyn Rows, cursor: u64, count: usize) -> Result<(Vec<Bytes>, u
 fn each_page(rows: &mut dyn Rows, mut visit: impl FnMut(Vec<Bytes>) -> bool) -> Done {
     let mut cursor = 0;
     loop {
-        let (keys, next) = page(rows, cursor, LARGEST_PAGE)?;
+        let (keys, next) = list_key_page(rows, cursor, LARGEST_PAGE)?;
         if !visit(keys) || next == 0 {
             return Ok(());
         }
@@ -62,7 +62,7 @@ fn keys(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     Ok(())
 }
 
-fn size(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
+fn dbsize(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
     let mut count = 0;
     each_page(rows, |keys| {
         count += keys.len();
@@ -74,7 +74,7 @@ fn size(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
 
 fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let request = Scan::read(&args[1..])?;
-    let (listed, next) = page(rows, request.cursor, request.count)?;
+    let (listed, next) = list_key_page(rows, request.cursor, request.count)?;
     let (mut keys, mut matcher) = (Vec::new(), Matcher::default());
     for key in listed
         .into_iter()

@@ -15,7 +15,7 @@ pub const MARK: Bytes = Bytes::from_static(b"\0m:weir:");
 const HEAD_SUFFIX: &[u8] = b"\0k";
 /// Precedes the id in the keys of a collection's other records. The sweeper may delete keys with this prefix, and
 /// producers can write any key, so it is long enough that a binary number or digest will not match by chance.
-const PART_PREFIX: &[u8] = b"\0c:weir:";
+const COLLECTION_RECORD_PREFIX: &[u8] = b"\0c:weir:";
 /// An element with a longer name is keyed by the name's SHA-256 digest.
 const MAX_INLINE_NAME_BYTES: usize = 256;
 
@@ -62,31 +62,35 @@ pub fn is_head(key: &[u8]) -> bool {
 }
 
 /// The key of a collection's owner record, whose value is the key of the head record.
-pub(crate) fn owner(id: &Id) -> Bytes {
-    [PART_PREFIX, id, b"o"].concat().into()
+pub(crate) fn owner_record_key(id: &Id) -> Bytes {
+    [COLLECTION_RECORD_PREFIX, id, b"o"].concat().into()
 }
 
 /// The key of one of a collection's B-tree pages.
-pub(crate) fn page(id: &Id, number: u64) -> Bytes {
-    [PART_PREFIX, id, b"p", &number.to_be_bytes()].concat().into()
+pub(crate) fn page_key(id: &Id, number: u64) -> Bytes {
+    [COLLECTION_RECORD_PREFIX, id, b"p", &number.to_be_bytes()]
+        .concat()
+        .into()
 }
 
 /// The key of the record that lists the detached pages of a collection. No page has the number 0.
-pub(crate) fn garbage(id: &Id) -> Bytes {
-    page(id, 0)
+pub(crate) fn garbage_list_key(id: &Id) -> Bytes {
+    page_key(id, 0)
 }
 
 /// The key of an element's record.
-pub(crate) fn element(id: &Id, name: &[u8]) -> Bytes {
+pub(crate) fn element_key(id: &Id, name: &[u8]) -> Bytes {
     match name.len() <= MAX_INLINE_NAME_BYTES {
-        true => [PART_PREFIX, id, b"e", name].concat().into(),
-        false => [PART_PREFIX, id, b"d", digest(&SHA256, name).as_ref()].concat().into(),
+        true => [COLLECTION_RECORD_PREFIX, id, b"e", name].concat().into(),
+        false => [COLLECTION_RECORD_PREFIX, id, b"d", digest(&SHA256, name).as_ref()]
+            .concat()
+            .into(),
     }
 }
 
 /// The id of the collection that an owner, page or element record belongs to. `None` for other records.
 pub fn part_of(key: &[u8]) -> Option<Id> {
-    let (id, rest) = key.strip_prefix(PART_PREFIX)?.split_first_chunk()?;
+    let (id, rest) = key.strip_prefix(COLLECTION_RECORD_PREFIX)?.split_first_chunk()?;
     matches!(rest, [b'o' | b'p' | b'e' | b'd', ..]).then_some(*id)
 }
 
@@ -102,7 +106,7 @@ mod tests {
         assert!(!is_head(&stored) && part_of(&stored).is_none());
         assert_eq!(shown(head(&stored), true), Some(key.clone()));
         assert_eq!(shown(stored, true), Some(key.clone()));
-        assert_eq!(shown(element(&[7; 16], HEAD_SUFFIX), true), None);
+        assert_eq!(shown(element_key(&[7; 16], HEAD_SUFFIX), true), None);
         assert_eq!(shown(MARK, true), None);
         assert_eq!(shown(key.clone(), false), Some(key));
     }
@@ -112,6 +116,6 @@ mod tests {
         let key = [&99_u16.to_be_bytes()[..], &[7; 16], b"east"].concat();
         assert_eq!(part_of(&key), None);
         assert_ne!(MARK, &109_u16.to_be_bytes()[..]);
-        assert_eq!(part_of(&element(&[7; 16], b"ast")), Some([7; 16]));
+        assert_eq!(part_of(&element_key(&[7; 16], b"ast")), Some([7; 16]));
     }
 }

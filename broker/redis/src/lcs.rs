@@ -12,14 +12,14 @@ use crate::strings::SYNTAX;
 const MAX_CELLS: usize = 128 << 20;
 
 /// A contiguous match: its start in each string, and its length.
-struct Run {
+struct MatchRange {
     first: usize,
     second: usize,
     len: usize,
 }
 
 pub(crate) fn lcs(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let (first, second) = (string(rows, &args[1])?, string(rows, &args[2])?);
+    let (first, second) = (read_string(rows, &args[1])?, read_string(rows, &args[2])?);
     let (mut gives_len, mut gives_runs, mut gives_run_len, mut shortest) = (false, false, false, 0);
     let mut options = args[3..].iter();
     while let Some(option) = options.next() {
@@ -38,7 +38,7 @@ pub(crate) fn lcs(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Don
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
     let _table = Charge::of((first.len() + 1) * (second.len() + 1) * size_of::<u16>())?;
-    let mut runs = runs(&first, &second);
+    let mut runs = find_match_ranges(&first, &second);
     let len = runs.iter().map(|run| run.len as i64).sum();
     if gives_len {
         out.number(len);
@@ -57,7 +57,7 @@ pub(crate) fn lcs(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Don
     Ok(())
 }
 
-impl Run {
+impl MatchRange {
     fn write(&self, with_len: bool, out: &mut Replies) {
         out.array(2 + usize::from(with_len));
         for start in [self.first, self.second] {
@@ -71,7 +71,7 @@ impl Run {
     }
 }
 
-fn string(rows: &mut dyn Rows, key: &Bytes) -> Result<Bytes, Halt> {
+fn read_string(rows: &mut dyn Rows, key: &Bytes) -> Result<Bytes, Halt> {
     match rows.find(key, Read::Rests)? {
         Some(KeyRecord::String(row)) => Ok(row.value),
         Some(KeyRecord::Head(_)) => Err("ERR The specified keys must contain string values".into()),
@@ -80,7 +80,7 @@ fn string(rows: &mut dyn Rows, key: &Bytes) -> Result<Bytes, Halt> {
 }
 
 /// The runs of the subsequence, from the last to the first.
-fn runs(first: &[u8], second: &[u8]) -> Vec<Run> {
+fn find_match_ranges(first: &[u8], second: &[u8]) -> Vec<MatchRange> {
     let width = second.len() + 1;
     // The length of the subsequence for each pair of prefixes.
     let mut lengths = vec![0_u16; (first.len() + 1) * width];
@@ -93,12 +93,12 @@ fn runs(first: &[u8], second: &[u8]) -> Vec<Run> {
             };
         }
     }
-    let (mut row, mut column, mut runs) = (first.len(), second.len(), Vec::<Run>::new());
+    let (mut row, mut column, mut runs) = (first.len(), second.len(), Vec::<MatchRange>::new());
     while row > 0 && column > 0 {
         if first[row - 1] == second[column - 1] {
             let continued = runs.pop_if(|run| (run.first, run.second) == (row, column));
             (row, column) = (row - 1, column - 1);
-            runs.push(Run {
+            runs.push(MatchRange {
                 first: row,
                 second: column,
                 len: continued.map_or(0, |run| run.len) + 1,

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::blocking::parse_timeout;
 use crate::collection::{Collection, Kind::List};
 use crate::commands::wrong_arity;
-use crate::elements::{MultiPop, end_ranks, is_keyword, parse_int, parse_pop_count, parse_unsigned};
+use crate::elements::{MultiPop, first_or_last_ranks, is_keyword, parse_int, parse_pop_count, parse_unsigned};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
@@ -16,7 +16,7 @@ const ZERO_RANK: &str = "ERR RANK can't be zero: use 1 to start from the first m
                          or use negative to start from the end of the list";
 
 fn insert(rows: &mut dyn Rows, list: &mut Collection, rank: u64, value: &Bytes) -> Done {
-    let entry = Bytes::copy_from_slice(&list.next_number().to_be_bytes());
+    let entry = Bytes::copy_from_slice(&list.allocate_sequence_number().to_be_bytes());
     list.insert(rows, rank, entry, value.clone())
 }
 
@@ -30,7 +30,7 @@ fn pop_one(rows: &mut dyn Rows, list: &mut Collection, is_left: bool) -> Result<
 
 /// Pops up to `count` elements, replies with them as an array, and saves.
 fn pop_many(rows: &mut dyn Rows, mut list: Collection, count: u64, is_left: bool, out: &mut Replies) -> Done {
-    let ranks = end_ranks(&list, count, is_left);
+    let ranks = first_or_last_ranks(&list, count, is_left);
     let mut entries = list.entries(rows, ranks.clone())?;
     if !is_left {
         entries.reverse();
@@ -43,8 +43,8 @@ fn pop_many(rows: &mut dyn Rows, mut list: Collection, count: u64, is_left: bool
 }
 
 /// Replaces the value of `key` with a list of `values`.
-pub(crate) fn store(rows: &mut dyn Rows, key: &Bytes, values: impl Iterator<Item = Bytes>) -> Done {
-    let mut list = Collection::replace(rows, key, List)?;
+pub(crate) fn replace_with_list(rows: &mut dyn Rows, key: &Bytes, values: impl Iterator<Item = Bytes>) -> Done {
+    let mut list = Collection::replace_with_empty(rows, key, List)?;
     for value in values {
         let rank = list.len();
         insert(rows, &mut list, rank, &value)?;
@@ -100,7 +100,7 @@ pub(crate) fn lmpop<const BLOCKS: bool>(rows: &mut dyn Rows, args: &[Bytes], out
 }
 
 /// One non-blocking attempt of `BLPOP` or `BRPOP`.
-pub(crate) fn pop_any<const LEFT: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+pub(crate) fn pop_first_non_empty<const LEFT: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     parse_timeout(&args[args.len() - 1])?;
     for key in &args[1..args.len() - 1] {
         let mut list = Collection::open(rows, key, List)?;
@@ -193,7 +193,7 @@ pub(crate) fn ltrim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
 }
 
 /// The ranks of up to `limit` elements equal to `value`, searching at most `max_len` elements from one end.
-fn find(
+fn find_positions(
     rows: &mut dyn Rows,
     list: &Collection,
     value: &Bytes,
@@ -228,7 +228,7 @@ pub(crate) fn lrem(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
     let count = parse_int(&args[2])?;
     let mut list = Collection::open(rows, &args[1], List)?;
     let limit = zero_as_unlimited(count.unsigned_abs());
-    let mut ranks = find(rows, &list, &args[3], count < 0, (limit, u64::MAX))?;
+    let mut ranks = find_positions(rows, &list, &args[3], count < 0, (limit, u64::MAX))?;
     ranks.sort_unstable();
     out.number(ranks.len() as i64);
     for rank in ranks.into_iter().rev() {
@@ -243,7 +243,7 @@ pub(crate) fn linsert(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) ->
         return Err(SYNTAX.into());
     }
     let mut list = Collection::open(rows, &args[1], List)?;
-    match find(rows, &list, &args[3], false, (1, u64::MAX))?.pop() {
+    match find_positions(rows, &list, &args[3], false, (1, u64::MAX))?.pop() {
         Some(rank) => {
             insert(rows, &mut list, rank + u64::from(is_after), &args[4])?;
             out.number(list.len() as i64);
@@ -272,7 +272,7 @@ pub(crate) fn lpos(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
     let skipped = nth.unsigned_abs() - 1;
     let list = Collection::open(rows, &args[1], List)?;
     let limit = zero_as_unlimited(count.unwrap_or(1)).saturating_add(skipped);
-    let found = find(rows, &list, &args[2], nth < 0, (limit, zero_as_unlimited(max_len)))?;
+    let found = find_positions(rows, &list, &args[2], nth < 0, (limit, zero_as_unlimited(max_len)))?;
     let found = found.get(skipped as usize..).unwrap_or_default();
     match count {
         Some(_) => out.array(found.len()),

@@ -7,9 +7,9 @@ const PRECISION: u64 = 64;
 const MIN_EXPONENT: i64 = -16_445;
 const MAX_EXPONENT: i64 = 16_383;
 /// Redis rejects longer input.
-const MAX_TEXT: usize = 5 * 1024 - 1;
+const MAX_LITERAL_BYTES: usize = 5 * 1024 - 1;
 /// A non-zero literal with a larger exponent is out of range.
-const MAX_POWER: i64 = 40_000;
+const MAX_LITERAL_EXPONENT: i64 = 40_000;
 const DECIMALS: usize = 17;
 
 /// `significand` × 2^`exponent`, or infinity of either sign.
@@ -24,7 +24,7 @@ impl LongDouble {
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(text)
             .ok()
-            .filter(|text| text.len() <= MAX_TEXT)?
+            .filter(|text| text.len() <= MAX_LITERAL_BYTES)?
             .to_ascii_lowercase();
         let sign = if text.starts_with('-') { Sign::Minus } else { Sign::Plus };
         let text = text.strip_prefix(['+', '-']).unwrap_or(&text);
@@ -46,13 +46,13 @@ impl LongDouble {
         if number.bits() == 0 {
             return Some(Self::rounded(BigInt::ZERO, 0));
         }
-        if power.abs() > MAX_POWER {
+        if power.abs() > MAX_LITERAL_EXPONENT {
             return None;
         }
         let (number, exponent) = match (radix, power - fraction.len() as i64) {
             (16, _) => (number, power - 4 * fraction.len() as i64),
             (_, power @ 0..) => (number * power_of_ten(power as u32), 0),
-            (_, power) => divided(number, &power_of_ten(-power as u32)),
+            (_, power) => divide_with_sticky_bit(number, &power_of_ten(-power as u32)),
         };
         match Self::rounded(BigInt::from_biguint(sign, number), exponent) {
             LongDouble::Finite { significand, .. } if significand.bits() == 0 => None,
@@ -67,7 +67,7 @@ impl LongDouble {
             .bits()
             .saturating_sub(PRECISION)
             .max((MIN_EXPONENT - exponent).max(0) as u64);
-        let (magnitude, exponent) = (shifted_to_even(&magnitude, excess), exponent + excess as i64);
+        let (magnitude, exponent) = (shift_right_round_even(&magnitude, excess), exponent + excess as i64);
         match magnitude.bits() as i64 + exponent > MAX_EXPONENT + 1 {
             true => LongDouble::Infinite,
             false => LongDouble::Finite {
@@ -101,7 +101,7 @@ impl LongDouble {
             return None;
         };
         let scaled = (significand.magnitude() * power_of_ten(DECIMALS as u32)) << (*exponent).max(0);
-        let scaled = shifted_to_even(&scaled, (-exponent).max(0) as u64);
+        let scaled = shift_right_round_even(&scaled, (-exponent).max(0) as u64);
         let sign = if significand.sign() == Sign::Minus && scaled.bits() > 0 {
             "-"
         } else {
@@ -123,7 +123,7 @@ fn power_of_ten(power: u32) -> BigUint {
 }
 
 /// A quotient with enough bits to be rounded, and its exponent. Its lowest bit is set if the division has a remainder.
-fn divided(number: BigUint, divisor: &BigUint) -> (BigUint, i64) {
+fn divide_with_sticky_bit(number: BigUint, divisor: &BigUint) -> (BigUint, i64) {
     let shift = (divisor.bits() + PRECISION + 3).saturating_sub(number.bits());
     let number = number << shift;
     let mut quotient = &number / divisor;
@@ -134,7 +134,7 @@ fn divided(number: BigUint, divisor: &BigUint) -> (BigUint, i64) {
 }
 
 /// Divides by 2^`bits`, and rounds half to even.
-fn shifted_to_even(number: &BigUint, bits: u64) -> BigUint {
+fn shift_right_round_even(number: &BigUint, bits: u64) -> BigUint {
     let is_half_or_more = bits > 0 && number.bit(bits - 1);
     let rounds_up = is_half_or_more && (number.bit(bits) || number.trailing_zeros() != Some(bits - 1));
     (number >> bits) + u8::from(rounds_up)

@@ -16,7 +16,7 @@ pub const OUT_OF_MEMORY: &str =
 /// Up to this size a charge never fails, so that large commands cannot lock out ordinary ones.
 pub const SMALL: usize = 2 << 20;
 /// Charges are rounded down to this, so that ordinary commands write no shared cache line.
-const GRANULARITY: usize = 64 << 10;
+const CHARGE_GRANULARITY_BYTES: usize = 64 << 10;
 
 pub(crate) static USED: AtomicUsize = AtomicUsize::new(0);
 
@@ -35,7 +35,7 @@ impl Charge {
     pub fn resize(&self, bytes: usize) -> Done {
         let before = self.0.load(Relaxed);
         self.set(bytes);
-        if bytes > SMALL && bytes >= before + GRANULARITY && is_exhausted() {
+        if bytes > SMALL && bytes >= before + CHARGE_GRANULARITY_BYTES && is_exhausted() {
             self.set(before);
             return Err(OUT_OF_MEMORY.into());
         }
@@ -44,7 +44,7 @@ impl Charge {
 
     /// Changes the charge, even beyond the budget.
     pub fn set(&self, bytes: usize) {
-        let bytes = bytes - bytes % GRANULARITY;
+        let bytes = bytes - bytes % CHARGE_GRANULARITY_BYTES;
         if self.0.load(Relaxed) != bytes {
             USED.fetch_add(bytes.wrapping_sub(self.0.swap(bytes, Relaxed)), Relaxed);
         }

@@ -162,12 +162,12 @@ impl Replies {
         self.write_header(if self.is_3 { b'>' } else { b'*' }, len as i64);
     }
 
-    /// Starts an array of `len` members, with values if `are_pairs`. Call [`Replies::pair`] before each member.
-    pub(crate) fn pairs(&mut self, len: usize, are_pairs: bool) {
+    /// Starts an array of `len` members, with values if `are_pairs`. Call [`Replies::begin_pair`] before each member.
+    pub(crate) fn begin_member_array(&mut self, len: usize, are_pairs: bool) {
         self.array(if are_pairs && !self.is_3 { 2 * len } else { len });
     }
 
-    pub(crate) fn pair(&mut self, is_pair: bool) {
+    pub(crate) fn begin_pair(&mut self, is_pair: bool) {
         if is_pair && self.is_3 {
             self.array(2);
         }

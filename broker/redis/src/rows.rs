@@ -15,7 +15,7 @@ use crate::reply::Replies;
 
 pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-pub(crate) const CANNOT_LIST: &str =
+pub(crate) const CANNOT_LIST_KEYS: &str =
     "ERR in a script or transaction, KEYS, SCAN, DBSIZE and RANDOMKEY require a table with one partition";
 
 /// The result of a command handler.
@@ -104,7 +104,7 @@ pub trait Rows {
     /// Lists the keys of about `count` records from `cursor`, including this batch's writes. The listing is not checked
     /// for conflicts.
     fn keys(&mut self, _cursor: u64, _count: usize) -> Result<Keys, Halt> {
-        Err(CANNOT_LIST.into())
+        Err(CANNOT_LIST_KEYS.into())
     }
 }
 
@@ -130,7 +130,7 @@ impl dyn Rows + '_ {
     }
 
     /// Whether a collection can exist under this stored key.
-    fn may_have_head(&mut self, stored: &[u8], mode: Read) -> Result<bool, Halt> {
+    fn may_be_collection(&mut self, stored: &[u8], mode: Read) -> Result<bool, Halt> {
         let fits = stored.len() + 2 <= tables::MAX_KEY_BYTES;
         Ok(fits && self.takes_collections() && self.read(&layout::MARK, mode)?.is_some())
     }
@@ -139,7 +139,7 @@ impl dyn Rows + '_ {
         if let Some(row) = self.read(key, mode)? {
             return Ok(Some(KeyRecord::String(row)));
         }
-        match (self.may_have_head(key, mode)?, mode) {
+        match (self.may_be_collection(key, mode)?, mode) {
             (false, _) => Ok(None),
             // The string and head lookups must be consistent with each other, so both are tracked.
             (true, Read::Told) => self.find_stored(key, Read::Rests),
@@ -158,7 +158,7 @@ impl dyn Rows + '_ {
         Ok(found.map(|(KeyRecord::String(row) | KeyRecord::Head(row))| row.offset))
     }
 
-    fn string(&mut self, key: &Bytes, mode: Read) -> Result<Option<Row>, Halt> {
+    fn read_string(&mut self, key: &Bytes, mode: Read) -> Result<Option<Row>, Halt> {
         match self.find(key, mode)? {
             Some(KeyRecord::String(row)) => Ok(Some(row)),
             Some(KeyRecord::Head(_)) => Err(WRONG_TYPE.into()),
@@ -168,18 +168,18 @@ impl dyn Rows + '_ {
 
     /// Reads a string that is only returned to the client.
     pub(crate) fn get(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
-        self.string(key, Read::Told)
+        self.read_string(key, Read::Told)
     }
 
     /// Reads a string that a write depends on, and adds it to the read set.
     pub(crate) fn get_for_update(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
-        self.string(key, Read::Rests)
+        self.read_string(key, Read::Rests)
     }
 
     /// Replaces a key of any type with a string, or deletes it if `value` is `None`.
     pub(crate) fn write(&mut self, key: &Bytes, value: Option<Bytes>, expires_ms: Option<i64>) -> Done {
         let key = &*stored(key, self.escapes());
-        if self.may_have_head(key, Read::Rests)?
+        if self.may_be_collection(key, Read::Rests)?
             && let Some(head) = self.read(&layout::head(key), Read::Rests)?
         {
             Collection::delete(self, &head)?;

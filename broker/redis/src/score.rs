@@ -1,6 +1,6 @@
 //! Sorted set scores: parsing, formatting, and an order-preserving `u64` encoding.
 
-use crate::collection::number_of;
+use crate::collection::sequence_or_score;
 use crate::long_double::LongDouble;
 
 const SIGN: u64 = 1 << 63;
@@ -18,7 +18,7 @@ pub(crate) fn decode(number: u64) -> f64 {
 
 /// The score of a sorted set entry.
 pub(crate) fn of_entry(entry: &[u8]) -> f64 {
-    decode(number_of(entry))
+    decode(sequence_or_score(entry))
 }
 
 /// Parses a score. Returns `None` if it has spaces or is out of range.

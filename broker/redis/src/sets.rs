@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::collection::{Collection, Kind::Set, MAX_READ_ENTRIES, READ_TOO_LARGE, name_of};
 use crate::elements::{
-    Budget, INVALID_NUMKEYS, NEGATIVE_LIMIT, is_keyword, order_integers, parse_pop_count, parse_positive,
-    parse_unsigned,
+    Budget, INVALID_NUMKEYS, NEGATIVE_LIMIT, is_keyword, parse_pop_count, parse_positive, parse_unsigned,
+    sort_if_intset,
 };
 use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, Rows};
@@ -34,7 +34,7 @@ pub(crate) fn sadd(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
 pub(crate) fn smembers(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let set = Collection::open(rows, &args[1], Set)?;
     let mut entries = set.entries(rows, 0..set.len())?;
-    order_integers(&mut entries, |entry| name_of(entry));
+    sort_if_intset(&mut entries, |entry| name_of(entry));
     out.set(entries.len());
     entries.iter().for_each(|entry| out.bulk(name_of(entry)));
     Ok(())
@@ -92,7 +92,9 @@ fn set_operation(
     let distinct = std::iter::once(&keys[0]).chain(other_keys);
     let sets = distinct.map(|key| {
         let set = Collection::open(rows, key, Set)?;
-        budget.retain(size_of_val(&set) + set.root_bytes()).map(|()| set)
+        budget
+            .charge_retained(size_of_val(&set) + set.root_bytes())
+            .map(|()| set)
     });
     let mut sets = sets.collect::<Result<Vec<_>, _>>()?;
     let mut members = BTreeSet::new();
@@ -105,15 +107,15 @@ fn set_operation(
     for set in sets {
         set.for_each_entry(rows, 0..set.len(), |rows, entry| {
             let member = name_of(&entry);
-            budget.spend(member)?;
+            budget.charge_element_read(member)?;
             for other in &mut others {
-                budget.spend(b"")?;
+                budget.charge_element_read(b"")?;
                 if other.get(rows, member)?.is_some() != (operation == INTERSECTION) {
                     return Ok(true);
                 }
             }
             if members.insert(Bytes::copy_from_slice(member)) {
-                budget.retain(member.len())?;
+                budget.charge_retained(member.len())?;
             }
             Ok((members.len() as u64) < limit)
         })?;
@@ -122,13 +124,13 @@ fn set_operation(
 }
 
 /// `SUNION`, `SINTER`, `SDIFF`.
-pub(crate) fn combine<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+pub(crate) fn reply_set_operation<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut budget = Budget::default();
     let mut members = Vec::from_iter(set_operation(rows, &args[1..], OP, MAX_READ_ENTRIES + 1, &mut budget)?);
     if members.len() as u64 > MAX_READ_ENTRIES || members.iter().map(Bytes::len).sum::<usize>() > MAX_BYTES {
         return Err(READ_TOO_LARGE.into());
     }
-    order_integers(&mut members, |member| member);
+    sort_if_intset(&mut members, |member| member);
     out.set(members.len());
     members.iter().for_each(|member| out.bulk(member));
     Ok(())
@@ -150,12 +152,12 @@ pub(crate) fn sintercard(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies)
 }
 
 /// `SUNIONSTORE`, `SINTERSTORE`, `SDIFFSTORE`.
-pub(crate) fn store<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+pub(crate) fn store_set_operation<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut budget = Budget::default();
     let members = set_operation(rows, &args[2..], OP, u64::MAX, &mut budget)?;
-    let mut set = Collection::replace(rows, &args[1], Set)?;
+    let mut set = Collection::replace_with_empty(rows, &args[1], Set)?;
     for member in &members {
-        let number = set.next_number();
+        let number = set.allocate_sequence_number();
         set.add(rows, number, member, b"")?;
     }
     out.number(members.len() as i64);

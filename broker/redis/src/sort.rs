@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::collection::{Collection, Kind, READ_TOO_LARGE, name_of, type_name};
-use crate::elements::{Budget, is_keyword, order_integers, parse_int};
+use crate::elements::{Budget, is_keyword, parse_int, sort_if_intset};
 use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, KeyRecord, Read, Rows};
 use crate::strings::SYNTAX;
@@ -56,7 +56,7 @@ impl<'w> Options<'w> {
         Ok(options)
     }
 
-    fn window(&self, len: u64) -> Range<u64> {
+    fn limit_range(&self, len: u64) -> Range<u64> {
         let (offset, count) = self.limit.unwrap_or((0, -1));
         let start = (offset.max(0) as u64).min(len);
         start..u64::try_from(count).map_or(len, |count| len.min(start + count))
@@ -66,9 +66,9 @@ impl<'w> Options<'w> {
         let text = self.by.map_or(Ok(Some(element.clone())), |pattern| {
             resolve_pattern(rows, pattern, element)
         })?;
-        budget.spend(text.as_deref().unwrap_or_default())?;
+        budget.charge_element_read(text.as_deref().unwrap_or_default())?;
         let kept = text.as_ref().filter(|_| self.is_alpha && self.by.is_some());
-        budget.retain(kept.map_or(0, Bytes::len))?;
+        budget.charge_retained(kept.map_or(0, Bytes::len))?;
         match text
             .as_ref()
             .map_or(Some((0.0, true)), |text| score::parse_lenient(text))
@@ -80,20 +80,27 @@ impl<'w> Options<'w> {
     }
 
     /// The elements within `LIMIT`, in order.
-    fn select(&self, rows: &mut dyn Rows, source: &Collection, budget: &mut Budget) -> Result<Vec<Bytes>, Halt> {
-        let (len, window) = (source.len(), self.window(source.len()));
+    fn sort_and_limit(
+        &self,
+        rows: &mut dyn Rows,
+        source: &Collection,
+        budget: &mut Budget,
+    ) -> Result<Vec<Bytes>, Halt> {
+        let (len, window) = (source.len(), self.limit_range(source.len()));
         if self.keeps_order && source.kind() != Kind::Set {
             return match self.is_descending {
-                true => Ok(read(rows, source, len - window.end..len - window.start, budget)?
-                    .into_iter()
-                    .rev()
-                    .collect()),
-                false => read(rows, source, window, budget),
+                true => Ok(
+                    read_elements(rows, source, len - window.end..len - window.start, budget)?
+                        .into_iter()
+                        .rev()
+                        .collect(),
+                ),
+                false => read_elements(rows, source, window, budget),
             };
         }
-        let mut elements = read(rows, source, 0..len, budget)?;
+        let mut elements = read_elements(rows, source, 0..len, budget)?;
         if source.kind() == Kind::Set {
-            order_integers(&mut elements, |element| element);
+            sort_if_intset(&mut elements, |element| element);
         }
         if !self.keeps_order {
             let weighed = elements
@@ -122,23 +129,23 @@ pub(crate) fn sort<const MAY_STORE: bool>(rows: &mut dyn Rows, args: &[Bytes], o
     }
     let (mut values, mut bytes, mut budget) = (Vec::new(), 0, Budget::default());
     let max_bytes = options.destination.map_or(MAX_BYTES, |_| usize::MAX);
-    for element in options.select(rows, &source, &mut budget)? {
+    for element in options.sort_and_limit(rows, &source, &mut budget)? {
         for pattern in &options.gets {
             let value = resolve_pattern(rows, pattern, &element)?;
-            budget.spend(value.as_deref().unwrap_or_default())?;
+            budget.charge_element_read(value.as_deref().unwrap_or_default())?;
             let len = value.as_ref().map_or(0, Bytes::len);
             bytes += len + MIN_REPLY_BYTES;
             if bytes > max_bytes {
                 return Err(READ_TOO_LARGE.into());
             }
-            budget.retain(len)?;
+            budget.charge_retained(len)?;
             values.push(value);
         }
         values.extend(options.gets.is_empty().then_some(Some(element)));
     }
     if let Some(index) = options.destination {
         out.number(values.len() as i64);
-        return lists::store(rows, &args[index], values.into_iter().map(Option::unwrap_or_default));
+        return lists::replace_with_list(rows, &args[index], values.into_iter().map(Option::unwrap_or_default));
     }
     if values.iter().flatten().map(Bytes::len).sum::<usize>() > MAX_BYTES {
         return Err(READ_TOO_LARGE.into());
@@ -148,15 +155,20 @@ pub(crate) fn sort<const MAY_STORE: bool>(rows: &mut dyn Rows, args: &[Bytes], o
     Ok(())
 }
 
-fn read(rows: &mut dyn Rows, source: &Collection, ranks: Range<u64>, budget: &mut Budget) -> Result<Vec<Bytes>, Halt> {
+fn read_elements(
+    rows: &mut dyn Rows,
+    source: &Collection,
+    ranks: Range<u64>,
+    budget: &mut Budget,
+) -> Result<Vec<Bytes>, Halt> {
     let mut elements = Vec::new();
     source.for_each_entry(rows, ranks, |rows, entry| {
         let element = match source.kind() {
             Kind::List => source.peek_value(rows, &entry)?,
             _ => entry.slice_ref(name_of(&entry)),
         };
-        budget.spend(&element)?;
-        budget.retain(element.len())?;
+        budget.charge_element_read(&element)?;
+        budget.charge_retained(element.len())?;
         elements.push(element);
         Ok(true)
     })?;

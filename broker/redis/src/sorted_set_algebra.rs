@@ -20,14 +20,14 @@ enum Output {
     Count,
 }
 
-struct Source {
+struct WeightedSet {
     set: Collection,
     weight: f64,
 }
 
 struct Query {
     operation: u8,
-    sources: Vec<Source>,
+    sources: Vec<WeightedSet>,
     aggregate: fn(f64, f64) -> f64,
     with_scores: bool,
     /// 0 means no limit.
@@ -37,16 +37,16 @@ struct Query {
 }
 
 /// `ZUNION`, `ZINTER`, `ZDIFF`.
-pub(crate) fn combine<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+pub(crate) fn reply_set_operation<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut query = Query::parse(rows, &args[0], &args[1..], OP, Output::Reply)?;
     let (with_scores, members) = (query.with_scores, query.run(rows)?);
     if members.len() as u64 > MAX_READ_ENTRIES || members.iter().map(|(_, name)| name.len()).sum::<usize>() > MAX_BYTES
     {
         return Err(READ_TOO_LARGE.into());
     }
-    out.pairs(members.len(), with_scores);
+    out.begin_member_array(members.len(), with_scores);
     for (score, member) in members {
-        out.pair(with_scores);
+        out.begin_pair(with_scores);
         out.bulk(&member);
         if with_scores {
             out.score(score);
@@ -56,10 +56,10 @@ pub(crate) fn combine<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &m
 }
 
 /// `ZUNIONSTORE`, `ZINTERSTORE`, `ZDIFFSTORE`.
-pub(crate) fn store<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+pub(crate) fn store_set_operation<const OP: u8>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut query = Query::parse(rows, &args[0], &args[2..], OP, Output::Store)?;
     let members = query.run(rows)?;
-    sorted_sets::store(rows, &args[1], &members, out)
+    sorted_sets::replace_with_sorted_set(rows, &args[1], &members, out)
 }
 
 pub(crate) fn zintercard(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
@@ -88,9 +88,11 @@ impl Query {
         };
         for key in keys {
             let set = Collection::open_any(rows, key, &[Kind::Sorted, Kind::Set])?;
-            query.budget.spend_bytes(set.root_bytes())?;
-            query.budget.retain(size_of::<Source>() + set.root_bytes())?;
-            query.sources.push(Source { set, weight: 1.0 });
+            query.budget.charge_bytes_read(set.root_bytes())?;
+            query
+                .budget
+                .charge_retained(size_of::<WeightedSet>() + set.root_bytes())?;
+            query.sources.push(WeightedSet { set, weight: 1.0 });
         }
         let has_weights = operation != DIFFERENCE && output != Output::Count;
         loop {
@@ -138,9 +140,9 @@ impl Query {
             source.set.for_each_entry(rows, 0..source.set.len(), |rows, entry| {
                 let member = name_of(&entry);
                 let mut score = nan_to_zero(source.weighted(score::of_entry(&entry)));
-                budget.spend(member)?;
+                budget.charge_element_read(member)?;
                 for other in &mut others {
-                    budget.spend(b"")?;
+                    budget.charge_element_read(b"")?;
                     match (other.set.get(rows, member)?, self.operation) {
                         (Some((number, _)), INTERSECTION) => {
                             score = (self.aggregate)(score, other.weighted(score::decode(number)))
@@ -152,7 +154,7 @@ impl Query {
                 match scores.entry(Bytes::copy_from_slice(member)) {
                     Entry::Occupied(mut known) => *known.get_mut() = (self.aggregate)(*known.get(), score),
                     Entry::Vacant(new) => {
-                        budget.retain(member.len())?;
+                        budget.charge_retained(member.len())?;
                         new.insert(score);
                     }
                 }
@@ -165,7 +167,7 @@ impl Query {
     }
 }
 
-impl Source {
+impl WeightedSet {
     fn weighted(&self, score: f64) -> f64 {
         self.weight * if self.set.kind() == Kind::Set { 1.0 } else { score }
     }

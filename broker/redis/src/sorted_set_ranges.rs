@@ -85,14 +85,14 @@ fn open_range(
 
 /// `ZRANGE` and its older forms.
 pub(crate) fn range<const BY: u8, const REV: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let found = select(rows, args, (BY, REV), is_keyword(&args[0], "zrange"), false)?;
+    let found = select_range(rows, args, (BY, REV), is_keyword(&args[0], "zrange"), false)?;
     let mut entries = found.set.entries(rows, found.ranks)?;
     if found.is_reversed {
         entries.reverse();
     }
-    out.pairs(entries.len(), found.with_scores);
+    out.begin_member_array(entries.len(), found.with_scores);
     for entry in entries {
-        out.pair(found.with_scores);
+        out.begin_pair(found.with_scores);
         out.bulk(name_of(&entry));
         if found.with_scores {
             out.score(score::of_entry(&entry));
@@ -102,14 +102,14 @@ pub(crate) fn range<const BY: u8, const REV: bool>(rows: &mut dyn Rows, args: &[
 }
 
 pub(crate) fn zrangestore(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let found = select(rows, &args[1..], (RANK, false), true, true)?;
+    let found = select_range(rows, &args[1..], (RANK, false), true, true)?;
     let (mut members, mut budget) = (Vec::new(), Budget::default());
     found.set.for_each_entry(rows, found.ranks, |_, entry| {
         members.push((score::of_entry(&entry), entry.slice_ref(name_of(&entry))));
-        budget.spend(&entry)?;
-        budget.retain(entry.len()).map(|()| true)
+        budget.charge_element_read(&entry)?;
+        budget.charge_retained(entry.len()).map(|()| true)
     })?;
-    sorted_sets::store(rows, &args[1], &members, out)
+    sorted_sets::replace_with_sorted_set(rows, &args[1], &members, out)
 }
 
 /// The members that a command has selected.
@@ -121,7 +121,7 @@ struct Selection {
 }
 
 /// Parses the key, range and options. If `is_general`, accepts `REV`, `BYSCORE` and `BYLEX`.
-fn select(
+fn select_range(
     rows: &mut dyn Rows,
     args: &[Bytes],
     (mut by, mut is_reversed): (u8, bool),

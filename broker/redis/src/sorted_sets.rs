@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::blocking::parse_timeout;
 use crate::collection::{Collection, Kind::Sorted, name_of};
-use crate::elements::{MultiPop, end_ranks, parse_pop_count};
+use crate::elements::{MultiPop, first_or_last_ranks, parse_pop_count};
 use crate::reply::Replies;
 use crate::rows::{Done, Rows};
 use crate::score;
@@ -14,7 +14,7 @@ const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 
 /// The flags of `ZADD`.
 #[derive(Default)]
-struct Options {
+struct ZaddOptions {
     only_new: bool,
     only_existing: bool,
     only_higher: bool,
@@ -24,7 +24,7 @@ struct Options {
 }
 
 pub(crate) fn zadd(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let (mut options, mut pairs) = (Options::default(), &args[2..]);
+    let (mut options, mut pairs) = (ZaddOptions::default(), &args[2..]);
     while let [arg, rest @ ..] = pairs {
         *match arg.to_ascii_uppercase().as_slice() {
             b"NX" => &mut options.only_new,
@@ -53,14 +53,14 @@ pub(crate) fn zadd(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
 }
 
 pub(crate) fn zincrby(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let options = Options {
+    let options = ZaddOptions {
         increments: true,
-        ..Options::default()
+        ..ZaddOptions::default()
     };
     add(rows, &args[1], &args[2..], &options, out)
 }
 
-fn add(rows: &mut dyn Rows, key: &Bytes, pairs: &[Bytes], options: &Options, out: &mut Replies) -> Done {
+fn add(rows: &mut dyn Rows, key: &Bytes, pairs: &[Bytes], options: &ZaddOptions, out: &mut Replies) -> Done {
     let pairs = pairs
         .chunks_exact(2)
         .map(|pair| Some((score::parse_strict(&pair[0])?, &pair[1])));
@@ -128,7 +128,7 @@ pub(crate) fn pop<const LOWEST: bool>(rows: &mut dyn Rows, args: &[Bytes], out: 
     let set = Collection::open(rows, &args[1], Sorted)?;
     let taken = count.unwrap_or(1).min(set.len());
     match count {
-        Some(_) => out.pairs(taken as usize, true),
+        Some(_) => out.begin_member_array(taken as usize, true),
         None => out.array(2 * taken as usize),
     }
     let is_nested = count.is_some() && out.is_3;
@@ -144,7 +144,7 @@ fn pop_many(
     is_nested: bool,
     out: &mut Replies,
 ) -> Done {
-    let ranks = end_ranks(&set, count, is_lowest);
+    let ranks = first_or_last_ranks(&set, count, is_lowest);
     let mut entries = set.entries(rows, ranks.clone())?;
     if !is_lowest {
         entries.reverse();
@@ -176,8 +176,13 @@ pub(crate) fn zmpop<const BLOCKS: bool>(rows: &mut dyn Rows, args: &[Bytes], out
 }
 
 /// Replaces the value of `key` with a sorted set of these distinct members, and replies with their count.
-pub(crate) fn store(rows: &mut dyn Rows, key: &Bytes, members: &[(f64, Bytes)], out: &mut Replies) -> Done {
-    let mut set = Collection::replace(rows, key, Sorted)?;
+pub(crate) fn replace_with_sorted_set(
+    rows: &mut dyn Rows,
+    key: &Bytes,
+    members: &[(f64, Bytes)],
+    out: &mut Replies,
+) -> Done {
+    let mut set = Collection::replace_with_empty(rows, key, Sorted)?;
     for (score, member) in members {
         set.add(rows, score::encode(*score), member, b"")?;
     }
@@ -186,7 +191,7 @@ pub(crate) fn store(rows: &mut dyn Rows, key: &Bytes, members: &[(f64, Bytes)], 
 }
 
 /// One non-blocking attempt of `BZPOPMIN` or `BZPOPMAX`.
-pub(crate) fn pop_any<const LOWEST: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+pub(crate) fn pop_first_non_empty<const LOWEST: bool>(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     parse_timeout(&args[args.len() - 1])?;
     for key in &args[1..args.len() - 1] {
         let set = Collection::open(rows, key, Sorted)?;

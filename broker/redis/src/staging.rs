@@ -28,8 +28,12 @@ impl Staged {
     }
 
     /// Takes the records of new collections out of `writes`, and drops those of collections that have been relocated.
-    pub(crate) fn take(writes: &mut Vec<(Bytes, BufferedWrite)>, new: &HashSet<Id>, relocated: &HashSet<Id>) -> Self {
-        let is_owner = |key: &Bytes, id: &Id| key.ends_with(b"o") && layout::owner(id) == key;
+    pub(crate) fn take_new_collections(
+        writes: &mut Vec<(Bytes, BufferedWrite)>,
+        new: &HashSet<Id>,
+        relocated: &HashSet<Id>,
+    ) -> Self {
+        let is_owner = |key: &Bytes, id: &Id| key.ends_with(b"o") && layout::owner_record_key(id) == key;
         let owned = writes.iter().filter(|(_, write)| write.value.is_some());
         let owned: HashSet<Id> = owned
             .filter_map(|(key, _)| part_of(key).filter(|id| is_owner(key, id)))
@@ -52,7 +56,7 @@ impl Staged {
 }
 
 /// The buffered bytes per collection, largest first.
-pub(crate) fn sizes(buffer: &WriteBuffer) -> Vec<(Id, usize)> {
+pub(crate) fn bytes_per_collection(buffer: &WriteBuffer) -> Vec<(Id, usize)> {
     let mut sizes = HashMap::<Id, usize>::new();
     for (key, write) in buffer.iter() {
         if let Some(id) = part_of(key) {

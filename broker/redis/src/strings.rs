@@ -193,7 +193,7 @@ pub(super) fn getex(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
 }
 
 pub(super) fn mset(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    for pair in pairs(args, "mset")? {
+    for pair in key_value_pairs(args, "mset")? {
         rows.write(&pair[0], Some(pair[1].clone()), None)?;
     }
     out.ok();
@@ -201,20 +201,20 @@ pub(super) fn mset(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
 }
 
 pub(super) fn msetnx(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    for pair in pairs(args, "msetnx")? {
+    for pair in key_value_pairs(args, "msetnx")? {
         if rows.find(&pair[0], Read::Rests)?.is_some() {
             out.number(0);
             return Ok(());
         }
     }
-    for pair in pairs(args, "msetnx")? {
+    for pair in key_value_pairs(args, "msetnx")? {
         rows.write(&pair[0], Some(pair[1].clone()), None)?;
     }
     out.number(1);
     Ok(())
 }
 
-fn pairs<'w>(args: &'w [Bytes], command: &str) -> Result<std::slice::ChunksExact<'w, Bytes>, Halt> {
+fn key_value_pairs<'w>(args: &'w [Bytes], command: &str) -> Result<std::slice::ChunksExact<'w, Bytes>, Halt> {
     match args.len().is_multiple_of(2) {
         true => Err(super::commands::wrong_arity(command)),
         false => Ok(args[1..].chunks_exact(2)),

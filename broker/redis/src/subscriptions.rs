@@ -40,7 +40,7 @@ pub enum Source {
 
 impl Source {
     /// The bytes that a subscription counts against the connection's limit.
-    fn weight(self, name: &[u8]) -> usize {
+    fn charged_bytes(self, name: &[u8]) -> usize {
         ENTRY_OVERHEAD + name.len() * if self == Source::Pattern { PATTERN_WEIGHT } else { 1 }
     }
 }
@@ -64,12 +64,12 @@ impl Message {
 
 #[derive(Default)]
 struct Inbox {
-    unread: Mutex<Unread>,
+    unread: Mutex<UnreadMessages>,
     notify: Notify,
 }
 
 #[derive(Default)]
-struct Unread {
+struct UnreadMessages {
     /// Each message with the pattern that it matched, if any.
     messages: Vec<(Option<Bytes>, Message)>,
     bytes: usize,
@@ -113,9 +113,9 @@ impl Subscriptions {
             unread.bytes = unread.bytes.saturating_add(bytes);
             match unread.bytes > MAX_UNREAD_BYTES || unread.charge.resize(unread.bytes).is_err() {
                 true => {
-                    *unread = Unread {
+                    *unread = UnreadMessages {
                         bytes: usize::MAX,
-                        ..Unread::default()
+                        ..UnreadMessages::default()
                     }
                 }
                 false => unread.messages.push((pattern.cloned(), message.clone())),
@@ -177,7 +177,7 @@ impl Listener {
 
     /// Adds a subscription.
     pub fn add(&mut self, source: Source, name: &[u8]) -> Done {
-        if name.len() > MAX_NAME_BYTES || self.bytes + source.weight(name) > MAX_SUBSCRIBED_BYTES {
+        if name.len() > MAX_NAME_BYTES || self.bytes + source.charged_bytes(name) > MAX_SUBSCRIBED_BYTES {
             return Err(
                 "ERR too many or too long names to wait for: the limits are 16 KiB per name, 4 MiB per connection \
                         and 256 KiB of patterns"
@@ -186,7 +186,7 @@ impl Listener {
         }
         let named = (source, Bytes::copy_from_slice(name));
         if self.names.insert(named.clone()) {
-            self.bytes += source.weight(name);
+            self.bytes += source.charged_bytes(name);
             let mut tables = self.subscriptions.0.write();
             let inboxes = tables.entry(self.table.clone()).or_default().entry(named).or_default();
             inboxes.insert(Arc::as_ptr(&self.inbox).addr(), self.inbox.clone());
@@ -200,7 +200,7 @@ impl Listener {
         if !self.names.remove(&named) {
             return;
         }
-        self.bytes -= source.weight(name);
+        self.bytes -= source.charged_bytes(name);
         let mut tables = self.subscriptions.0.write();
         let Some(table) = tables.get_mut(&self.table) else {
             return;

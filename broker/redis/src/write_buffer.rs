@@ -36,7 +36,7 @@ pub(crate) struct WriteBuffer {
 
 impl WriteBuffer {
     /// The number of open savepoints.
-    pub(crate) fn depth(&self) -> usize {
+    pub(crate) fn savepoint_depth(&self) -> usize {
         self.layers.len()
     }
 
@@ -44,7 +44,7 @@ impl WriteBuffer {
         self.bytes
     }
 
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn begin_savepoint(&mut self) {
         self.layers.push(HashMap::new());
     }
 
@@ -55,7 +55,7 @@ impl WriteBuffer {
     }
 
     /// Closes the innermost savepoint and leaves its writes to the enclosing one.
-    pub(crate) fn release(&mut self) {
+    pub(crate) fn release_savepoint(&mut self) {
         let layer = self.layers.pop().expect("a savepoint is open");
         let outer = self.layers.last_mut().expect("the outermost savepoint is drained");
         for (key, write) in layer {
@@ -92,7 +92,7 @@ impl WriteBuffer {
 
     /// Takes the writes of the outermost savepoint, in the order in which they were made. The savepoint stays open.
     pub(crate) fn drain(&mut self) -> Vec<(Bytes, BufferedWrite)> {
-        assert_eq!(self.depth(), 1, "inner savepoints are closed");
+        assert_eq!(self.savepoint_depth(), 1, "inner savepoints are closed");
         let mut writes: Vec<_> = self.layers[0].drain().collect();
         writes.sort_unstable_by_key(|(_, write)| write.sequence);
         self.bytes = 0;
@@ -107,14 +107,14 @@ mod tests {
     #[test]
     fn the_last_write_of_a_released_savepoint_wins() {
         let (mut buffer, [a, b]) = (WriteBuffer::default(), ["a", "b"].map(Bytes::from));
-        buffer.begin();
+        buffer.begin_savepoint();
         buffer.put(&a, Some("1".into()), None);
         buffer.put(&b, Some("1".into()), None);
-        buffer.begin();
+        buffer.begin_savepoint();
         buffer.put(&a, Some("22".into()), None);
         assert_eq!(buffer.iter().count(), 2);
-        buffer.release();
-        buffer.begin();
+        buffer.release_savepoint();
+        buffer.begin_savepoint();
         buffer.put(&b, None, None);
         assert_eq!(buffer.get(&b).unwrap().value, None);
         buffer.roll_back();

@@ -92,7 +92,7 @@ impl Registry {
     async fn read_to_end(&self, mut cache: RegistryCache) -> Result<RegistryCache, TopicError> {
         loop {
             let as_of = Some(Instant::now());
-            let Some((start, end)) = self.topic.bounds().await? else {
+            let Some((start, end)) = self.topic.offset_bounds().await? else {
                 return Ok(RegistryCache {
                     as_of,
                     ..RegistryCache::default()

@@ -49,7 +49,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Maximum requests evaluated concurrently, each on a blocking thread.
 const REQUEST_THREADS: usize = 4;
 /// Maximum threads for slow value validation and conversion, not counting those that serve Kafka producers.
-const VALUE_THREADS: usize = 2;
+const VALUE_PROCESSING_THREADS: usize = 2;
 
 /// This node's instance of the schema registry.
 pub struct Registry {
@@ -72,7 +72,7 @@ pub struct Registry {
     write_lock: Mutex<()>,
     request_permits: Arc<Semaphore>,
     value_permits: Arc<Semaphore>,
-    missing_ids: parking_lot::Mutex<values::MissingIds>,
+    missing_ids: parking_lot::Mutex<values::MissingSchemaIds>,
 }
 
 /// A broker with a schema registry.
@@ -98,7 +98,7 @@ impl Registry {
             row_refresh_failed: AtomicBool::new(false),
             write_lock: Mutex::default(),
             request_permits: Arc::new(Semaphore::new(REQUEST_THREADS)),
-            value_permits: Arc::new(Semaphore::new(VALUE_THREADS)),
+            value_permits: Arc::new(Semaphore::new(VALUE_PROCESSING_THREADS)),
             missing_ids: parking_lot::Mutex::default(),
         })
     }
@@ -121,7 +121,7 @@ impl Registry {
         let request = Arc::new(request);
         let authorizer = Arc::new(RequestAuthorizer::new(self.access.clone(), self.audit.clone(), caller));
         let cache = self.refresh().await?;
-        let decision = self.evaluate(&request, &cache, &authorizer).await?;
+        let decision = self.evaluate_request(&request, &cache, &authorizer).await?;
         if decision.change.is_none() {
             return Ok(decision.answer);
         }
@@ -183,7 +183,7 @@ impl Registry {
             if cache.position == before {
                 sleep(RETRY_BACKOFF).await;
             }
-            decision = match self.evaluate(request, &cache, authorizer).await {
+            decision = match self.evaluate_request(request, &cache, authorizer).await {
                 Ok(decision) => decision,
                 Err(error) => break error,
             };
@@ -208,7 +208,7 @@ impl Registry {
         body
     }
 
-    async fn evaluate(
+    async fn evaluate_request(
         self: &Arc<Self>,
         request: &Arc<Request>,
         cache: &RegistryCache,
@@ -216,7 +216,7 @@ impl Registry {
     ) -> Result<Decision, ApiError> {
         let (this, request, state, authorizer) =
             (self.clone(), request.clone(), cache.state.clone(), authorizer.clone());
-        let work = move || match this.topic.has_only_current_readers() {
+        let work = move || match this.topic.has_no_legacy_readers() {
             true => decide(&request, &state, &this.parsed_schemas, &*authorizer),
             false => decide_before_upgrade(&request, &state, &this.parsed_schemas, &*authorizer, NEEDS_LEVEL_2),
         };

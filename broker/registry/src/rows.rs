@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use weir_network::server::Workers;
 
 use super::cache::RegistryCache;
-use super::values::subject;
+use super::values::value_subject_name;
 use super::{Registry, TOPIC};
 
 /// How long a row waits for the registry's topic, which may have no leader just after startup.
@@ -32,7 +32,7 @@ impl Schemas for Registry {
         let row = Values::briefly(&cache.state, &self.parsed_schemas).row_of(value);
         if matches!(row, Err(ValueError::Unknown { .. })) {
             // Starts a background refresh for later rows, at most once a second.
-            self.is_current(&cache);
+            self.is_cache_usable(&cache);
         }
         row.ok().map(Bytes::from)
     }
@@ -41,7 +41,7 @@ impl Schemas for Registry {
         let decode = |cache: &RegistryCache| Values::new(&cache.state, &self.parsed_schemas, value.len()).row_of(value);
         let cache = self.cache.load_full();
         // A schema id never changes its meaning, so a stale cache is usable during the refresh.
-        self.is_current(&cache);
+        self.is_cache_usable(&cache);
         let row = match decode(&cache) {
             Err(ValueError::Unknown { .. }) => decode(&*self.refresh_blocking().map_err(SchemaError::Away)?),
             row => row,
@@ -79,7 +79,7 @@ struct RowToEncode {
 
 impl RowToEncode {
     fn encode(&self, values: Values<'_>) -> Result<Vec<u8>, ValueError> {
-        values.value_of(&subject(&self.topic), &self.row, self.before.as_deref())
+        values.value_of(&value_subject_name(&self.topic), &self.row, self.before.as_deref())
     }
 
     fn bytes(&self) -> usize {
@@ -90,17 +90,17 @@ impl RowToEncode {
 impl Registry {
     async fn encode_row(self: Arc<Self>, row: RowToEncode) -> model::Result<Bytes> {
         let cache = self.cache.load_full();
-        if self.is_current(&cache)
-            && let Ok(value) = self.encode_with(cache, &row).await?
+        if self.is_cache_usable(&cache)
+            && let Ok(value) = self.encode_with_cache(cache, &row).await?
         {
             return Ok(value.into());
         }
         let cache = self.clone().refresh_for_row().await.map_err(Error::Unavailable)?;
-        let error = match self.encode_with(cache, &row).await? {
+        let error = match self.encode_with_cache(cache, &row).await? {
             Ok(value) => return Ok(value.into()),
             Err(error) => error,
         };
-        let subject = subject(&row.topic);
+        let subject = value_subject_name(&row.topic);
         Err(Error::invalid(match error {
             ValueError::Misfit(..) => {
                 format!(
@@ -114,7 +114,7 @@ impl Registry {
         }))
     }
 
-    async fn encode_with(
+    async fn encode_with_cache(
         self: &Arc<Self>,
         cache: Arc<RegistryCache>,
         row: &RowToEncode,

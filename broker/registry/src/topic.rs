@@ -92,7 +92,7 @@ impl Topic {
     }
 
     /// Whether no node of release 0.1 can be reading the topic: the cluster is upgraded, or the broker is standalone.
-    pub(super) fn has_only_current_readers(&self) -> bool {
+    pub(super) fn has_no_legacy_readers(&self) -> bool {
         let image = self.node.image();
         has_level_2(&image) || image.brokers().all(|broker| broker.directory.is_none())
     }
@@ -104,7 +104,7 @@ impl Topic {
 
     /// The log start offset, and an end position that covers all acknowledged writes. `None` if the topic does not
     /// exist.
-    pub(super) async fn bounds(&self) -> Result<Option<(i64, TopicPosition)>, TopicError> {
+    pub(super) async fn offset_bounds(&self) -> Result<Option<(i64, TopicPosition)>, TopicError> {
         if self.id().is_none() {
             self.sync_metadata().await?;
         }

@@ -47,13 +47,13 @@ pub enum Demand<'t> {
 }
 
 impl Demand<'_> {
-    fn check(
+    fn validate_values(
         self,
         validator: Values<'_>,
         values: impl Iterator<Item = Option<Bytes>>,
     ) -> Result<(), (usize, ValueError)> {
         match self {
-            Demand::OfTopic(topic) => validator.check_all(&subject(topic), values),
+            Demand::OfTopic(topic) => validator.check_all(&value_subject_name(topic), values),
             Demand::Rows => validator.check_rows(values),
         }
     }
@@ -61,13 +61,13 @@ impl Demand<'_> {
 
 /// Schema ids that were not found, and the start of the current rate limit window.
 #[derive(Default)]
-pub(super) struct MissingIds(HashSet<i32>, Option<Instant>);
+pub(super) struct MissingSchemaIds(HashSet<i32>, Option<Instant>);
 
-impl MissingIds {
+impl MissingSchemaIds {
     /// Whether an unknown id should trigger a refresh. Rate-limited, because any binary value can look schema-framed.
     fn should_refresh(&mut self, id: i32) -> bool {
         if self.1.is_none_or(|since| since.elapsed() > REFRESH_AFTER) {
-            *self = MissingIds(HashSet::new(), Some(Instant::now()));
+            *self = MissingSchemaIds(HashSet::new(), Some(Instant::now()));
         }
         self.0.len() < MAX_MISSING_IDS && self.0.insert(id)
     }
@@ -79,7 +79,7 @@ impl Registry {
     pub async fn json_of(self: &Arc<Self>, value: &[u8]) -> Option<Result<String, String>> {
         let (id, _) = framed(value)?;
         let mut cache = self.cache.load_full();
-        let is_current = self.is_current(&cache);
+        let is_current = self.is_cache_usable(&cache);
         let mut json = Values::in_passing(&cache.state, &self.parsed_schemas, value.len()).json_of(value);
         let is_missed = matches!(json, Err(ValueError::Unknown { .. })) && self.missing_ids.lock().should_refresh(id);
         if is_missed || !is_current || self.topic.id() != cache.position.map(|position| position.topic) {
@@ -113,8 +113,9 @@ impl Registry {
         I: Iterator<Item = Option<Bytes>>,
     {
         let cache = self.cache.load();
-        let checked = || demand.check(Values::in_passing(&cache.state, &self.parsed_schemas, bytes), values());
-        bytes <= MAX_INLINE_BYTES && self.is_current(&cache) && checked().is_ok()
+        let checked =
+            || demand.validate_values(Values::in_passing(&cache.state, &self.parsed_schemas, bytes), values());
+        bytes <= MAX_INLINE_BYTES && self.is_cache_usable(&cache) && checked().is_ok()
     }
 
     /// Validates values. May block.
@@ -123,11 +124,12 @@ impl Registry {
         I: Iterator<Item = Option<Bytes>>,
     {
         let bytes = values().flatten().map(|value| value.len()).sum();
-        let validate =
-            |cache: &RegistryCache| demand.check(Values::new(&cache.state, &self.parsed_schemas, bytes), values());
+        let validate = |cache: &RegistryCache| {
+            demand.validate_values(Values::new(&cache.state, &self.parsed_schemas, bytes), values())
+        };
         let lacks_schema = |checked: &Result<(), _>| matches!(checked, Err((_, ValueError::Unknown { .. })));
         let cache = self.cache.load_full();
-        let cached = self.is_current(&cache).then(|| validate(&cache));
+        let cached = self.is_cache_usable(&cache).then(|| validate(&cache));
         let checked = match cached.filter(|checked| !lacks_schema(checked)) {
             Some(checked) => checked,
             None => match self.runtime.block_on(self.refresh_with_timeout()) {
@@ -143,7 +145,7 @@ impl Registry {
 
     /// Whether the cache is recent enough to use, or cannot be refreshed anyway. Starts a background refresh if one is
     /// due.
-    pub(super) fn is_current(self: &Arc<Self>, cache: &RegistryCache) -> bool {
+    pub(super) fn is_cache_usable(self: &Arc<Self>, cache: &RegistryCache) -> bool {
         let age = cache.as_of.map_or(Duration::MAX, |as_of| as_of.elapsed());
         if age > REFRESH_AFTER {
             self.refresh_in_background();
@@ -194,6 +196,6 @@ impl ValueCheck for Registry {
     }
 }
 
-pub(super) fn subject(topic: &str) -> String {
+pub(super) fn value_subject_name(topic: &str) -> String {
     format!("{topic}-value")
 }

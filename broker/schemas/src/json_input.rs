@@ -7,11 +7,11 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::validation_error::{Result, clipped, invalid_json, mismatch};
+use crate::validation_error::{Result, invalid_json, mismatch, truncate_for_error};
 use crate::{ValidationError, WorkBudget};
 
 /// Budget cost of storing one object member or array element.
-const ELEMENT_STEPS: u64 = 8;
+const ELEMENT_COST: u64 = 8;
 
 /// The text of a JSON value.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +42,7 @@ impl<'j> JsonInput<'j> {
     pub(crate) fn members(self, budget: &mut WorkBudget) -> Result<BTreeMap<String, JsonInput<'j>>> {
         budget.spend_bytes(self.0.len())?;
         let members: BTreeMap<String, &RawValue> = self.read("an object")?;
-        budget.spend(ELEMENT_STEPS * members.len() as u64)?;
+        budget.spend(ELEMENT_COST * members.len() as u64)?;
         Ok(members
             .into_iter()
             .map(|(name, raw)| (name, JsonInput(raw.get())))
@@ -52,7 +52,7 @@ impl<'j> JsonInput<'j> {
     pub(crate) fn elements(self, budget: &mut WorkBudget) -> Result<Vec<JsonInput<'j>>> {
         budget.spend_bytes(self.0.len())?;
         let elements: Vec<&RawValue> = self.read("an array")?;
-        budget.spend(ELEMENT_STEPS * elements.len() as u64)?;
+        budget.spend(ELEMENT_COST * elements.len() as u64)?;
         Ok(elements.into_iter().map(|raw| JsonInput(raw.get())).collect())
     }
 
@@ -66,17 +66,17 @@ impl<'j> JsonInput<'j> {
 
     pub(crate) fn bytes(self) -> Result<Vec<u8>> {
         let bytes = self.text().ok().and_then(|text| BASE64_STANDARD.decode(text).ok());
-        bytes.ok_or_else(|| self.expected("valid base64"))
+        bytes.ok_or_else(|| self.type_mismatch("valid base64"))
     }
 
     /// Also accepts forms such as `7.0` and `1e3`.
     pub(crate) fn integer<N: TryFrom<i128>>(self) -> Result<N> {
-        let number = self.scaled(0).and_then(|number| N::try_from(number).ok());
-        number.ok_or_else(|| self.expected(&format!("an integer of type {}", std::any::type_name::<N>())))
+        let number = self.scaled_integer(0).and_then(|number| N::try_from(number).ok());
+        number.ok_or_else(|| self.type_mismatch(&format!("an integer of type {}", std::any::type_name::<N>())))
     }
 
     /// Returns the number multiplied by 10^`scale`, if the result is an integer.
-    pub(crate) fn scaled(self, scale: usize) -> Option<i128> {
+    pub(crate) fn scaled_integer(self, scale: usize) -> Option<i128> {
         let (digits, power) = self.0.split_once(['e', 'E']).unwrap_or((self.0, "0"));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let digits = [whole, fraction].concat();
@@ -98,7 +98,7 @@ impl<'j> JsonInput<'j> {
             r#""-Infinity""# => Ok(f64::NEG_INFINITY),
             number => {
                 let number = number.parse().ok().filter(|number: &f64| number.is_finite());
-                number.ok_or_else(|| self.expected("a number"))
+                number.ok_or_else(|| self.type_mismatch("a number"))
             }
         }
     }
@@ -109,7 +109,7 @@ impl<'j> JsonInput<'j> {
         let narrow = self.0.parse().unwrap_or(wide as f32);
         match narrow.is_finite() == wide.is_finite() {
             true => Ok(narrow),
-            false => Err(self.expected("a number in the range of a float")),
+            false => Err(self.type_mismatch("a number in the range of a float")),
         }
     }
 
@@ -117,15 +117,15 @@ impl<'j> JsonInput<'j> {
     pub(crate) fn timestamp_nanos(self) -> Result<i128> {
         let at = self.text().ok().and_then(|text| text.parse::<jiff::Timestamp>().ok());
         at.map(|at| at.as_nanosecond())
-            .ok_or_else(|| self.expected("a time such as 2030-01-31T12:00:00Z"))
+            .ok_or_else(|| self.type_mismatch("a time such as 2030-01-31T12:00:00Z"))
     }
 
-    pub(crate) fn expected(self, wanted: &str) -> ValidationError {
-        mismatch(format!("{} is not {wanted}", clipped(self.0)))
+    pub(crate) fn type_mismatch(self, wanted: &str) -> ValidationError {
+        mismatch(format!("{} is not {wanted}", truncate_for_error(self.0)))
     }
 
     fn read<T: Deserialize<'j>>(self, wanted: &str) -> Result<T> {
-        serde_json::from_str(self.0).map_err(|_| self.expected(wanted))
+        serde_json::from_str(self.0).map_err(|_| self.type_mismatch(wanted))
     }
 }
 

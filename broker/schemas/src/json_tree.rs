@@ -27,7 +27,7 @@ pub(crate) struct Style {
 /// Parses `text` into a `Value` and a `Tree`. `serde_json` checks the syntax and limits the depth.
 pub(crate) fn parse(text: &str) -> Result<(Value, Tree), String> {
     let value = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
-    Ok((value, Tree::take(&mut { text })))
+    Ok((value, Tree::parse_value(&mut { text })))
 }
 
 impl Tree {
@@ -96,14 +96,14 @@ impl Tree {
     }
 
     /// Takes one value from valid JSON. A repeated member keeps its first position and its last value.
-    fn take(rest: &mut &str) -> Tree {
+    fn parse_value(rest: &mut &str) -> Tree {
         if eat(rest, '[') {
-            return Tree::List(std::iter::from_fn(|| (!eat(rest, ']')).then(|| Tree::take(rest))).collect());
+            return Tree::List(std::iter::from_fn(|| (!eat(rest, ']')).then(|| Tree::parse_value(rest))).collect());
         }
         if eat(rest, '{') {
             let (mut members, mut positions) = (Vec::new(), HashMap::new());
             while !eat(rest, '}') {
-                let member = (take_text(rest), Tree::take(rest));
+                let member = (parse_string(rest), Tree::parse_value(rest));
                 match *positions.entry(member.0.clone()).or_insert(members.len()) {
                     position if position < members.len() => members[position] = member,
                     _ => members.push(member),
@@ -112,7 +112,7 @@ impl Tree {
             return Tree::Object(members);
         }
         if rest.starts_with('"') {
-            return Tree::Text(take_text(rest));
+            return Tree::Text(parse_string(rest));
         }
         let end = rest.find(|it| is_separator(it) || it == ']' || it == '}');
         let word;
@@ -130,7 +130,7 @@ fn eat(rest: &mut &str, bracket: char) -> bool {
     rest.strip_prefix(bracket).map(|after| *rest = after).is_some()
 }
 
-fn take_text(rest: &mut &str) -> String {
+fn parse_string(rest: &mut &str) -> String {
     let mut stream = serde_json::Deserializer::from_str(rest).into_iter();
     let text = stream.next().and_then(Result::ok).expect("the JSON was validated");
     *rest = &rest[stream.byte_offset()..];
@@ -150,12 +150,14 @@ fn quote(text: &str, out: &mut String) {
 }
 
 /// A number as Java prints a `double`.
-pub(crate) fn as_double(number: &str) -> String {
-    number.parse().map_or_else(|_| number.to_owned(), java_float::<f64>)
+pub(crate) fn format_java_double(number: &str) -> String {
+    number
+        .parse()
+        .map_or_else(|_| number.to_owned(), format_java_float::<f64>)
 }
 
 /// A finite `float` or `double` as Java prints it.
-pub(crate) fn java_float<F: Copy + Into<f64> + std::fmt::Debug + std::fmt::UpperExp>(number: F) -> String {
+pub(crate) fn format_java_float<F: Copy + Into<f64> + std::fmt::Debug + std::fmt::UpperExp>(number: F) -> String {
     let size = number.into().abs();
     match format!("{number:E}") {
         _ if size == 0.0 || (1e-3..1e7).contains(&size) => format!("{number:?}"),
@@ -165,7 +167,7 @@ pub(crate) fn java_float<F: Copy + Into<f64> + std::fmt::Debug + std::fmt::Upper
 }
 
 /// A number as Java prints a `BigDecimal`, which keeps trailing zeros.
-pub(crate) fn as_decimal(number: &str) -> String {
+pub(crate) fn format_java_big_decimal(number: &str) -> String {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let Ok(exponent) = exponent.parse::<i32>() else {
         return number.to_owned();

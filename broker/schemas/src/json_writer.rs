@@ -15,7 +15,7 @@ const MAX_JSON_BYTES: usize = 64 << 20;
 pub(crate) struct JsonWriter(Option<String>, bool);
 
 impl JsonWriter {
-    pub(crate) fn text() -> Self {
+    pub(crate) fn enabled() -> Self {
         JsonWriter(Some(String::new()), false)
     }
 
@@ -24,7 +24,7 @@ impl JsonWriter {
     }
 
     /// Writes timestamps with a fixed number of digits, because tables compare and sort them as strings.
-    pub(crate) fn for_row() -> Self {
+    pub(crate) fn with_sortable_timestamps() -> Self {
         JsonWriter(Some(String::new()), true)
     }
 
@@ -79,7 +79,7 @@ impl JsonWriter {
     }
 
     /// Call before each array element. Writes a comma if needed.
-    pub(crate) fn element(&mut self) {
+    pub(crate) fn begin_element(&mut self) {
         if let Some(text) = &mut self.0
             && !text.ends_with(['[', '{'])
         {
@@ -88,8 +88,8 @@ impl JsonWriter {
     }
 
     /// Call before each member's value. Writes the separator and the name.
-    pub(crate) fn member(&mut self, name: &str) {
-        self.element();
+    pub(crate) fn begin_member(&mut self, name: &str) {
+        self.begin_element();
         self.string(name);
         self.raw(':');
     }

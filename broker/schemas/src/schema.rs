@@ -54,7 +54,7 @@ pub struct Source<'s> {
 pub struct Invalid(pub(crate) String);
 
 /// The textual forms of a schema. Each pair has the form without and with `normalize`.
-pub(crate) struct Forms {
+pub(crate) struct SchemaTextForms {
     /// The submitted text, minimally reformatted. Release 0.1 stored this form.
     pub(crate) text: String,
     /// As Confluent's registry stores it.
@@ -68,7 +68,7 @@ pub(crate) struct Forms {
 
 /// Reasons to reject a new schema even though it parses.
 #[derive(Default)]
-pub(crate) struct Flaws {
+pub(crate) struct SchemaFlaws {
     /// Java clients could not parse the schema.
     pub(crate) fatal: Option<String>,
     /// A default does not match its field's type.
@@ -77,7 +77,7 @@ pub(crate) struct Flaws {
     pub(crate) name: Option<String>,
 }
 
-/// How closely two schemas must match. See [`Forms`].
+/// How closely two schemas must match. See [`SchemaTextForms`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MatchLevel {
     Same,
@@ -97,13 +97,13 @@ impl Fingerprints {
 
 /// A parsed schema with its references resolved.
 pub struct Schema {
-    inner: Inner,
+    inner: ParsedSchema,
     text: String,
     canonical: [String; 2],
     fingerprints: Fingerprints,
 }
 
-enum Inner {
+enum ParsedSchema {
     Avro(Avro),
     Json(Json),
     Protobuf(Proto),
@@ -116,9 +116,11 @@ impl Schema {
             return Err(Invalid("the schema is empty".to_owned()));
         }
         let (inner, forms) = match format {
-            Format::Avro => Avro::parse(text, sources).map(|(avro, forms)| (Inner::Avro(avro), forms)),
-            Format::Json => Json::parse(text, sources).map(|(json, forms)| (Inner::Json(json), forms)),
-            Format::Protobuf => Proto::parse(text, sources).map(|(proto, forms)| (Inner::Protobuf(proto), forms)),
+            Format::Avro => Avro::parse(text, sources).map(|(avro, forms)| (ParsedSchema::Avro(avro), forms)),
+            Format::Json => Json::parse(text, sources).map(|(json, forms)| (ParsedSchema::Json(json), forms)),
+            Format::Protobuf => {
+                Proto::parse(text, sources).map(|(proto, forms)| (ParsedSchema::Protobuf(proto), forms))
+            }
         }?;
         Ok(Schema {
             inner,
@@ -132,9 +134,9 @@ impl Schema {
 
     pub fn format(&self) -> Format {
         match self.inner {
-            Inner::Avro(_) => Format::Avro,
-            Inner::Json(_) => Format::Json,
-            Inner::Protobuf(_) => Format::Protobuf,
+            ParsedSchema::Avro(_) => Format::Avro,
+            ParsedSchema::Json(_) => Format::Json,
+            ParsedSchema::Protobuf(_) => Format::Protobuf,
         }
     }
 
@@ -146,20 +148,21 @@ impl Schema {
     /// Validates a payload against the schema.
     pub fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<(), ValidationError> {
         match &self.inner {
-            Inner::Avro(avro) => avro.read(payload, budget, &mut JsonWriter::disabled()),
-            Inner::Json(json) => json.check(payload, budget),
-            Inner::Protobuf(proto) => proto.check(payload, budget),
+            ParsedSchema::Avro(avro) => avro.read(payload, budget, &mut JsonWriter::disabled()),
+            ParsedSchema::Json(json) => json.check(payload, budget),
+            ParsedSchema::Protobuf(proto) => proto.check(payload, budget),
         }
     }
 
     /// Decodes a payload to single-line JSON. For JSON Schema, only the payload's syntax is checked.
     pub fn to_json(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
-        self.decode(payload, budget, JsonWriter::text())
+        self.decode(payload, budget, JsonWriter::enabled())
     }
 
     /// Decodes a payload to a table row: a JSON object whose timestamps sort correctly as strings.
     pub fn to_row(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
-        let row = Some(self.decode(payload, budget, JsonWriter::for_row())?).filter(|json| json.starts_with('{'));
+        let row = Some(self.decode(payload, budget, JsonWriter::with_sortable_timestamps())?)
+            .filter(|json| json.starts_with('{'));
         row.ok_or_else(|| mismatch("the value has no fields: a row must be a record, a message or an object"))
     }
 
@@ -171,12 +174,12 @@ impl Schema {
         budget: &mut WorkBudget,
     ) -> Result<Vec<u8>, ValidationError> {
         let payload = match &self.inner {
-            Inner::Avro(avro) => avro.write(JsonInput::parse(row, budget)?, budget)?,
-            Inner::Json(_) => Json::to_json(row, budget)?.into_bytes(),
-            Inner::Protobuf(proto) => {
+            ParsedSchema::Avro(avro) => avro.write(JsonInput::parse(row, budget)?, budget)?,
+            ParsedSchema::Json(_) => Json::to_json(row, budget)?.into_bytes(),
+            ParsedSchema::Protobuf(proto) => {
                 let previous = previous.and_then(|(schema, payload)| match &schema.inner {
-                    Inner::Protobuf(proto) => Some((proto, payload)),
-                    Inner::Avro(_) | Inner::Json(_) => None,
+                    ParsedSchema::Protobuf(proto) => Some((proto, payload)),
+                    ParsedSchema::Avro(_) | ParsedSchema::Json(_) => None,
                 });
                 proto.write(JsonInput::parse(row, budget)?, previous, budget)?
             }
@@ -189,9 +192,9 @@ impl Schema {
 
     fn decode(&self, payload: &[u8], budget: &mut WorkBudget, mut out: JsonWriter) -> Result<String, ValidationError> {
         match &self.inner {
-            Inner::Avro(avro) => avro.read(payload, budget, &mut out)?,
-            Inner::Json(_) => return Json::to_json(payload, budget),
-            Inner::Protobuf(proto) => proto.write_json(payload, budget, &mut out)?,
+            ParsedSchema::Avro(avro) => avro.read(payload, budget, &mut out)?,
+            ParsedSchema::Json(_) => return Json::to_json(payload, budget),
+            ParsedSchema::Protobuf(proto) => proto.write_json(payload, budget, &mut out)?,
         }
         Ok(out.finish())
     }
@@ -200,11 +203,13 @@ impl Schema {
     pub fn cannot_read(&self, writer: &Schema) -> Vec<String> {
         let budget = &mut WorkBudget::for_bytes(COMPARISON_BUDGET_BYTES);
         let reasons = match (&self.inner, &writer.inner) {
-            (Inner::Avro(reader), Inner::Avro(writer)) => reader.incompatibilities(writer, budget),
-            (Inner::Json(reader), Inner::Json(writer)) => {
+            (ParsedSchema::Avro(reader), ParsedSchema::Avro(writer)) => reader.incompatibilities(writer, budget),
+            (ParsedSchema::Json(reader), ParsedSchema::Json(writer)) => {
                 reader.incompatibilities(writer, || WorkBudget::for_bytes(COMPARISON_BUDGET_BYTES))
             }
-            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.compare(writer, budget).map(|it| it.reasons),
+            (ParsedSchema::Protobuf(reader), ParsedSchema::Protobuf(writer)) => {
+                reader.compare(writer, budget).map(|it| it.reasons)
+            }
             _ => Ok(vec![format!(
                 "SCHEMA_TYPE_CHANGED: the reader is {}, the writer {}",
                 self.format(),
@@ -216,11 +221,13 @@ impl Schema {
 
     /// Returns the reasons why this schema may reject data of `writer`, even if Confluent's rules consider them
     /// compatible.
-    pub(crate) fn warnings(&self, writer: &Schema) -> Vec<String> {
+    pub(crate) fn compatibility_warnings(&self, writer: &Schema) -> Vec<String> {
         let budget = &mut WorkBudget::for_bytes(COMPARISON_BUDGET_BYTES);
         let warnings = match (&self.inner, &writer.inner) {
-            (Inner::Json(reader), Inner::Json(writer)) => reader.may_reject(writer, budget),
-            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.compare(writer, budget).map(|it| it.warnings),
+            (ParsedSchema::Json(reader), ParsedSchema::Json(writer)) => reader.rejection_reasons(writer, budget),
+            (ParsedSchema::Protobuf(reader), ParsedSchema::Protobuf(writer)) => {
+                reader.compare(writer, budget).map(|it| it.warnings)
+            }
             _ => Ok(Vec::new()),
         };
         warnings.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the schemas cannot be compared: {error}")])
@@ -236,31 +243,33 @@ impl Schema {
     }
 
     /// Whether a payload's message indexes select the same messages in both schemas.
-    pub(crate) fn has_same_indexes(&self, other: &Schema) -> bool {
+    pub(crate) fn has_same_message_indexes(&self, other: &Schema) -> bool {
         match (&self.inner, &other.inner) {
-            (Inner::Protobuf(one), Inner::Protobuf(other)) => one.indexes() == other.indexes(),
+            (ParsedSchema::Protobuf(one), ParsedSchema::Protobuf(other)) => {
+                one.message_index_paths() == other.message_index_paths()
+            }
             _ => true,
         }
     }
 
     /// Whether it is a Protobuf file that compiles only after repairs, which release 0.1 does not make.
-    pub(crate) fn is_repaired(&self) -> bool {
-        matches!(&self.inner, Inner::Protobuf(proto) if proto.is_repaired())
+    pub(crate) fn needed_lenient_compile(&self) -> bool {
+        matches!(&self.inner, ParsedSchema::Protobuf(proto) if proto.needed_lenient_compile())
     }
 
-    pub(crate) fn flaws(&self) -> Option<&Flaws> {
+    pub(crate) fn flaws(&self) -> Option<&SchemaFlaws> {
         match &self.inner {
-            Inner::Avro(avro) => Some(&avro.flaws),
-            Inner::Json(_) | Inner::Protobuf(_) => None,
+            ParsedSchema::Avro(avro) => Some(&avro.flaws),
+            ParsedSchema::Json(_) | ParsedSchema::Protobuf(_) => None,
         }
     }
 
     /// The text for `?format=`. `None` if this type of schema has no such format, which Confluent's registry ignores too.
     pub(crate) fn formatted(&self, format: &str) -> Option<Result<String, Invalid>> {
         let (text, problem) = match (&self.inner, format) {
-            (Inner::Avro(avro), "resolved") => (avro.resolved.clone(), "it is nested too deeply"),
-            (Inner::Protobuf(proto), "serialized") => return Some(Ok(proto.serialized())),
-            (Inner::Protobuf(_), "ignore_extensions") => {
+            (ParsedSchema::Avro(avro), "resolved") => (avro.resolved.clone(), "it is nested too deeply"),
+            (ParsedSchema::Protobuf(proto), "serialized") => return Some(Ok(proto.descriptor_base64())),
+            (ParsedSchema::Protobuf(_), "ignore_extensions") => {
                 (Proto::without_extensions(&self.text), "its syntax is not supported")
             }
             _ => return None,
@@ -270,13 +279,13 @@ impl Schema {
 
     /// Estimated memory use. `source_bytes` is the total size of the schema's text and references.
     pub(crate) fn memory_size(&self, source_bytes: usize) -> usize {
-        const PER_BYTE: usize = 32;
+        const MEMORY_PER_SOURCE_BYTE: usize = 32;
         let extra = match &self.inner {
-            Inner::Avro(_) => 0,
-            Inner::Json(json) => json.memory_size(),
-            Inner::Protobuf(proto) => proto.memory_size(),
+            ParsedSchema::Avro(_) => 0,
+            ParsedSchema::Json(json) => json.memory_size(),
+            ParsedSchema::Protobuf(proto) => proto.memory_size(),
         };
-        source_bytes * PER_BYTE + extra
+        source_bytes * MEMORY_PER_SOURCE_BYTE + extra
     }
 }
 

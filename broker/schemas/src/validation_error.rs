@@ -35,7 +35,7 @@ impl ValidationError {
         if let ValidationError::Wrong { path, .. } = &mut self
             && path.len() < MAX_PATH_SEGMENTS
         {
-            path.push(clipped(step).into_owned());
+            path.push(truncate_for_error(step).into_owned());
         }
         self
     }
@@ -61,7 +61,7 @@ fn path_prefix(path: &[String]) -> String {
 }
 
 /// Truncates user-supplied text for an error message.
-pub(crate) fn clipped(text: &str) -> Cow<'_, str> {
+pub(crate) fn truncate_for_error(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]).into(),
         None => text.into(),
@@ -69,6 +69,6 @@ pub(crate) fn clipped(text: &str) -> Cow<'_, str> {
 }
 
 /// Returns `depth + 1`, or an error if that exceeds [`MAX_DEPTH`].
-pub(crate) fn descend(depth: usize) -> Result<usize> {
+pub(crate) fn checked_next_depth(depth: usize) -> Result<usize> {
     (depth < MAX_DEPTH).then_some(depth + 1).ok_or(ValidationError::TooDeep)
 }

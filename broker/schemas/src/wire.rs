@@ -18,15 +18,15 @@ pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8]> {
 }
 
 /// Consumes the bytes of a fixed-width number.
-pub(crate) fn fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValidationError> {
+pub(crate) fn read_fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValidationError> {
     Ok(take(bytes, N as u64)?.try_into().expect("as many as were asked for"))
 }
 
 /// Reads a base-128 varint, as used by Avro and Protobuf.
-pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
+pub(crate) fn read_varint(bytes: &mut &[u8]) -> Result<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
-        let [byte] = fixed(bytes)?;
+        let [byte] = read_fixed(bytes)?;
         number |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 && (shift < 63 || byte < 2) {
             return Ok(number);

@@ -49,7 +49,7 @@ impl Properties {
     }
 
     /// The value that the property's source has now, or else the value that was set.
-    pub(crate) fn current(&self, name: &str) -> Result<Option<String>, String> {
+    pub(crate) fn current_value(&self, name: &str) -> Result<Option<String>, String> {
         match self.sources.get(name) {
             Some(source) => source().map(Some),
             None => Ok(self.values.get(name).cloned()),

@@ -3,11 +3,11 @@
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::settings::Change;
-use crate::statement::{is_keyword, word};
+use crate::statement::{is_keyword, token_text};
 use crate::{Error, Fault, Result};
 
 /// Bounds the memory that a session uses for savepoint names.
-const MAX_NAME_BYTES: usize = 255;
+const MAX_SAVEPOINT_NAME_BYTES: usize = 255;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Command {
@@ -36,20 +36,22 @@ impl Command {
     /// Returns `None` if the tokens are not a utility statement.
     pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<Self>> {
         let tokens: Vec<_> = tokens.iter().map(|it| &it.token).collect();
-        let words: Vec<_> = tokens.iter().map(|token| word(token)).collect();
+        let words: Vec<_> = tokens.iter().map(|token| token_text(token)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let name_or_all = |name: &str| (!is_keyword(tokens[tokens.len() - 1], "all")).then(|| name.to_owned());
-        let savepoint = |name: &str| match name.len() <= MAX_NAME_BYTES {
+        let savepoint = |name: &str| match name.len() <= MAX_SAVEPOINT_NAME_BYTES {
             true => Ok(name.to_owned()),
-            false => Err(Fault::TooLarge.because(format!("a savepoint's name exceeds {MAX_NAME_BYTES} bytes"))),
+            false => {
+                Err(Fault::TooLarge.because(format!("a savepoint's name exceeds {MAX_SAVEPOINT_NAME_BYTES} bytes")))
+            }
         };
         let rest = match &words[1..] {
             ["work" | "transaction", rest @ ..] | rest => rest,
         };
         Ok(Some(match (words[0], &words[1..], rest) {
-            ("begin", _, modes) => Command::Begin("BEGIN", transaction_modes(modes, true)?),
+            ("begin", _, modes) => Command::Begin("BEGIN", parse_transaction_modes(modes, true)?),
             ("start", ["transaction", ..], modes) => {
-                Command::Begin("START TRANSACTION", transaction_modes(modes, true)?)
+                Command::Begin("START TRANSACTION", parse_transaction_modes(modes, true)?)
             }
             ("commit" | "end" | "rollback" | "abort", _, [] | ["and", "chain"] | ["and", "no", "chain"]) => {
                 Command::End {
@@ -61,16 +63,16 @@ impl Command {
             ("savepoint", [name], _) => Command::Savepoint(savepoint(name)?),
             ("release", [name] | ["savepoint", name], _) => Command::Release((*name).to_owned()),
             ("set", ["transaction", modes @ ..] | ["local" | "session", "transaction", modes @ ..], _) => {
-                Command::Set("SET", transaction_modes(modes, true)?)
+                Command::Set("SET", parse_transaction_modes(modes, true)?)
             }
             ("set", ["session", "characteristics", "as", "transaction", modes @ ..], _) => {
-                Command::Set("SET", transaction_modes(modes, false)?)
+                Command::Set("SET", parse_transaction_modes(modes, false)?)
             }
             ("set", ["constraints", "all", "deferred" | "immediate"], _) => Command::NoOp("SET CONSTRAINTS"),
             ("set", ["session" | "local", next, ..], _) if !matches!(*next, "authorization" | ".") => {
-                Command::Set("SET", vec![assignment(&tokens[2..], words[1] == "local")?])
+                Command::Set("SET", vec![parse_set_assignment(&tokens[2..], words[1] == "local")?])
             }
-            ("set", ..) => Command::Set("SET", vec![assignment(&tokens[1..], false)?]),
+            ("set", ..) => Command::Set("SET", vec![parse_set_assignment(&tokens[1..], false)?]),
             ("reset", ["all"], _) => Command::ResetAll,
             ("reset", ..) => {
                 let change = Change {
@@ -108,14 +110,14 @@ impl Command {
 
 /// Parses the argument of `SHOW` or `RESET`: a setting's name and nothing else.
 pub(crate) fn bare_setting_name(tokens: &[&Token]) -> Result<String> {
-    match setting_name(tokens)? {
+    match parse_setting_name(tokens)? {
         (name, []) => Ok(name),
         (_, rest) => Err(syntax_error(rest)),
     }
 }
 
 /// Parses transaction modes. Only the isolation level has an effect, because SQL is read-only in any access mode.
-fn transaction_modes(mut words: &[&str], is_local: bool) -> Result<Vec<Change>> {
+fn parse_transaction_modes(mut words: &[&str], is_local: bool) -> Result<Vec<Change>> {
     let mut changes = Vec::new();
     while let [first, ..] = words {
         words = match words {
@@ -146,13 +148,13 @@ fn transaction_modes(mut words: &[&str], is_local: bool) -> Result<Vec<Change>> 
 }
 
 /// Parses a setting's name and returns it with the remaining tokens.
-fn setting_name<'a, 't>(tokens: &'a [&'t Token]) -> Result<(String, &'a [&'t Token])> {
-    const PHRASES: [(&[&str], &str); 3] = [
+fn parse_setting_name<'a, 't>(tokens: &'a [&'t Token]) -> Result<(String, &'a [&'t Token])> {
+    const MULTIWORD_SETTINGS: [(&[&str], &str); 3] = [
         (&["time", "zone"], "TimeZone"),
         (&["session", "authorization"], "session_authorization"),
         (&["transaction", "isolation", "level"], "transaction_isolation"),
     ];
-    for (phrase, name) in PHRASES {
+    for (phrase, name) in MULTIWORD_SETTINGS {
         if tokens.len() >= phrase.len() && tokens.iter().zip(phrase).all(|(token, it)| is_keyword(token, it)) {
             return Ok((name.to_owned(), &tokens[phrase.len()..]));
         }
@@ -160,18 +162,18 @@ fn setting_name<'a, 't>(tokens: &'a [&'t Token]) -> Result<(String, &'a [&'t Tok
     let [first @ Token::Word(_), rest @ ..] = tokens else {
         return Err(syntax_error(tokens));
     };
-    let (mut name, mut rest) = (word(first), rest);
+    let (mut name, mut rest) = (token_text(first), rest);
     while let [Token::Period, part @ Token::Word(_), after @ ..] = rest {
         name.push('.');
-        name.push_str(&word(part));
+        name.push_str(&token_text(part));
         rest = after;
     }
     Ok((name, rest))
 }
 
 /// Parses the tokens after `SET`.
-fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
-    let (name, rest) = setting_name(tokens)?;
+fn parse_set_assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
+    let (name, rest) = parse_setting_name(tokens)?;
     let (name, value) = match (name.as_str(), rest) {
         (name, [to, value @ ..]) if is_keyword(to, "to") || **to == Token::Eq => (name, value),
         ("names", value) => ("client_encoding", value),
@@ -182,17 +184,17 @@ fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
     let value = match value {
         [only] if is_keyword(only, "default") || (is_zone && is_keyword(only, "local")) => None,
         [interval, text @ Token::SingleQuotedString(_), fields @ ..] if is_zone && is_keyword(interval, "interval") => {
-            Some(interval_hours(&word(text), fields)?)
+            Some(time_zone_offset_hours(&token_text(text), fields)?)
         }
         list => {
             let is_path = name.eq_ignore_ascii_case("search_path");
             let items = list.split(|token| **token == Token::Comma).map(|item| match item {
                 [] => Err(syntax_error(item)),
                 [only @ (Token::Word(_) | Token::SingleQuotedString(_))] if is_path => {
-                    Ok(values::quote_identifier(&word(only)))
+                    Ok(values::quote_identifier(&token_text(only)))
                 }
                 // Accept an unquoted `5s` or `my-app`, although PostgreSQL requires quotes.
-                tokens => Ok(tokens.iter().map(|token| word(token)).collect()),
+                tokens => Ok(tokens.iter().map(|token| token_text(token)).collect()),
             });
             Some(items.collect::<Result<Vec<_>>>()?.join(", "))
         }
@@ -202,8 +204,8 @@ fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
 }
 
 /// The offset of `SET TIME ZONE INTERVAL`, as a number of hours.
-fn interval_hours(text: &str, fields: &[&Token]) -> Result<String> {
-    let fields: Vec<_> = fields.iter().map(|token| word(token)).collect();
+fn time_zone_offset_hours(text: &str, fields: &[&Token]) -> Result<String> {
+    let fields: Vec<_> = fields.iter().map(|token| token_text(token)).collect();
     let (first, last) = match fields.join(" ").as_str() {
         "" => ("hour", "second"),
         "hour" => ("hour", "hour"),

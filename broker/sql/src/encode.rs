@@ -51,7 +51,7 @@ impl Encoder<'_> {
             out.extend_from_slice(b",[");
             for (index, (array, of)) in columns {
                 out.extend((index > 0).then_some(b','));
-                self.json(array, *of, row, out)?;
+                self.write_json_value(array, *of, row, out)?;
                 reserve(out)?;
             }
             out.push(b']');
@@ -71,7 +71,7 @@ impl Encoder<'_> {
                             out,
                         )?)
                     })?,
-                    (false, false) => length_prefixed(out, 0, |out| self.text(array, *of, row, out))?,
+                    (false, false) => length_prefixed(out, 0, |out| self.write_text_value(array, *of, row, out))?,
                 }
                 reserve(out)?;
             }
@@ -79,7 +79,7 @@ impl Encoder<'_> {
         })
     }
 
-    fn text(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
+    fn write_text_value(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
         match array.data_type() {
             DataType::Utf8 if of != Type::Char => out.extend_from_slice(array.as_string::<i32>().value(row).as_bytes()),
             _ if of.is_integer() => write!(out, "{}", array.as_primitive::<Int64Type>().value(row))?,
@@ -89,7 +89,7 @@ impl Encoder<'_> {
     }
 
     /// Writes finite numbers and booleans as native JSON values, and other types as strings.
-    fn json(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
+    fn write_json_value(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
         let text = match arrays::get(array, of, row)? {
             Value::Null => return Ok(write!(out, "null")?),
             Value::Bool(truth) => return Ok(write!(out, "{truth}")?),

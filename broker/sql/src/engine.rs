@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::cancellation::Cancellation;
 use crate::encode::RowFormat;
-use crate::execute::COPY_BATCH_ROWS;
+use crate::execute::INITIAL_COPY_BATCH_ROWS;
 use crate::job::{Job, JobOutput, ResultHeader, Rows};
 use crate::postgres::Sessions;
 use crate::read::SchemaCache;
@@ -134,7 +134,7 @@ impl Engine {
             query,
             format: row_format,
             cancellation: cancellation.clone(),
-            copy_batch_rows: Arc::new(COPY_BATCH_ROWS.into()),
+            copy_batch_rows: Arc::new(INITIAL_COPY_BATCH_ROWS.into()),
         };
         let work = async move {
             let _permit = job.shared.permits.acquire().await;

@@ -15,7 +15,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use values::Type;
 
-use crate::bind::{BoundQuery, Dialect, is_overflow};
+use crate::bind::{BoundQuery, Dialect, is_int4_overflow};
 use crate::cancellation::Cancellation;
 use crate::encode::{Encoder, RowFormat};
 use crate::engine::EngineState;
@@ -81,7 +81,7 @@ impl Job {
                 Err(error) if error.fault == Fault::Changed => {}
                 Err(error)
                     if error.fault == Fault::Memory && self.copy_batch_rows.load(Ordering::Relaxed) < batch_rows => {}
-                Err(error) if is_overflow(&error) && dialect == Dialect::Postgres => dialect = Dialect::DataFusion,
+                Err(error) if is_int4_overflow(&error) && dialect == Dialect::Postgres => dialect = Dialect::DataFusion,
                 result => return result,
             }
             attempt += 1;
@@ -138,7 +138,7 @@ impl Job {
             QueryMode::Explain => vec![
                 [
                     plan_lines(&DisplayableExecutionPlan::new(&*plan)),
-                    subquery_lines(bound, runtime).await?,
+                    explain_subqueries(bound, runtime).await?,
                 ]
                 .concat(),
             ],
@@ -148,7 +148,7 @@ impl Job {
                 vec![
                     [
                         plan_lines(&DisplayableExecutionPlan::with_metrics(&*plan)),
-                        subquery_lines(bound, runtime).await?,
+                        explain_subqueries(bound, runtime).await?,
                     ]
                     .concat(),
                 ]
@@ -193,12 +193,12 @@ fn plan_lines(plan: &DisplayableExecutionPlan<'_>) -> Vec<String> {
 }
 
 /// Describes the subqueries that did not become joins.
-async fn subquery_lines(bound: &BoundQuery, runtime: &Arc<Runtime>) -> Result<Vec<String>> {
+async fn explain_subqueries(bound: &BoundQuery, runtime: &Arc<Runtime>) -> Result<Vec<String>> {
     let (mut pending, mut all) = (bound.relation.subqueries(), Vec::new());
     while let Some(subquery) = pending.pop() {
         let (title, relations) = match (&subquery.keyed, &subquery.inline) {
             (Some(keyed), _) => ("run once for all keys", vec![&keyed.relation]),
-            (_, Some(inline)) => ("evaluated for each row", inline.stored_relations()),
+            (_, Some(inline)) => ("evaluated for each row", inline.materialized_relations()),
             _ if subquery.parameters.is_empty() => ("run once", vec![&subquery.relation]),
             _ => ("planned and run for each distinct set of outer values", Vec::new()),
         };

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 /// Calls `each` with the name and value of each field. Returns whether the whole text is a JSON object.
-pub(crate) fn fields<'j>(object: &'j str, mut each: impl FnMut(&[u8], &'j str)) -> bool {
+pub(crate) fn for_each_field<'j>(object: &'j str, mut each: impl FnMut(&[u8], &'j str)) -> bool {
     let mut buffer = Vec::new();
     model::json::each_member(object, |name, value| each(name.unescaped(&mut buffer), value)).is_some()
 }
 
 /// Returns an object's field `name`. If the name occurs more than once, the last field wins.
-pub(crate) fn child<'j>(object: &'j str, name: &str) -> Option<&'j str> {
+pub(crate) fn get_field<'j>(object: &'j str, name: &str) -> Option<&'j str> {
     let mut found = None;
-    let is_object = fields(object, |field, value| {
+    let is_object = for_each_field(object, |field, value| {
         if field == name.as_bytes() {
             found = Some(value);
         }

@@ -10,7 +10,7 @@ use crate::bind::{BindOutcome, BoundQuery, Dialect, Table, TableName, bind};
 use crate::catalog::Catalog;
 use crate::execute::Runtime;
 use crate::job::Job;
-use crate::parse::{References, parse};
+use crate::parse::{NamesAndLiterals, parse};
 use crate::read::{TopicTable, columns};
 use crate::{Error, Fault, Result, Source, Topic};
 
@@ -19,14 +19,14 @@ const INFORMATION_SCHEMA: &str = "information_schema";
 /// Tries the preferred dialect, then the other. If both reject the query, the error is from the one that got further.
 pub(crate) async fn prepare(job: &Job, preferred: Dialect) -> Result<(BoundQuery, Arc<Runtime>)> {
     let (mut tables, mut progress) = (HashMap::new(), [0, 0]);
-    let first = prepare_as(job, preferred, &mut tables, &mut progress[0]).await;
+    let first = prepare_in_dialect(job, preferred, &mut tables, &mut progress[0]).await;
     let other = match (&first, preferred) {
         (Ok((bound, _)), Dialect::Postgres) if bound.overflows => Dialect::DataFusion,
         (Err(error), Dialect::Postgres) if depends_on_dialect(error) => Dialect::DataFusion,
         (Err(error), Dialect::DataFusion) if depends_on_dialect(error) => Dialect::Postgres,
         _ => return first,
     };
-    match prepare_as(job, other, &mut tables, &mut progress[1]).await {
+    match prepare_in_dialect(job, other, &mut tables, &mut progress[1]).await {
         Err(error) if depends_on_dialect(&error) && (progress[1] <= progress[0] || first.is_ok()) => first,
         second => second,
     }
@@ -39,7 +39,7 @@ fn depends_on_dialect(error: &Error) -> bool {
     )
 }
 
-async fn prepare_as(
+async fn prepare_in_dialect(
     job: &Job,
     dialect: Dialect,
     tables: &mut HashMap<TableName, Table>,
@@ -69,7 +69,7 @@ async fn prepare_as(
         match bind(&query, dialect, &job.query.parameters, tables, &runtime, progress)? {
             BindOutcome::Done(bound) => return Ok((bound, runtime)),
             BindOutcome::NeedsTable(name) => {
-                let table = open(job, &catalog, &name, &references).await?;
+                let table = open_table(job, &catalog, &name, &references).await?;
                 tables.insert(name, table);
             }
         }
@@ -82,7 +82,7 @@ pub(crate) fn now() -> i64 {
     since.map_or(0, |since| since.as_micros() as i64)
 }
 
-async fn open(job: &Job, catalog: &Catalog, name: &TableName, references: &References) -> Result<Table> {
+async fn open_table(job: &Job, catalog: &Catalog, name: &TableName, references: &NamesAndLiterals) -> Result<Table> {
     let catalog_table = match name.schema.as_deref() {
         None if name.name.starts_with("pg_") => catalog.table(&name.name, &references.literals).await?,
         Some(INFORMATION_SCHEMA) => {

@@ -13,10 +13,10 @@ use values::Zone;
 use crate::{Error, Fault, Result};
 
 /// The PostgreSQL version whose catalogs and protocol Weir emulates.
-pub(crate) const VERSION: &str = "15.0";
+pub(crate) const POSTGRES_VERSION: &str = "15.0";
 const MAX_VALUE_BYTES: usize = 256;
 /// The maximum number of application-defined settings, which have a dot in their name.
-const MAX_CUSTOM: usize = 32;
+const MAX_CUSTOM_SETTINGS: usize = 32;
 
 /// The values that a setting accepts.
 #[derive(Clone, Copy)]
@@ -38,11 +38,11 @@ enum Rule {
     Zone,
 }
 
-const ISOLATION: Rule = Rule::OneOf(&["read committed", "read uncommitted"]);
+const ISOLATION_LEVELS: Rule = Rule::OneOf(&["read committed", "read uncommitted"]);
 #[rustfmt::skip]
 const MESSAGE_LEVELS: Rule = Rule::OneOf(&["debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning", "error"]);
 
-/// Each setting's name, default and accepted values. Changes to the first [`REPORTED_COUNT`] are sent to the client.
+/// Each setting's name, default and accepted values. Changes to the first [`REPORTED_SETTING_COUNT`] are sent to the client.
 #[rustfmt::skip]
 const DEFINITIONS: &[(&str, &str, Rule)] = &[
     ("application_name", "", Rule::Any),
@@ -52,7 +52,7 @@ const DEFINITIONS: &[(&str, &str, Rule)] = &[
     ("IntervalStyle", "postgres", Rule::Fixed),
     ("is_superuser", "off", Rule::Fixed),
     ("server_encoding", "UTF8", Rule::Fixed),
-    ("server_version", VERSION, Rule::Fixed),
+    ("server_version", POSTGRES_VERSION, Rule::Fixed),
     ("session_authorization", "", Rule::User),
     ("standard_conforming_strings", "on", Rule::On),
     ("TimeZone", "UTC", Rule::Zone),
@@ -60,7 +60,7 @@ const DEFINITIONS: &[(&str, &str, Rule)] = &[
     ("client_min_messages", "notice", MESSAGE_LEVELS),
     ("default_table_access_method", "heap", Rule::Fixed),
     ("default_tablespace", "", Rule::Fixed),
-    ("default_transaction_isolation", "read committed", ISOLATION),
+    ("default_transaction_isolation", "read committed", ISOLATION_LEVELS),
     ("default_transaction_read_only", "on", Rule::ReadOnly),
     ("extra_float_digits", "1", Rule::Range(-15, 3)),
     ("idle_in_transaction_session_timeout", "0", Rule::Duration),
@@ -76,7 +76,7 @@ const DEFINITIONS: &[(&str, &str, Rule)] = &[
     ("search_path", "\"$user\", public", Rule::Any),
     ("server_version_num", "150000", Rule::Fixed),
     ("statement_timeout", "0", Rule::Duration),
-    ("transaction_isolation", "read committed", ISOLATION),
+    ("transaction_isolation", "read committed", ISOLATION_LEVELS),
     ("transaction_read_only", "on", Rule::ReadOnly),
     // These affect only plans, locks and writes, so they cannot change a result.
     ("enable_seqscan", "on", Rule::Bool),
@@ -89,7 +89,7 @@ const DEFINITIONS: &[(&str, &str, Rule)] = &[
     ("synchronous_commit", "on", Rule::OneOf(&["on", "off", "local", "remote_write", "remote_apply"])),
     ("work_mem", "4MB", Rule::Any),
 ];
-const REPORTED_COUNT: usize = 11;
+const REPORTED_SETTING_COUNT: usize = 11;
 /// Each unit and its length in milliseconds, largest first.
 const TIME_UNITS: [(&str, u64); 5] = [
     ("d", 86_400_000),
@@ -127,7 +127,7 @@ pub(crate) struct Change {
 }
 
 /// A row of `pg_settings`.
-pub(crate) struct Description {
+pub(crate) struct PgSettingsRow {
     pub(crate) name: &'static str,
     pub(crate) value: String,
     pub(crate) default: &'static str,
@@ -159,8 +159,10 @@ impl Settings {
                 self.values.insert(name, value);
             }
             None if !is_custom(name) => return Err(unknown_setting(name)),
-            None if self.custom.len() >= MAX_CUSTOM && self.get(name).is_err() => {
-                return Err(Fault::TooLarge.because(format!("a session can have {MAX_CUSTOM} custom settings")));
+            None if self.custom.len() >= MAX_CUSTOM_SETTINGS && self.get(name).is_err() => {
+                return Err(
+                    Fault::TooLarge.because(format!("a session can have {MAX_CUSTOM_SETTINGS} custom settings"))
+                );
             }
             None => _ = self.custom.insert(name.to_ascii_lowercase(), value.to_owned()),
         }
@@ -177,7 +179,7 @@ impl Settings {
     }
 
     /// Validates a change and defers it until the query ends. Returns the value that `SHOW` will return.
-    pub(crate) fn defer(&self, change: Change) -> Result<String> {
+    pub(crate) fn defer_change(&self, change: Change) -> Result<String> {
         let mut changed = self.clone();
         changed.apply(&change, self)?;
         let shown = changed.get(&change.name)?.to_owned();
@@ -185,12 +187,12 @@ impl Settings {
         Ok(shown)
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = Description> {
+    pub(crate) fn pg_settings_rows(&self) -> impl Iterator<Item = PgSettingsRow> {
         let listed = DEFINITIONS.iter().filter(|(.., rule)| !matches!(rule, Rule::User));
         listed.map(|&(name, default, rule)| {
             let value = self.get(name).unwrap_or_default();
             let milliseconds = parse_millis(value).filter(|_| matches!(rule, Rule::Duration));
-            Description {
+            PgSettingsRow {
                 name,
                 value: milliseconds.map_or_else(|| value.to_owned(), |it| it.to_string()),
                 default,
@@ -206,8 +208,8 @@ impl Settings {
     }
 
     /// The settings that are reported to the client in `ParameterStatus` messages.
-    pub(crate) fn reported(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        (DEFINITIONS[..REPORTED_COUNT].iter()).map(|(name, ..)| (*name, self.get(name).unwrap_or_default()))
+    pub(crate) fn reported_to_client(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        (DEFINITIONS[..REPORTED_SETTING_COUNT].iter()).map(|(name, ..)| (*name, self.get(name).unwrap_or_default()))
     }
 
     pub(crate) fn database(&self) -> &str {
@@ -298,7 +300,7 @@ impl Settings {
 }
 
 /// A setting's name as `SHOW` labels it.
-pub(crate) fn label(name: &str) -> &str {
+pub(crate) fn canonical_name(name: &str) -> &str {
     definition(name).map_or(name, |(name, ..)| name)
 }
 

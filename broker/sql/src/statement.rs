@@ -13,7 +13,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use values::Type;
 
 use crate::command::{Command, bare_setting_name};
-use crate::settings::label;
+use crate::settings::canonical_name;
 use crate::{Fault, Result};
 
 /// The maximum size of a query string, which may contain several statements.
@@ -70,7 +70,7 @@ impl Statement {
         if text.len() > MAX_QUERY_BYTES {
             return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_QUERY_BYTES} bytes")));
         }
-        let tokens = tokens(text)?;
+        let tokens = tokenize(text)?;
         let each = tokens.split(|it| it.token == Token::SemiColon);
         each.filter(|tokens| !tokens.is_empty())
             .map(Statement::classify)
@@ -78,10 +78,10 @@ impl Statement {
     }
 
     fn classify(tokens: &[TokenWithSpan]) -> Result<Self> {
-        let words: Vec<_> = tokens.iter().take(16).map(|it| word(&it.token)).collect();
+        let words: Vec<_> = tokens.iter().take(16).map(|it| token_text(&it.token)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let query = |tokens: &[TokenWithSpan], mode, tag| Query::new(tokens, mode, tag).map(Statement::Query);
-        let show = |text: &str| query(&self::tokens(text)?, QueryMode::Rows, Some("SHOW"));
+        let show = |text: &str| query(&self::tokenize(text)?, QueryMode::Rows, Some("SHOW"));
         Ok(match words[..] {
             ["select" | "with" | "values" | "(", ..] => query(tokens, QueryMode::Rows, None)?,
             ["table", ..] => query(&select_all_from(&tokens[1..])?, QueryMode::Rows, None)?,
@@ -96,7 +96,7 @@ impl Statement {
             )?,
             ["show", ..] => {
                 let name = bare_setting_name(&tokens[1..].iter().map(|it| &it.token).collect::<Vec<_>>())?;
-                let (text, label) = (name.replace('\'', "''"), label(&name).replace('"', "\"\""));
+                let (text, label) = (name.replace('\'', "''"), canonical_name(&name).replace('"', "\"\""));
                 show(&format!("select current_setting('{text}') as \"{label}\""))?
             }
             _ if WRITE_KEYWORDS.split(' ').any(|it| it == words[0]) => {
@@ -162,7 +162,7 @@ impl Query {
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
+fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| Fault::Syntax.because(format!("syntax error: {error}")))?;
     tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
@@ -170,11 +170,11 @@ fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
 }
 
 fn select_all_from(relation: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
-    Ok([&tokens("select * from")?, relation].concat())
+    Ok([&tokenize("select * from")?, relation].concat())
 }
 
 /// Returns a token's text without quotes. Unquoted words are folded to lower case.
-pub(crate) fn word(token: &Token) -> String {
+pub(crate) fn token_text(token: &Token) -> String {
     match token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
         Token::Word(word) => word.value.clone(),

@@ -59,7 +59,11 @@ impl Environment {
 
 /// Logs a warning for each advertised address that does not lead to this cluster. `listeners` holds each listener's
 /// advertised address, bound address and protocol.
-pub(super) async fn warn(environment: Environment, listeners: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
+pub(super) async fn warn_if_misconfigured(
+    environment: Environment,
+    listeners: Vec<(HostPort, SocketAddr, Protocol)>,
+    cluster_id: &str,
+) {
     for (address, listens_on, protocol) in listeners {
         let is_ip = address.host.parse::<IpAddr>().is_ok();
         let mut warning = environment.host_name_warning(&address.host);

@@ -15,16 +15,16 @@ use weir_network::rate_limit::{LOOK, RateLimiter};
 /// Lower bound for `log.cleaner.backoff.ms`, because searching for a log to clean has a cost.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// How often to check whether the controller has confirmed the settings of a cleaning round.
-const CONFIRMATION_POLL: Duration = Duration::from_millis(10);
+const CONFIG_CONFIRMATION_POLL: Duration = Duration::from_millis(10);
 /// Maximum size of one thread's offset map, as in Kafka.
-const MAX_MAP_BYTES: usize = i32::MAX as usize;
+const MAX_OFFSET_MAP_BYTES: usize = i32::MAX as usize;
 
 pub(super) struct CleanerThreads {
-    shared: Arc<Shared>,
+    shared: Arc<CleanerState>,
     manager: JoinHandle<()>,
 }
 
-struct Shared {
+struct CleanerState {
     node: Arc<Node>,
     config: Arc<ArcSwap<BrokerConfig>>,
     hash_key: (u64, u64),
@@ -35,7 +35,7 @@ struct Shared {
 
 impl CleanerThreads {
     pub(super) fn start(node: Arc<Node>, config: Arc<ArcSwap<BrokerConfig>>) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(CleanerState {
             node,
             config,
             hash_key: Uuid::new_v4().as_u64_pair(),
@@ -46,7 +46,7 @@ impl CleanerThreads {
         let managing = shared.clone();
         let manager = std::thread::Builder::new()
             .name("weir-cleaner".to_string())
-            .spawn(move || managing.manage())?;
+            .spawn(move || managing.supervise_threads())?;
         Ok(CleanerThreads { shared, manager })
     }
 
@@ -58,19 +58,19 @@ impl CleanerThreads {
     }
 }
 
-impl Shared {
+impl CleanerState {
     /// Keeps the configured number of threads running.
-    fn manage(self: Arc<Self>) {
+    fn supervise_threads(self: Arc<Self>) {
         let mut threads: Vec<Option<JoinHandle<()>>> = Vec::new();
         loop {
             let wanted = self.configured_threads();
             threads.resize_with(threads.len().max(wanted), || None);
             for (number, thread) in threads.iter_mut().enumerate().take(wanted) {
                 if thread.as_ref().is_none_or(JoinHandle::is_finished) {
-                    *thread = self.clone().spawn(number);
+                    *thread = self.clone().spawn_worker(number);
                 }
             }
-            if self.wait(LOOK) {
+            if self.sleep_or_stop(LOOK) {
                 break;
             }
         }
@@ -79,10 +79,10 @@ impl Shared {
         }
     }
 
-    fn spawn(self: Arc<Self>, number: usize) -> Option<JoinHandle<()>> {
+    fn spawn_worker(self: Arc<Self>, number: usize) -> Option<JoinHandle<()>> {
         let work = move || {
             // After a panic the thread is replaced. The partition it was cleaning is skipped until the broker restarts.
-            if catch_unwind(AssertUnwindSafe(|| self.work(number))).is_err() {
+            if catch_unwind(AssertUnwindSafe(|| self.worker_loop(number))).is_err() {
                 tracing::error!(number, "a log cleaner thread failed");
             }
         };
@@ -101,11 +101,11 @@ impl Shared {
         if cleaner.enable { cleaner.threads } else { 0 }
     }
 
-    fn work(&self, number: usize) {
+    fn worker_loop(&self, number: usize) {
         while number < self.configured_threads() && !*self.is_stopping.lock() {
             let cleaner = self.config.load().node.cleaner.clone();
             match self.node.cleaner().begin(&self.settings(&cleaner)) {
-                Some(round) => self.run(round, number),
+                Some(round) => self.run_round(round, number),
                 None => self.back_off(number),
             }
         }
@@ -117,13 +117,13 @@ impl Shared {
         loop {
             let time = Duration::from_millis(self.config.load().node.cleaner.backoff_ms).max(MIN_BACKOFF);
             let left = time.saturating_sub(began.elapsed());
-            if left.is_zero() || number >= self.configured_threads() || self.wait(left.min(LOOK)) {
+            if left.is_zero() || number >= self.configured_threads() || self.sleep_or_stop(left.min(LOOK)) {
                 return;
             }
         }
     }
 
-    fn run(&self, round: CleanRound, number: usize) {
+    fn run_round(&self, round: CleanRound, number: usize) {
         let mut round = Some(round);
         while let Some(current) = round.take() {
             let Some(step) = self.throttle(number) else {
@@ -133,7 +133,7 @@ impl Shared {
             let (next, bytes) = self.node.cleaner().step(current, step);
             self.rate_limiter.lock().add(bytes);
             if next.as_ref().is_some_and(CleanRound::awaits_confirmation) {
-                self.wait(CONFIRMATION_POLL);
+                self.sleep_or_stop(CONFIG_CONFIRMATION_POLL);
             }
             round = next;
         }
@@ -142,7 +142,7 @@ impl Shared {
     fn settings(&self, cleaner: &CleanerConfig) -> CleanerSettings {
         let threads = cleaner.threads.max(1);
         CleanerSettings {
-            map_bytes: (cleaner.dedupe_buffer_size / threads).min(MAX_MAP_BYTES),
+            map_bytes: (cleaner.dedupe_buffer_size / threads).min(MAX_OFFSET_MAP_BYTES),
             load_factor: cleaner.io_buffer_load_factor,
             // One buffer to read, one to write.
             io_bytes: cleaner.io_buffer_size / threads / 2,
@@ -156,7 +156,7 @@ impl Shared {
         loop {
             let rate = self.config.load().node.cleaner.io_max_bytes_per_second;
             let delay = self.rate_limiter.lock().wait(Instant::now(), rate);
-            if number >= self.configured_threads() || self.wait(delay.unwrap_or_default()) {
+            if number >= self.configured_threads() || self.sleep_or_stop(delay.unwrap_or_default()) {
                 return None;
             }
             if delay.is_none() {
@@ -166,7 +166,7 @@ impl Shared {
     }
 
     /// Sleeps for `time` or until shutdown. Returns `true` on shutdown.
-    fn wait(&self, time: Duration) -> bool {
+    fn sleep_or_stop(&self, time: Duration) -> bool {
         let mut is_stopping = self.is_stopping.lock();
         if !*is_stopping && !time.is_zero() {
             self.stop_signal.wait_for(&mut is_stopping, time);

@@ -56,13 +56,13 @@ pub(super) fn write_kafka_meta(config: &BrokerConfig, node: &Node) {
         topic_id::encode(membership.directory)
     );
     let path = config.data_dir.join(KAFKA_META);
-    if let Err(error) = write_if_ours(&path, &text) {
+    if let Err(error) = write_unless_kafka_owned(&path, &text) {
         tracing::warn!(%error, path = %path.display(), "cannot write the file that `kafka-metadata-quorum add-controller` needs");
     }
 }
 
 /// Never overwrites a file written by Kafka. No fsync is needed, because every start repairs the file.
-fn write_if_ours(path: &Path, text: &str) -> io::Result<()> {
+fn write_unless_kafka_owned(path: &Path, text: &str) -> io::Result<()> {
     match fs::read(path) {
         Ok(found) if found == text.as_bytes() => Ok(()),
         Ok(found) if found.first().is_some_and(|first| *first != 0) && !found.starts_with(b"# Written by Weir") => {

@@ -65,7 +65,7 @@ fn lock_extra_dirs(dirs: Vec<&PathBuf>) -> Result<Vec<&PathBuf>, ServeError> {
 }
 
 /// Returns each log directory's filesystem index, from 0. A directory that does not exist yet uses its parent's.
-fn filesystems(config: &BrokerConfig) -> Vec<usize> {
+fn filesystem_indexes(config: &BrokerConfig) -> Vec<usize> {
     let mut devices = Vec::new();
     let number = |dir: &PathBuf| {
         let device = whole(dir).ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
@@ -118,7 +118,7 @@ pub(super) fn open_node(
     let boot_id = std::env::var_os("WEIR_BOOT_ID_FILE").map(PathBuf::from);
     let allowed = descriptor_limit();
     // Each filesystem gets its own descriptors and locks, so one cannot block another.
-    let filesystems = filesystems(config);
+    let filesystems = filesystem_indexes(config);
     let count = filesystems.iter().max().map_or(1, |last| last + 1);
     let descriptors = host_limits::open_files(allowed) / count;
     if let Some(advice) = host_limits::too_few_descriptors(config.topics.max_partitions, allowed) {
@@ -162,11 +162,15 @@ pub(super) fn open_node(
         node.check_alone()?;
     }
     if syncs {
-        const SIZE: &str = "weir.log.ring.bytes";
+        const RING_SIZE_SETTING: &str = "weir.log.ring.bytes";
         node.use_rings(node::RingSettings::on_demand(
-            config.settings().long(SIZE).unsigned_abs(),
+            config.settings().long(RING_SIZE_SETTING).unsigned_abs(),
         ));
-        if config.settings().set_at_start().all(|(name, ..)| name != SIZE) {
+        if config
+            .settings()
+            .set_at_start()
+            .all(|(name, ..)| name != RING_SIZE_SETTING)
+        {
             // Recovery reads the whole rings and holds their unsynced part, so this bounds its time and its memory.
             node.let_rings_grow((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
         }

@@ -91,7 +91,7 @@ impl EphemeralDir {
     }
 
     /// Starts the cleanup process, which removes the directory if the broker is killed.
-    pub(super) fn start_guard(&mut self) {
+    pub(super) fn spawn_cleanup_process(&mut self) {
         // `/proc/self/exe` works even if the binary has been replaced or removed.
         let program = match storage::host::IS_LINUX {
             true => Ok(PathBuf::from("/proc/self/exe")),
@@ -130,17 +130,17 @@ impl Drop for EphemeralDir {
 }
 
 /// Runs the cleanup process: removes abandoned directories, waits for the broker to exit, then removes its directory.
-pub(super) fn run_guard(folder: &Path) {
+pub(super) fn run_cleanup_process(folder: &Path) {
     if let Some(dir) = folder.parent() {
         let mut dirs = candidate_dirs();
         if !dirs.iter().any(|known| known == dir) {
             dirs.push(dir.to_owned());
         }
-        dirs.iter().for_each(|dir| sweep(dir));
+        dirs.iter().for_each(|dir| remove_abandoned_dirs(dir));
     }
     // Nothing is written to stdin, so the read returns when the broker exits.
     let _ = io::stdin().read(&mut [0]);
-    remove_abandoned(folder, File::lock);
+    remove_dir_if_abandoned(folder, File::lock);
 }
 
 /// Creates and locks a directory. Returns `NotFound` if another process removed it before it was locked.
@@ -156,18 +156,18 @@ fn create_and_lock(path: &Path) -> io::Result<File> {
 }
 
 /// Removes the directories of brokers that have exited.
-fn sweep(dir: &Path) {
+fn remove_abandoned_dirs(dir: &Path) {
     let Ok(entries) = fs::read_dir(dir) else { return };
     for entry in entries.flatten() {
         if entry.file_name().to_string_lossy().starts_with(DIR_PREFIX) {
-            remove_abandoned(&entry.path(), |lock| Ok(lock.try_lock()?));
+            remove_dir_if_abandoned(&entry.path(), |lock| Ok(lock.try_lock()?));
         }
     }
 }
 
 /// Removes a directory if `acquire` gets its lock, which proves that its broker exited. An exiting process may release
 /// the lock last.
-fn remove_abandoned(path: &Path, acquire: impl FnOnce(&File) -> io::Result<()>) {
+fn remove_dir_if_abandoned(path: &Path, acquire: impl FnOnce(&File) -> io::Result<()>) {
     // In a world-writable directory, the entry could be a symlink to anywhere.
     let is_own = |it: &fs::Metadata| it.is_dir() && it.uid() == rustix::process::geteuid().as_raw();
     let Some(folder) = fs::symlink_metadata(path).ok().filter(is_own) else {

@@ -86,7 +86,8 @@ impl Gateways<'_> {
             return Router::new();
         }
         let is_opted_in = self.config.doors.is_registry_open;
-        let is_open = !self.context.access.is_on() && listen::is_registry_open(self.listeners, self.admin, is_opted_in);
+        let is_open =
+            !self.context.access.is_on() && listen::allows_anonymous_registry(self.listeners, self.admin, is_opted_in);
         let console = Console::new(
             self.config,
             self.context.clone(),

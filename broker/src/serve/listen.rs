@@ -96,7 +96,7 @@ pub(super) fn http_guard(config: &BrokerConfig, listeners: &[BoundListener]) -> 
 /// Whether the admin listener serves the schema registry without authentication. It does if its clients can also reach
 /// a plaintext listener. Beyond loopback this needs an opt-in, because a metrics port is often more exposed than client
 /// ports.
-pub(super) fn is_registry_open(listeners: &[BoundListener], admin: SocketAddr, opted_in: bool) -> bool {
+pub(super) fn allows_anonymous_registry(listeners: &[BoundListener], admin: SocketAddr, opted_in: bool) -> bool {
     let is_reached =
         |listener: &BoundListener| admin.ip().is_loopback() || opted_in && !listener.address.ip().is_loopback();
     listeners

@@ -79,7 +79,7 @@ pub(super) fn warn_of_open_ports(
     admin: SocketAddr,
 ) {
     let addresses: Vec<_> = clients.iter().map(|bound| bound.address).chain(peer).collect();
-    let open = open_ports(config, &addresses, admin);
+    let open = exposed_unsecured_ports(config, &addresses, admin);
     if !open.is_empty() {
         tracing::warn!(
             target: LOG_TARGET,
@@ -90,7 +90,7 @@ pub(super) fn warn_of_open_ports(
 }
 
 /// `addresses` are those of the client listeners, then that of the peer port, which the controller listener shares.
-fn open_ports(config: &BrokerConfig, addresses: &[SocketAddr], admin: SocketAddr) -> Vec<String> {
+fn exposed_unsecured_ports(config: &BrokerConfig, addresses: &[SocketAddr], admin: SocketAddr) -> Vec<String> {
     let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
     let (mut open, mut is_admin_open) = (Vec::new(), config.admin_security.is_none());
     for (address, listener) in addresses.iter().zip(config.listeners.all()) {
@@ -123,7 +123,7 @@ mod tests {
 
     use weir_config::{Assignment, BrokerConfig, Origin};
 
-    use super::open_ports;
+    use super::exposed_unsecured_ports;
 
     #[test]
     fn reports_controller_listener_of_combined_node_only_if_served() {
@@ -142,7 +142,7 @@ mod tests {
             });
             let config = BrokerConfig::at_start(assignments, Vec::new(), "host").unwrap();
             let addresses = [9092, 9093].map(|port| SocketAddr::from(([0, 0, 0, 0], port)));
-            let open = open_ports(&config, &addresses, SocketAddr::from(([127, 0, 0, 1], 9644)));
+            let open = exposed_unsecured_ports(&config, &addresses, SocketAddr::from(([127, 0, 0, 1], 9644)));
             open.iter()
                 .any(|it| it == "CONTROLLER at 0.0.0.0:9093 has no encryption or authentication")
         };

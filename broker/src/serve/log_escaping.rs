@@ -20,11 +20,11 @@ fn is_printable(character: char) -> bool {
 }
 
 /// Formats the fields of a human-readable log line: the message, then `name=value`.
-pub(super) fn fields() -> impl for<'w> FormatFields<'w> + Send + Sync + 'static {
-    debug_fn(field).delimited(" ")
+pub(super) fn field_formatter() -> impl for<'w> FormatFields<'w> + Send + Sync + 'static {
+    debug_fn(write_field).delimited(" ")
 }
 
-fn field(writer: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Result {
+fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Result {
     let name = field.name();
     if name != "message" {
         let (italic, dimmed) = match writer.has_ansi_escapes() {
@@ -34,12 +34,12 @@ fn field(writer: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Resu
         let name = name.strip_prefix("r#").unwrap_or(name);
         write!(writer, "{italic}{name}{italic:#}{dimmed}={dimmed:#}")?;
     }
-    write!(Escaping(writer), "{value:?}")
+    write!(EscapingWriter(writer), "{value:?}")
 }
 
-struct Escaping<'a, 'w>(&'a mut Writer<'w>);
+struct EscapingWriter<'a, 'w>(&'a mut Writer<'w>);
 
-impl fmt::Write for Escaping<'_, '_> {
+impl fmt::Write for EscapingWriter<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for part in text.split_inclusive(|character| !is_printable(character)) {
             match part.chars().next_back().filter(|last| !is_printable(*last)) {
@@ -56,9 +56,9 @@ impl fmt::Write for Escaping<'_, '_> {
 
 /// Escapes JSON log lines further: the JSON encoder escapes only the first 32 control characters.
 #[derive(Debug)]
-pub(super) struct Json<W>(pub(super) W);
+pub(super) struct JsonEscapingWriter<W>(pub(super) W);
 
-impl<W: Write> Write for Json<W> {
+impl<W: Write> Write for JsonEscapingWriter<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let is_plain = |text: &str| {
             text.chars()
@@ -119,7 +119,7 @@ mod tests {
         let to = lines.clone();
         let subscriber = tracing_subscriber::fmt()
             .with_ansi(false)
-            .fmt_fields(fields())
+            .fmt_fields(field_formatter())
             .with_writer(move || to.clone());
         tracing::subscriber::with_default(subscriber.finish(), log);
         let text = String::from_utf8(lines.0.lock().clone()).unwrap();
@@ -133,7 +133,9 @@ mod tests {
     fn json_format_stays_valid_after_escaping() {
         let lines = Lines::default();
         let to = lines.clone();
-        let subscriber = tracing_subscriber::fmt().json().with_writer(move || Json(to.clone()));
+        let subscriber = tracing_subscriber::fmt()
+            .json()
+            .with_writer(move || JsonEscapingWriter(to.clone()));
         tracing::subscriber::with_default(subscriber.finish(), log);
         let text = String::from_utf8(lines.0.lock().clone()).unwrap();
         assert_eq!(text.lines().count(), 1);

@@ -20,16 +20,20 @@ pub(super) fn start(directives: &str, format: LogFormat) -> Result<Loggers, Stri
         .log_internal_errors(false);
     let started = match format {
         LogFormat::Human => {
-            let builder = builder.with_writer(std::io::stderr).fmt_fields(log_escaping::fields());
+            let builder = builder
+                .with_writer(std::io::stderr)
+                .fmt_fields(log_escaping::field_formatter());
             let builder = builder.with_ansi(std::io::stderr().is_terminal());
             let builder = builder.with_env_filter(filter).with_filter_reloading();
-            let reload = reload(builder.reload_handle());
+            let reload = filter_reloader(builder.reload_handle());
             builder.try_init().map(|()| reload)
         }
         LogFormat::Json => {
-            let builder = builder.json().with_writer(|| log_escaping::Json(std::io::stderr()));
+            let builder = builder
+                .json()
+                .with_writer(|| log_escaping::JsonEscapingWriter(std::io::stderr()));
             let builder = builder.with_env_filter(filter).with_filter_reloading();
-            let reload = reload(builder.reload_handle());
+            let reload = filter_reloader(builder.reload_handle());
             builder.try_init().map(|()| reload)
         }
     };
@@ -42,7 +46,7 @@ pub(super) fn start(directives: &str, format: LogFormat) -> Result<Loggers, Stri
     }))
 }
 
-fn reload<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> Reload {
+fn filter_reloader<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> Reload {
     Box::new(move |filter| handle.reload(filter))
 }
 

@@ -75,7 +75,7 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(7);
 pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let started = Instant::now();
     if let Some(folder) = &args.remove_with_stdin {
-        ephemeral::run_guard(folder);
+        ephemeral::run_cleanup_process(folder);
         return Ok(());
     }
     let loggers = logging::start(&args.log, args.log_format).map_err(|problem| ServeError::Log {
@@ -174,7 +174,7 @@ async fn serve(
     let joining = cluster.clone();
     let open = move || data_dir::open_node(&opening, syncs, joining.as_deref());
     let node = notify
-        .extend_timeout(stop.run_or_exit(open))
+        .extend_timeout(stop.run_or_exit_on_signal(open))
         .await
         .map_err(ServeError::Threads)??;
     let threads = NodeThreads::start(&node).map_err(ServeError::Threads)?;
@@ -186,7 +186,7 @@ async fn serve(
             cluster.connect(&node)?;
             tokio::spawn(maintenance::housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
-            let registering = notify.extend_timeout(stop.run_or_exit(move || cluster.register(registration)));
+            let registering = notify.extend_timeout(stop.run_or_exit_on_signal(move || cluster.register(registration)));
             registering.await.map_err(ServeError::Threads)??;
         }
     }
@@ -296,12 +296,14 @@ async fn serve(
     let cleaner = cleaner::CleanerThreads::start(node.clone(), context.config.clone()).map_err(ServeError::Threads)?;
     // Start the cleanup process first: the broker may be killed as soon as it reports ready.
     if let Some(folder) = ephemeral {
-        folder.start_guard();
+        folder.spawn_cleanup_process();
     }
     ready.print(started.elapsed());
     notify.ready(&address);
     let image = node.image();
-    tokio::spawn(async move { advertised_check::warn(Environment::detect(), advertised, image.cluster_id()).await });
+    tokio::spawn(async move {
+        advertised_check::warn_if_misconfigured(Environment::detect(), advertised, image.cluster_id()).await
+    });
 
     let signal = stop.wait().await;
     tracing::info!(signal, "stopping");

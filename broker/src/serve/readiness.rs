@@ -91,12 +91,12 @@ impl Readiness for NodeReadiness {
         if self.node.is_metadata_stale() {
             report.waiting_for = Some("other nodes have newer metadata".to_owned());
         }
-        add_coordinators::<group::Shard>(&mut report, self.coordinators.groups.not_serving());
-        add_coordinators::<transaction::Shard>(&mut report, self.coordinators.transactions.not_serving());
+        report_unready_coordinators::<group::Shard>(&mut report, self.coordinators.groups.not_serving());
+        report_unready_coordinators::<transaction::Shard>(&mut report, self.coordinators.transactions.not_serving());
         // Share group state that is still loading does not delay readiness.
         let mut shares = self.coordinators.shares.not_serving();
         shares.retain(|(_, service)| *service != Service::Loading);
-        add_coordinators::<share::state::Shard>(&mut report, shares);
+        report_unready_coordinators::<share::state::Shard>(&mut report, shares);
         report
     }
 }
@@ -114,7 +114,7 @@ fn fault_label(kind: FaultKind) -> &'static str {
 }
 
 /// Reports coordinator partitions that are loading or closed. A partition already listed with a fault is not repeated.
-fn add_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(i32, Service)>) {
+fn report_unready_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(i32, Service)>) {
     for (partition, service) in not_serving {
         let is_listed = |known: &TroubledPartition| known.topic == M::TOPIC && known.partition == partition;
         match service {

@@ -47,7 +47,7 @@ impl ShutdownSignals {
     }
 
     /// Runs `opening` on a blocking thread. A signal during that time exits the process.
-    pub(super) async fn run_or_exit<T: Send + 'static>(
+    pub(super) async fn run_or_exit_on_signal<T: Send + 'static>(
         &mut self,
         opening: impl FnOnce() -> T + Send + 'static,
     ) -> std::io::Result<T> {

@@ -93,7 +93,7 @@ impl Tiering {
         });
         let for_requests = threads.clone();
         let store: Arc<dyn Store> = Arc::new(RemoteStore::new(self.location, move || {
-            for_requests.handle(Lane::Read).clone()
+            for_requests.runtime_for(Lane::Read).clone()
         }));
         node.start_tiering(RemoteStorage {
             store,
@@ -121,7 +121,7 @@ impl TopicObserver for SettingsObserver {
 }
 
 impl TieringRuntimes {
-    fn handle(&self, lane: Lane) -> &Handle {
+    fn runtime_for(&self, lane: Lane) -> &Handle {
         let (handle, name) = match lane {
             Lane::Read => (&self.read, "weir-remote"),
             Lane::Background => (&self.background, "weir-tiering"),
@@ -142,7 +142,7 @@ impl TieringRuntimes {
 
 impl Runtime for TieringRuntimes {
     fn spawn(&self, lane: Lane, task: BoxFuture<()>) {
-        self.handle(lane).spawn(task);
+        self.runtime_for(lane).spawn(task);
     }
 
     fn sleep(&self, ms: u64) -> BoxFuture<()> {

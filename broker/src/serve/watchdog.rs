@@ -11,11 +11,11 @@ use weir_kafka::api::Context;
 use weir_metrics::{Collector, Limit, Metrics, TextWriter};
 
 /// Number of samples per `weir.health.stall.timeout.ms`.
-const SAMPLES: u64 = 10;
+const SAMPLES_PER_STALL_TIMEOUT: u64 = 10;
 /// A smaller clock skew is a warning, because NTP may still correct it.
 const MAX_SKEW_MS: u64 = 60_000;
 
-const TABLE_MEMORY: Work = Work {
+const TABLE_MEMORY_STALL: Work = Work {
     kind: "writes_rejected",
     symptom: "tables reject requests for lack of memory",
     advice: "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables",
@@ -29,9 +29,9 @@ pub(super) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metr
 
 async fn run(context: Arc<Context>, tables: Arc<Tables>) {
     let timeout_ms = context.config.load().settings().count("weir.health.stall.timeout.ms") as u64;
-    let (interval_ms, mut watchdog) = (timeout_ms / SAMPLES, Watchdog::default());
+    let (interval_ms, mut watchdog) = (timeout_ms / SAMPLES_PER_STALL_TIMEOUT, Watchdog::default());
     // The rejection counter at each recent sample. A single rejection leaves this window before it counts as a stall.
-    let mut rejections = [0; SAMPLES as usize];
+    let mut rejections = [0; SAMPLES_PER_STALL_TIMEOUT as usize];
     loop {
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
         let sources = (context.clone(), tables.clone());
@@ -40,10 +40,10 @@ async fn run(context: Arc<Context>, tables: Arc<Tables>) {
         };
         rejections.rotate_right(1);
         rejections[0] = context.limits.get(Limit::TablesMemoryBytes);
-        sample.extend((rejections.first() != rejections.last()).then(|| TABLE_MEMORY.at(0).failing()));
+        sample.extend((rejections.first() != rejections.last()).then(|| TABLE_MEMORY_STALL.at(0).failing()));
         // Pass the nominal interval, not the elapsed time: work cannot advance while the process is suspended.
         let stalls = watchdog.observe(sample, interval_ms, timeout_ms);
-        let mut reports = reports(&stalls);
+        let mut reports = group_stall_reports(&stalls);
         reports.extend(clock_report(&context.node));
         context.stalls.store(Arc::new(reports));
     }
@@ -64,7 +64,7 @@ fn pending_work(context: &Context, tables: &Tables) -> Vec<Pending> {
 }
 
 /// Merges stalls of the same kind on one topic's partitions into one report.
-fn reports(stalls: &[Stall]) -> Vec<StallReport> {
+fn group_stall_reports(stalls: &[Stall]) -> Vec<StallReport> {
     let report = |group: &[Stall]| {
         let task = &group[0].task;
         let with_link = |text: &str| text.replace("LINK", task.link.as_deref().unwrap_or_default());

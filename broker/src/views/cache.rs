@@ -9,7 +9,7 @@ use uuid::Uuid;
 use weir_view::MappedBatch;
 
 const MIN_BYTES: usize = 2 << 20;
-const READ_LOCKS: usize = 64;
+const READ_LOCK_STRIPES: usize = 64;
 
 /// The view's id, the source partition, and the batch's base offset and CRC.
 pub(super) type Key = (Uuid, i32, i64, u32);
@@ -18,7 +18,7 @@ pub(super) type Key = (Uuid, i32, i64, u32);
 pub(super) struct BatchCache {
     capacity: usize,
     entries: Mutex<Entries>,
-    read_locks: [Mutex<()>; READ_LOCKS],
+    read_locks: [Mutex<()>; READ_LOCK_STRIPES],
 }
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl BatchCache {
 
     /// All partitions of a view wake for the same records. With this lock one maps them, and the others find them cached.
     pub(super) fn lock_source(&self, view: Uuid, partition: i32) -> MutexGuard<'_, ()> {
-        self.read_locks[(view.as_u128() as usize).wrapping_add(partition as usize) % READ_LOCKS].lock()
+        self.read_locks[(view.as_u128() as usize).wrapping_add(partition as usize) % READ_LOCK_STRIPES].lock()
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<Arc<MappedBatch>> {

@@ -37,7 +37,7 @@ struct Metadata {
 
 /// The requests to the source's leaders. Each source partition is in at most one.
 #[derive(Default)]
-struct Pulls {
+struct SourcePulls {
     running: JoinSet<PullResponse>,
     in_flight: BTreeSet<i32>,
     /// When the last pull of a partition failed.
@@ -51,7 +51,7 @@ struct PullResponse {
 
 impl Task {
     /// Runs the leader loop until the leader epoch ends or an error occurs.
-    pub(super) async fn lead(&mut self, table: &Arc<Table>, epoch: i32) -> Result<(), String> {
+    pub(super) async fn run_as_leader(&mut self, table: &Arc<Table>, epoch: i32) -> Result<(), String> {
         let (views, replica) = (self.views.clone(), self.replica.clone());
         // If the source was deleted, the view stops changing.
         let Some(mut metadata) = Metadata::read(&views, &replica.view) else {
@@ -66,7 +66,7 @@ impl Task {
         if epoch >= FIRST_RECOVERY_EPOCH {
             writer.require_whole_source();
         }
-        let mut pulls = Pulls::default();
+        let mut pulls = SourcePulls::default();
         while replica.partition.established_epoch() == Some(epoch) && table.serves() && self.is_open() {
             if views.node.image().offset() != metadata.offset {
                 let Some(newer) = Metadata::read(&views, &replica.view) else {
@@ -77,8 +77,8 @@ impl Task {
             replica
                 .stall
                 .lock()
-                .track(metadata.source.partitions.len(), Instant::now());
-            let batch = block_in_place(|| self.fold(&mut writer, table, &metadata));
+                .set_partition_count(metadata.source.partitions.len(), Instant::now());
+            let batch = block_in_place(|| self.fold_into_batch(&mut writer, table, &metadata));
             let batch = batch.map_err(|it| it.to_string())?;
             pulls.start(&views, &replica, &metadata.source, &writer);
             if let Some((bytes, batch)) = batch {
@@ -104,7 +104,12 @@ impl Task {
         Ok(())
     }
 
-    fn fold(&self, writer: &mut Writer, table: &Table, metadata: &Metadata) -> Result<Option<(Bytes, Batch)>, Paused> {
+    fn fold_into_batch(
+        &self,
+        writer: &mut Writer,
+        table: &Table,
+        metadata: &Metadata,
+    ) -> Result<Option<(Bytes, Batch)>, Paused> {
         let read_row = |key: &[u8]| match table.get(key) {
             Ok(row) => Ok(row.map(|row| row.value)),
             Err(error) => Err(Paused(error.to_string())),
@@ -158,14 +163,14 @@ impl Metadata {
     }
 }
 
-impl Pulls {
+impl SourcePulls {
     fn start(&mut self, views: &Arc<Views>, replica: &Replica, source: &Topic, writer: &Writer) {
         let has_just_failed = |partition: &i32| self.failures.get(partition).is_some_and(|at| at.elapsed() < TICK);
         let wanted = writer
             .wanted()
             .filter(|(it, _)| !self.in_flight.contains(it) && !has_just_failed(it));
         let wanted: BTreeMap<_, _> = wanted.collect();
-        for (leader, mut partitions) in views.by_leader(source, &Vec::from_iter(wanted.keys().copied())) {
+        for (leader, mut partitions) in views.group_by_leader(source, &Vec::from_iter(wanted.keys().copied())) {
             // Put the longest-waiting partitions first, because a full response covers only the first ones.
             partitions.sort_by_cached_key(|it| replica.stall.lock().last_progress(*it));
             let query = Query::Pull {

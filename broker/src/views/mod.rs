@@ -38,7 +38,7 @@ use replica::Replica;
 /// How often to check for view replicas that need a task, while the cluster has a view.
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum pause between two checks for new replicas.
-const SUPERVISE_PAUSE: Duration = Duration::from_millis(20);
+const MIN_SUPERVISE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The views of one broker.
 pub(crate) struct Views {
@@ -109,7 +109,7 @@ impl Views {
             for view in names.iter().filter_map(|name| self.view(name).ok()) {
                 self.start_replicas(&view, &mut tasks);
             }
-            sleep(SUPERVISE_PAUSE).await;
+            sleep(MIN_SUPERVISE_PAUSE).await;
         }
     }
 

@@ -60,7 +60,7 @@ impl ViewService for Views {
         Box::pin(async move {
             let view = self.view(&view).map_err(Error::Unavailable)?;
             // Read the source's end offsets before the statuses, so that a caught-up view shows no lag.
-            let ends = self.source_ends(&view).await.ok();
+            let ends = self.source_end_offsets(&view).await.ok();
             let statuses = self.statuses(&view, &view.partitions(), None).await;
             let definition = view.mapper.definition();
             let description = Description::new(&view.name, definition, &statuses, ends.as_deref(), self.now_ms());
@@ -105,7 +105,7 @@ impl Views {
             loop {
                 reports.mark_unchanged();
                 let is_done = |it: PartitionStatus| goal.is_none_or(|goal| goal.is_met(&it) || it.stopped.is_some());
-                if self.known_status(&replica).is_some_and(is_done) {
+                if self.status_if_reliable(&replica).is_some_and(is_done) {
                     return;
                 }
                 let _waiting = WaiterGuard::new(&replica);
@@ -114,13 +114,13 @@ impl Views {
             }
         };
         let _ = timeout(MAX_WAIT, done).await;
-        self.known_status(&replica)
+        self.status_if_reliable(&replica)
             .ok_or_else(|| "its leader is starting it".to_owned())
     }
 
     /// Returns `None` until the status is reliable. A leader must first read from the source to know that the view is
     /// not paused, and that its checkpoint is not ahead of a restored source.
-    fn known_status(&self, replica: &Replica) -> Option<PartitionStatus> {
+    fn status_if_reliable(&self, replica: &Replica) -> Option<PartitionStatus> {
         let is_loaded = replica.report.borrow().is_loaded;
         let has_started = replica.stall.lock().has_started(Instant::now());
         let status = replica.status(self);
@@ -175,7 +175,9 @@ impl Views {
         problem: &mut String,
     ) -> Result<()> {
         partitions.retain(|it| {
-            let local = self.replica(view, *it).and_then(|local| self.known_status(&local));
+            let local = self
+                .replica(view, *it)
+                .and_then(|local| self.status_if_reliable(&local));
             !local.is_some_and(|status| is_readable(*it, &status))
         });
         while !partitions.is_empty() {
@@ -226,7 +228,7 @@ impl Views {
         };
         if freshness.fresh {
             goal.ends.extend(loop {
-                match self.source_ends(view).await {
+                match self.source_end_offsets(view).await {
                     Ok(ends) => break ends,
                     Err(_) => sleep(RETRY_BACKOFF).await,
                 }
@@ -235,7 +237,7 @@ impl Views {
         Ok(goal)
     }
 
-    async fn source_ends(self: &Arc<Self>, view: &View) -> Result<Vec<(i32, i64)>, String> {
+    async fn source_end_offsets(self: &Arc<Self>, view: &View) -> Result<Vec<(i32, i64)>, String> {
         let source = view.source(&self.node.image())?;
         let partitions: Vec<_> = (0..source.partitions.len() as i32).collect();
         let ends = self

@@ -27,14 +27,14 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The pause before a discarded state is loaded again.
 const RELOAD_BACKOFF: Duration = Duration::from_secs(60);
 /// Minimum time between two passes that drop old tombstones from the in-memory state.
-const PURGE_INTERVAL_MS: i64 = 600_000;
+const TOMBSTONE_PURGE_INTERVAL_MS: i64 = 600_000;
 const READ_BYTES: u64 = 1 << 20;
 
 /// The part of a replica that readers and metrics see.
 pub(super) struct Replica {
     pub(super) view: Arc<View>,
     pub(super) partition: Arc<Partition>,
-    pub(super) report: watch::Sender<Report>,
+    pub(super) report: watch::Sender<ReplicaProgress>,
     pub(super) stall: Mutex<StallDetector>,
     /// The number of readers waiting for progress.
     pub(super) waiters: AtomicUsize,
@@ -43,7 +43,7 @@ pub(super) struct Replica {
 }
 
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct ReplicaProgress {
     /// The last committed checkpoint.
     pub(super) checkpoint: Option<Checkpoint>,
     /// Whether this replica has read its log. Until then, a missing checkpoint means nothing.
@@ -103,7 +103,9 @@ pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
     let mut task = Task::new(&views, &replica);
     let (mut table, mut failed_at) = (None, None::<Instant>);
     while task.is_open() {
-        let result = AssertUnwindSafe(task.step(&mut table)).catch_unwind().await;
+        let result = AssertUnwindSafe(task.catch_up_and_lead(&mut table))
+            .catch_unwind()
+            .await;
         task.must_reload |= result.is_err();
         let mut pause = FOLLOW_INTERVAL;
         if let Err(problem) = result.unwrap_or_else(|_| Err("internal error: see the broker's log".to_owned())) {
@@ -149,7 +151,7 @@ impl Task {
     }
 
     /// Catches up with the log, then runs the leader loop if this replica leads.
-    async fn step(&mut self, table: &mut Option<Arc<Table>>) -> Result<(), String> {
+    async fn catch_up_and_lead(&mut self, table: &mut Option<Arc<Table>>) -> Result<(), String> {
         let partition = self.replica.partition.clone();
         self.catch_up().await?;
         let table = match table.take().filter(|table| table.serves()) {
@@ -168,7 +170,7 @@ impl Task {
         // An earlier attempt in this epoch may have left a batch that is not committed yet.
         table.settle_all().await.map_err(|it| it.to_string())?;
         self.catch_up().await?;
-        self.lead(table, epoch).await
+        self.run_as_leader(table, epoch).await
     }
 
     /// Applies the committed log, and publishes its last checkpoint.
@@ -186,7 +188,7 @@ impl Task {
             .state
             .checkpoint()
             .map_err(|it| format!("{it}: recreate the view"))?;
-        let is_new = |report: &Report| !report.is_loaded || report.checkpoint.as_ref() != checkpoint;
+        let is_new = |report: &ReplicaProgress| !report.is_loaded || report.checkpoint.as_ref() != checkpoint;
         if !is_new(&replica.report.borrow()) {
             return Ok(());
         }
@@ -200,7 +202,7 @@ impl Task {
         });
         let clock_ms = checkpoint.map_or(0, |it| it.tombstone_clock_ms(absent_ms));
         replica.partition.hold_tombstone_clock(clock_ms);
-        if clock_ms - self.purged_ms >= PURGE_INTERVAL_MS {
+        if clock_ms - self.purged_ms >= TOMBSTONE_PURGE_INTERVAL_MS {
             self.purged_ms = clock_ms;
             let kept_ms = replica.partition.settings().log.compaction.delete_retention_ms;
             block_in_place(|| self.state.forget_tombstones(clock_ms.saturating_sub(kept_ms)));

@@ -80,7 +80,7 @@ impl Views {
     }
 
     /// Groups partitions by their leader, if one is known.
-    pub(super) fn by_leader(&self, topic: &Topic, partitions: &[i32]) -> BTreeMap<Option<i32>, Vec<i32>> {
+    pub(super) fn group_by_leader(&self, topic: &Topic, partitions: &[i32]) -> BTreeMap<Option<i32>, Vec<i32>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for partition in partitions {
             let leader = self.tables.leader_of(topic, *partition);
@@ -127,7 +127,7 @@ impl Views {
         query: impl Fn(Vec<i32>) -> Query,
     ) -> Vec<Result<T, String>> {
         let mut calls = Vec::new();
-        for (leader, partitions) in self.by_leader(topic, partitions) {
+        for (leader, partitions) in self.group_by_leader(topic, partitions) {
             let (view, query) = (view.id, query(partitions.clone()));
             calls.push(async move { (partitions, self.call(leader, &Request { view, query }).await) });
         }

@@ -21,9 +21,9 @@ use super::rpc::MAX_WAIT;
 use super::{View, Views};
 
 /// A pull reads a partition until it has this many bytes of log or of changes, and finishes that batch.
-const PARTITION_BYTES: usize = 512 << 10;
+const PULL_BYTES_PER_PARTITION: usize = 512 << 10;
 /// A pull stops in the middle of a batch at this many bytes of changes.
-const MAX_SHARE_BYTES: usize = 4 * PARTITION_BYTES;
+const MAX_CHANGE_BYTES_PER_PARTITION: usize = 4 * PULL_BYTES_PER_PARTITION;
 /// After this many bytes of log and changes, the remaining partitions wait for the next pull.
 const PULL_BYTES: usize = 4 << 20;
 /// Fixed memory overhead of a cache entry.
@@ -49,7 +49,7 @@ impl Views {
         self.await_records(view, positions, may_wait).await;
         let mut sources = Vec::with_capacity(positions.len());
         for (index, from) in positions {
-            sources.push(self.source_at(view, *index, *from).await);
+            sources.push(self.source_with_bounds(view, *index, *from).await);
         }
         // Authorize after sampling the offsets, so that no record written after an ACL revocation is read.
         if let Err(reason) = self.authorize_owner(view) {
@@ -59,9 +59,10 @@ impl Views {
         let mut budget = PULL_BYTES;
         let read = |(source, (index, from)): (Result<_, String>, &(i32, Position))| {
             let (partition, visible, bounds): (Arc<Partition>, _, _) = source?;
-            let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, MAX_SHARE_BYTES);
+            let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, MAX_CHANGE_BYTES_PER_PARTITION);
             if budget > 0 {
-                budget = budget.saturating_sub(self.read(view, &partition, visible, &mut share)? + share.bytes());
+                budget =
+                    budget.saturating_sub(self.read_and_map(view, &partition, visible, &mut share)? + share.bytes());
             }
             Ok(share.finish())
         };
@@ -131,23 +132,23 @@ impl Views {
         }
     }
 
-    async fn source_at(
+    async fn source_with_bounds(
         &self,
         view: &View,
         index: i32,
         from: Position,
     ) -> Result<(Arc<Partition>, Visible, SourceBounds), String> {
         let partition = self.source_if_leader(view, index)?;
-        if let Some((Loss::Diverged, _)) = bounds(&self.node, &partition, from).1.loss(from) {
+        if let Some((Loss::Diverged, _)) = source_offset_bounds(&self.node, &partition, from).1.loss(from) {
             // A deposed leader also lacks records that the view has read. That must not stop the view.
             await_read_index(&partition).await?;
         }
-        let (visible, bounds) = bounds(&self.node, &partition, from);
+        let (visible, bounds) = source_offset_bounds(&self.node, &partition, from);
         Ok((partition, visible, bounds))
     }
 
     /// Maps the next part of the log into `share`. Returns the bytes read, which is 0 while a download is pending.
-    fn read(
+    fn read_and_map(
         &self,
         view: &View,
         partition: &Partition,
@@ -158,7 +159,7 @@ impl Views {
         let limit = (visible.stable, Isolation::Committed);
         let read = self
             .node
-            .fetch_tiered(partition, from, limit, PARTITION_BYTES as u64, Waker::noop());
+            .fetch_tiered(partition, from, limit, PULL_BYTES_PER_PARTITION as u64, Waker::noop());
         let (bytes, aborted) = match read.map_err(|it| it.to_string())? {
             TieredRead::Local(Some(fetched)) => (fetched.slice.read().map_err(|it| it.to_string())?, fetched.aborted),
             TieredRead::Remote(batches) => (batches.parts.concat(), batches.aborted),
@@ -178,7 +179,7 @@ impl Views {
         let _one_reader = self.cache.lock_source(view.id, partition.id.partition);
         while let Some(from) = share
             .wanted()
-            .filter(|_| !rest.is_empty() && share.bytes() < PARTITION_BYTES)
+            .filter(|_| !rest.is_empty() && share.bytes() < PULL_BYTES_PER_PARTITION)
         {
             let corrupt = |problem: &dyn std::fmt::Display| format!("corrupt batch at offset {from}: {problem}");
             let header = BatchHeader::parse(rest).map_err(|it| corrupt(&it))?;
@@ -214,7 +215,7 @@ impl Views {
         let has_gaps = !is_hidden && header.record_count <= header.last_offset_delta && !header.is_skipping();
         let mut mapped = MappedBatch::new(header.base_offset..header.next_offset(), epoch, has_gaps);
         if is_hidden {
-            verify(partition, header, batch).map_err(corrupt)?;
+            verify_batch_crc(partition, header, batch).map_err(corrupt)?;
             return Ok(Arc::new(mapped));
         }
         let records = checked_records(partition, header, batch).map_err(corrupt)?;
@@ -235,20 +236,20 @@ impl Views {
                 key: record.key,
                 value: record.value,
             };
-            let decode = |value: &[u8]| self.decode(value);
+            let decode = |value: &[u8]| self.decode_schema_value(value);
             view.mapper
                 .map(&record, &decode, &mut mapped)
                 .map_err(|it| it.to_string())?;
         }
         let (bytes, mapped) = (ENTRY_OVERHEAD + mapped.bytes(), Arc::new(mapped));
         // With a single view partition, a batch is read again only if a pull stopped in the middle of it.
-        if view.readable_until_ms.len() > 1 || bytes > MAX_SHARE_BYTES - PARTITION_BYTES {
+        if view.readable_until_ms.len() > 1 || bytes > MAX_CHANGE_BYTES_PER_PARTITION - PULL_BYTES_PER_PARTITION {
             self.cache.insert(key, mapped.clone(), bytes);
         }
         Ok(mapped)
     }
 
-    fn decode(&self, value: &[u8]) -> Result<Bytes, DecodeError> {
+    fn decode_schema_value(&self, value: &[u8]) -> Result<Bytes, DecodeError> {
         let registry = self.context.registry.get().cloned();
         let registry =
             registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
@@ -267,7 +268,7 @@ pub(super) fn checked_records<'b>(
     header: &BatchHeader,
     batch: &'b [u8],
 ) -> Result<Cow<'b, [u8]>, BatchError> {
-    verify(partition, header, batch)?;
+    verify_batch_crc(partition, header, batch)?;
     let records = &batch[HEADER_LEN..];
     Ok(match header.attributes.codec()? {
         // A batch emptied by compaction may have no compressed stream at all.
@@ -277,7 +278,7 @@ pub(super) fn checked_records<'b>(
 }
 
 /// Checks a batch's CRC. A mismatch in the local log starts the replica's repair.
-fn verify(partition: &Partition, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
+fn verify_batch_crc(partition: &Partition, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
     verify_crc(batch, header).inspect_err(|error| {
         if header.base_offset >= partition.first_local_read() {
             partition.reader().doubt(header.base_offset, &error.to_string());
@@ -285,7 +286,7 @@ fn verify(partition: &Partition, header: &BatchHeader, batch: &[u8]) -> Result<(
     })
 }
 
-fn bounds(node: &Node, partition: &Partition, from: Position) -> (Visible, SourceBounds) {
+fn source_offset_bounds(node: &Node, partition: &Partition, from: Position) -> (Visible, SourceBounds) {
     let reader = partition.reader();
     let (start, visible) = (partition.log_start_offset(), Visible::of(reader));
     let ((_, local_epoch_end), local_start) = (reader.end_offset_for_epoch(from.epoch), reader.start_offset());

@@ -32,7 +32,7 @@ impl StallDetector {
     }
 
     /// Sets the number of source partitions. The timeout of a partition added later starts at `now`.
-    pub(super) fn track(&mut self, partitions: usize, now: Instant) {
+    pub(super) fn set_partition_count(&mut self, partitions: usize, now: Instant) {
         let is_added = !self.progress.is_empty();
         self.progress.resize(partitions, is_added.then_some(now));
     }
@@ -91,7 +91,7 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut stall = StallDetector::new(start);
         assert!(stall.pause_reason(at(31)).unwrap().contains("loading"));
-        stall.track(2, start);
+        stall.set_partition_count(2, start);
         stall.record_progress(0, at(1));
         assert!(!stall.has_started(at(1)));
         stall.record_progress(0, at(29));
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(stall.pause_reason(at(36)).unwrap(), "full");
 
         stall.record_progress(1, at(37));
-        stall.track(3, at(37));
+        stall.set_partition_count(3, at(37));
         assert_eq!(stall.pause_reason(at(50)), None);
 
         stall.record_failure("no leader".to_owned(), at(50));

@@ -138,7 +138,7 @@ impl FetchResponse {
             }
             frame.writer.length(topic.partitions.len());
             for partition in topic.partitions {
-                frame.partition(partition, version)?;
+                frame.write_partition(partition, version)?;
             }
             frame.writer.no_tagged_fields();
         }
@@ -171,7 +171,7 @@ struct Frame {
 }
 
 impl Frame {
-    fn partition(&mut self, partition: FetchPartition, version: i16) -> Result<(), EncodeError> {
+    fn write_partition(&mut self, partition: FetchPartition, version: i16) -> Result<(), EncodeError> {
         let writer = &mut self.writer;
         writer.i32(partition.index);
         writer.i16(partition.error_code);

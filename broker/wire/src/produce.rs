@@ -69,7 +69,7 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
         6
     };
     let min_partition_len = if flexible { 6 } else { 8 };
-    let count = bounded(reader.count(min_topic_len)?, MAX_PARTITIONS)?;
+    let count = check_element_count(reader.count(min_topic_len)?, MAX_PARTITIONS)?;
     let (mut left, mut without_batch) = (MAX_PARTITIONS, 0);
     let mut topics = Vec::with_capacity(count);
     for _ in 0..count {
@@ -78,14 +78,14 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
         } else {
             (reader.string()?, Uuid::nil())
         };
-        let count = bounded(reader.count(min_partition_len)?, left)?;
+        let count = check_element_count(reader.count(min_partition_len)?, left)?;
         left -= count;
         let mut partitions = Vec::with_capacity(count);
         for _ in 0..count {
             let index = reader.i32()?;
             let records = reader.nullable_bytes()?;
             if records.as_ref().is_none_or(|records| records.len() < HEADER_LEN) {
-                without_batch = bounded(without_batch + 1, MAX_WITHOUT_BATCH)?;
+                without_batch = check_element_count(without_batch + 1, MAX_WITHOUT_BATCH)?;
             }
             reader.skip_tagged_fields()?;
             partitions.push(ProducePartition { index, records });
@@ -108,7 +108,7 @@ pub fn encode_response(header: &RequestHeader, response: ProduceResponse) -> Res
     Response::encode(header, &response)
 }
 
-fn bounded(count: usize, limit: usize) -> Result<usize, DecodeError> {
+fn check_element_count(count: usize, limit: usize) -> Result<usize, DecodeError> {
     if count > limit {
         Err(DecodeError::TooManyElements { count, limit })
     } else {

@@ -67,7 +67,7 @@ impl Response {
             FieldPosition::InProduce if wanted > 0 => return self.throttle_produce(header, body, wanted),
             FieldPosition::InProduce | FieldPosition::Absent => None,
         };
-        let effective = at.and_then(|at| self.raise(at, wanted));
+        let effective = at.and_then(|at| self.raise_i32_at(at, wanted));
         effective.unwrap_or(wanted) as u64
     }
 
@@ -81,7 +81,7 @@ impl Response {
     }
 
     /// Raises the i32 at this frame position to at least `wanted`, and returns the result.
-    fn raise(&mut self, mut at: usize, wanted: i32) -> Option<i32> {
+    fn raise_i32_at(&mut self, mut at: usize, wanted: i32) -> Option<i32> {
         let rest = self.rest.iter_mut().map_while(|part| match part {
             Part::Bytes(bytes) => Some(bytes),
             Part::File { .. } => None,

@@ -30,7 +30,7 @@ pub struct ApiSpec {
 pub const UNREGISTER_CONTROLLER: i16 = 94;
 
 /// For [`ApiSpec::flexible_from`]: no version is flexible.
-const NEVER: i16 = i16::MAX;
+const NEVER_FLEXIBLE: i16 = i16::MAX;
 
 const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
     api_with_key(key as i16, name, min, max, flexible_from)
@@ -69,7 +69,7 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api(ApiKey::SyncGroup, "SyncGroup", 0, 5, 4),
     api(ApiKey::DescribeGroups, "DescribeGroups", 0, 6, 5),
     api(ApiKey::ListGroups, "ListGroups", 0, 5, 3),
-    api(ApiKey::SaslHandshake, "SaslHandshake", 0, 1, NEVER),
+    api(ApiKey::SaslHandshake, "SaslHandshake", 0, 1, NEVER_FLEXIBLE),
     api(ApiKey::ApiVersions, "ApiVersions", 0, 5, 3),
     api(ApiKey::CreateTopics, "CreateTopics", 2, 7, 5),
     api(ApiKey::DeleteTopics, "DeleteTopics", 1, 6, 4),
@@ -112,7 +112,7 @@ pub const APIS: [ApiSpec; API_COUNT] = [
         0,
         0,
     ),
-    api(ApiKey::OffsetDelete, "OffsetDelete", 0, 0, NEVER),
+    api(ApiKey::OffsetDelete, "OffsetDelete", 0, 0, NEVER_FLEXIBLE),
     api(ApiKey::DescribeClientQuotas, "DescribeClientQuotas", 0, 1, 1),
     api(ApiKey::AlterClientQuotas, "AlterClientQuotas", 0, 1, 1),
     api(
@@ -173,7 +173,7 @@ pub const APIS: [ApiSpec; API_COUNT] = [
 pub const KEY_SLOTS: usize = 95;
 
 /// Position in [`APIS`] of each key, or `u8::MAX`.
-const POSITIONS: [u8; KEY_SLOTS] = {
+const API_INDEX_BY_KEY: [u8; KEY_SLOTS] = {
     let mut positions = [u8::MAX; KEY_SLOTS];
     let mut i = 0;
     while i < APIS.len() {
@@ -185,7 +185,7 @@ const POSITIONS: [u8; KEY_SLOTS] = {
 
 /// The index of an API key in [`APIS`], or `None` if it is unsupported.
 pub fn position(key: i16) -> Option<usize> {
-    let position = *POSITIONS.get(usize::try_from(key).ok()?)?;
+    let position = *API_INDEX_BY_KEY.get(usize::try_from(key).ok()?)?;
     (position != u8::MAX).then_some(usize::from(position))
 }
 

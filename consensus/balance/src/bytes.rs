@@ -15,7 +15,7 @@ enum SwapClass {
 }
 
 /// Narrows the difference between any two brokers to a tenth of the mean.
-pub(crate) fn even_out(layout: &mut Layout) {
+pub(crate) fn balance_bytes(layout: &mut Layout) {
     let bytes = |layout: &Layout, broker: usize| layout.brokers[broker].bytes;
     let sum: i64 = layout.active.iter().map(|broker| bytes(layout, *broker)).sum();
     let mean = sum / layout.active.len().max(1) as i64;
@@ -23,19 +23,19 @@ pub(crate) fn even_out(layout: &mut Layout) {
     balance_pairs(layout, tolerance, bytes, |layout, from, to| {
         let steps = layout.steps;
         // Both lists are built once and reused for many steps.
-        let mut large = candidates(layout, from, to);
+        let mut large = movable_items(layout, from, to);
         large.retain(|(size, _)| *size >= min_gain(layout, from, to));
         if large.is_empty() {
             return false;
         }
         let mut small: Vec<(SwapClass, i64, usize)> = Vec::new();
-        for (size, item) in candidates(layout, to, from) {
-            small.extend(classes(layout, item, to, from).map(|class| (class, size, item)));
+        for (size, item) in movable_items(layout, to, from) {
+            small.extend(swap_classes(layout, item, to, from).map(|class| (class, size, item)));
         }
         large.sort_unstable();
         small.sort_unstable();
         for (size, item) in large.into_iter().rev() {
-            exchange(layout, (size, item), &mut small, from, to);
+            move_or_swap(layout, (size, item), &mut small, from, to);
             let (high, low) = (bytes(layout, from), bytes(layout, to));
             if layout.steps > steps && (high - low <= tolerance || high <= mean || low >= mean) {
                 break;
@@ -46,17 +46,17 @@ pub(crate) fn even_out(layout: &mut Layout) {
 }
 
 /// The items that can move from `from` to `to`, with their sizes.
-fn candidates(layout: &Layout, from: usize, to: usize) -> Vec<(i64, usize)> {
-    let items = layout.tally(ROLE).items[from].iter().copied();
+fn movable_items(layout: &Layout, from: usize, to: usize) -> Vec<(i64, usize)> {
+    let items = layout.role_counts(ROLE).items[from].iter().copied();
     let possible = items.filter(|item| layout.can_move(ROLE, *item, from, to));
-    possible.map(|item| (layout.size(item, from), item)).collect()
+    possible.map(|item| (layout.moved_bytes(item, from), item)).collect()
 }
 
-fn classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterator<Item = SwapClass> + use<> {
+fn swap_classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterator<Item = SwapClass> + use<> {
     let topic = layout.parts[item].topic;
-    let of_topic = layout.is_large(ROLE, topic).then_some(SwapClass::Topic(topic));
-    let is_harmless = layout.keeps_spread(ROLE, item, from, to);
-    let of_weight = is_harmless.then(|| SwapClass::Weight(layout.weight(ROLE, item, from)));
+    let of_topic = layout.is_large_topic(ROLE, topic).then_some(SwapClass::Topic(topic));
+    let is_harmless = layout.keeps_topic_balance(ROLE, item, from, to);
+    let of_weight = is_harmless.then(|| SwapClass::Weight(layout.moved_partition_count(ROLE, item, from)));
     of_topic.into_iter().chain(of_weight)
 }
 
@@ -64,12 +64,12 @@ fn classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterato
 /// negligible gain.
 fn min_gain(layout: &Layout, from: usize, to: usize) -> i64 {
     let gap = layout.brokers[from].bytes - layout.brokers[to].bytes;
-    (gap / (4 * layout.tally(ROLE).total[from].max(1))).max(1)
+    (gap / (4 * layout.role_counts(ROLE).total[from].max(1))).max(1)
 }
 
 /// Moves an item, alone or in exchange for one of `small`, if that shifts at least a quarter of its size and at most three
 /// quarters of the gap between the brokers.
-fn exchange(
+fn move_or_swap(
     layout: &mut Layout,
     (size, item): (i64, usize),
     small: &mut Vec<(SwapClass, i64, usize)>,
@@ -82,13 +82,13 @@ fn exchange(
         return;
     }
     if gains.contains(&size)
-        && layout.gap(ROLE, from, to) >= layout.weight(ROLE, item, from)
-        && layout.keeps_spread(ROLE, item, from, to)
+        && layout.count_difference(ROLE, from, to) >= layout.moved_partition_count(ROLE, item, from)
+        && layout.keeps_topic_balance(ROLE, item, from, to)
     {
         return layout.move_item(ROLE, item, from, to);
     }
     let ideal = size - (gap / 2).clamp(*gains.start(), *gains.end());
-    let nearest = classes(layout, item, from, to).flat_map(|class| {
+    let nearest = swap_classes(layout, item, from, to).flat_map(|class| {
         let above = small.partition_point(|(other, size, _)| (*other, *size) < (class, ideal));
         let around = small[above.saturating_sub(1)..].iter().take(2);
         around.filter(move |(other, ..)| *other == class)
@@ -97,7 +97,7 @@ fn exchange(
     let possible = nearest.filter(|(class, other_size, other)| {
         gains.contains(&(size - other_size))
             && layout.can_move(ROLE, *other, to, from)
-            && classes(layout, *other, to, from).any(|it| it == *class)
+            && swap_classes(layout, *other, to, from).any(|it| it == *class)
     });
     if let Some(&(_, _, other)) = possible.min_by_key(|(_, size, _)| (size - ideal).abs()) {
         layout.move_item(ROLE, item, from, to);

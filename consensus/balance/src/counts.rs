@@ -3,30 +3,30 @@
 use std::collections::BTreeSet;
 
 use crate::layout::{Layout, Role};
-use crate::pairs::{balance_pairs, best};
+use crate::pairs::{balance_pairs, best_of_sample};
 
 /// The cost of a step that a later step must correct: one swap, or two moves.
 const REPAIR_COST: i64 = 2;
 
 /// Evens out the per-broker totals, preferring moves that also serve the later goals.
-pub(crate) fn even_totals(layout: &mut Layout, role: Role) {
-    let total = |layout: &Layout, broker: usize| layout.tally(role).total[broker];
+pub(crate) fn balance_totals(layout: &mut Layout, role: Role) {
+    let total = |layout: &Layout, broker: usize| layout.role_counts(role).total[broker];
     balance_pairs(layout, 1, total, |layout, from, to| {
-        let gap = layout.gap(role, from, to);
+        let gap = layout.count_difference(role, from, to);
         // Items of this size would close the gap in bytes together with the gap in replicas.
         let ideal = (layout.brokers[from].bytes - layout.brokers[to].bytes) / gap;
-        let item = best(&layout.tally(role).items[from], |item| {
+        let item = best_of_sample(&layout.role_counts(role).items[from], |item| {
             let weight = layout
                 .can_move(role, item, from, to)
-                .then(|| layout.weight(role, item, from));
+                .then(|| layout.moved_partition_count(role, item, from));
             let weight = weight.filter(|weight| *weight < gap)?;
-            let needs_repair = 2 * weight > gap || !layout.keeps_spread(role, item, from, to);
-            let cost = layout.cost(role, item, from, to) + REPAIR_COST * i64::from(needs_repair);
+            let needs_repair = 2 * weight > gap || !layout.keeps_topic_balance(role, item, from, to);
+            let cost = layout.move_cost(role, item, from, to) + REPAIR_COST * i64::from(needs_repair);
             let size_diff = match role {
-                Role::Replica => (layout.size(item, from) / weight - ideal).abs(),
+                Role::Replica => (layout.moved_bytes(item, from) / weight - ideal).abs(),
                 Role::Leader => 0,
             };
-            Some((cost, -layout.topic_gap(role, item, from, to), size_diff))
+            Some((cost, -layout.topic_count_difference(role, item, from, to), size_diff))
         });
         item.map(|item| layout.move_item(role, item, from, to)).is_some()
     });
@@ -34,23 +34,23 @@ pub(crate) fn even_totals(layout: &mut Layout, role: Role) {
 
 /// Evens out each large topic to within a tenth of its mean, or one partition's items (the imbalance that initial
 /// placement leaves). If a move would unbalance the totals, an item of another topic moves back.
-pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
+pub(crate) fn balance_topics(layout: &mut Layout, role: Role) {
     // Broker pairs for which no item could be moved back.
     let mut no_swap = BTreeSet::new();
     for topic in 0..layout.topics.len() {
-        if !layout.is_large(role, topic) {
+        if !layout.is_large_topic(role, topic) {
             continue;
         }
-        let count = |layout: &Layout, broker: usize| i64::from(layout.tally(role).by_topic[topic][broker]);
+        let count = |layout: &Layout, broker: usize| i64::from(layout.role_counts(role).by_topic[topic][broker]);
         let sum: i64 = layout.active.iter().map(|broker| count(layout, *broker)).sum();
         let per_partition = layout.parts[layout.topics[topic].parts.start]
-            .holders(role)
+            .brokers_with_role(role)
             .len()
             .max(1);
         let tolerance = (sum / (10 * layout.active.len().max(1) as i64)).max(per_partition as i64);
         let mut items = Vec::new();
         balance_pairs(layout, tolerance, count, |layout, from, to| {
-            let needs_swap = layout.gap(role, from, to) < 1;
+            let needs_swap = layout.count_difference(role, from, to) < 1;
             if needs_swap && no_swap.contains(&(to, from)) {
                 return false;
             }
@@ -59,9 +59,9 @@ pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
             }
             let rank = |item| {
                 let is_possible = layout.can_move(role, item, from, to);
-                is_possible.then(|| layout.cost(role, item, from, to))
+                is_possible.then(|| layout.move_cost(role, item, from, to))
             };
-            let Some(item) = best(&items[from], rank) else {
+            let Some(item) = best_of_sample(&items[from], rank) else {
                 return false;
             };
             if needs_swap {
@@ -83,7 +83,7 @@ fn items_by_broker(layout: &Layout, role: Role, topic: usize) -> Vec<Vec<usize>>
     let mut items = vec![Vec::new(); layout.brokers.len()];
     for index in layout.topics[topic].parts.clone() {
         let part = &layout.parts[index];
-        for broker in part.holders(role).iter().filter(|_| !part.pinned) {
+        for broker in part.brokers_with_role(role).iter().filter(|_| !part.pinned) {
             items[*broker].push(index);
         }
     }
@@ -92,14 +92,18 @@ fn items_by_broker(layout: &Layout, role: Role, topic: usize) -> Vec<Vec<usize>>
 
 /// An item that can go from `from` to `to` in exchange for `item`, if possible of a similar size.
 fn swap_partner(layout: &Layout, role: Role, item: usize, from: usize, to: usize) -> Option<usize> {
-    best(&layout.tally(role).items[from], |other| {
-        let is_possible = layout.keeps_spread(role, other, from, to)
+    best_of_sample(&layout.role_counts(role).items[from], |other| {
+        let is_possible = layout.keeps_topic_balance(role, other, from, to)
             && layout.can_move(role, other, from, to)
-            && layout.weight(role, other, from) == 1;
+            && layout.moved_partition_count(role, other, from) == 1;
         is_possible.then(|| {
-            let cost = layout.cost(role, other, from, to);
+            let cost = layout.move_cost(role, other, from, to);
             let size_diff = (layout.parts[other].bytes - layout.parts[item].bytes).abs();
-            (-layout.topic_gap(role, other, from, to).min(2), cost, size_diff)
+            (
+                -layout.topic_count_difference(role, other, from, to).min(2),
+                cost,
+                size_diff,
+            )
         })
     })
 }

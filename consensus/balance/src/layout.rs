@@ -10,7 +10,7 @@ use std::ops::Range;
 use crate::{BrokerState, Cluster, Load};
 
 /// Partition sizes are capped at this value, so that no sum overflows.
-const MAX_BYTES: u64 = 1 << 44;
+const MAX_PARTITION_BYTES: u64 = 1 << 44;
 
 /// What a step moves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) struct Host {
 }
 
 #[derive(Debug)]
-pub(crate) struct Part {
+pub(crate) struct PartitionLayout {
     pub(crate) topic: usize,
     pub(crate) index: usize,
     pub(crate) replicas: Vec<usize>,
@@ -41,14 +41,14 @@ pub(crate) struct Part {
 }
 
 #[derive(Debug)]
-pub(crate) struct TopicParts {
+pub(crate) struct TopicLayout {
     pub(crate) parts: Range<usize>,
     together: bool,
 }
 
 /// Replica or leader counts.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct RoleCounts {
     /// Indexed by broker.
     pub(crate) total: Vec<i64>,
     /// By topic and broker. Empty for a topic that is a single item.
@@ -61,12 +61,12 @@ pub(crate) struct Tally {
 pub(crate) struct Layout {
     pub(crate) brokers: Vec<Host>,
     pub(crate) active: Vec<usize>,
-    pub(crate) topics: Vec<TopicParts>,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) topics: Vec<TopicLayout>,
+    pub(crate) parts: Vec<PartitionLayout>,
     pub(crate) byte_tolerance: i64,
     /// The number of steps so far.
     pub(crate) steps: u64,
-    tallies: [Tally; 2],
+    tallies: [RoleCounts; 2],
 }
 
 impl Layout {
@@ -79,9 +79,9 @@ impl Layout {
             let all_pinned = topic.together && topic.partitions.iter().any(|it| it.pinned);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let replicas: Vec<usize> = partition.replicas.iter().map(|id| indexes[id]).collect();
-                let bytes = partition.bytes.min(MAX_BYTES) as i64;
+                let bytes = partition.bytes.min(MAX_PARTITION_BYTES) as i64;
                 replicas.iter().for_each(|broker| brokers[*broker].bytes += bytes);
-                parts.push(Part {
+                parts.push(PartitionLayout {
                     topic: topics.len(),
                     index,
                     original: replicas.clone(),
@@ -91,7 +91,7 @@ impl Layout {
                     pinned: partition.pinned || all_pinned,
                 });
             }
-            topics.push(TopicParts {
+            topics.push(TopicLayout {
                 parts: first..parts.len(),
                 together: topic.together,
             });
@@ -102,7 +102,7 @@ impl Layout {
             brokers,
             topics,
             parts,
-            byte_tolerance: cluster.byte_tolerance.min(MAX_BYTES) as i64,
+            byte_tolerance: cluster.byte_tolerance.min(MAX_PARTITION_BYTES) as i64,
             steps: 0,
             tallies: Default::default(),
         };
@@ -113,18 +113,18 @@ impl Layout {
     /// Rebuilds a role's tally. Replica moves do not update the leader tally, so it is built after the last of them.
     pub(crate) fn recount(&mut self, role: Role) {
         let count = self.brokers.len();
-        let counts = |topic: &TopicParts| match topic.parts.len() > 1 && (role == Role::Leader || !topic.together) {
+        let counts = |topic: &TopicLayout| match topic.parts.len() > 1 && (role == Role::Leader || !topic.together) {
             true => vec![0; count],
             false => Vec::new(),
         };
-        let mut tally = Tally {
+        let mut tally = RoleCounts {
             total: vec![0; count],
             by_topic: self.topics.iter().map(counts).collect(),
             items: vec![Vec::new(); count],
         };
         for (index, part) in self.parts.iter().enumerate() {
-            let item = self.parts_of(role, index).start;
-            for &broker in part.holders(role) {
+            let item = self.item_partitions(role, index).start;
+            for &broker in part.brokers_with_role(role) {
                 tally.total[broker] += 1;
                 if let Some(count) = tally.by_topic[part.topic].get_mut(broker) {
                     *count += 1;
@@ -135,12 +135,12 @@ impl Layout {
             }
         }
         for items in &mut tally.items {
-            items.sort_unstable_by_key(|item| mix(*item as u64));
+            items.sort_unstable_by_key(|item| splitmix64(*item as u64));
         }
         self.tallies[role as usize] = tally;
     }
 
-    pub(crate) fn tally(&self, role: Role) -> &Tally {
+    pub(crate) fn role_counts(&self, role: Role) -> &RoleCounts {
         &self.tallies[role as usize]
     }
 
@@ -154,13 +154,13 @@ impl Layout {
 
     /// Whether the topic is balanced individually: it has at least one partition per active broker. For a topic that
     /// stays together, leaders are always balanced among its brokers.
-    pub(crate) fn is_large(&self, role: Role, topic: usize) -> bool {
-        let TopicParts { parts, together } = &self.topics[topic];
-        !self.tally(role).by_topic[topic].is_empty() && (*together || parts.len() >= self.active.len())
+    pub(crate) fn is_large_topic(&self, role: Role, topic: usize) -> bool {
+        let TopicLayout { parts, together } = &self.topics[topic];
+        !self.role_counts(role).by_topic[topic].is_empty() && (*together || parts.len() >= self.active.len())
     }
 
     /// The partitions of the item that a partition belongs to.
-    fn parts_of(&self, role: Role, part: usize) -> Range<usize> {
+    fn item_partitions(&self, role: Role, part: usize) -> Range<usize> {
         match &self.topics[self.parts[part].topic] {
             topic if topic.together && role == Role::Replica => topic.parts.clone(),
             _ => part..part + 1,
@@ -168,44 +168,44 @@ impl Layout {
     }
 
     /// The partitions of a replica item that are on a broker.
-    pub(crate) fn parts_on(&self, item: usize, broker: usize) -> impl Iterator<Item = &Part> {
-        let parts = self.parts[self.parts_of(Role::Replica, item)].iter();
+    pub(crate) fn item_partitions_on(&self, item: usize, broker: usize) -> impl Iterator<Item = &PartitionLayout> {
+        let parts = self.parts[self.item_partitions(Role::Replica, item)].iter();
         parts.filter(move |part| part.replicas.contains(&broker))
     }
 
     /// The number of partitions that moving `item` removes from broker `from`.
-    pub(crate) fn weight(&self, role: Role, item: usize, from: usize) -> i64 {
+    pub(crate) fn moved_partition_count(&self, role: Role, item: usize, from: usize) -> i64 {
         match role {
-            Role::Replica => self.parts_on(item, from).count() as i64,
+            Role::Replica => self.item_partitions_on(item, from).count() as i64,
             Role::Leader => i64::from(self.parts[item].replicas[0] == from),
         }
     }
 
     /// The bytes that moving `item` removes from broker `from`.
-    pub(crate) fn size(&self, item: usize, from: usize) -> i64 {
-        self.parts_on(item, from).map(|part| part.bytes).sum()
+    pub(crate) fn moved_bytes(&self, item: usize, from: usize) -> i64 {
+        self.item_partitions_on(item, from).map(|part| part.bytes).sum()
     }
 
     /// How many more items `from` has than `to`.
-    pub(crate) fn gap(&self, role: Role, from: usize, to: usize) -> i64 {
-        self.tally(role).total[from] - self.tally(role).total[to]
+    pub(crate) fn count_difference(&self, role: Role, from: usize, to: usize) -> i64 {
+        self.role_counts(role).total[from] - self.role_counts(role).total[to]
     }
 
-    /// Like [`Self::gap`], but counts only the item's topic.
-    pub(crate) fn topic_gap(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
-        match &self.tally(role).by_topic[self.parts[item].topic][..] {
+    /// Like [`Self::count_difference`], but counts only the item's topic.
+    pub(crate) fn topic_count_difference(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
+        match &self.role_counts(role).by_topic[self.parts[item].topic][..] {
             [] => 1,
             counts => i64::from(counts[from] - counts[to]),
         }
     }
 
     /// Whether a step leaves the spread of every large topic at least as even.
-    pub(crate) fn keeps_spread(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
-        self.topic_gap(role, item, from, to) >= 1 || !self.is_large(role, self.parts[item].topic)
+    pub(crate) fn keeps_topic_balance(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
+        self.topic_count_difference(role, item, from, to) >= 1 || !self.is_large_topic(role, self.parts[item].topic)
     }
 
     /// By how much a step lengthens the plan: −1 if it undoes a move, 0 if it redirects one, otherwise 1.
-    pub(crate) fn cost(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
+    pub(crate) fn move_cost(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
         let original = &self.parts[item].original;
         let is_new = |broker| match role {
             Role::Replica => !original.contains(&broker),
@@ -215,14 +215,15 @@ impl Layout {
     }
 
     /// How many of these brokers are in a rack.
-    pub(crate) fn in_rack(&self, brokers: &[usize], rack: usize) -> usize {
+    pub(crate) fn count_in_rack(&self, brokers: &[usize], rack: usize) -> usize {
         brokers.iter().filter(|it| self.brokers[**it].rack == rack).count()
     }
 
     /// Whether `to` has space for a replica item and hosts none of its partitions.
-    pub(crate) fn fits(&self, item: usize, from: usize, to: usize) -> bool {
-        self.parts_on(item, from).all(|part| !part.replicas.contains(&to))
-            && self.size(item, from) <= self.brokers[to].free_bytes.max(0)
+    pub(crate) fn fits_on_broker(&self, item: usize, from: usize, to: usize) -> bool {
+        self.item_partitions_on(item, from)
+            .all(|part| !part.replicas.contains(&to))
+            && self.moved_bytes(item, from) <= self.brokers[to].free_bytes.max(0)
     }
 
     /// Whether an item may move to the active broker `to` without worsening any partition's rack distribution.
@@ -232,16 +233,17 @@ impl Layout {
             return part.replicas[0] == from && part.replicas[1..part.electable].contains(&to);
         }
         let (old, new) = (self.brokers[from].rack, self.brokers[to].rack);
-        let keeps =
-            |brokers: &[usize]| !brokers.contains(&from) || self.in_rack(brokers, new) < self.in_rack(brokers, old);
+        let keeps = |brokers: &[usize]| {
+            !brokers.contains(&from) || self.count_in_rack(brokers, new) < self.count_in_rack(brokers, old)
+        };
         // Clients do not see a tie-breaker, so the other replicas must keep their racks too.
-        let keeps_racks = |part: &Part| keeps(&part.replicas) && keeps(&part.replicas[..part.electable]);
-        (old == new || self.parts_on(item, from).all(keeps_racks)) && self.fits(item, from, to)
+        let keeps_racks = |part: &PartitionLayout| keeps(&part.replicas) && keeps(&part.replicas[..part.electable]);
+        (old == new || self.item_partitions_on(item, from).all(keeps_racks)) && self.fits_on_broker(item, from, to)
     }
 
     /// Moves an item. A new replica takes the position of the old one.
     pub(crate) fn move_item(&mut self, role: Role, item: usize, from: usize, to: usize) {
-        let parts = self.parts_of(role, item);
+        let parts = self.item_partitions(role, item);
         let tally = &mut self.tallies[role as usize];
         for part in &mut self.parts[parts] {
             assert!(!part.pinned, "a pinned partition was to move");
@@ -284,7 +286,7 @@ impl Layout {
             leaders: 0,
             bytes: host.bytes as u64,
         };
-        let totals = &self.tally(Role::Replica).total;
+        let totals = &self.role_counts(Role::Replica).total;
         let mut loads: Vec<Load> = self.brokers.iter().zip(totals).map(load).collect();
         for leader in self.parts.iter().filter_map(|part| part.replicas.first()) {
             loads[*leader].leaders += 1;
@@ -293,8 +295,8 @@ impl Layout {
     }
 }
 
-impl Part {
-    pub(crate) fn holders(&self, role: Role) -> &[usize] {
+impl PartitionLayout {
+    pub(crate) fn brokers_with_role(&self, role: Role) -> &[usize] {
         match role {
             Role::Replica => &self.replicas,
             Role::Leader => &self.replicas[..self.replicas.len().min(1)],
@@ -331,11 +333,11 @@ fn hosts(cluster: &Cluster) -> Vec<Host> {
 /// The start index for sampling `items`. It stays the same for a few steps, for CPU cache locality.
 pub(crate) fn sample_start(items: &[usize]) -> usize {
     let rounded = items.len() / 4 * 4;
-    (mix(rounded as u64) % rounded.max(1) as u64) as usize
+    (splitmix64(rounded as u64) % rounded.max(1) as u64) as usize
 }
 
 /// The SplitMix64 finalizer.
-fn mix(number: u64) -> u64 {
+fn splitmix64(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -45,21 +45,21 @@ pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
     let mut layout = Layout::new(cluster);
     let before = layout.loads();
     until_stable(&mut layout, |layout| {
-        racks::evacuate(layout);
+        racks::evacuate_leaving_brokers(layout);
         if goal == Goal::Balance {
-            racks::spread(layout);
-            counts::even_totals(layout, Role::Replica);
-            counts::even_topics(layout, Role::Replica);
-            bytes::even_out(layout);
+            racks::spread_across_racks(layout);
+            counts::balance_totals(layout, Role::Replica);
+            counts::balance_topics(layout, Role::Replica);
+            bytes::balance_bytes(layout);
         }
     });
-    leaders::demote_leaving(&mut layout);
+    leaders::demote_leaving_brokers(&mut layout);
     if goal == Goal::Balance {
         layout.recount(Role::Leader);
         until_stable(&mut layout, |layout| {
-            counts::even_totals(layout, Role::Leader);
-            leaders::even_by_chains(layout);
-            counts::even_topics(layout, Role::Leader);
+            counts::balance_totals(layout, Role::Leader);
+            leaders::balance_by_transfer_chains(layout);
+            counts::balance_topics(layout, Role::Leader);
         });
     }
     Plan::new(&layout, before)

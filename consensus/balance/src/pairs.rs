@@ -3,7 +3,7 @@
 use crate::layout::{Layout, sample_start};
 
 /// A step picks the best of this many candidates, so its cost is independent of the broker's size.
-const SAMPLE: usize = 24;
+const CANDIDATE_SAMPLE_SIZE: usize = 24;
 
 /// Repeatedly calls `shift` for the most and least loaded brokers while their loads differ by more than `tolerance`. A
 /// pair for which it returns `false` is not retried.
@@ -49,8 +49,8 @@ pub(crate) fn balance_pairs(
 }
 
 /// Returns the lowest-ranked of a sample of the items for which `rank` is `Some`. `None` only if there is no such item.
-pub(crate) fn best<R: Ord>(items: &[usize], rank: impl Fn(usize) -> Option<R>) -> Option<usize> {
+pub(crate) fn best_of_sample<R: Ord>(items: &[usize], rank: impl Fn(usize) -> Option<R>) -> Option<usize> {
     let (head, tail) = items.split_at(sample_start(items));
     let ranked = tail.iter().chain(head).filter_map(|item| Some((rank(*item)?, *item)));
-    ranked.take(SAMPLE).min().map(|(_, item)| item)
+    ranked.take(CANDIDATE_SAMPLE_SIZE).min().map(|(_, item)| item)
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::layout::{Layout, Part, Role};
+use crate::layout::{Layout, PartitionLayout, Role};
 
 /// Moves replicas off the leaving brokers.
-pub(crate) fn evacuate(layout: &mut Layout) {
+pub(crate) fn evacuate_leaving_brokers(layout: &mut Layout) {
     let leaving = (0..layout.brokers.len()).filter(|broker| layout.is_leaving(*broker));
-    for (item, from) in items_of(layout, leaving) {
+    for (item, from) in replica_items_on(layout, leaving) {
         if let Some(to) = evacuation_target(layout, item, from) {
             layout.move_item(Role::Replica, item, from, to);
         }
@@ -15,16 +15,18 @@ pub(crate) fn evacuate(layout: &mut Layout) {
 }
 
 /// Moves a replica if another rack has at least two fewer replicas of its partition.
-pub(crate) fn spread(layout: &mut Layout) {
+pub(crate) fn spread_across_racks(layout: &mut Layout) {
     let racks: BTreeSet<usize> = layout.active.iter().map(|it| layout.brokers[*it].rack).collect();
     if racks.len() < 2 {
         return;
     }
-    for (item, from) in items_of(layout, layout.active.iter().copied()) {
+    for (item, from) in replica_items_on(layout, layout.active.iter().copied()) {
         let own = layout.brokers[from].rack;
         let improves = |rack| {
-            let is_crowded = |it: &Part| layout.in_rack(&it.replicas, own) > layout.in_rack(&it.replicas, rack) + 1;
-            layout.parts_on(item, from).any(is_crowded)
+            let is_crowded = |it: &PartitionLayout| {
+                layout.count_in_rack(&it.replicas, own) > layout.count_in_rack(&it.replicas, rack) + 1
+            };
+            layout.item_partitions_on(item, from).any(is_crowded)
         };
         if !racks.iter().any(|rack| improves(*rack)) {
             continue;
@@ -32,16 +34,16 @@ pub(crate) fn spread(layout: &mut Layout) {
         let candidates = layout.active.iter().copied();
         let better = candidates
             .filter(|to| improves(layout.brokers[*to].rack) && layout.can_move(Role::Replica, item, from, *to));
-        let crowding = |to: usize| layout.in_rack(&layout.parts[item].replicas, layout.brokers[to].rack);
-        if let Some(to) = better.min_by_key(|to| (crowding(*to), load(layout, item, from, *to))) {
+        let crowding = |to: usize| layout.count_in_rack(&layout.parts[item].replicas, layout.brokers[to].rack);
+        if let Some(to) = better.min_by_key(|to| (crowding(*to), destination_rank(layout, item, from, *to))) {
             layout.move_item(Role::Replica, item, from, to);
         }
     }
 }
 
 /// The replica items of these brokers, sorted by partition so that consecutive partitions go to different brokers.
-fn items_of(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Vec<(usize, usize)> {
-    let items = &layout.tally(Role::Replica).items;
+fn replica_items_on(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Vec<(usize, usize)> {
+    let items = &layout.role_counts(Role::Replica).items;
     let mut all: Vec<_> = brokers
         .flat_map(|broker| items[broker].iter().map(move |item| (*item, broker)))
         .collect();
@@ -52,7 +54,7 @@ fn items_of(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Vec<(usize
 /// Picks the destination for an item on a leaving broker. The new rack may have more of the partition's replicas than
 /// the old rack only if no other rack has an eligible broker.
 fn evacuation_target(layout: &Layout, item: usize, from: usize) -> Option<usize> {
-    let held: Vec<&Part> = layout.parts_on(item, from).collect();
+    let held: Vec<&PartitionLayout> = layout.item_partitions_on(item, from).collect();
     let staying = |brokers: &[usize], rack| {
         let in_rack = brokers.iter().filter(|it| layout.brokers[**it].rack == rack);
         in_rack.filter(|it| !layout.is_leaving(**it)).count()
@@ -67,19 +69,19 @@ fn evacuation_target(layout: &Layout, item: usize, from: usize) -> Option<usize>
     let free = layout.active.iter().copied().filter(is_free);
     let free: Vec<_> = free.map(|to| (crowding(to), to)).collect();
     let ((least, _), _) = *free.iter().min()?;
-    let (allowed, size) = (least.max(crowding(from).0), layout.size(item, from));
+    let (allowed, size) = (least.max(crowding(from).0), layout.moved_bytes(item, from));
     let possible = free
         .into_iter()
         .filter(|((crowding, _), to)| *crowding <= allowed && size <= layout.brokers[*to].free_bytes.max(0));
-    let best = possible.min_by_key(|(crowding, to)| (*crowding, load(layout, item, from, *to)));
+    let best = possible.min_by_key(|(crowding, to)| (*crowding, destination_rank(layout, item, from, *to)));
     best.map(|(_, to)| to)
 }
 
 /// Ranks the brokers that could take an item.
-fn load(layout: &Layout, item: usize, from: usize, to: usize) -> (i64, i64, i64) {
+fn destination_rank(layout: &Layout, item: usize, from: usize, to: usize) -> (i64, i64, i64) {
     (
-        layout.tally(Role::Replica).total[to],
-        -layout.topic_gap(Role::Replica, item, from, to),
+        layout.role_counts(Role::Replica).total[to],
+        -layout.topic_count_difference(Role::Replica, item, from, to),
         layout.brokers[to].bytes,
     )
 }

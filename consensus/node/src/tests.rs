@@ -43,7 +43,7 @@ async fn reopens_replica_after_panic() {
         .partition("t", 0)
         .is_some_and(|it| it.recoverable_failure().is_some())
     {
-        node.node.reconciler.reopen_failed();
+        node.node.reconciler.reopen_failed_partitions();
     }
     assert_eq!(append(&node, b"after").await, 1);
     assert!(node.node.out_of_service().is_empty());
@@ -88,7 +88,7 @@ async fn flush_pass_syncs_overdue_progress_marks() {
     append(&node, b"marked").await;
     node.stop_flusher();
     let broker = node.node.clone();
-    broker.flusher.write_marks();
+    broker.flusher.write_recovery_points();
     let written_ms = broker.journal().lazy_since().expect("a mark waits");
     let partition = broker.topics().partition("t", 0).expect("it is open");
     broker.append(&partition, &batch(b"in the pass")).expect("appended");

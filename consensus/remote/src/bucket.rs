@@ -94,7 +94,7 @@ impl Bucket {
     #[doc(hidden)]
     pub async fn replace_owner(&self, expected: Option<&Owner>, new: &Owner) -> Result<(), RemoteError> {
         let reply = self.store.replace_owner(expected.cloned(), new.clone());
-        self.metered(Operation::Put, OWNER, reply, |()| new.encode().len() as u64)
+        self.meter_request(Operation::Put, OWNER, reply, |()| new.encode().len() as u64)
             .await
     }
 
@@ -170,7 +170,7 @@ impl Bucket {
             .store
             .get_into(&name, first.position..first.position + len as u64, buffer);
         let mut bytes = self
-            .metered(Operation::Get, &name, reply, |bytes| bytes.len() as u64)
+            .meter_request(Operation::Get, &name, reply, |bytes| bytes.len() as u64)
             .await?;
         if bytes.len() != len {
             return Err(RemoteError::corrupt(name, "it is truncated"));
@@ -205,45 +205,45 @@ impl Bucket {
     /// Writes an object's raw bytes. The request starts before the future is polled.
     pub fn put(&self, name: &str, bytes: Bytes) -> impl Future<Output = Result<(), RemoteError>> + use<> {
         let len = bytes.len() as u64;
-        self.metered(Operation::Put, name, self.store.put(name, bytes), move |()| len)
+        self.meter_request(Operation::Put, name, self.store.put(name, bytes), move |()| len)
     }
 
     /// Reads the raw bytes of an object, or a range of them.
     pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, RemoteError> {
         let reply = self.store.get(name, range);
-        self.metered(Operation::Get, name, reply, |bytes| bytes.len() as u64)
+        self.meter_request(Operation::Get, name, reply, |bytes| bytes.len() as u64)
             .await
     }
 
     /// See [`Store::list`].
     pub async fn list(&self, directory: &str) -> Result<Vec<Listed>, RemoteError> {
-        self.metered(Operation::List, directory, self.store.list(directory), |_| 0)
+        self.meter_request(Operation::List, directory, self.store.list(directory), |_| 0)
             .await
     }
 
     /// See [`Store::list_ids`].
     pub async fn list_ids(&self, group: GroupId) -> Result<Vec<ObjectId>, RemoteError> {
         let reply = self.store.list_ids(group);
-        self.metered(Operation::List, &partition_prefix(group), reply, |_| 0)
+        self.meter_request(Operation::List, &partition_prefix(group), reply, |_| 0)
             .await
     }
 
     /// See [`Store::list_root`].
     pub async fn list_root(&self) -> Result<Vec<String>, RemoteError> {
-        self.metered(Operation::List, "its root", self.store.list_root(), |_| 0)
+        self.meter_request(Operation::List, "its root", self.store.list_root(), |_| 0)
             .await
     }
 
     pub async fn delete(&self, names: &[String]) -> Result<(), RemoteError> {
         for names in names.chunks(MAX_DELETE_BATCH) {
             let reply = self.store.delete(names.to_vec());
-            self.metered(Operation::Delete, &names[0], reply, |()| 0).await?;
+            self.meter_request(Operation::Delete, &names[0], reply, |()| 0).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn put_index(&self, name: &str, index: &impl Encodable) -> Result<(), RemoteError> {
-        self.put(name, seal_index(self.cipher.as_deref(), name, index).into())
+        self.put(name, encode_index(self.cipher.as_deref(), name, index).into())
             .await
     }
 
@@ -253,10 +253,10 @@ impl Bucket {
         range: Option<Range<u64>>,
     ) -> Result<T, RemoteError> {
         let stored = self.get(name, range).await?;
-        open_index(self.cipher.as_deref(), name, &stored).map_err(|reason| RemoteError::corrupt(name, reason))
+        decode_index(self.cipher.as_deref(), name, &stored).map_err(|reason| RemoteError::corrupt(name, reason))
     }
 
-    fn metered<T, L: FnOnce(&T) -> u64>(
+    fn meter_request<T, L: FnOnce(&T) -> u64>(
         &self,
         operation: Operation,
         name: &str,
@@ -285,7 +285,7 @@ impl Bucket {
     }
 }
 
-pub(crate) fn seal_index(cipher: Option<&dyn Cipher>, name: &str, index: &impl Encodable) -> Vec<u8> {
+pub(crate) fn encode_index(cipher: Option<&dyn Cipher>, name: &str, index: &impl Encodable) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     index.put(&mut bytes);
     let tag = cipher.map(|cipher| cipher.seal(name, INDEX_PART, &mut bytes[1..]));
@@ -294,7 +294,7 @@ pub(crate) fn seal_index(cipher: Option<&dyn Cipher>, name: &str, index: &impl E
     bytes
 }
 
-fn open_index<T: Encodable>(cipher: Option<&dyn Cipher>, name: &str, stored: &[u8]) -> Result<T, &'static str> {
+fn decode_index<T: Encodable>(cipher: Option<&dyn Cipher>, name: &str, stored: &[u8]) -> Result<T, &'static str> {
     let (bytes, crc) = stored.split_last_chunk().ok_or("it is truncated")?;
     if checksum(name, bytes) != u32::from_be_bytes(*crc) {
         return Err("its index fails its checksum");

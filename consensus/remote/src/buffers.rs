@@ -14,7 +14,7 @@ pub(crate) struct BufferPool {
 #[derive(Debug, Default)]
 struct State {
     spare: Vec<Vec<u8>>,
-    /// Whether a buffer was returned since the last [`BufferPool::release_idle`].
+    /// Whether a buffer was returned since the last [`BufferPool::free_idle_buffers`].
     was_used: bool,
 }
 
@@ -42,7 +42,7 @@ impl BufferPool {
     }
 
     /// Frees the spare buffers, unless one was returned since the last call.
-    pub(crate) fn release_idle(&self) {
+    pub(crate) fn free_idle_buffers(&self) {
         let mut state = self.state.lock();
         if !std::mem::take(&mut state.was_used) {
             let _spare = std::mem::take(&mut state.spare);
@@ -79,14 +79,14 @@ mod tests {
         let (mut first, second) = (pool.take(100), pool.take(200));
         first.bytes.extend(b"records");
         drop((first, second));
-        pool.release_idle();
+        pool.free_idle_buffers();
         let taken = [pool.take(10), pool.take(10)];
         assert_eq!(
             taken.map(|it| (it.bytes.len(), it.bytes.capacity())),
             [(0, 100), (0, 10)]
         );
-        pool.release_idle();
-        pool.release_idle();
+        pool.free_idle_buffers();
+        pool.free_idle_buffers();
         assert_eq!(pool.take(1).bytes.capacity(), 1);
     }
 }

@@ -140,7 +140,7 @@ impl Compaction {
             return Ok(false);
         };
         if self.rewritten_end.is_none() {
-            self.map_keys(writer, manifest, &segments).await?;
+            self.build_offset_map(writer, manifest, &segments).await?;
             return Ok(false);
         }
         let offsets = first.extent.start..last.extent.end;
@@ -151,7 +151,7 @@ impl Compaction {
         Ok(true)
     }
 
-    async fn map_keys(
+    async fn build_offset_map(
         &mut self,
         writer: &Writer,
         manifest: &Manifest,
@@ -160,7 +160,7 @@ impl Compaction {
         for segment in segments {
             let (footer, batches) = download(writer, segment).await?;
             let aborted = AbortedSet::new(footer.aborted);
-            let is_whole = self.map_batches(&batches, &aborted);
+            let is_whole = self.add_to_offset_map(&batches, &aborted);
             match is_whole.map_err(|error| RemoteError::corrupt(segment.id.name(writer.group), error))? {
                 true => self.mapped_end = segment.extent.end,
                 false => self.end = segment.extent.end,
@@ -175,7 +175,7 @@ impl Compaction {
     }
 
     /// False if the map is full.
-    fn map_batches(
+    fn add_to_offset_map(
         &mut self,
         batches: &Bytes,
         aborted: &AbortedSet,
@@ -207,7 +207,7 @@ impl Compaction {
         let (mut rewritten, mut group) = (Vec::new(), MergeGroup::default());
         for segment in segments {
             let (footer, batches) = download(writer, segment).await?;
-            let (kept, aborted, is_changed) = self.filter(writer, segment, footer, &batches)?;
+            let (kept, aborted, is_changed) = self.filter_segment(writer, segment, footer, &batches)?;
             drop(batches);
             let bytes = group.batches.iter().map(Bytes::len).sum::<usize>() + kept.len();
             if bytes > writer.segment_bytes {
@@ -224,7 +224,7 @@ impl Compaction {
 
     /// Returns the retained batches, the aborted transactions that still have records among them, and whether anything
     /// changed.
-    fn filter(
+    fn filter_segment(
         &mut self,
         writer: &Writer,
         segment: &Segment,

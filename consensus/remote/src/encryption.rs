@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::{Cipher, Keys, RemoteError, TAG_LEN};
 
-const PURPOSE: &str = "weir remote data key";
+const DATA_KEY_LABEL: &str = "weir remote data key";
 
 /// The keys of `weir.remote.key.file` or `weir.remote.key.command`.
 #[derive(Debug, Clone)]
@@ -34,13 +34,13 @@ impl MasterKeys {
     }
 
     fn seal(&self, data_key: &[u8]) -> Result<Vec<u8>, RemoteError> {
-        let sealed = self.current.seal(PURPOSE, data_key, &self.entropy);
+        let sealed = self.current.seal(DATA_KEY_LABEL, data_key, &self.entropy);
         sealed.map_err(|error| RemoteError::Misconfigured(format!("cannot seal the remote store's data key: {error}")))
     }
 
     fn unseal(&self, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, RemoteError> {
         let mut all = std::iter::once(&self.current).chain(&self.previous);
-        all.find_map(|key| key.unseal(PURPOSE, sealed)).ok_or_else(|| {
+        all.find_map(|key| key.unseal(DATA_KEY_LABEL, sealed)).ok_or_else(|| {
             let wanted: String = sealed.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
             RemoteError::Misconfigured(format!(
                 "the remote store is encrypted with the key {wanted}, but the configured key is {}: check weir.remote.key.file or \
@@ -67,7 +67,7 @@ impl Keys for MasterKeys {
     }
 
     fn rotated(&self, sealed: &[u8]) -> Result<Option<Vec<u8>>, RemoteError> {
-        match self.current.unseal(PURPOSE, sealed) {
+        match self.current.unseal(DATA_KEY_LABEL, sealed) {
             Some(_) => Ok(None),
             None => self.seal(&self.unseal(sealed)?).map(Some),
         }

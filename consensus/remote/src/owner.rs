@@ -11,7 +11,7 @@ use crate::{Cipher, Keys, RemoteError};
 
 /// The name of the owner object, the only object that is ever overwritten.
 pub const OWNER: &str = "owner";
-const FORMAT: &str = "1";
+const FORMAT_VERSION: &str = "1";
 
 /// The owner of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Owner {
                 .iter()
                 .map(|key| format!("key={}\n", STANDARD.encode(key))),
         );
-        format!("format={FORMAT}\ncrc={}\n{text}", checksum(&text))
+        format!("format={FORMAT_VERSION}\ncrc={}\n{text}", checksum(&text))
     }
 
     /// Parses the output of [`Owner::encode`]. The checksum is optional.
@@ -46,7 +46,7 @@ impl Owner {
             return Err(RemoteError::corrupt(OWNER, "it fails its checksum"));
         }
         let decode = || {
-            value("format").filter(|format| *format == FORMAT)?;
+            value("format").filter(|format| *format == FORMAT_VERSION)?;
             Some(Owner {
                 store_id: value("store.id")?.parse().ok()?,
                 cluster_id: value("cluster.id")?.to_owned(),

@@ -26,7 +26,7 @@ impl Inspector<'_> {
             if id.kind == Kind::Segment
                 && gaps_end.is_some_and(|end| id.offset < end)
                 && may_use(&id)
-                && let Ok(segment) = read_or_fault(|| describe(self.bucket, self.group, id, size)).await?
+                && let Ok(segment) = read_or_fault(|| rebuild_manifest_entry(self.bucket, self.group, id, size)).await?
                 && let Ok(segment) = self.check_segment(segment, Some(size)).await?
             {
                 candidates.push((false, segment));
@@ -102,7 +102,12 @@ fn select_segments(mut candidates: Vec<(bool, Segment)>, offsets: Range<i64>) ->
 }
 
 /// Reconstructs a segment's manifest entry from its object.
-async fn describe(bucket: &Bucket, group: GroupId, id: ObjectId, size: u64) -> Result<Segment, RemoteError> {
+async fn rebuild_manifest_entry(
+    bucket: &Bucket,
+    group: GroupId,
+    id: ObjectId,
+    size: u64,
+) -> Result<Segment, RemoteError> {
     let name = id.name(group);
     let truncated = || RemoteError::corrupt(&name, "it is truncated");
     let footer_end = size.checked_sub(4).ok_or_else(truncated)?;

@@ -60,7 +60,7 @@ impl UploadSlots {
 
     /// Frees the memory of earlier uploads if none has ended since the last call.
     pub fn release_idle(&self) {
-        self.buffers.release_idle();
+        self.buffers.free_idle_buffers();
     }
 }
 

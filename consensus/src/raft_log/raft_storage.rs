@@ -10,7 +10,7 @@ use crate::descriptor::Descriptor;
 const MAX_APPEND_BYTES: u64 = 1 << 20;
 
 /// Keeps the entries that fit in one message, and at least one. Raft's own limit counts only descriptor bytes.
-fn limit_batches(entries: &mut Vec<Entry>) {
+fn truncate_to_message_limit(entries: &mut Vec<Entry>) {
     let mut bytes = 0;
     let fit = entries.iter().take_while(|entry| {
         bytes += Descriptor::decode(&entry.data).map_or(0, |descriptor| u64::from(descriptor.size));
@@ -42,14 +42,14 @@ impl Storage for RaftLog {
         );
         // Only reads for a follower can be asynchronous.
         let for_follower = context.can_async();
-        if for_follower && low == 1 && self.first_sendable() > 1 {
+        if for_follower && low == 1 && self.first_sendable_index() > 1 {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
-        let mut entries = if self.slot(low).is_some() {
+        let mut entries = if self.cached_entry(low).is_some() {
             let front = self.cached.front().map_or(low, |slot| slot.entry.index);
             let range = (low - front) as usize..(high - front) as usize;
             self.cached.range(range).map(|slot| slot.entry.clone()).collect()
-        } else if let Some(entries) = self.fetched(low, high) {
+        } else if let Some(entries) = self.fetched_entries(low, high) {
             entries
         } else if context.can_async() {
             // Raft repeats the request on every append and response. A skipped follower is retried at its next
@@ -67,7 +67,7 @@ impl Storage for RaftLog {
         };
         raft::util::limit_size(&mut entries, max_size.into());
         if for_follower {
-            limit_batches(&mut entries);
+            truncate_to_message_limit(&mut entries);
         }
         Ok(entries)
     }

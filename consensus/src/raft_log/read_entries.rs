@@ -10,13 +10,13 @@ use raft::eraftpb::Entry;
 use storage::journal::RaftEntry;
 use storage::log::{HeaderWalk, LogPosition, LogReader, Segment, Step};
 
-use super::{RaftLog, Slot, batch_entry, term_in, to_raft_entry};
+use super::{CachedEntry, RaftLog, batch_entry, term_in, to_raft_entry};
 use crate::error::ReplicaError;
 
 const LOG_TARGET: &str = "consensus::raft_log::walk";
 
 /// Maximum entries per disk read for a lagging follower.
-const MAX_FETCHED: u64 = 1024;
+const MAX_ENTRIES_PER_READ: u64 = 1024;
 
 /// A prepared disk read of the entries `[low, high)`.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct Scan {
 /// The entries read, and the index and position at which the next scan can resume.
 #[derive(Debug)]
 pub(crate) struct ScanResult {
-    slots: Vec<Slot>,
+    slots: Vec<CachedEntry>,
     next: Option<(u64, LogPosition)>,
 }
 
@@ -90,7 +90,7 @@ impl Scan {
                     index = stored.index;
                     if index >= low {
                         let entry = to_raft_entry(stored);
-                        slots.push(Slot { entry, end });
+                        slots.push(CachedEntry { entry, end });
                     }
                 }
                 if index + 1 >= high {
@@ -124,7 +124,7 @@ impl Scan {
                         if index >= low {
                             let term = term_in(&self.terms, index).unwrap_or(header.leader_epoch as u64);
                             let entry = batch_entry(index, term, &header);
-                            slots.push(Slot { entry, end });
+                            slots.push(CachedEntry { entry, end });
                         }
                     }
                 }
@@ -152,7 +152,7 @@ impl RaftLog {
     }
 
     /// Reads the entries `[low, high)` from headers and journal.
-    pub(super) fn read_entries(&self, low: u64, high: u64) -> Result<Vec<Slot>, ReplicaError> {
+    pub(super) fn read_entries(&self, low: u64, high: u64) -> Result<Vec<CachedEntry>, ReplicaError> {
         let ScanResult { slots, next } = self.prepare_scan(low, high).run()?;
         self.scan_cursor.set(next.or(self.scan_cursor.get()));
         Ok(slots)
@@ -194,7 +194,7 @@ impl RaftLog {
     pub(crate) fn take_pending_read(&mut self) -> Option<CatchUp> {
         let (low, high, context) = self.pending_reads.get_mut().pop_front()?;
         Some(CatchUp {
-            walk: self.prepare_scan(low, high.min(low + MAX_FETCHED)),
+            walk: self.prepare_scan(low, high.min(low + MAX_ENTRIES_PER_READ)),
             context,
             truncations: self.truncations,
         })
@@ -223,7 +223,7 @@ impl RaftLog {
         }
     }
 
-    pub(super) fn fetched(&self, low: u64, high: u64) -> Option<Vec<Entry>> {
+    pub(super) fn fetched_entries(&self, low: u64, high: u64) -> Option<Vec<Entry>> {
         let first = self.fetched.first()?.index;
         let from = usize::try_from(low.checked_sub(first)?).ok()?;
         let to = from.checked_add((high - low) as usize)?.min(self.fetched.len());

@@ -25,7 +25,7 @@ pub enum Readiness {
 impl Replica {
     /// See [`storage::log::Log::roll_for_compaction`]. After a roll the replica needs a flush.
     pub fn roll_for_compaction(&mut self, now_ms: i64) -> Result<bool, ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             // Raft's log will begin at the new segment, so its anchor has to be a committed entry.
             if core.written_index > core.node.raft.raft_log.committed {
                 return Ok(false);
@@ -47,7 +47,7 @@ impl Replica {
 
     /// Whether the segments below offset `end` may be replaced. If not yet, retry after the next flush.
     pub fn may_clean_below(&mut self, end: i64) -> Result<Readiness, ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let (_, synced) = core.synced;
             let mark = core.node.store().log.reader().high_watermark().offset;
             if synced.segment_base < end || mark < end {
@@ -71,19 +71,19 @@ impl Replica {
             Readiness::Ready => {}
             other => return Ok(other),
         }
-        self.run(|core| {
+        self.with_core(|core| {
             if !core.node.store().log.can_replace(replacement) {
                 return Ok(Readiness::Never);
             }
-            let mut records = core.take_mark();
+            let mut records = core.take_synced_mark_records();
             if end > core.node.store().first_segment() {
                 let raft_log = &core.node.raft.raft_log;
                 let committed = raft_log.committed.min(raft_log.persisted);
-                core.raft_log().cap_anchor(end, committed);
+                core.raft_log().clamp_anchor_to_commit(end, committed);
                 match core.anchor_record(end) {
                     Some(anchor) => records.push(anchor),
                     None => {
-                        core.invalidate_mark();
+                        core.invalidate_synced_mark();
                         return Ok(Readiness::Never);
                     }
                 }
@@ -97,7 +97,7 @@ impl Replica {
             let records: Vec<_> = records.into_iter().map(|record| (core.group, record)).collect();
             if let Err(error) = core.journal.append(&records) {
                 tracing::warn!(target: LOG_TARGET, group = %core.group, %error, "cannot record that a segment was compacted");
-                core.invalidate_mark();
+                core.invalidate_synced_mark();
                 return Ok(Readiness::Later);
             }
             if is_start_new {
@@ -110,7 +110,7 @@ impl Replica {
     /// Swaps in the compacted segment after its journal record is synced (see [`storage::log::Log::replace`]). A
     /// failure partway takes the replica out of service; reopening it completes the swap.
     pub fn replace(&mut self, replacement: &Replacement) -> Result<Vec<std::path::PathBuf>, ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let raft_log = core.raft_log();
             raft_log.compact_to(replacement.cleaned().end_offset);
             let failed = |error: LogError| ReplicaError::Panicked(error.to_string());

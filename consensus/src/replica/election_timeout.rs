@@ -33,13 +33,13 @@ impl Core {
             (topic >> 64) as u64,
             self.group.partition as u64,
         ];
-        let mixed = inputs.into_iter().fold(0, |mixed, next| mix(mixed ^ next));
+        let mixed = inputs.into_iter().fold(0, |mixed, next| splitmix64(mixed ^ next));
         raft.set_randomized_election_timeout(ELECTION_TICKS + (mixed % ELECTION_TICKS as u64) as usize);
     }
 }
 
 /// The SplitMix64 finalizer.
-fn mix(number: u64) -> u64 {
+fn splitmix64(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

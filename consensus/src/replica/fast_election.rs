@@ -28,7 +28,7 @@ impl Replica {
         if let State::Up(core) = &mut self.state
             && core.node.raft.state == StateRole::Follower
         {
-            core.resume();
+            core.resume_from_idle();
             core.fast_election = Some(FastElection {
                 rank,
                 term: core.node.raft.term,

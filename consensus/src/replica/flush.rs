@@ -32,20 +32,20 @@ impl Replica {
 
     /// Takes the pending sync work, if any. With `checkpoint`, the log's derived files are written out too.
     pub fn take_flush(&mut self, checkpoint: bool) -> Option<ReplicaFlush> {
-        self.run(|core| Ok(core.take_flush(checkpoint))).ok().flatten()
+        self.with_core(|core| Ok(core.take_flush(checkpoint))).ok().flatten()
     }
 
     /// Reports the result of a flush, including its journal sync. A failure takes the replica out of service. Every
     /// flush must be reported, because flushes take effect in order.
     pub fn flushed(&mut self, flush: &ReplicaFlush, result: Result<(), &LogError>) -> Result<(), ReplicaError> {
         match result {
-            Ok(()) => self.run(|core| {
+            Ok(()) => self.with_core(|core| {
                 core.complete_flush(flush.id);
                 core.drive_raft()
             }),
             Err(error) => {
                 self.poison(error.to_string());
-                self.run(|_| Ok(()))
+                self.with_core(|_| Ok(()))
             }
         }
     }
@@ -59,13 +59,14 @@ impl Replica {
     /// no sync: crash recovery scans from the last durable mark. Append them before any other call on the replica,
     /// because a mark written after a truncation of its range looks like corruption.
     pub fn take_mark(&mut self) -> Vec<Record> {
-        self.run(|core| Ok(core.take_mark())).unwrap_or_default()
+        self.with_core(|core| Ok(core.take_synced_mark_records()))
+            .unwrap_or_default()
     }
 
     /// Call if the records from [`Replica::take_mark`] could not be appended, so that it returns them again.
     pub fn mark_refused(&mut self) {
         if let State::Up(core) = &mut self.state {
-            core.invalidate_mark();
+            core.invalidate_synced_mark();
         }
     }
 
@@ -73,7 +74,7 @@ impl Replica {
     /// Raft log starts later. Sync it and flush the log before [`Replica::remove_before`]. Returns `None` if the synced
     /// mark is still in a segment to be deleted: flush and retry.
     pub fn anchor_for(&mut self, base: i64) -> Option<Vec<Record>> {
-        self.run(|core| {
+        self.with_core(|core| {
             if core.synced.1.segment_base < base {
                 return Ok(None);
             }
@@ -83,18 +84,18 @@ impl Replica {
             }
             // The journaled mark may be in a segment to be deleted, so a new mark is synced with the anchor.
             let records: Vec<_> = core
-                .take_mark()
+                .take_synced_mark_records()
                 .into_iter()
                 .map(|record| (core.group, record))
                 .collect();
             if let Err(error) = core.journal.append(&records) {
                 tracing::warn!(group = %core.group, %error, "cannot record the partition's synced offset");
-                core.invalidate_mark();
+                core.invalidate_synced_mark();
                 return Ok(None);
             }
             let raft_log = &core.node.raft.raft_log;
             let committed = raft_log.committed.min(raft_log.persisted);
-            core.raft_log().cap_anchor(base, committed);
+            core.raft_log().clamp_anchor_to_commit(base, committed);
             Ok(core.anchor_record(base).map(|anchor| vec![anchor]))
         })
         .ok()
@@ -103,7 +104,7 @@ impl Replica {
 
     /// Removes the segments below `base` (see [`storage::log::Log::remove_before`]). Returns the files to delete later.
     pub fn remove_before(&mut self, base: i64) -> Result<Vec<std::path::PathBuf>, ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let raft_log = core.raft_log();
             raft_log.compact_to(base);
             Ok(raft_log.log.remove_before(base)?)
@@ -121,7 +122,7 @@ impl Replica {
         now_ms: i64,
         local: Option<LocalRetention>,
     ) -> Result<Option<i64>, ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let before = core.node.store().log.end().segment_base;
             let log = &mut core.raft_log().log;
             let expired = match log.expired_locally_before(now_ms, local) {
@@ -139,7 +140,7 @@ impl Replica {
 
     /// Retries the I/O that made the last append fail, such as a segment roll: see [`storage::log::Log::retry_write`].
     pub fn retry_write(&mut self, now_ms: i64) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let before = core.node.store().log.end().segment_base;
             core.raft_log().log.retry_write(now_ms);
             core.anchor_if_rolled(before, core.written_index);
@@ -156,10 +157,10 @@ impl Core {
     /// Whether a sync would unblock the replica. A write that waits for disk space is retried by the next tick instead.
     /// A journal-only write, such as a membership change, blocks appends until it is synced.
     pub(super) fn waits_for_sync(&self) -> bool {
-        self.is_journal_behind() || (!self.unpersisted.is_empty() && !self.write_failed)
+        self.needs_journal_sync() || (!self.unpersisted.is_empty() && !self.write_failed)
     }
 
-    pub(super) fn is_journal_behind(&self) -> bool {
+    pub(super) fn needs_journal_sync(&self) -> bool {
         let required = self.barrier.max(self.cache.journaled_at);
         self.journal_synced < required && self.journal.synced() < required
     }
@@ -217,7 +218,7 @@ impl Core {
         self.truncations += 1;
     }
 
-    pub(super) fn take_mark(&mut self) -> Vec<Record> {
+    pub(super) fn take_synced_mark_records(&mut self) -> Vec<Record> {
         let (index, end) = self.synced;
         let bases = std::mem::take(&mut self.new_anchors);
         let mut records: Vec<Record> = bases.into_iter().filter_map(|base| self.anchor_record(base)).collect();
@@ -231,7 +232,7 @@ impl Core {
         records
     }
 
-    pub(super) fn invalidate_mark(&mut self) {
+    pub(super) fn invalidate_synced_mark(&mut self) {
         self.last_mark = None;
         // The set of unwritten anchors is lost, so rewrite them all.
         self.new_anchors = self.node.store().anchored_segments().collect();
@@ -240,11 +241,11 @@ impl Core {
     /// Durably lowers the journal's synced mark, if necessary, before the log is truncated to `to` (the end of entry
     /// `index`). The mark moves to the start of the segment: if the truncation's sync fails, recovery makes everything
     /// above the mark durable as found, which repeats the truncation.
-    pub(super) fn lower_mark(&mut self, index: u64, to: LogPosition) -> Result<(), ReplicaError> {
+    pub(super) fn lower_synced_mark(&mut self, index: u64, to: LogPosition) -> Result<(), ReplicaError> {
         if self.mark_index < index {
             return Ok(());
         }
-        let (index, start) = self.node.store().start_of(to.segment_base);
+        let (index, start) = self.node.store().segment_start(to.segment_base);
         self.journal
             .append(&[(self.group, Record::SyncedMark(start.synced_mark(index)))])?;
         self.journal.sync()?;

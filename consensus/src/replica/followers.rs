@@ -50,7 +50,7 @@ impl Replica {
             return Vec::new();
         };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
-        let end_of = |matched| raft_log.end_of(matched).map_or(-1, |end| end.offset);
+        let end_of = |matched| raft_log.position_after(matched).map_or(-1, |end| end.offset);
         let members = raft.prs().iter();
         members
             .map(|(&member, progress)| (member, end_of(progress.matched)))
@@ -67,9 +67,9 @@ impl Replica {
     pub fn is_held_by_some(&self, offset: i64, count: usize, counts: impl Fn(u64) -> bool) -> bool {
         let State::Up(core) = &self.state else { return false };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
-        let has_offset = |matched: u64| match raft_log.slot(matched) {
+        let has_offset = |matched: u64| match raft_log.cached_entry(matched) {
             Some(slot) => slot.end.offset >= offset,
-            None => matched >= raft_log.last(),
+            None => matched >= raft_log.last_entry_index(),
         };
         let members = raft.prs().iter().filter(|(member, _)| counts(**member));
         let (all, held) = members.fold((0, 0), |(all, held), (_, progress)| {
@@ -80,12 +80,12 @@ impl Replica {
 
     /// Whether this replica is the group's only member, and so needs neither messages nor ticks.
     pub fn is_alone(&self) -> bool {
-        matches!(&self.state, State::Up(core) if core.is_alone())
+        matches!(&self.state, State::Up(core) if core.is_sole_member())
     }
 
     /// Reports that messages to `member` were lost, so that Raft resends them.
     pub fn report_unreachable(&mut self, member: u64) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             core.node.report_unreachable(member);
             core.drive_raft()
         })

@@ -19,7 +19,7 @@ use super::{Core, ELECTION_TICKS, HEARTBEAT_TICKS, PeerMessage, Replica, State};
 const IDLE_AFTER_TICKS: usize = 2 * ELECTION_TICKS;
 /// In the otherwise unused `reject_hint` of a heartbeat response: the follower's node understands coalesced heartbeats. Release
 /// 7690576f does not set it, so a group with a follower of that release keeps its leader from becoming idle.
-const CAN_COALESCE: u64 = 1;
+const COALESCED_HEARTBEATS_FLAG: u64 = 1;
 
 /// A heartbeat without a read context, or the response to one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Heartbeat {
     /// Returns `None` unless `peer` is a heartbeat response that an idle leader can handle.
     pub fn from_response(peer: &PeerMessage) -> Option<Self> {
         let message = &peer.message;
-        (can_coalesce(message) && message.context.is_empty()).then_some(Heartbeat {
+        (supports_coalesced_heartbeats(message) && message.context.is_empty()).then_some(Heartbeat {
             from: message.from,
             to: message.to,
             term: message.term,
@@ -174,7 +174,7 @@ impl Timers {
 #[derive(Debug, Default)]
 pub(super) struct IdleState {
     is_idle: bool,
-    /// The followers that responded to Raft's last heartbeat with [`CAN_COALESCE`].
+    /// The followers that responded to Raft's last heartbeat with [`COALESCED_HEARTBEATS_FLAG`].
     coalescing: Vec<u64>,
 }
 
@@ -187,14 +187,14 @@ impl Replica {
             && core.has_nothing_to_do()
             && core.is_group_steady()
         {
-            core.suspend();
+            core.enter_idle();
         }
     }
 }
 
 impl Core {
     /// Gives Raft its timers back, if the replica is idle. A leader sends a heartbeat at its next tick.
-    pub(super) fn resume(&mut self) {
+    pub(super) fn resume_from_idle(&mut self) {
         if !std::mem::take(&mut self.idle.is_idle) {
             return;
         }
@@ -210,16 +210,16 @@ impl Core {
     }
 
     /// Call before stepping a message. Records whether the sender supports coalesced heartbeats.
-    pub(super) fn track_coalescing(&mut self, message: &Message) {
+    pub(super) fn track_coalescing_support(&mut self, message: &Message) {
         let coalescing = &mut self.idle.coalescing;
         let is_member = || self.node.raft.prs().get(message.from).is_some();
-        if can_coalesce(message) && is_member() && !coalescing.contains(&message.from) {
+        if supports_coalesced_heartbeats(message) && is_member() && !coalescing.contains(&message.from) {
             coalescing.push(message.from);
         }
     }
 
     /// Call after Raft's tick. A follower may restart with another release, so support is rechecked on each heartbeat.
-    pub(super) fn reset_coalescing(&mut self) {
+    pub(super) fn reset_coalescing_support(&mut self) {
         if self.node.raft.heartbeat_elapsed() == 0 {
             self.idle.coalescing.clear();
         }
@@ -259,8 +259,8 @@ impl Core {
         }
     }
 
-    fn suspend(&mut self) {
-        self.evict_now();
+    fn enter_idle(&mut self) {
+        self.evict_entries_now();
         let raft = &self.node.raft;
         let members = raft.prs().iter().map(|(member, _)| *member);
         let followers = members.filter(|member| raft.state == StateRole::Leader && *member != raft.id);
@@ -282,15 +282,15 @@ impl Core {
     }
 }
 
-/// Marks a heartbeat response with [`CAN_COALESCE`].
+/// Marks a heartbeat response with [`COALESCED_HEARTBEATS_FLAG`].
 pub(super) fn advertise_coalescing(message: &mut Message) {
     if message.msg_type == MessageType::MsgHeartbeatResponse {
-        message.reject_hint = CAN_COALESCE;
+        message.reject_hint = COALESCED_HEARTBEATS_FLAG;
     }
 }
 
-fn can_coalesce(message: &Message) -> bool {
-    message.msg_type == MessageType::MsgHeartbeatResponse && message.reject_hint == CAN_COALESCE
+fn supports_coalesced_heartbeats(message: &Message) -> bool {
+    message.msg_type == MessageType::MsgHeartbeatResponse && message.reject_hint == COALESCED_HEARTBEATS_FLAG
 }
 
 #[cfg(test)]

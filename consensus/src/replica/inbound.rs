@@ -11,7 +11,7 @@ use storage::record_batch::{BatchHeader, verify_crc};
 use super::log_start::is_start_entry;
 use super::membership;
 use super::read_index::{is_read_index, read_context_from_wire};
-use super::remote_state::pointer_of;
+use super::remote_state::decode_remote_pointer;
 use super::{Core, Replica};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
@@ -20,7 +20,7 @@ const LOG_TARGET: &str = "consensus::replica::peer";
 
 /// Maximum batches waiting for a journal sync or disk space. Beyond this the follower drops appends, and the leader
 /// resends them.
-const MAX_QUEUED: usize = 256;
+const MAX_QUEUED_BATCHES: usize = 256;
 
 const MAX_QUEUED_BYTES: usize = 32 << 20;
 
@@ -63,8 +63,8 @@ impl QueuedBatch {
 impl Replica {
     /// Handles a peer's message received at `now_ms`. Messages from one peer must arrive in order.
     pub fn step(&mut self, mut peer: PeerMessage, now_ms: i64) -> Result<(), ReplicaError> {
-        self.run(|core| {
-            if !core.admit(&peer) {
+        self.with_core(|core| {
+            if !core.admit_message(&peer) {
                 return Ok(());
             }
             core.check_divergence(&peer.message)?;
@@ -72,7 +72,7 @@ impl Replica {
             core.last_message_ms = now_ms;
             core.yield_to_candidate(&peer.message);
             core.allow_successor_vote(&mut peer.message);
-            core.track_coalescing(&peer.message);
+            core.track_coalescing_support(&peer.message);
             let (from, from_leader) = (peer.message.from, is_leader_message(&peer.message));
             // A rejected message, e.g. from an unknown peer, changes nothing.
             if let Err(error) = core.step_loss_aware(peer.message) {
@@ -89,7 +89,7 @@ impl Replica {
 
     /// Steps down without choosing a successor. Needs no disk I/O.
     pub fn resign(&mut self) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             core.resign();
             core.drive_raft()
         })
@@ -97,7 +97,7 @@ impl Replica {
 
     /// Asks Raft to hand leadership to `peer`.
     pub fn transfer_leader(&mut self, peer: u64) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             core.node.transfer_leader(peer);
             core.drive_raft()
         })
@@ -113,8 +113,8 @@ impl Core {
         };
         let raft_log = self.node.store();
         let next = match progress.next_idx.max(progress.matched + 1) {
-            1 => raft_log.first_sendable(),
-            next => next.max(raft_log.first()),
+            1 => raft_log.first_sendable_index(),
+            next => next.max(raft_log.first_entry_index()),
         };
         if let Some(progress) = self.node.raft.mut_prs().get_mut(follower) {
             progress.next_idx = next;
@@ -145,7 +145,7 @@ impl Core {
 
     /// Validates a message and stores its batches. Returns `false` if it must be dropped. No peer input reaches the log
     /// or Raft's assertions unchecked.
-    fn admit(&mut self, peer: &PeerMessage) -> bool {
+    fn admit_message(&mut self, peer: &PeerMessage) -> bool {
         let message = &peer.message;
         let own = self.node.raft.id;
         if message.to != own {
@@ -161,12 +161,12 @@ impl Core {
         };
         // A stale leader's heartbeat is let through, so that the response tells it the new term.
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
-        if is_heartbeat && message.commit > self.node.store().last() {
+        if is_heartbeat && message.commit > self.node.store().last_entry_index() {
             // Raft would panic: entries that this replica acknowledged to the leader are missing.
             tracing::error!(target: LOG_TARGET, group = %self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
             return false;
         }
-        let is_full = self.queued.len() >= MAX_QUEUED || self.queued_bytes >= MAX_QUEUED_BYTES;
+        let is_full = self.queued.len() >= MAX_QUEUED_BATCHES || self.queued_bytes >= MAX_QUEUED_BYTES;
         let is_out_of_range = message.index >= i64::MAX as u64;
         if is_forbidden || is_out_of_range || (is_full && !message.entries.is_empty()) {
             return false;
@@ -196,7 +196,7 @@ impl Core {
     }
 
     /// Queues a batch from the leader, to be written as soon as the journal is synced.
-    pub(super) fn queue_replicated(&mut self, entry: Entry) -> Result<(), ReplicaError> {
+    pub(super) fn queue_replicated_batch(&mut self, entry: Entry) -> Result<(), ReplicaError> {
         let bytes = self.incoming.remove(&entry.index);
         let bytes =
             bytes.ok_or_else(|| ReplicaError::Panicked(format!("entry {} arrived without its batch", entry.index)))?;
@@ -217,13 +217,13 @@ impl Core {
 
     /// Writes queued batches if the journal is synced, and returns whether any was written. A transient write failure
     /// is retried only on the next tick: a failed write dirties the log, so retrying after each flush would loop.
-    pub(super) fn write_queued(&mut self) -> Result<bool, ReplicaError> {
+    pub(super) fn write_queued_batches(&mut self) -> Result<bool, ReplicaError> {
         let retry_due = std::mem::take(&mut self.retry_due);
         if self.write_failed && !retry_due {
             return Ok(false);
         }
         let mut wrote_any = false;
-        while !self.queued.is_empty() && self.is_synced(self.barrier) {
+        while !self.queued.is_empty() && self.is_journal_synced(self.barrier) {
             let Some(queued) = self.queued.front() else { break };
             let (header, index) = (queued.header, queued.entry);
             let received_ms = match is_planted(Bug::ProducersByRecordTime) {
@@ -264,7 +264,7 @@ impl Core {
     /// Records the position of the batch written at `index`, and of the journal entries directly after it.
     fn on_batch_written(&mut self, index: u64, end: LogPosition) {
         let raft_log = self.node.mut_store();
-        raft_log.set_end(index, end);
+        raft_log.set_entry_end(index, end);
         self.written_index = raft_log.skip_journal_entries(index);
         let epoch = raft_log.journal_entries_after(index).last().map(|entry| entry.term);
         if let Some(epoch) = epoch {
@@ -283,7 +283,7 @@ impl Core {
             let to = self.node.store().truncation_point(index)?;
             let from = self.node.store().log.end().offset;
             if to.offset < from {
-                self.lower_mark(index - 1, to)?;
+                self.lower_synced_mark(index - 1, to)?;
                 tracing::info!(target: LOG_TARGET, group = %self.group, index, to = to.offset, from, "truncating entries that conflict with the leader's log");
                 self.raft_log().log.truncate_to(to)?;
             }
@@ -309,7 +309,7 @@ impl Core {
         let mut records = vec![(self.group, Record::Cut { from_index: index })];
         // The truncation invalidates a synced mark that covers it, so write a new mark with it.
         self.last_mark = None;
-        let mark = self.take_mark();
+        let mark = self.take_synced_mark_records();
         records.extend(mark.into_iter().map(|record| (self.group, record)));
         self.write_journal(&records)?;
         Ok(())
@@ -327,7 +327,9 @@ fn is_leader_message(message: &Message) -> bool {
 /// Whether the entry is a well-formed entry without an offset.
 fn is_journal_entry(entry: &Entry) -> bool {
     match entry.entry_type {
-        EntryType::EntryNormal => entry.data.is_empty() || is_start_entry(entry) || pointer_of(entry).is_some(),
+        EntryType::EntryNormal => {
+            entry.data.is_empty() || is_start_entry(entry) || decode_remote_pointer(entry).is_some()
+        }
         EntryType::EntryConfChange => false,
         EntryType::EntryConfChangeV2 => membership::decode(&entry.data).is_some(),
     }

@@ -63,15 +63,15 @@ impl Replica {
         if let State::Up(core) = &mut self.state {
             core.check_writable()?;
             if let Admitted::Copied { leader_epoch } = admitted {
-                core.check_copied_offset(header, leader_epoch)?;
+                core.check_mirrored_offset(header, leader_epoch)?;
             } else if let Some(duplicate) = core.check_sequence((header, bytes), admitted, now_ms)? {
                 return Ok(duplicate);
             }
         }
         // The inner error goes to the caller. Only the outer error takes the replica out of service.
-        self.run_guarded(|core| match core.write_and_propose(header, bytes, now_ms) {
+        self.run_or_take_offline(|core| match core.write_and_propose(header, bytes, now_ms) {
             Ok(appended) => {
-                if !core.is_alone() || core.durability == Durability::Written {
+                if !core.is_sole_member() || core.durability == Durability::Written {
                     core.drive_raft()?;
                 }
                 Ok(Ok(Append::Written(appended)))
@@ -101,7 +101,7 @@ impl Replica {
 
     /// Whether the leader must verify a transactional batch with the producer's coordinator before appending it.
     pub fn admission(&mut self, producer_id: i64, producer_epoch: i16) -> Result<Admission, AppendError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let raft = &core.node.raft;
             if raft.state != StateRole::Leader {
                 return Ok(Err(AppendError::NotLeader));
@@ -117,7 +117,7 @@ impl Replica {
 
 impl Core {
     pub(super) fn check_writable(&mut self) -> Result<(), AppendError> {
-        let is_synced = self.is_synced(self.barrier);
+        let is_synced = self.is_journal_synced(self.barrier);
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader || raft.lead_transferee.is_some() {
             return Err(AppendError::NotLeader);
@@ -134,7 +134,7 @@ impl Core {
     }
 
     /// Rejects a mirrored batch unless it would keep its source offset.
-    fn check_copied_offset(&self, header: &BatchHeader, leader_epoch: i32) -> Result<(), AppendError> {
+    fn check_mirrored_offset(&self, header: &BatchHeader, leader_epoch: i32) -> Result<(), AppendError> {
         let current = (self.node.raft.term as i32, self.node.store().log.end().offset);
         match current == (leader_epoch, header.base_offset) {
             true => Ok(()),
@@ -151,7 +151,7 @@ impl Core {
         if !header.has_producer() {
             return Ok(None);
         }
-        let (is_alone, epoch) = (self.is_alone(), self.node.raft.term as i32);
+        let (is_alone, epoch) = (self.is_sole_member(), self.node.raft.term as i32);
         let admit = |log: &Log| Ok(log.producers().admit((header, bytes), admitted, epoch)?);
         let log = &mut self.node.mut_store().log;
         let mut check: Result<_, LogError> = admit(log);

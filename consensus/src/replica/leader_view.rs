@@ -78,7 +78,7 @@ impl Core {
         // The Raft term is Kafka's leader epoch, on the wire and in batches.
         let epoch = raft.term as i32;
         let own = match raft.state {
-            StateRole::Leader => i64::from(epoch) << 1 | i64::from(self.is_established()),
+            StateRole::Leader => i64::from(epoch) << 1 | i64::from(self.has_applied_current_term()),
             _ => NOT_LEADER,
         };
         self.leadership.own_epoch.store(own, Ordering::Release);
@@ -94,7 +94,7 @@ impl Core {
     }
 
     /// Whether the first entry of the current term is applied.
-    fn is_established(&self) -> bool {
+    fn has_applied_current_term(&self) -> bool {
         self.node.store().term_at(self.applied) == Some(self.node.raft.term)
     }
 }

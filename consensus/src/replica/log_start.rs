@@ -10,7 +10,7 @@ use raft::eraftpb::{Entry, EntryType};
 use storage::journal::{EntryKind, RaftEntry};
 use storage::planted::{Bug, is_planted};
 
-use super::remote_state::pointer_of;
+use super::remote_state::decode_remote_pointer;
 use super::{Core, Replica, State};
 use crate::error::AppendError;
 
@@ -64,7 +64,7 @@ impl Replica {
                 Err(error) => return Err(error),
             }
         }
-        let is_accepted = self.run(|core| {
+        let is_accepted = self.with_core(|core| {
             let is_accepted = core.node.propose(Vec::new(), encode(offset)).is_ok();
             if is_accepted {
                 core.log_start.proposed = (core.node.raft.term, offset);
@@ -86,14 +86,14 @@ impl Replica {
 
 impl Core {
     /// Applies a committed entry that is neither a batch nor a membership change.
-    pub(super) fn apply_start(&mut self, entry: &Entry) {
+    pub(super) fn apply_log_start_entry(&mut self, entry: &Entry) {
         if is_planted(Bug::DeletionKeptToItself) && self.node.raft.state != StateRole::Leader {
             return;
         }
         if let Some(offset) = decode(&entry.data) {
             self.log_start.raise(offset);
         }
-        self.merge_remote_state(pointer_of(entry));
+        self.merge_remote_state(decode_remote_pointer(entry));
     }
 }
 

@@ -97,7 +97,7 @@ impl Replica {
     /// that this replica commits alone. It is logged as [`MembershipChange::AddLearner`].
     pub fn propose_demotion(&mut self, voter: u64) -> Result<(), MembershipError> {
         if let State::Up(core) = &mut self.state {
-            core.check_changeable()?;
+            core.check_can_change_membership()?;
             let members = &core.node.store().conf_state;
             let is_pair = members.voters.len() == 2 && members.voters_outgoing.is_empty();
             if !is_pair || !members.voters.contains(&voter) || voter == core.node.raft.id {
@@ -115,8 +115,8 @@ impl Replica {
     }
 
     fn propose_change(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
-        self.run(|core| {
-            let conf_change = to_raft(change, &core.node.store().conf_state);
+        self.with_core(|core| {
+            let conf_change = to_conf_change(change, &core.node.store().conf_state);
             let proposed = core.node.propose_conf_change(encode(change), conf_change);
             core.drive_raft()?;
             Ok(proposed.map_err(|error| {
@@ -148,9 +148,9 @@ impl Replica {
     /// committed, so after it is [confirmed](Replica::confirmed), a removed member may delete its state.
     pub fn confirm_members(&mut self) -> Result<Confirmation, MembershipError> {
         if let State::Up(core) = &mut self.state {
-            core.check_changeable()?;
+            core.check_can_change_membership()?;
         }
-        self.run(|core| {
+        self.with_core(|core| {
             let index = core.node.raft.raft_log.last_index() + 1;
             let proposed = core.node.propose(Vec::new(), Vec::new());
             let term = core.node.raft.term;
@@ -184,7 +184,7 @@ impl Replica {
 
 impl Core {
     fn check_membership(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
-        self.check_changeable()?;
+        self.check_can_change_membership()?;
         match validation_error(change, &self.node.store().conf_state) {
             Some(reason) => Err(MembershipError::Misfit(reason)),
             None => Ok(()),
@@ -192,7 +192,7 @@ impl Core {
     }
 
     /// Fails unless this replica is the leader and no change is in progress.
-    fn check_changeable(&mut self) -> Result<(), MembershipError> {
+    fn check_can_change_membership(&mut self) -> Result<(), MembershipError> {
         match self.check_writable() {
             Ok(()) | Err(AppendError::Backlog { .. }) => {}
             Err(AppendError::NotLeader) => return Err(MembershipError::NotLeader),
@@ -212,8 +212,8 @@ impl Core {
         }
         let unreadable = || ReplicaError::Panicked(format!("unreadable membership change at index {}", entry.index));
         let change = decode(&entry.data).ok_or_else(unreadable)?;
-        for step in expand_change(&change, &self.node.store().conf_state) {
-            let conf_change = to_raft(&step, &self.node.store().conf_state);
+        for step in expand_unclean_recovery(&change, &self.node.store().conf_state) {
+            let conf_change = to_conf_change(&step, &self.node.store().conf_state);
             match self.node.apply_conf_change(&conf_change) {
                 Ok(state) => {
                     assert!(state.learners_next.is_empty(), "a voter was made a learner: {state:?}");
@@ -243,7 +243,7 @@ impl Core {
     }
 
     /// Whether this replica is the only member, with no learners or outgoing voters.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(super) fn is_sole_member(&self) -> bool {
         let members = &self.node.store().conf_state;
         members.voters == [self.node.raft.id] && members.learners.is_empty() && members.voters_outgoing.is_empty()
     }
@@ -270,7 +270,7 @@ fn validation_error(change: &MembershipChange, members: &ConfState) -> Option<&'
 }
 
 /// Expands an unclean recovery into changes that Raft supports. Other changes are returned as they are.
-fn expand_change(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange> {
+fn expand_unclean_recovery(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange> {
     use MembershipChange::{Enter, Leave, Refound, RemoveLearner};
     let Refound(only) = *change else {
         return vec![change.clone()];
@@ -289,7 +289,7 @@ fn expand_change(change: &MembershipChange, members: &ConfState) -> Vec<Membersh
 }
 
 /// Converts a change of `members` to raft-rs's type.
-fn to_raft(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
+fn to_conf_change(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
     let single = |change_type, node_id| ConfChangeSingle {
         change_type,
         node_id,
@@ -378,11 +378,11 @@ pub(super) fn encode_membership(state: &ConfState) -> Vec<u8> {
 
 pub(super) fn decode_membership(bytes: &[u8]) -> Result<ConfState, ReplicaError> {
     let unreadable = || ReplicaError::Damaged("the journal's membership record is unreadable".to_string());
-    Ok(split_membership(bytes).ok_or_else(unreadable)?.0)
+    Ok(decode_membership_prefix(bytes).ok_or_else(unreadable)?.0)
 }
 
 /// Decodes the membership and returns the remaining bytes: see [`crate::RemoteState`].
-pub(super) fn split_membership(bytes: &[u8]) -> Option<(ConfState, &[u8])> {
+pub(super) fn decode_membership_prefix(bytes: &[u8]) -> Option<(ConfState, &[u8])> {
     let mut rest = bytes;
     let mut members = || -> Option<Vec<u64>> {
         let (count, after) = rest.split_first_chunk::<2>()?;

@@ -71,7 +71,7 @@ use idle::IdleState;
 use log_start::LogStart;
 use membership::decode_membership;
 use read_index::ReadIndexRounds;
-use remote_state::pointer_of;
+use remote_state::decode_remote_pointer;
 use stall_timeout::StallTimeout;
 use votes_after_loss::VoteTally;
 use write_caching::WriteCache;
@@ -140,7 +140,7 @@ pub(crate) struct Core {
     cache: WriteCache,
     votes: VoteTally,
     /// Readies that are not durable yet, in order.
-    unpersisted: VecDeque<Unpersisted>,
+    unpersisted: VecDeque<UnpersistedReady>,
     /// Every batch up to this index is written.
     written_index: u64,
     /// The index and log position up to which all batches are synced.
@@ -194,7 +194,7 @@ pub(crate) struct Core {
     new_anchors: Vec<i64>,
 }
 
-struct Unpersisted {
+struct UnpersistedReady {
     ready: u64,
     journal: JournalPosition,
     last_batch: u64,
@@ -270,7 +270,7 @@ impl Replica {
         let mark = open
             .state
             .synced_mark
-            .unwrap_or(LogPosition::segment_start(start).synced_mark(raft_log.first() - 1));
+            .unwrap_or(LogPosition::segment_start(start).synced_mark(raft_log.first_entry_index() - 1));
         let applied = open
             .state
             .checkpoint
@@ -282,12 +282,12 @@ impl Replica {
             .values()
             .map(|anchor| anchor.applied)
             .fold(applied, u64::max);
-        let applied = applied.clamp(raft_log.first() - 1, raft_log.hard_state.commit);
+        let applied = applied.clamp(raft_log.first_entry_index() - 1, raft_log.hard_state.commit);
         raft_log.load_unapplied(applied, mark, &open.recovered.tail)?;
         let visible = if applied == mark.last_index {
             LogPosition::from(mark)
         } else {
-            raft_log.end_of(applied)?
+            raft_log.position_after(applied)?
         };
         if visible.offset > end.offset {
             // The batch CRC does not cover the base offset.
@@ -300,7 +300,7 @@ impl Replica {
         // An anchor may have a later applied index than the checkpoint.
         let applied_entries = open.state.entries.iter().filter(|entry| entry.index <= applied);
         let pointer = applied_entries
-            .filter_map(|entry| pointer_of(&to_raft_entry(entry)))
+            .filter_map(|entry| decode_remote_pointer(&to_raft_entry(entry)))
             .max();
         let new_anchors = raft_log
             .anchored_segments()
@@ -381,7 +381,7 @@ impl Replica {
             leadership,
             state: State::Up(Box::new(core)),
         };
-        replica.run(|core| {
+        replica.with_core(|core| {
             core.merge_remote_state(pointer);
             if is_sole_voter {
                 core.node
@@ -451,15 +451,15 @@ impl Replica {
 
     /// Advances Raft's clock by one tick, except on a follower or candidate with unpersisted state.
     pub fn tick(&mut self) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             core.check_stalls()?;
             core.tick_cache();
-            core.evict_if_idle();
+            core.evict_entries_if_idle();
             core.retry_due = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
                 core.tick_fast_election();
                 core.node.tick();
-                core.reset_coalescing();
+                core.reset_coalescing_support();
                 core.send_extra_heartbeat();
             }
             core.drive_raft()
@@ -469,7 +469,7 @@ impl Replica {
     /// Overrides the randomized election timeout.
     pub fn set_election_timeout(&mut self, ticks: usize) {
         if let State::Up(core) = &mut self.state {
-            core.resume();
+            core.resume_from_idle();
             core.node
                 .raft
                 .set_randomized_election_timeout(ticks.clamp(ELECTION_TICKS, 2 * ELECTION_TICKS - 1));
@@ -477,7 +477,7 @@ impl Replica {
     }
 
     pub fn set_durability(&mut self, durability: Durability) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             if core.durability == Durability::Written && durability == Durability::Synced {
                 core.acked_unsynced_end = core.node.store().log.end().offset;
             }
@@ -496,7 +496,7 @@ impl Replica {
 
     /// Gives mutable access to the log, for operations outside Raft (settings, retention).
     pub fn with_log<T>(&mut self, act: impl FnOnce(&mut Log) -> T) -> Result<T, ReplicaError> {
-        self.run(|core| Ok(act(&mut core.node.mut_store().log)))
+        self.with_core(|core| Ok(act(&mut core.node.mut_store().log)))
     }
 
     /// Call after a failed filesystem sync. If the log has new directory entries that no flush has taken yet, no later
@@ -511,7 +511,7 @@ impl Replica {
 
     /// Fails if the replica is out of service, or if its log was poisoned in the meantime, e.g. by a flush.
     pub fn check_sound(&mut self) -> Result<(), ReplicaError> {
-        self.run_guarded(|_| Ok(()))
+        self.run_or_take_offline(|_| Ok(()))
     }
 
     /// Makes a log that was found corrupt at runtime read-only. `end` is the end of its valid batches.
@@ -549,8 +549,8 @@ impl Replica {
     }
 
     /// Processes the Raft work that earlier appends deferred, then runs `step`.
-    fn run<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
-        self.run_guarded(|core| {
+    fn with_core<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
+        self.run_or_take_offline(|core| {
             if !core.proposed.is_empty() {
                 core.drive_raft()?;
             }
@@ -559,13 +559,16 @@ impl Replica {
     }
 
     /// Runs `step`. An error or panic takes the replica out of service, because its state may be partly updated.
-    fn run_guarded<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
+    fn run_or_take_offline<T>(
+        &mut self,
+        step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>,
+    ) -> Result<T, ReplicaError> {
         let core = match &mut self.state {
             State::Up(core) => core,
             State::Failed(error) => return Err(error.clone()),
             State::Quarantined(damage) => return Err(ReplicaError::Damaged(damage.to_string())),
         };
-        core.resume();
+        core.resume_from_idle();
         let result = catch_unwind(AssertUnwindSafe(|| step(core)))
             .unwrap_or_else(|panic| Err(ReplicaError::Panicked(panic_text(&*panic))));
         // A poisoned log fails the replica, even if the step succeeded.
@@ -595,7 +598,7 @@ impl Core {
     }
 
     /// Whether the journal is synced up to `position`.
-    fn is_synced(&mut self, position: JournalPosition) -> bool {
+    fn is_journal_synced(&mut self, position: JournalPosition) -> bool {
         if self.journal_synced < position {
             self.journal_synced = self.journal.synced();
         }

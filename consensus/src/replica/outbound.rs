@@ -213,7 +213,7 @@ impl Replica {
 
     /// The messages for the peers. Read and send them in this order.
     pub fn take_outbound(&mut self) -> Vec<Outbound> {
-        self.run(|core| {
+        self.with_core(|core| {
             let mut messages = std::mem::take(&mut core.outbound);
             drop_superseded_acks(&mut messages);
             Ok(messages
@@ -227,12 +227,14 @@ impl Replica {
     /// Takes a pending disk read for a slow follower. Run it without the replica's lock and pass the result to
     /// [`Replica::caught_up`].
     pub fn take_catch_up(&mut self) -> Option<CatchUp> {
-        self.run(|core| Ok(core.raft_log().take_pending_read())).ok().flatten()
+        self.with_core(|core| Ok(core.raft_log().take_pending_read()))
+            .ok()
+            .flatten()
     }
 
     /// Sends a slow follower the entries that were read for it.
     pub fn caught_up(&mut self, read: CaughtUp) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             if let Some(context) = core.raft_log().complete_read(read) {
                 core.node.on_entries_fetched(context);
             }
@@ -273,7 +275,7 @@ impl Core {
     /// The file range of an entry's batch, if the entry is cached.
     fn batch_slice(&self, entry: &Entry) -> Option<Slice> {
         let raft_log = self.node.store();
-        let end = raft_log.slot(entry.index)?.end;
+        let end = raft_log.cached_entry(entry.index)?.end;
         let segments = raft_log.log.reader().segments();
         let found = segments.binary_search_by_key(&end.segment_base, |segment| segment.base_offset());
         let len = u64::from(Descriptor::decode(&entry.data)?.size);

@@ -65,7 +65,7 @@ impl ReadIndexRounds {
 impl Replica {
     /// Starts a ReadIndex round. Round numbers must increase. If a round's message is lost, a later round covers it.
     pub fn begin_reading(&mut self, round: u64) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             let context = core.read_rounds.context(round);
             if is_planted(Bug::ReadWithoutMajority) && core.leadership.established_epoch().is_some() {
                 let index = core.applied;

@@ -8,14 +8,14 @@ use storage::planted::{Bug, Defect, is_planted};
 
 use super::inbound::is_batch;
 use super::membership::strip_protobuf;
-use super::{Core, Durability, Unpersisted};
+use super::{Core, Durability, UnpersistedReady};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
 
 /// Applied entries kept in memory for slightly lagging followers. A single-member group keeps none.
-const KEPT_FOR_FOLLOWERS: usize = 256;
+const ENTRIES_KEPT_FOR_FOLLOWERS: usize = 256;
 /// Entries kept after [`IDLE_TICKS`] without a commit. By then all live followers have caught up.
-const KEPT_WHEN_IDLE: usize = 4;
+const ENTRIES_KEPT_WHEN_IDLE: usize = 4;
 const IDLE_TICKS: usize = 100;
 
 impl Core {
@@ -25,7 +25,7 @@ impl Core {
             if self.node.has_ready() {
                 let ready = self.node.ready();
                 self.handle_ready(ready)?;
-            } else if !self.write_queued()? && !self.report_persisted() {
+            } else if !self.write_queued_batches()? && !self.report_persisted() {
                 self.update_election_timeout();
                 self.publish_leadership();
                 return Ok(());
@@ -59,7 +59,7 @@ impl Core {
             self.track_cached_batches(last_batch);
         }
         let has_journal_entry = records.iter().any(|(_, record)| matches!(record, Record::Entry(_)));
-        if has_journal_entry && !self.is_alone() && !is_planted(Bug::NoCommitBesideEntries) {
+        if has_journal_entry && !self.is_sole_member() && !is_planted(Bug::NoCommitBesideEntries) {
             // A replica that restarts with a membership change in its log must know whether the previous change is
             // committed.
             self.journaled_commit = self.node.raft.raft_log.committed;
@@ -79,7 +79,7 @@ impl Core {
         let committed = ready.take_committed_entries();
         self.node.advance_append_async(ready);
         let is_truncated = false;
-        self.unpersisted.push_back(Unpersisted {
+        self.unpersisted.push_back(UnpersistedReady {
             ready: number,
             journal,
             last_batch: if has_journal_entry {
@@ -104,7 +104,10 @@ impl Core {
         records: &mut Vec<(storage::journal::GroupId, Record)>,
     ) -> Result<u64, ReplicaError> {
         let mut last_batch = 0;
-        if let Some(first) = entries.first().filter(|first| first.index <= self.node.store().last()) {
+        if let Some(first) = entries
+            .first()
+            .filter(|first| first.index <= self.node.store().last_entry_index())
+        {
             self.truncate_from(first.index)?;
         }
         for mut entry in entries {
@@ -115,7 +118,7 @@ impl Core {
                 self.store_batch(entry)?;
                 continue;
             }
-            let end = self.end_with_queued();
+            let end = self.log_end_with_queued();
             let kind = match entry.entry_type {
                 EntryType::EntryNormal => EntryKind::Empty,
                 _ => EntryKind::ConfChange,
@@ -153,7 +156,7 @@ impl Core {
     }
 
     /// The log end position, including queued batches.
-    fn end_with_queued(&self) -> LogPosition {
+    fn log_end_with_queued(&self) -> LogPosition {
         self.queued
             .back()
             .map_or_else(|| self.node.store().log.end(), |queued| queued.expected_end())
@@ -167,7 +170,7 @@ impl Core {
                 self.written_index = index;
                 Ok(())
             }
-            _ => self.queue_replicated(entry),
+            _ => self.queue_replicated_batch(entry),
         }
     }
 
@@ -187,10 +190,10 @@ impl Core {
     /// Reports the Readies that have become durable to Raft. Returns whether there were any.
     fn report_persisted(&mut self) -> bool {
         self.send_after_hard_state();
-        let is_caching = self.is_synced(self.cache.journaled_at) && self.is_caching();
+        let is_caching = self.is_journal_synced(self.cache.journaled_at) && self.is_caching();
         let mut any = false;
         let mut last = None;
-        while let Some(&Unpersisted {
+        while let Some(&UnpersistedReady {
             journal,
             last_batch,
             has_journal_entry,
@@ -201,7 +204,7 @@ impl Core {
                 true => self.written_index,
                 false => self.durable.0,
             };
-            if last_batch > ackable || !self.is_synced(journal) {
+            if last_batch > ackable || !self.is_journal_synced(journal) {
                 break;
             }
             if last_batch > self.durable.0 {
@@ -223,7 +226,7 @@ impl Core {
     /// Releases the messages that depend only on the hard state, if it is synced.
     fn send_after_hard_state(&mut self) {
         if !self.awaiting_hard_state.is_empty()
-            && (self.is_synced(self.hard_state_position) || is_planted(Bug::VoteBeforeSync))
+            && (self.is_journal_synced(self.hard_state_position) || is_planted(Bug::VoteBeforeSync))
         {
             self.outbound.append(&mut self.awaiting_hard_state);
         }
@@ -240,37 +243,41 @@ impl Core {
                         let size = u64::from(descriptor.size);
                         self.uncommitted_bytes = self.uncommitted_bytes.saturating_sub(size);
                     } else {
-                        self.apply_start(entry);
+                        self.apply_log_start_entry(entry);
                     }
                 }
                 EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => self.apply_membership(entry)?,
             }
         }
-        let end = self.node.store().end_of(index)?;
+        let end = self.node.store().position_after(index)?;
         self.assert_durable(end.offset);
         self.raft_log().log.set_high_watermark(end);
         self.applied = index;
         self.node.advance_apply_to(index);
-        let keep = if self.is_alone() { 0 } else { KEPT_FOR_FOLLOWERS };
-        self.raft_log().evict(index, keep);
+        let keep = if self.is_sole_member() {
+            0
+        } else {
+            ENTRIES_KEPT_FOR_FOLLOWERS
+        };
+        self.raft_log().evict_applied_entries(index, keep);
         self.idle_ticks = 0;
         Ok(())
     }
 
     /// Call on each tick.
-    pub(super) fn evict_if_idle(&mut self) {
+    pub(super) fn evict_entries_if_idle(&mut self) {
         self.idle_ticks = self.idle_ticks.saturating_add(1);
         if self.idle_ticks == IDLE_TICKS {
             let applied = self.applied;
-            self.raft_log().evict(applied, KEPT_WHEN_IDLE);
-            self.raft_log().shrink();
+            self.raft_log().evict_applied_entries(applied, ENTRIES_KEPT_WHEN_IDLE);
+            self.raft_log().shrink_cache();
         }
     }
 
     /// Shrinks the entry cache immediately, for a replica that will get no more ticks.
-    pub(super) fn evict_now(&mut self) {
+    pub(super) fn evict_entries_now(&mut self) {
         self.idle_ticks = self.idle_ticks.max(IDLE_TICKS - 1);
-        self.evict_if_idle();
+        self.evict_entries_if_idle();
     }
 
     /// Asserts that the log is durable up to the new high watermark `end`, on which acks=all and consumers rely.
@@ -299,7 +306,7 @@ impl Core {
         Record::Checkpoint(Checkpoint {
             commit,
             applied,
-            membership: self.replicated_state(Defect::RemotePointerNotJournaled).into(),
+            membership: self.encode_replicated_state(Defect::RemotePointerNotJournaled).into(),
             membership_index: applied.max(self.node.store().members_index),
         })
     }

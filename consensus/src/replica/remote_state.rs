@@ -13,7 +13,7 @@ use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType};
 use storage::planted::Defect;
 
-use super::membership::{encode_membership, split_membership};
+use super::membership::{decode_membership_prefix, encode_membership};
 use super::{Core, Replica, State};
 use crate::error::{AppendError, ReplicaError};
 
@@ -48,12 +48,12 @@ impl RemoteState {
 
     /// Extracts the state from a checkpoint's `membership` or an offer's `members`.
     pub fn of_membership(membership: &[u8]) -> Option<Self> {
-        Self::decode(split_membership(membership)?.1)
+        Self::decode(decode_membership_prefix(membership)?.1)
     }
 
     /// Re-encodes `membership` with this state appended.
     pub fn with_membership(&self, membership: &[u8]) -> Vec<u8> {
-        let (members, _) = split_membership(membership).expect("the members were encoded here");
+        let (members, _) = decode_membership_prefix(membership).expect("the members were encoded here");
         let mut bytes = encode_membership(&members);
         if members.voters_outgoing.is_empty() {
             bytes.extend_from_slice(&0u16.to_be_bytes());
@@ -101,7 +101,7 @@ impl Replica {
                 Err(error) => return Err(error),
             }
         }
-        self.run(|core| {
+        self.with_core(|core| {
             let proposed = core.node.propose(Vec::new(), [&[POINTER_TAG], pointer].concat());
             core.drive_raft()?;
             Ok(proposed.map_err(|_| AppendError::NotLeader))
@@ -110,7 +110,7 @@ impl Replica {
 
     /// Adopts another replica's committed state. Used if this replica cannot accept entries.
     pub fn learn_remote_state(&mut self, state: RemoteState) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             core.log_start.raise(state.log_start);
             core.merge_remote_state(Some(state.pointer));
             Ok(())
@@ -132,7 +132,7 @@ impl Core {
     }
 
     /// Encodes the membership and remote state for a checkpoint or snapshot offer.
-    pub(super) fn replicated_state(&self, is_remote_dropped: Defect) -> Vec<u8> {
+    pub(super) fn encode_replicated_state(&self, is_remote_dropped: Defect) -> Vec<u8> {
         let members = encode_membership(&self.node.store().conf_state);
         match self.leadership.remote().get() {
             Some(state) if !is_remote_dropped.is_planted() => state.with_membership(&members),
@@ -142,7 +142,7 @@ impl Core {
 }
 
 /// Returns the remote log pointer that `entry` carries, if any.
-pub(super) fn pointer_of(entry: &Entry) -> Option<Bytes> {
+pub(super) fn decode_remote_pointer(entry: &Entry) -> Option<Bytes> {
     let (kind, pointer) = entry.data.split_first()?;
     let is_pointer = entry.entry_type == EntryType::EntryNormal && *kind == POINTER_TAG;
     (is_pointer && POINTER_LEN.contains(&pointer.len())).then(|| entry.data.slice(1..))

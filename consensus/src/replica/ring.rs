@@ -26,13 +26,13 @@ pub struct RingFlush {
 impl Replica {
     /// Returns the batches that are not durable yet. `None` if there are none, or if other state needs a sync too.
     pub fn take_ring_flush(&mut self) -> Option<RingFlush> {
-        self.run(|core| Ok(core.take_ring_flush())).ok().flatten()
+        self.with_core(|core| Ok(core.take_ring_flush())).ok().flatten()
     }
 
     /// Reports that the batches are durable in the ring. The caller must keep them there until a segment flush taken
     /// later succeeds.
     pub fn ring_flushed(&mut self, flush: &RingFlush) -> Result<(), ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             if flush.truncations == core.truncations && flush.last_index > core.durable.0 {
                 core.durable = (flush.last_index, flush.end);
             }
@@ -61,7 +61,7 @@ impl Core {
     /// Recovery gives the batches of a ring entry consecutive indexes, so no journal entry may lie between them.
     fn take_ring_flush(&self) -> Option<RingFlush> {
         let (raft_log, (index, durable)) = (self.node.store(), self.durable);
-        let needs_journal = self.is_journal_behind() || raft_log.has_journal_entry_above(index);
+        let needs_journal = self.needs_journal_sync() || raft_log.has_journal_entry_above(index);
         if self.durability != Durability::Synced || (needs_journal && !Defect::RingIgnoresJournalEntries.is_planted()) {
             return None;
         }

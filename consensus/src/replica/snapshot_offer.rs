@@ -44,13 +44,14 @@ pub struct Offer {
 impl Replica {
     /// Returns the members found to need a snapshot since the last call.
     pub fn take_lagging(&mut self) -> Vec<u64> {
-        self.run(|core| Ok(core.raft_log().take_lagging())).unwrap_or_default()
+        self.with_core(|core| Ok(core.raft_log().take_snapshot_requests()))
+            .unwrap_or_default()
     }
 
     /// Returns a snapshot of the committed, durable log, or `None` if this replica is not the leader. This must work
     /// even if the leader cannot commit, because its quorum may depend on the lagging member.
     pub fn offer(&mut self) -> Result<Option<Offer>, ReplicaError> {
-        self.run(|core| {
+        self.with_core(|core| {
             Ok((core.node.raft.state == StateRole::Leader)
                 .then(|| core.offer())
                 .flatten())
@@ -60,7 +61,7 @@ impl Replica {
     /// Like [`Replica::offer`], but also on a follower. For a member that lacks older records.
     #[doc(hidden)]
     pub fn offer_in_any_role(&mut self) -> Result<Option<Offer>, ReplicaError> {
-        self.run(|core| Ok(core.offer()))
+        self.with_core(|core| Ok(core.offer()))
     }
 
     /// Whether the log has this entry, and so matches the sender's log up to it. A replica that is out of service
@@ -68,7 +69,7 @@ impl Replica {
     pub fn has_entry(&self, index: u64, term: u64) -> bool {
         let State::Up(core) = &self.state else { return true };
         let raft_log = core.node.store();
-        index < raft_log.first() || raft_log.term_at(index) == Some(term)
+        index < raft_log.first_entry_index() || raft_log.term_at(index) == Some(term)
     }
 }
 
@@ -82,7 +83,7 @@ impl Core {
             _ => (self.applied, reader.high_watermark()),
         };
         let (end, term) = (position.offset, raft_log.term_at(index)?);
-        let needed = raft_log.first_sendable() - 1;
+        let needed = raft_log.first_sendable_index() - 1;
         let needed = (needed, raft_log.term_at(needed).filter(|_| needed <= index)?);
         let (producers, producers_from) = match raft_log.log.producers_below(end) {
             Ok(producers) => producers,
@@ -96,7 +97,7 @@ impl Core {
             end,
             index,
             term,
-            members: self.replicated_state(Defect::RemoteInstallWithoutPointer),
+            members: self.encode_replicated_state(Defect::RemoteInstallWithoutPointer),
             members_index: self.applied.max(raft_log.members_index),
             segments: segments_below(reader, position),
             reader: reader.clone(),

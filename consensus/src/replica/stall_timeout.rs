@@ -12,7 +12,7 @@ const LOG_TARGET: &str = "consensus::replica::patience";
 /// How long the commit index may stay ahead of the leader's persisted index.
 const LEADER_STALL_TICKS: usize = 3 * ELECTION_TICKS;
 /// How long an entry without an offset may wait behind batches that full followers drop.
-const BLOCKED_TICKS: usize = 5 * ELECTION_TICKS;
+const BLOCKED_ENTRY_TIMEOUT_TICKS: usize = 5 * ELECTION_TICKS;
 
 /// For how many ticks each stall has lasted.
 #[derive(Debug, Default)]
@@ -34,12 +34,12 @@ impl Replica {
     #[doc(hidden)]
     pub fn shed_backlog(&mut self) -> Result<(), ReplicaError> {
         let followers = self.followers();
-        self.run(|core| {
+        self.with_core(|core| {
             let (voters, committed) = (&core.node.store().conf_state.voters, core.node.raft.raft_log.committed);
             let eligible = followers.iter().filter(|it| it.is_heard && it.matched >= committed && voters.contains(&it.member));
             let best = eligible.max_by_key(|it| (it.matched, it.member));
-            if let Some(best) = best.filter(|_| core.stall_timeout.blocked > BLOCKED_TICKS) {
-                let entries = core.node.store().last() - best.matched;
+            if let Some(best) = best.filter(|_| core.stall_timeout.blocked > BLOCKED_ENTRY_TIMEOUT_TICKS) {
+                let entries = core.node.store().last_entry_index() - best.matched;
                 tracing::warn!(target: LOG_TARGET, group = %core.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
                 (core.stall_timeout.successor, core.stall_timeout.blocked) = ((core.node.raft.term, best.member), 0);
                 core.node.raft.send_timeout_now(best.member);

@@ -61,7 +61,7 @@ impl WriteCache {
         if !self.journaled.is_on {
             return Vec::new();
         }
-        let last = raft_log.last();
+        let last = raft_log.last_entry_index();
         self.journaled.is_on = false;
         if !is_planted(Bug::LossForgotten) {
             self.journaled.lost_in = self.journaled.lost_in.max(raft_log.term_at(last).unwrap_or(0));
@@ -111,11 +111,11 @@ impl Replica {
 impl Core {
     /// Whether batches are currently acknowledged without a sync.
     pub(super) fn is_caching(&self) -> bool {
-        self.may_cache()
-            && (self.is_alone() || (self.cache.journaled.is_on && self.journal_synced >= self.cache.journaled_at))
+        self.may_cache_writes()
+            && (self.is_sole_member() || (self.cache.journaled.is_on && self.journal_synced >= self.cache.journaled_at))
     }
 
-    fn may_cache(&self) -> bool {
+    fn may_cache_writes(&self) -> bool {
         let members = &self.node.store().conf_state;
         self.durability == Durability::Written
             && self.cache.last_change.max(self.node.store().members_index) <= self.applied
@@ -127,8 +127,8 @@ impl Core {
     /// synced, batches are acknowledged after their own sync.
     pub(super) fn track_cached_batches(&mut self, last: u64) {
         (self.cache.last_batch, self.cache.idle_ticks) = (last, 0);
-        if self.may_cache() && !self.cache.journaled.is_on && !self.is_alone() {
-            self.journal_caching(true);
+        if self.may_cache_writes() && !self.cache.journaled.is_on && !self.is_sole_member() {
+            self.journal_caching_state(true);
         }
     }
 
@@ -140,14 +140,14 @@ impl Core {
         }
         self.cache.dirty_ticks += u64::from(self.node.store().log.is_dirty());
         self.cache.idle_ticks += 1;
-        let should_stop = self.cache.idle_ticks > IDLE_TICKS || !self.may_cache();
+        let should_stop = self.cache.idle_ticks > IDLE_TICKS || !self.may_cache_writes();
         if should_stop && self.durable.0 >= self.cache.last_acked_unsynced {
-            self.journal_caching(false);
+            self.journal_caching_state(false);
         }
     }
 
     /// If the journal write fails, the state is unchanged.
-    fn journal_caching(&mut self, is_on: bool) {
+    fn journal_caching_state(&mut self, is_on: bool) {
         let journaled = Caching {
             is_on,
             ..self.cache.journaled

@@ -178,9 +178,9 @@ pub(crate) fn to_json(value: &impl serde::Serialize) -> String {
 
 /// Deserializes a list, and stops at the first element beyond [`MAX_ROWS`].
 pub(crate) fn bounded<'de, D: Deserializer<'de>, T: Deserialize<'de>>(list: D) -> Result<Option<Vec<T>>, D::Error> {
-    struct Bounded<T>(PhantomData<T>);
+    struct BoundedListVisitor<T>(PhantomData<T>);
 
-    impl<'de, T: Deserialize<'de>> Visitor<'de> for Bounded<T> {
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedListVisitor<T> {
         type Value = Option<Vec<T>>;
 
         fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -203,7 +203,7 @@ pub(crate) fn bounded<'de, D: Deserializer<'de>, T: Deserialize<'de>>(list: D) -
         }
     }
 
-    list.deserialize_any(Bounded(PhantomData))
+    list.deserialize_any(BoundedListVisitor(PhantomData))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use crate::{Key, MAX_ROWS, PAGE_BYTES};
 
 /// The page size if the query has no limit.
-const DEFAULT_ROWS: usize = 1_000;
+const DEFAULT_PAGE_ROWS: usize = 1_000;
 
 #[derive(Debug)]
 pub struct Search {
@@ -55,7 +55,7 @@ impl Search {
             };
             match name.as_str() {
                 "where" => condition = value,
-                "arg" => arguments.push(argument(value)?),
+                "arg" => arguments.push(parse_argument(value)?),
                 "order" => find.order = Order::parse(value)?,
                 "prefix" => prefix = value.as_bytes().to_vec(),
                 "key" => find.in_key = value.parse()?,
@@ -115,7 +115,7 @@ impl Search {
             limit: if is_unpaged {
                 limit
             } else {
-                limit.or(Some(DEFAULT_ROWS))
+                limit.or(Some(DEFAULT_PAGE_ROWS))
             },
             most_bytes: PAGE_BYTES,
             skip_invalid: true,
@@ -223,7 +223,7 @@ impl Search {
 }
 
 /// The value of a placeholder such as `$1`.
-pub(crate) fn argument(text: &str) -> Result<Value> {
+pub(crate) fn parse_argument(text: &str) -> Result<Value> {
     serde_json::from_str(text)
         .map_err(|_| Error::invalid(format!("'arg' must be JSON, such as \"Oslo\" or 18, not {text}")))
 }

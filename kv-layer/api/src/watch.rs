@@ -2,7 +2,7 @@
 
 use model::{Condition, Error, From, KeyFields, Result};
 
-use crate::search::argument;
+use crate::search::parse_argument;
 use crate::{Params, text};
 
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ impl Watch {
                 }
                 "group" => group = Some(text(value)?),
                 "where" => condition = text(value)?,
-                "arg" => arguments.push(argument(&text(value)?)?),
+                "arg" => arguments.push(parse_argument(&text(value)?)?),
                 "key" => in_key = text(value)?.parse()?,
                 _ => {
                     return Err(Error::invalid(format!(

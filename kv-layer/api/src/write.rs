@@ -210,11 +210,11 @@ impl Payload {
         match (self, values) {
             (Payload::Json(json), Values::Json) => Ok(Bytes::copy_from_slice(json.get().as_bytes())),
             (Payload::Json(json), Values::Bytes) => {
-                decode(&serde_json::from_str::<String>(json.get()).map_err(|_| {
+                decode_base64(&serde_json::from_str::<String>(json.get()).map_err(|_| {
                     Error::invalid("the values of this table are bytes (kv.value=bytes): 'put' must be a base64 string")
                 })?)
             }
-            (Payload::Base64(text), Values::Bytes) => decode(text),
+            (Payload::Base64(text), Values::Bytes) => decode_base64(text),
             (Payload::Binary(bytes), Values::Bytes) => Ok(bytes.clone()),
             (_, Values::Json) => Err(Error::invalid("the values of this table are JSON objects, not bytes")),
         }
@@ -252,7 +252,7 @@ impl TryFrom<JsonKey> for Key {
     fn try_from(key: JsonKey) -> Result<Self> {
         match key {
             JsonKey::Text(text) => Ok(Key(text.into())),
-            JsonKey::Bytes { base64 } => decode(&base64).map(Key),
+            JsonKey::Bytes { base64 } => decode_base64(&base64).map(Key),
         }
     }
 }
@@ -269,7 +269,7 @@ impl From<Key> for JsonKey {
     }
 }
 
-fn decode(base64: &str) -> Result<Bytes> {
+fn decode_base64(base64: &str) -> Result<Bytes> {
     let invalid = |_| Error::invalid(format!("'{base64:.40}' is not valid base64"));
     BASE64_STANDARD.decode(base64).map(Bytes::from).map_err(invalid)
 }

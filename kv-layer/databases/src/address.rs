@@ -160,13 +160,13 @@ impl Address {
 
 impl TableAddress {
     /// Another table in the same database and schema.
-    pub(crate) fn sibling(&self, name: &str) -> Self {
+    pub(crate) fn with_table_name(&self, name: &str) -> Self {
         let name = name.to_owned();
         TableAddress { name, ..self.clone() }
     }
 
     /// The quoted, schema-qualified name for use in SQL.
-    pub(crate) fn sql(&self) -> String {
+    pub(crate) fn quoted_name(&self) -> String {
         let dialect = self.address.dialect();
         let names = self.schema.iter().chain([&self.name]);
         names.map(|name| dialect.quote(name)).collect::<Vec<_>>().join(".")
@@ -181,7 +181,7 @@ impl fmt::Display for Address {
 
 impl fmt::Display for TableAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in {}", self.sql(), self.address)
+        write!(f, "{} in {}", self.quoted_name(), self.address)
     }
 }
 

@@ -37,18 +37,18 @@ const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_t
     WHERE c.table_schema = DATABASE() AND c.table_name = ? ORDER BY c.ordinal_position";
 
 // The tables whose rows a foreign key deletes or updates when a row of this table is deleted.
-const SQLITE_DEPENDENTS: &str = "SELECT t.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k \
+const SQLITE_DEPENDENT_TABLES: &str = "SELECT t.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k \
     WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE AND t.name <> ?1 COLLATE NOCASE \
     AND k.on_delete NOT IN ('NO ACTION', 'RESTRICT')";
-const POSTGRES_DEPENDENTS: &str = "SELECT DISTINCT conrelid::regclass::text FROM pg_constraint \
+const POSTGRES_DEPENDENT_TABLES: &str = "SELECT DISTINCT conrelid::regclass::text FROM pg_constraint \
     WHERE confrelid IN (SELECT oid FROM storage) AND confdeltype IN ('c', 'n', 'd') AND conrelid <> to_regclass($1) \
     AND conrelid NOT IN (SELECT relid FROM pg_partition_tree(to_regclass($1)))";
-const MYSQL_DEPENDENTS: &str = "SELECT CAST(table_name AS CHAR) FROM information_schema.referential_constraints \
+const MYSQL_DEPENDENT_TABLES: &str = "SELECT CAST(table_name AS CHAR) FROM information_schema.referential_constraints \
     WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? \
     AND NOT (BINARY table_name = BINARY referenced_table_name AND BINARY constraint_schema = BINARY unique_constraint_schema) \
     AND delete_rule NOT IN ('NO ACTION', 'RESTRICT')";
 /// Defines `storage`: the relation `$1`, the tables under it if it is a view, and their partitions or TimescaleDB chunks.
-pub(crate) const POSTGRES_STORAGE: &str = "WITH RECURSIVE storage(oid) AS (SELECT to_regclass($1)::oid UNION \
+pub(crate) const POSTGRES_UNDERLYING_TABLES_CTE: &str = "WITH RECURSIVE storage(oid) AS (SELECT to_regclass($1)::oid UNION \
     SELECT below.oid FROM storage s, LATERAL (SELECT c.oid FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid \
      WHERE i.inhparent = s.oid AND (c.relispartition OR c.relnamespace::regnamespace::text = '_timescaledb_internal') \
      UNION ALL SELECT d.refobjid FROM pg_rewrite r JOIN pg_depend d ON d.objid = r.oid \
@@ -67,21 +67,21 @@ const MYSQL_UNIQUE_COLUMNS: &str = "SELECT CAST(column_name AS CHAR) FROM inform
     WHERE table_schema = DATABASE() AND table_name = ? AND non_unique = 0";
 
 // The columns whose updates a foreign key copies to other rows.
-const SQLITE_CASCADING: &str = "SELECT c.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k, pragma_table_info(?1) c \
+const SQLITE_CASCADING_COLUMNS: &str = "SELECT c.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k, pragma_table_info(?1) c \
     WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE AND k.on_update = 'CASCADE' \
     AND (c.name = k.\"to\" COLLATE NOCASE OR k.\"to\" IS NULL AND c.pk)";
-const POSTGRES_CASCADING: &str = "SELECT a.attname::text FROM pg_constraint k JOIN pg_attribute a ON a.attrelid = k.confrelid \
+const POSTGRES_CASCADING_COLUMNS: &str = "SELECT a.attname::text FROM pg_constraint k JOIN pg_attribute a ON a.attrelid = k.confrelid \
     AND a.attnum = ANY (k.confkey) WHERE k.confrelid IN (SELECT oid FROM storage) AND k.confupdtype = 'c'";
-const MYSQL_CASCADING: &str = "SELECT CAST(c.referenced_column_name AS CHAR) FROM information_schema.key_column_usage c \
+const MYSQL_CASCADING_COLUMNS: &str = "SELECT CAST(c.referenced_column_name AS CHAR) FROM information_schema.key_column_usage c \
     JOIN information_schema.referential_constraints k USING (constraint_schema, constraint_name) \
     WHERE c.referenced_table_schema = DATABASE() AND c.referenced_table_name = ? AND k.update_rule = 'CASCADE'";
 
 const POSTGRES_SCHEMA: &str = "SELECT COALESCE((SELECT n.nspname FROM pg_class c \
     JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = to_regclass($1)), current_schema())::text";
-const MYSQL_UNIQUE: &str = "SELECT CAST(index_name AS CHAR), \
+const MYSQL_UNIQUE_INDEXES: &str = "SELECT CAST(index_name AS CHAR), \
     CAST(IF(nullable = 'YES' OR sub_part IS NOT NULL, '', column_name) AS CHAR) FROM information_schema.statistics \
     WHERE table_schema = DATABASE() AND table_name = ? AND non_unique = 0 ORDER BY BINARY index_name";
-const MYSQL_TRANSACTIONS: &str = "SELECT 'yes' FROM information_schema.tables t JOIN information_schema.engines e \
+const MYSQL_IS_TRANSACTIONAL: &str = "SELECT 'yes' FROM information_schema.tables t JOIN information_schema.engines e \
     ON e.engine = t.engine WHERE t.table_schema = DATABASE() AND t.table_name = ? AND e.transactions = 'YES'";
 
 /// A column of an external table.
@@ -163,7 +163,7 @@ impl Table {
                 .is_empty();
         Ok((!columns.is_empty()).then(|| Table {
             dialect,
-            sql: target.sql(),
+            sql: target.quoted_name(),
             columns,
             has_conflict_clause,
             primary: primary.into_iter().map(|(_, at)| at).collect(),
@@ -175,13 +175,13 @@ impl Table {
         Ok(!session.query(&sql, &[]).await?.is_empty())
     }
 
-    pub(crate) fn find(&self, name: &str) -> Option<usize> {
+    pub(crate) fn find_column(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)
     }
 
     /// Returns the index of a column that was given in a command-line option.
     pub(crate) fn require_column(&self, name: &str, option: &str) -> Result<usize> {
-        self.find(name).ok_or_else(|| {
+        self.find_column(name).ok_or_else(|| {
             let (name, names) = (quoted(name), listed(self.columns.iter().map(|it| &it.name)));
             Error::Wrong(format!(
                 "the table has no column {name} for {option}; its columns are {names}"
@@ -190,8 +190,8 @@ impl Table {
     }
 
     /// Returns the key columns: `named` if given, or else `_key`, or else the primary key.
-    pub(crate) fn key(&self, named: &[String]) -> Result<Vec<usize>> {
-        match (named, self.find(files::columns::KEY)) {
+    pub(crate) fn key_columns(&self, named: &[String]) -> Result<Vec<usize>> {
+        match (named, self.find_column(files::columns::KEY)) {
             ([], Some(own)) => Ok(vec![own]),
             ([], None) if self.primary.is_empty() => {
                 bail!("the table has no primary key: specify the columns that identify a row with --key")
@@ -202,8 +202,8 @@ impl Table {
     }
 
     /// Whether an export created the table, judging by its `_rest` and `_expires` columns.
-    pub(crate) fn is_managed(&self) -> bool {
-        self.find(files::columns::REST).is_some() && self.find(files::columns::EXPIRES).is_some()
+    pub(crate) fn is_created_by_export(&self) -> bool {
+        self.find_column(files::columns::REST).is_some() && self.find_column(files::columns::EXPIRES).is_some()
     }
 
     /// The conflict clause for INSERT and UPDATE. Uses `OR ABORT` only if needed, because it also overrides the
@@ -213,7 +213,7 @@ impl Table {
     }
 
     /// A column's quoted name for use in SQL.
-    pub(crate) fn quoted(&self, at: usize) -> String {
+    pub(crate) fn quoted_column(&self, at: usize) -> String {
         self.dialect.quote(&self.columns[at].name)
     }
 }
@@ -231,11 +231,15 @@ pub(crate) async fn resolve_schema(session: &mut Session, target: &TableAddress)
 }
 
 /// The other tables that a foreign key changes when a row is deleted. MySQL shows only those that the user has privileges on.
-pub(crate) async fn dependents(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
+pub(crate) async fn dependent_tables(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
     query_names(
         session,
         target,
-        [SQLITE_DEPENDENTS, POSTGRES_DEPENDENTS, MYSQL_DEPENDENTS],
+        [
+            SQLITE_DEPENDENT_TABLES,
+            POSTGRES_DEPENDENT_TABLES,
+            MYSQL_DEPENDENT_TABLES,
+        ],
     )
     .await
 }
@@ -252,7 +256,16 @@ pub(crate) async fn unique_columns(session: &mut Session, target: &TableAddress)
 
 /// The columns that a visible foreign key references with ON UPDATE CASCADE.
 pub(crate) async fn cascading_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    query_names(session, target, [SQLITE_CASCADING, POSTGRES_CASCADING, MYSQL_CASCADING]).await
+    query_names(
+        session,
+        target,
+        [
+            SQLITE_CASCADING_COLUMNS,
+            POSTGRES_CASCADING_COLUMNS,
+            MYSQL_CASCADING_COLUMNS,
+        ],
+    )
+    .await
 }
 
 async fn query_names(
@@ -262,7 +275,7 @@ async fn query_names(
 ) -> Result<Vec<String>> {
     let sql = match session.dialect {
         Dialect::Sqlite => sqlite,
-        Dialect::Postgres => &format!("{POSTGRES_STORAGE} {postgres}"),
+        Dialect::Postgres => &format!("{POSTGRES_UNDERLYING_TABLES_CTE} {postgres}"),
         Dialect::MySql => mysql,
     };
     let rows = session.query(sql, &[name_param(target)]).await?;
@@ -275,13 +288,13 @@ pub(crate) async fn check_writable(session: &mut Session, target: &TableAddress,
         return Ok(());
     }
     let name = [name_param(target)];
-    if session.query(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
+    if session.query(MYSQL_IS_TRANSACTIONAL, &name).await?.is_empty() {
         bail!(
             "{} does not support transactions: it must use ENGINE=InnoDB",
-            target.sql()
+            target.quoted_name()
         );
     }
-    let rows = session.query(MYSQL_UNIQUE, &name).await?;
+    let rows = session.query(MYSQL_UNIQUE_INDEXES, &name).await?;
     let is_key = |index: &[Vec<Cell>]| {
         let mut columns = index.iter().filter_map(|row| row.get(1));
         index.len() == key.len() && columns.all(|column| key.contains(&column.text()))
@@ -298,7 +311,7 @@ pub(crate) async fn check_writable(session: &mut Session, target: &TableAddress,
 /// The table's name as a parameter for catalog queries.
 pub(crate) fn name_param(target: &TableAddress) -> Cell {
     match target.address.dialect() {
-        Dialect::Postgres => Cell::Text(target.sql()),
+        Dialect::Postgres => Cell::Text(target.quoted_name()),
         _ => Cell::Text(target.name.clone()),
     }
 }

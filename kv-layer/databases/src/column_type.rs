@@ -3,7 +3,7 @@
 use crate::dialect::Dialect;
 
 /// Maximum fractional-second digits in PostgreSQL and MySQL.
-pub(crate) const TIME_DIGITS: usize = 6;
+pub(crate) const MAX_FRACTIONAL_SECOND_DIGITS: usize = 6;
 
 /// A column's type, independent of the SQL dialect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Kind {
     }
 
     /// Describes the accepted values for an error message.
-    pub(crate) fn expected(self) -> &'static str {
+    pub(crate) fn describe_accepted_values(self) -> &'static str {
         match self {
             Kind::Text | Kind::Any | Kind::Other => "valid Unicode text (in PostgreSQL, without \\u0000)",
             Kind::Bool => "true or false",
@@ -88,12 +88,14 @@ fn sqlite_kind(name: &str) -> Kind {
 }
 
 fn postgres_kind(name: &str, sizes: &[u32]) -> Kind {
-    let digits = sizes.first().map_or(TIME_DIGITS, |digits| *digits as usize);
+    let digits = sizes
+        .first()
+        .map_or(MAX_FRACTIONAL_SECOND_DIGITS, |digits| *digits as usize);
     match name {
         "text" | "character varying" | "character" | "bpchar" | "name" | "citext" => Kind::Text,
         "boolean" => Kind::Bool,
         "smallint" | "integer" | "bigint" => Kind::Integer,
-        "numeric" => decimal(sizes),
+        "numeric" => decimal_kind(sizes),
         "double precision" => Kind::Float,
         "real" => Kind::Float32,
         "bytea" => Kind::Bytes,
@@ -110,9 +112,9 @@ fn mysql_kind(name: &str, sizes: &[u32]) -> Kind {
     let digits = sizes.first().map_or(0, |digits| *digits as usize);
     match name.split(' ').next().unwrap_or_default() {
         "tinyint" | "bit" if sizes == [1] => Kind::Bool,
-        "bigint" if name.contains("unsigned") => decimal(&[20, 0]),
+        "bigint" if name.contains("unsigned") => decimal_kind(&[20, 0]),
         "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "year" | "bit" => Kind::Integer,
-        "decimal" => decimal(sizes),
+        "decimal" => decimal_kind(sizes),
         "double" => Kind::Float,
         "float" => Kind::Float32,
         "binary" | "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" | "vector" => Kind::Bytes,
@@ -127,7 +129,7 @@ fn mysql_kind(name: &str, sizes: &[u32]) -> Kind {
     }
 }
 
-fn decimal(sizes: &[u32]) -> Kind {
+fn decimal_kind(sizes: &[u32]) -> Kind {
     let (whole, scale) = match *sizes {
         [precision, scale] => (precision.saturating_sub(scale), scale),
         // PostgreSQL's limits for an unconstrained NUMERIC.

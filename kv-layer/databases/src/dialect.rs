@@ -26,7 +26,7 @@ impl Dialect {
     }
 
     /// Rewrites `?` placeholders as `$1`, `$2`, … for PostgreSQL. Only for static SQL that has no other question marks.
-    pub(crate) fn placeholders(self, sql: &str) -> String {
+    pub(crate) fn rewrite_placeholders(self, sql: &str) -> String {
         if self != Dialect::Postgres {
             return sql.to_owned();
         }
@@ -38,7 +38,7 @@ impl Dialect {
     }
 
     /// Wraps a text expression so that it is compared bytewise, regardless of its collation.
-    pub(crate) fn bytewise(self, text: &str) -> String {
+    pub(crate) fn with_binary_collation(self, text: &str) -> String {
         match self {
             Dialect::Sqlite => format!("{text} COLLATE BINARY"),
             Dialect::Postgres => format!("{text}::text COLLATE \"C\""),

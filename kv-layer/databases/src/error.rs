@@ -33,7 +33,7 @@ pub enum Error {
 /// A kind of constraint that has rejected a row.
 ///
 /// [`Error`] is released API and cannot get new variants, so the kind is encoded as the advice line of the message. A
-/// database message cannot imitate that line, because [`printable`] removes line breaks.
+/// database message cannot imitate that line, because [`sanitize_message`] removes line breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Violation {
     Unique,
@@ -91,7 +91,7 @@ impl From<sqlx::Error> for Error {
                  with sqlite3"
                     .to_owned(),
             ),
-            sqlx::Error::Database(db) if is_row_security(&**db) => Error::Wrong(format!(
+            sqlx::Error::Database(db) if is_row_security_error(&**db) => Error::Wrong(format!(
                 "{}\n  row-level security may hide rows from this user: connect as a role with BYPASSRLS, or accept the visible \
                  rows by adding options=-c%20row_security=on to the URL",
                 describe(&**db)
@@ -107,16 +107,16 @@ impl From<sqlx::Error> for Error {
                 None => Error::Wrong(describe(&**db)),
             },
             sqlx::Error::Io(problem) => Error::Away(format!("connection failed: {problem}")),
-            sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Away(printable(&problem.to_string())),
+            sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Away(sanitize_message(&problem.to_string())),
             sqlx::Error::Configuration(cause) if cause.to_string().contains("RSA") => {
                 Error::Wrong("this authentication method requires TLS: add ?sslmode=verify_identity to the URL".to_owned())
             }
-            _ => Error::Wrong(printable(&problem.to_string())),
+            _ => Error::Wrong(sanitize_message(&problem.to_string())),
         }
     }
 }
 
-fn is_row_security(db: &dyn DatabaseError) -> bool {
+fn is_row_security_error(db: &dyn DatabaseError) -> bool {
     db.try_downcast_ref().and_then(PgDatabaseError::routine) == Some("check_enable_rls")
 }
 
@@ -141,10 +141,10 @@ fn is_transient(db: &dyn DatabaseError) -> bool {
 fn describe(db: &dyn DatabaseError) -> String {
     let detail = db.try_downcast_ref().and_then(PgDatabaseError::detail);
     let detail = detail.map(|detail| format!(" ({detail})")).unwrap_or_default();
-    printable(&format!("database error: {}{detail}", db.message()))
+    sanitize_message(&format!("database error: {}{detail}", db.message()))
 }
 
-fn printable(text: &str) -> String {
+fn sanitize_message(text: &str) -> String {
     let letters = text.chars().take(MAX_MESSAGE_CHARS);
     letters.map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

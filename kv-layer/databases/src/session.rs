@@ -29,14 +29,14 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(600);
 /// hung writer cannot hold locks.
 const MAX_IDLE: Duration = Duration::from_secs(60);
 /// Rows that SQLite's thread reads ahead. Each can be as large as an import's record limit.
-const SQLITE_ROWS_AHEAD: usize = 8;
+const SQLITE_READ_AHEAD_ROWS: usize = 8;
 const POSTGRES_BEGIN: &str = "BEGIN; SET LOCAL TIME ZONE 'UTC'; SET LOCAL extra_float_digits = 3; \
                               SET LOCAL idle_in_transaction_session_timeout = '120s'";
 /// Makes a statement fail if row-level security would hide rows, unless the URL's `options` set `row_security`.
-const POSTGRES_ALL_ROWS: &str =
+const POSTGRES_ROW_SECURITY_OFF: &str =
     "SELECT set_config(name, 'off', true) FROM pg_settings WHERE name = 'row_security' AND source <> 'client'";
 /// Without strict mode, MySQL silently truncates values. A server-wide `sql_select_limit` would truncate an import.
-const MYSQL_SESSION: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,NO_AUTO_VALUE_ON_ZERO', \
+const MYSQL_SESSION_SETUP: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,NO_AUTO_VALUE_ON_ZERO', \
                              time_zone = '+00:00', autocommit = 1, wait_timeout = 120, foreign_key_checks = 1, unique_checks = 1, \
                              sql_select_limit = 18446744073709551615";
 
@@ -53,7 +53,7 @@ pub(crate) struct Session {
     driver: Driver,
     last_used: Instant,
     in_transaction: bool,
-    /// See [`Session::require_all_rows`].
+    /// See [`Session::reject_row_security_filtering`].
     needs_all_rows: bool,
 }
 
@@ -90,13 +90,13 @@ impl Session {
             needs_all_rows: access == Access::Read,
         };
         if session.dialect == Dialect::MySql {
-            session.run(MYSQL_SESSION).await?;
+            session.run(MYSQL_SESSION_SETUP).await?;
         }
         Ok(session)
     }
 
     /// Reconnects if the server may have closed the idle connection. Must not be called in a transaction.
-    pub(crate) async fn refresh(&mut self, address: &Address, access: Access) -> Result<()> {
+    pub(crate) async fn reconnect_if_idle(&mut self, address: &Address, access: Access) -> Result<()> {
         if self.last_used.elapsed() >= MAX_IDLE {
             *self = Session::open(address, access).await?;
         }
@@ -104,7 +104,7 @@ impl Session {
     }
 
     /// Starting with the next transaction, statements fail if row-level security would filter their rows.
-    pub(crate) fn require_all_rows(&mut self) {
+    pub(crate) fn reject_row_security_filtering(&mut self) {
         self.needs_all_rows = true;
     }
 
@@ -115,7 +115,8 @@ impl Session {
         match self.dialect {
             Dialect::Sqlite => self.run("BEGIN IMMEDIATE").await,
             Dialect::Postgres if self.needs_all_rows => {
-                self.run(&format!("{POSTGRES_BEGIN}; {POSTGRES_ALL_ROWS}")).await
+                self.run(&format!("{POSTGRES_BEGIN}; {POSTGRES_ROW_SECURITY_OFF}"))
+                    .await
             }
             Dialect::Postgres => self.run(POSTGRES_BEGIN).await,
             Dialect::MySql => self.run("BEGIN").await,
@@ -129,7 +130,7 @@ impl Session {
     }
 
     /// Runs statements without parameters. Outside a transaction, the session remains usable if the database rejects them.
-    pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
+    pub(crate) async fn execute_batch(&mut self, sql: &str) -> Result<()> {
         let is_implicit = self.begin_implicit().await?;
         let done = self.run(sql).await;
         if is_implicit && matches!(done, Err(Error::Wrong(_))) {
@@ -192,7 +193,7 @@ impl Session {
 
     async fn run(&mut self, sql: &str) -> Result<()> {
         self.last_used = Instant::now();
-        Ok(with_timeout(STATEMENT_TIMEOUT, self.driver.command(sql)).await??)
+        Ok(with_timeout(STATEMENT_TIMEOUT, self.driver.execute_batch(sql)).await??)
     }
 }
 
@@ -226,7 +227,7 @@ impl Driver {
                         .filename(path)
                         .read_only(access == Access::Read)
                         .create_if_missing(access == Access::Write)
-                        .row_buffer_size(SQLITE_ROWS_AHEAD)
+                        .row_buffer_size(SQLITE_READ_AHEAD_ROWS)
                         .busy_timeout(CONNECT_TIMEOUT);
                     Driver::Sqlite(SqliteConnection::connect_with(&options).await?)
                 }
@@ -236,7 +237,7 @@ impl Driver {
         })
     }
 
-    fn command<'w>(&'w mut self, sql: &'w str) -> BoxFuture<'w, sqlx::Result<()>> {
+    fn execute_batch<'w>(&'w mut self, sql: &'w str) -> BoxFuture<'w, sqlx::Result<()>> {
         Box::pin(async move {
             match self {
                 Driver::Sqlite(conn) => conn.execute(AssertSqlSafe(sql)).await.map(drop),
@@ -266,7 +267,12 @@ impl Driver {
             ($wire:expr) => {
                 Box::pin(bound!(sql, cells).fetch($wire).map(move |row| {
                     let row = row?;
-                    let cell = |at| Ok(cell(row.try_get_unchecked(at)?, are_bytes.get(at) == Some(&true)));
+                    let cell = |at| {
+                        Ok(cell_from_bytes(
+                            row.try_get_unchecked(at)?,
+                            are_bytes.get(at) == Some(&true),
+                        ))
+                    };
                     (0..row.len()).map(cell).collect()
                 }))
             };
@@ -286,13 +292,13 @@ fn sqlite_cells(row: &SqliteRow) -> sqlx::Result<Vec<Cell>> {
             _ if value.is_null() => Cell::Null,
             "INTEGER" => Cell::Int(row.try_get_unchecked(at)?),
             "REAL" => Cell::Float(row.try_get_unchecked(at)?),
-            name => cell(row.try_get_unchecked(at)?, name == "BLOB"),
+            name => cell_from_bytes(row.try_get_unchecked(at)?, name == "BLOB"),
         })
     };
     (0..row.len()).map(one).collect()
 }
 
-fn cell(bytes: Option<Vec<u8>>, is_bytes: bool) -> Cell {
+fn cell_from_bytes(bytes: Option<Vec<u8>>, is_bytes: bool) -> Cell {
     match bytes {
         None => Cell::Null,
         Some(bytes) if is_bytes => Cell::Bytes(bytes),

@@ -186,7 +186,7 @@ fn expand_row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&In
         None => snake_case(&name.to_string()),
     };
     check_topic(&topic, name.span())?;
-    let arguments: Vec<_> = keys.iter().map(|key| key.operand().argument()).collect();
+    let arguments: Vec<_> = keys.iter().map(|key| key.operand().argument_type()).collect();
     let names: Vec<_> = keys.iter().map(|key| key.name).collect();
     let (argument, pattern) = match (arguments.as_slice(), names.as_slice()) {
         ([argument], [name]) => (quote!(#argument), quote!(#name)),

@@ -7,7 +7,7 @@ use syn::{Error, ExprPath, Ident, Result, Type};
 
 use crate::attributes::{Index, indexes_on, is_key};
 use crate::operand::{Operand, Shape, is_option};
-use crate::serde::{SerdeAttrs, renamed};
+use crate::serde::{SerdeAttrs, apply_rename_rule};
 
 pub(crate) struct Field<'a> {
     pub(crate) name: &'a Ident,
@@ -35,7 +35,7 @@ impl<'a> Field<'a> {
         let serde = SerdeAttrs::parse(&field.attrs);
         let stored = match serde.value("rename") {
             Some(renamed) => renamed.to_owned(),
-            None => renamed(&name.unraw().to_string(), rename_all),
+            None => apply_rename_rule(&name.unraw().to_string(), rename_all),
         };
         let parsed = Self {
             name,
@@ -46,8 +46,8 @@ impl<'a> Field<'a> {
                 .collect(),
             key: is_key(&field.attrs)?,
             shape: Shape::of(&field.ty),
-            serializer: serializer(&serde, field)?,
-            default: default(&serde, field)?,
+            serializer: parse_custom_serializer(&serde, field)?,
+            default: parse_serde_default(&serde, field)?,
             hidden: serde.has(&["skip", "skip_serializing", "flatten"]),
             indexes: indexes_on(name, &field.attrs)?,
         };
@@ -78,30 +78,32 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The name of the generated operand type for a field with a [`serializer`](Self::serializer).
+    /// The name of the generated operand type for a field with a [`parse_custom_serializer`](Self::serializer).
     pub(crate) fn operand_name(&self) -> Ident {
         format_ident!("Written_{}", self.name.unraw())
     }
 }
 
-fn default(serde: &SerdeAttrs, field: &syn::Field) -> Result<Option<Option<ExprPath>>> {
+fn parse_serde_default(serde: &SerdeAttrs, field: &syn::Field) -> Result<Option<Option<ExprPath>>> {
     if !serde.has(&["default"]) {
         return Ok(None);
     }
-    let function = serde.value("default").map(|function| parse(function, field));
+    let function = serde
+        .value("default")
+        .map(|function| parse_function_path(function, field));
     function.transpose().map(Some)
 }
 
 /// The function named by `serialize_with = "function"` or `with = "module"`.
-fn serializer(serde: &SerdeAttrs, field: &syn::Field) -> Result<Option<ExprPath>> {
+fn parse_custom_serializer(serde: &SerdeAttrs, field: &syn::Field) -> Result<Option<ExprPath>> {
     let function = match (serde.value("serialize_with"), serde.value("with")) {
         (Some(function), _) => function.to_owned(),
         (None, Some(module)) => format!("{module}::serialize"),
         (None, None) => return Ok(None),
     };
-    parse(&function, field).map(Some)
+    parse_function_path(&function, field).map(Some)
 }
 
-fn parse(function: &str, field: &syn::Field) -> Result<ExprPath> {
+fn parse_function_path(function: &str, field: &syn::Field) -> Result<ExprPath> {
     syn::parse_str(function).map_err(|_| Error::new(field.span(), format!("`{function}` is not a valid function path")))
 }

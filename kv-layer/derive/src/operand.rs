@@ -71,7 +71,7 @@ pub(crate) fn is_option(whole: &Type) -> bool {
 
 impl Operand<'_> {
     /// The type in which callers pass the operand.
-    pub(crate) fn argument(&self) -> TokenStream {
+    pub(crate) fn argument_type(&self) -> TokenStream {
         match self {
             Self::Text => quote!(&'a str),
             Self::Value(whole) => quote!(#whole),

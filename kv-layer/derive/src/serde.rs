@@ -68,7 +68,7 @@ fn string_literal(value: &MetaNameValue) -> Option<String> {
 }
 
 /// Applies serde's `rename_all` rule to a field name in snake case.
-pub(crate) fn renamed(field: &str, rule: Option<&str>) -> String {
+pub(crate) fn apply_rename_rule(field: &str, rule: Option<&str>) -> String {
     match rule {
         Some("PascalCase") => pascal_case(field),
         Some("camelCase") => {

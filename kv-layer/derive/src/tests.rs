@@ -3,7 +3,7 @@
 use syn::{DeriveInput, Error};
 
 use crate::expand::{expand, snake_case};
-use crate::serde::renamed;
+use crate::serde::apply_rename_rule;
 
 /// Returns the source text that the error points to, and its message.
 fn error(source: &str) -> (String, String) {
@@ -188,9 +188,9 @@ fn rename_all_matches_serde() {
         (Some("kebab-case"), "post-code"),
         (Some("SCREAMING-KEBAB-CASE"), "POST-CODE"),
     ] {
-        assert_eq!(renamed("post_code", rule), name, "{rule:?}");
+        assert_eq!(apply_rename_rule("post_code", rule), name, "{rule:?}");
     }
-    assert_eq!(renamed("_id", Some("camelCase")), "id");
+    assert_eq!(apply_rename_rule("_id", Some("camelCase")), "id");
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(crate) const HEADERS: &str = "_headers";
 pub(crate) const TOMBSTONE: &str = "_tombstone";
 
 /// Maximum number of field columns.
-pub(crate) const MAX: usize = 1000;
+pub(crate) const MAX_FIELD_COLUMNS: usize = 1000;
 const MAX_NAME_BYTES: usize = 256;
 
 /// Whether a name is reserved in the export of a table.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::{fmt, io};
 
 /// How error messages refer to the imported file.
-pub(crate) const SOURCE: &str = "the file";
+pub(crate) const INPUT_DESCRIPTION: &str = "the file";
 /// Maximum length of user-supplied text that is quoted in a message.
 const MAX_QUOTED_CHARS: usize = 40;
 
@@ -70,9 +70,9 @@ pub fn quoted(text: impl AsRef<[u8]>) -> String {
 
 /// Formats the first 20 names as a list for a message.
 pub fn listed(names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
-    const MAX: usize = 20;
+    const MAX_LISTED_ITEMS: usize = 20;
     let mut names = names.into_iter();
-    let mut shown: Vec<_> = names.by_ref().take(MAX).map(quoted).collect();
+    let mut shown: Vec<_> = names.by_ref().take(MAX_LISTED_ITEMS).map(quoted).collect();
     shown.extend(names.next().map(|_| "…".to_owned()));
     shown.join(", ")
 }

@@ -29,7 +29,7 @@ impl<'a> Field<'a> {
 
     /// Serializes `fields` as a JSON object.
     pub fn object(fields: &[Self]) -> String {
-        let mut object = json::Object::default();
+        let mut object = json::ObjectBuilder::default();
         for field in fields {
             object.push(field.name, field.value.as_bytes());
         }

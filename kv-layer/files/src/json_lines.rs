@@ -5,8 +5,8 @@ use std::io::{BufWriter, Write};
 use model::Values;
 
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
-use crate::error::SOURCE;
-use crate::json::{self, Object, push_text};
+use crate::error::INPUT_DESCRIPTION;
+use crate::json::{self, ObjectBuilder, push_text};
 use crate::split::{self, Objects};
 use crate::text_file::TextFile;
 use crate::{At, Error, Result, Rows};
@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    let (mut line, mut rest) = (Object::default(), Object::default());
+    let (mut line, mut rest) = (ObjectBuilder::default(), ObjectBuilder::default());
     rows.retain(|row| {
         line.clear();
         push_bytes(&mut line, [KEY, KEY_BASE64], row.key);
@@ -25,7 +25,7 @@ pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<
             Values::Json => {}
         }
         if let Some(end) = row.expires {
-            write!(line.field(EXPIRES), "{end}")?;
+            write!(line.begin_field(EXPIRES), "{end}")?;
         }
         write_line(line.close(), &mut out)?;
         Ok(true)
@@ -52,15 +52,15 @@ fn write_line(text: &mut [u8], out: &mut impl Write) -> Result<()> {
     Ok(out.write_all(b"\n")?)
 }
 
-fn push_bytes(line: &mut Object, [as_text, as_base64]: [&str; 2], bytes: &[u8]) {
+fn push_bytes(line: &mut ObjectBuilder, [as_text, as_base64]: [&str; 2], bytes: &[u8]) {
     match str::from_utf8(bytes) {
-        Ok(text) if !text.is_empty() => push_text(text, line.field(as_text)),
-        _ => push_text(&columns::to_base64(bytes), line.field(as_base64)),
+        Ok(text) if !text.is_empty() => push_text(text, line.begin_field(as_text)),
+        _ => push_text(&columns::to_base64(bytes), line.begin_field(as_base64)),
     }
 }
 
 /// Returns `None` if the value is not a JSON object.
-fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()> {
+fn push_fields(line: &mut ObjectBuilder, rest: &mut ObjectBuilder, object: &[u8]) -> Option<()> {
     json::is_utf_8(object).then_some(())?;
     let mut is_usual = true;
     json::each_field(object, |name, _| {
@@ -78,15 +78,15 @@ fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()
         }
     })?;
     if !rest.is_empty() {
-        line.field(REST).extend_from_slice(rest.close());
+        line.begin_field(REST).extend_from_slice(rest.close());
     }
     Some(())
 }
 
 /// Calls `visit` for each top-level object, regardless of line breaks. The objects are not validated.
 pub(crate) fn read(file: &TextFile<'_>, mut visit: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
-    let mut objects = Objects::new(SOURCE);
-    split::for_each_chunk(file.text()?, |chunk| {
+    let mut objects = Objects::new(INPUT_DESCRIPTION);
+    split::for_each_chunk(file.reader_from_start()?, |chunk| {
         let whole = objects.push(chunk).map_err(Error::File)?;
         whole
             .iter()

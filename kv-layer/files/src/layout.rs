@@ -12,7 +12,7 @@ pub(crate) const VALUE_SETTING: &str = "kv.value";
 /// Kafka's default for `max.message.bytes`.
 const DEFAULT_MAX_BYTES: usize = (1 << 20) + 12;
 /// An integer with this many digits always fits in an `i64`.
-const SAFE_DIGITS: usize = 18;
+const MAX_SAFE_I64_DIGITS: usize = 18;
 
 /// Settings of a topic.
 pub type Settings = BTreeMap<String, String>;
@@ -26,7 +26,7 @@ pub struct Layout {
     pub values: Values,
     /// The maximum batch size (`max.message.bytes`).
     pub most_bytes: usize,
-    int_keys: IntKeys,
+    int_keys: IntKeyEncoding,
     /// Maps a key to its partition.
     pub partitioner: KeyPartitioner,
     partitions: i32,
@@ -34,7 +34,7 @@ pub struct Layout {
 
 /// Whether keys are integers, and how they are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum IntKeys {
+enum IntKeyEncoding {
     No,
     AsText,
     AsBytes,
@@ -43,24 +43,27 @@ enum IntKeys {
 impl Layout {
     /// Derives the layout from a table's settings.
     pub fn of(settings: &Settings, partitions: i32) -> Result<Self> {
-        fn setting<T: std::str::FromStr<Err: std::fmt::Display>>(settings: &Settings, name: &str) -> Result<Option<T>> {
+        fn parse_setting<T: std::str::FromStr<Err: std::fmt::Display>>(
+            settings: &Settings,
+            name: &str,
+        ) -> Result<Option<T>> {
             let value = settings.get(name).map(|value| value.trim().parse()).transpose();
             value.map_err(|problem| Error::File(format!("invalid setting {name}: {problem}")))
         }
-        let keys: KeyFormat = setting(settings, KEY_SETTING)?.unwrap_or_default();
+        let keys: KeyFormat = parse_setting(settings, KEY_SETTING)?.unwrap_or_default();
         Ok(Layout {
             int_keys: match keys.to_string().as_str() {
-                "int" => IntKeys::AsText,
-                "integer" | "long" => IntKeys::AsBytes,
-                _ => IntKeys::No,
+                "int" => IntKeyEncoding::AsText,
+                "integer" | "long" => IntKeyEncoding::AsBytes,
+                _ => IntKeyEncoding::No,
             },
             keys,
             values: match has_schemas(settings) {
                 true => Values::Bytes,
-                false => setting(settings, VALUE_SETTING)?.unwrap_or_default(),
+                false => parse_setting(settings, VALUE_SETTING)?.unwrap_or_default(),
             },
-            most_bytes: setting(settings, "max.message.bytes")?.unwrap_or(DEFAULT_MAX_BYTES),
-            partitioner: setting(settings, "kv.partitioner")?.unwrap_or_default(),
+            most_bytes: parse_setting(settings, "max.message.bytes")?.unwrap_or(DEFAULT_MAX_BYTES),
+            partitioner: parse_setting(settings, "kv.partitioner")?.unwrap_or_default(),
             partitions,
         })
     }
@@ -76,11 +79,11 @@ impl Layout {
     /// Converts a stored key to its user-visible form. Returns `None` if the key is malformed or belongs to another
     /// partition.
     pub fn shown<'k>(&self, partition: i32, stored: &'k [u8], buffer: &'k mut Vec<u8>) -> Option<&'k [u8]> {
-        let is_small_number = self.int_keys == IntKeys::AsText && is_small_number(stored);
+        let is_small_number = self.int_keys == IntKeyEncoding::AsText && is_small_number(stored);
         if self.partition(stored) != partition || !(is_small_number || self.keys.fits(stored)) {
             return None;
         }
-        if self.int_keys != IntKeys::AsBytes {
+        if self.int_keys != IntKeyEncoding::AsBytes {
             return Some(stored);
         }
         let number = match <[u8; 4]>::try_from(stored) {
@@ -98,7 +101,7 @@ impl Layout {
     }
 
     pub(crate) fn has_integer_keys(&self) -> bool {
-        self.int_keys != IntKeys::No
+        self.int_keys != IntKeyEncoding::No
     }
 }
 
@@ -111,5 +114,5 @@ pub fn has_schemas(settings: &Settings) -> bool {
 
 /// A fast path for typical `kv.key=int` keys that avoids [`KeyFormat::fits`].
 fn is_small_number(key: &[u8]) -> bool {
-    matches!(key, [b'1'..=b'9', ..]) && key.len() <= SAFE_DIGITS && key.iter().all(u8::is_ascii_digit)
+    matches!(key, [b'1'..=b'9', ..]) && key.len() <= MAX_SAFE_I64_DIGITS && key.iter().all(u8::is_ascii_digit)
 }

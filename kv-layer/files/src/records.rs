@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::Path;
 
 use crate::columns::{self, HEADERS, KEY, KEY_BASE64, OFFSET, PARTITION, TIMESTAMP, TOMBSTONE, VALUE, VALUE_BASE64};
-use crate::json::{self, Object, push_text};
+use crate::json::{self, ObjectBuilder, push_text};
 use crate::{Error, Format, Result, Row, Spool, csv, json_lines, parquet};
 
 /// The columns that every CSV and Parquet export starts with, even an empty one, as a row with their types.
@@ -30,7 +30,7 @@ pub struct TopicRecord<'a> {
 #[derive(Debug)]
 pub struct RecordSpool {
     spool: Spool,
-    object: Object,
+    object: ObjectBuilder,
     count: u64,
 }
 
@@ -39,7 +39,7 @@ impl RecordSpool {
     pub fn new(folder: &Path) -> Result<Self> {
         Ok(RecordSpool {
             spool: Spool::new(folder, 0)?,
-            object: Object::default(),
+            object: ObjectBuilder::default(),
             count: 0,
         })
     }
@@ -48,17 +48,17 @@ impl RecordSpool {
         let object = &mut self.object;
         object.clear();
         push_bytes(object, [KEY, KEY_BASE64], record.key);
-        write!(object.field(PARTITION), "{}", record.partition)?;
-        write!(object.field(OFFSET), "{}", record.offset)?;
+        write!(object.begin_field(PARTITION), "{}", record.partition)?;
+        write!(object.begin_field(OFFSET), "{}", record.offset)?;
         if record.timestamp != -1 {
-            write!(object.field(TIMESTAMP), "{}", record.timestamp)?;
+            write!(object.begin_field(TIMESTAMP), "{}", record.timestamp)?;
         }
         if !record.headers.is_empty() {
-            push_headers(object.field(HEADERS), record.headers);
+            push_headers(object.begin_field(HEADERS), record.headers);
         }
         match record.value {
             Some(value) => push_value(object, value),
-            None => object.field(TOMBSTONE).extend_from_slice(b"true"),
+            None => object.begin_field(TOMBSTONE).extend_from_slice(b"true"),
         }
         self.count += 1;
         // The spool keeps one row per key, so each record gets a unique key.
@@ -82,7 +82,7 @@ impl RecordSpool {
 }
 
 /// The fields of a JSON object become columns. Any other value is kept whole, and so is an object with a field whose name is reserved.
-fn push_value(object: &mut Object, value: &[u8]) {
+fn push_value(object: &mut ObjectBuilder, value: &[u8]) {
     let is_reserved = |name: json::Text<'_>| {
         let is_own =
             |name: &str| columns::is_own(name) || [PARTITION, OFFSET, TIMESTAMP, HEADERS, TOMBSTONE].contains(&name);
@@ -105,7 +105,7 @@ fn push_value(object: &mut Object, value: &[u8]) {
 }
 
 fn push_headers(out: &mut Vec<u8>, headers: &[(&[u8], Option<&[u8]>)]) {
-    let mut header = Object::default();
+    let mut header = ObjectBuilder::default();
     for (number, (key, value)) in headers.iter().enumerate() {
         header.clear();
         push_bytes(&mut header, ["key", "key_base64"], Some(key));
@@ -117,11 +117,11 @@ fn push_headers(out: &mut Vec<u8>, headers: &[(&[u8], Option<&[u8]>)]) {
 }
 
 /// Control characters count as binary, so that Avro values and integer keys do not alternate between the two columns.
-fn push_bytes(object: &mut Object, [as_text, as_base64]: [&str; 2], bytes: Option<&[u8]>) {
+fn push_bytes(object: &mut ObjectBuilder, [as_text, as_base64]: [&str; 2], bytes: Option<&[u8]>) {
     let Some(bytes) = bytes else { return };
     let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r".contains(byte);
     match str::from_utf8(bytes) {
-        Ok(text) if !bytes.iter().any(is_binary) => push_text(text, object.field(as_text)),
-        _ => push_text(&columns::to_base64(bytes), object.field(as_base64)),
+        Ok(text) if !bytes.iter().any(is_binary) => push_text(text, object.begin_field(as_text)),
+        _ => push_text(&columns::to_base64(bytes), object.begin_field(as_base64)),
     }
 }

@@ -11,7 +11,7 @@ use crate::scratch::{Block, Scratch};
 /// Buffered records are spilled to disk at this size, which fits in the CPU cache.
 const BLOCK_BYTES: usize = 256 << 10;
 /// The expiry value that marks a tombstone.
-const DELETED: i64 = -1;
+const TOMBSTONE_EXPIRY: i64 = -1;
 
 /// A row of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Row<'a> {
 impl Row<'_> {
     /// Whether this is a tombstone. Only a spool created with [`Spool::of_changes`] yields tombstones.
     pub fn is_deletion(&self) -> bool {
-        self.expires == Some(DELETED)
+        self.expires == Some(TOMBSTONE_EXPIRY)
     }
 }
 
@@ -97,7 +97,7 @@ impl Spool {
 
     /// Deletes the row with this key.
     pub fn delete(&mut self, key: &[u8]) -> Result<()> {
-        let (value, expires) = (&[][..], Some(DELETED));
+        let (value, expires) = (&[][..], Some(TOMBSTONE_EXPIRY));
         match self.keeps_deletions {
             true => self.push(Row { key, value, expires }),
             false => self.latest.push(key, false),

@@ -55,7 +55,7 @@ impl<'f> TextFile<'f> {
     }
 
     /// Rewinds the file and returns a decoding reader.
-    pub(crate) fn text(&self) -> io::Result<Box<dyn Read + 'f>> {
+    pub(crate) fn reader_from_start(&self) -> io::Result<Box<dyn Read + 'f>> {
         let mut file = self.file;
         file.rewind()?;
         Ok(self.decode(file))

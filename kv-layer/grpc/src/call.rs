@@ -6,13 +6,13 @@ use tonic::{Code, Status};
 
 use crate::failure::{conflict, failed, invalid, status};
 use crate::proto::{DefineRequest, GetRequest};
-use crate::reply::{Kind, Lines, Reply};
+use crate::reply::{Lines, Reply, ReplyKind};
 use crate::{MAX_BYTES, Result, commit, find, frame, write};
 
 /// The maximum size of a request without rows.
 const MAX_QUERY_BYTES: usize = 1 << 20;
 /// The maximum length of a topic name.
-const MAX_NAME: usize = 249;
+const MAX_TABLE_NAME_LEN: usize = 249;
 
 /// The service's RPC methods, documented in `kv.proto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,9 @@ impl Answer {
         let is_existing_row = error.field("error") == "exists" && error.field("index").is_empty();
         match self {
             // The row was absent when read and has been created since. That is a conflict, not a failed precondition.
-            Answer::Whole(Reply(Kind::Commit { absent })) if is_existing_row && absent.contains(error.field("key")) => {
+            Answer::Whole(Reply(ReplyKind::Commit { absent }))
+                if is_existing_row && absent.contains(error.field("key")) =>
+            {
                 conflict(error.field("key"))
             }
             _ => status(error),
@@ -78,46 +80,51 @@ impl Answer {
 /// Decodes the body of a call.
 pub fn decode(method: Method, body: Bytes) -> Result<Decoded> {
     let request = match method {
-        Method::Get => get(frame::read(body, MAX_BYTES)?),
-        Method::Count => find::with_flag(&frame::read(body, MAX_QUERY_BYTES)?, "count"),
-        Method::Explain => find::with_flag(&frame::read(body, MAX_QUERY_BYTES)?, "explain"),
-        Method::Summarize => find::summary(frame::read_search(body, MAX_QUERY_BYTES)?),
-        Method::Write => write::batch(frame::read(body, MAX_BYTES)?),
-        Method::Define => define(frame::read(body, MAX_QUERY_BYTES)?),
-        Method::Find => return find::rows(frame::read_search(body, MAX_QUERY_BYTES)?),
-        Method::Watch => return find::watch(frame::read_search(body, MAX_QUERY_BYTES)?),
+        Method::Get => decode_get(frame::read(body, MAX_BYTES)?),
+        Method::Count => find::request_with_flag(&frame::read(body, MAX_QUERY_BYTES)?, "count"),
+        Method::Explain => find::request_with_flag(&frame::read(body, MAX_QUERY_BYTES)?, "explain"),
+        Method::Summarize => find::decode_summarize(frame::read_search(body, MAX_QUERY_BYTES)?),
+        Method::Write => write::decode_write_batch(frame::read(body, MAX_BYTES)?),
+        Method::Define => decode_define(frame::read(body, MAX_QUERY_BYTES)?),
+        Method::Find => return find::decode_find(frame::read_search(body, MAX_QUERY_BYTES)?),
+        Method::Watch => return find::decode_watch(frame::read_search(body, MAX_QUERY_BYTES)?),
         Method::Commit => return commit::decode(frame::read(body, MAX_BYTES)?),
     };
-    Ok((request?, Answer::Whole(Reply(Kind::Plain))))
+    Ok((request?, Answer::Whole(Reply(ReplyKind::Plain))))
 }
 
-pub(crate) fn table(name: &str) -> Result<Table> {
+pub(crate) fn parse_table_name(name: &str) -> Result<Table> {
     match name.len() {
-        1..=MAX_NAME => Ok(Table::named(name)),
-        _ => Err(invalid(&format!("a table name must have 1 to {MAX_NAME} characters"))),
+        1..=MAX_TABLE_NAME_LEN => Ok(Table::named(name)),
+        _ => Err(invalid(&format!(
+            "a table name must have 1 to {MAX_TABLE_NAME_LEN} characters"
+        ))),
     }
 }
 
-pub(crate) fn check_rows(rows: usize) -> Result<()> {
+pub(crate) fn check_row_count(rows: usize) -> Result<()> {
     match rows > MAX_ROWS {
         true => Err(invalid(&format!("a request can have {MAX_ROWS} rows at most"))),
         false => Ok(()),
     }
 }
 
-fn get(
+fn decode_get(
     GetRequest {
         table: name,
         keys,
         written,
     }: GetRequest,
 ) -> Result<Request> {
-    check_rows(keys.len())?;
-    Ok(Request::Table(table(&name)?, Operation::Get { keys, written }))
+    check_row_count(keys.len())?;
+    Ok(Request::Table(
+        parse_table_name(&name)?,
+        Operation::Get { keys, written },
+    ))
 }
 
-fn define(request: DefineRequest) -> Result<Request> {
-    let mut table = table(&request.table)?;
+fn decode_define(request: DefineRequest) -> Result<Request> {
+    let mut table = parse_table_name(&request.table)?;
     if !request.values.is_empty() {
         table.values = request.values.parse().map_err(status)?;
     }

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use prost::Message;
 use table_api::{Key, Predicate, Read, Request, Transaction};
 
-use crate::call::{check_rows, table};
+use crate::call::{check_row_count, parse_table_name};
 use crate::failure::{conflict, invalid};
 use crate::proto::row_write::{Change, OnlyIf};
 use crate::proto::{CommitRequest, Row, RowRead, RowWrite};
-use crate::reply::{Kind, Reply};
+use crate::reply::{Reply, ReplyKind};
 use crate::{Answer, Decoded, Result, frame, write};
 
 const MAX_SEARCHES: usize = 1_000;
@@ -44,10 +44,10 @@ pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
     for row in request.reads {
         reads.add(&row.table, row.key, row.revision)?;
     }
-    let searches = request.searches.into_iter().map(|token| reads.add_token(token));
+    let searches = request.searches.into_iter().map(|token| reads.add_search_token(token));
     let searches = Some(searches.collect::<Result<_>>()?);
     let absent = reads.0.iter().filter(|(_, revision)| revision.is_empty());
-    let absent = absent.map(|((_, key), _)| text(key)).collect();
+    let absent = absent.map(|((_, key), _)| key_text(key)).collect();
     let mut writes = Vec::new();
     for mut row in request.writes {
         if matches!(row.change, Some(Change::Touch(_))) {
@@ -58,8 +58,8 @@ pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
         if let Some(revision) = reads.0.remove(&(row.table.clone(), row.key.clone())) {
             row.only_if = Some(precondition(&row, revision)?);
         }
-        let topic = table(&row.table)?.name;
-        let mut write = write::row(row)?;
+        let topic = parse_table_name(&row.table)?.name;
+        let mut write = write::decode_row_write(row)?;
         // Transactions do not accept `bytes`, so send binary values in `put`.
         (write.topic, write.put) = (Some(topic), write.put.or(write.bytes.take()));
         writes.push(write);
@@ -75,7 +75,7 @@ pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
         searches,
         writes,
     }));
-    Ok((request, Answer::Whole(Reply(Kind::Commit { absent }))))
+    Ok((request, Answer::Whole(Reply(ReplyKind::Commit { absent }))))
 }
 
 /// Revisions by table and key; empty if the row did not exist.
@@ -84,16 +84,16 @@ struct ReadSet(BTreeMap<(String, Bytes), String>);
 
 impl ReadSet {
     fn add(&mut self, name: &str, key: Bytes, revision: String) -> Result<()> {
-        match self.0.entry((table(name)?.name, key)) {
+        match self.0.entry((parse_table_name(name)?.name, key)) {
             Entry::Vacant(entry) => _ = entry.insert(revision),
             Entry::Occupied(read) if *read.get() == revision => {}
-            Entry::Occupied(read) => return Err(conflict(&text(&read.key().1))),
+            Entry::Occupied(read) => return Err(conflict(&key_text(&read.key().1))),
         }
-        check_rows(self.0.len())
+        check_row_count(self.0.len())
     }
 
     /// Adds the rows of a [`search_token`], and returns its predicate.
-    fn add_token(&mut self, token: Bytes) -> Result<Predicate> {
+    fn add_search_token(&mut self, token: Bytes) -> Result<Predicate> {
         let malformed = || invalid("each of searches must be the unchanged field search of a FindReply");
         let token: CommitRequest = frame::decode(token).map_err(|_| malformed())?;
         let texts: Vec<_> = token.searches.iter().map(|text| str::from_utf8(text)).collect();
@@ -115,11 +115,11 @@ fn precondition(write: &RowWrite, revision: String) -> Result<OnlyIf> {
         (Some(OnlyIf::Revision(required)), false) if *required == revision => Ok(OnlyIf::Revision(revision)),
         _ => Err(invalid(&format!(
             "row '{}': its only_if contradicts the revision that was read",
-            text(&write.key)
+            key_text(&write.key)
         ))),
     }
 }
 
-fn text(key: &[u8]) -> String {
+fn key_text(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }

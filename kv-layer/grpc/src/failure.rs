@@ -8,9 +8,9 @@ use tonic::{Code, Status};
 use crate::proto::Failure;
 
 /// The trailer with the details of a failure.
-pub(crate) const TRAILER: &str = "weir-failure-bin";
+pub(crate) const FAILURE_TRAILER: &str = "weir-failure-bin";
 /// The maximum size of each text in the trailers. Clients accept 8 KiB in total, and escaping can triple the message.
-const MAX_TEXT: usize = 900;
+const MAX_TRAILER_TEXT_BYTES: usize = 900;
 
 /// The status of a call that failed with this error.
 pub fn status(error: impl Into<ApiError>) -> Status {
@@ -77,20 +77,20 @@ impl From<ApiError> for Failure {
 impl From<Failure> for Status {
     fn from(mut failure: Failure) -> Self {
         let mut message = std::mem::take(&mut failure.message);
-        if message.len() > MAX_TEXT {
+        if message.len() > MAX_TRAILER_TEXT_BYTES {
             // Cut out the middle, because the end of a message says how to fix the error.
-            let begin = message.floor_char_boundary(MAX_TEXT / 2);
-            let end = message.ceil_char_boundary(message.len() - MAX_TEXT / 2);
+            let begin = message.floor_char_boundary(MAX_TRAILER_TEXT_BYTES / 2);
+            let end = message.ceil_char_boundary(message.len() - MAX_TRAILER_TEXT_BYTES / 2);
             message.replace_range(begin..end, "…");
         }
         for text in [&mut failure.key, &mut failure.index, &mut failure.field] {
             // Omit an overlong name; a truncated one could be mistaken for a different name.
-            if text.len() > MAX_TEXT {
+            if text.len() > MAX_TRAILER_TEXT_BYTES {
                 text.clear();
             }
         }
         let mut trailers = MetadataMap::new();
-        trailers.insert_bin(TRAILER, MetadataValue::from_bytes(&failure.encode_to_vec()));
+        trailers.insert_bin(FAILURE_TRAILER, MetadataValue::from_bytes(&failure.encode_to_vec()));
         Status::with_metadata(Code::from_i32(failure.code as i32), message, trailers)
     }
 }

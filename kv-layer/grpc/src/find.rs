@@ -5,23 +5,23 @@ use bytes::Bytes;
 use serde_json::json;
 use table_api::{MAX_ROWS, Operation, Page, Request, Search, Watch};
 
-use crate::call::table;
+use crate::call::parse_table_name;
 use crate::failure::{invalid, status, too_large};
 use crate::frame::Messages;
 use crate::proto::watch_request::Start;
 use crate::proto::{FindReply, FindRequest, Query, Row, SummarizeRequest, WatchRequest};
-use crate::reply::{self, Kind, Lines, Reply};
+use crate::reply::{self, Lines, Reply, ReplyKind};
 use crate::{Answer, Decoded, Result, commit};
 
 /// The maximum size of the URL with which a watch is forwarded.
 const MAX_URL_BYTES: usize = 60 << 10;
 
 /// Parses a query with further parameters. In protobuf, an empty string means "not set".
-fn search(query: &Query, extra: &[(&str, &str)]) -> Result<Search> {
+fn parse_search(query: &Query, extra: &[(&str, &str)]) -> Result<Search> {
     let common = [
         ("where", &*query.r#where),
         ("key", &query.key_fields),
-        ("scan", flag(query.scan)),
+        ("scan", flag_param(query.scan)),
     ];
     let params = common
         .into_iter()
@@ -32,21 +32,23 @@ fn search(query: &Query, extra: &[(&str, &str)]) -> Result<Search> {
     Search::parse(params.collect(), query.prefix.to_vec()).map_err(status)
 }
 
-fn request(query: &Query, extra: &[(&str, &str)]) -> Result<Request> {
-    table(&query.table)?.search(search(query, extra)?).map_err(status)
+fn build_search_request(query: &Query, extra: &[(&str, &str)]) -> Result<Request> {
+    parse_table_name(&query.table)?
+        .search(parse_search(query, extra)?)
+        .map_err(status)
 }
 
-fn flag(is_set: bool) -> &'static str {
+fn flag_param(is_set: bool) -> &'static str {
     if is_set { "true" } else { "" }
 }
 
-pub(crate) fn with_flag(query: &Query, name: &str) -> Result<Request> {
-    request(query, &[(name, "true")])
+pub(crate) fn request_with_flag(query: &Query, name: &str) -> Result<Request> {
+    build_search_request(query, &[(name, "true")])
 }
 
-pub(crate) fn summary(summarize: SummarizeRequest) -> Result<Request> {
+pub(crate) fn decode_summarize(summarize: SummarizeRequest) -> Result<Request> {
     let params = [
-        ("skip_invalid", flag(summarize.skip_invalid)),
+        ("skip_invalid", flag_param(summarize.skip_invalid)),
         ("group", &summarize.group),
         ("sum", &summarize.sum),
         ("avg", &summarize.avg),
@@ -58,10 +60,10 @@ pub(crate) fn summary(summarize: SummarizeRequest) -> Result<Request> {
             "Summarize needs fields in group, sum, avg, min or max: to count rows, use Count",
         ));
     }
-    request(&summarize.query.unwrap_or_default(), &params)
+    build_search_request(&summarize.query.unwrap_or_default(), &params)
 }
 
-pub(crate) fn watch(watch: WatchRequest) -> Result<Decoded> {
+pub(crate) fn decode_watch(watch: WatchRequest) -> Result<Decoded> {
     let query = watch.query.unwrap_or_default();
     let mut params = vec![("where", query.r#where.as_bytes()), ("prefix", &query.prefix[..])];
     params.extend(query.args.iter().map(|arg| ("arg", arg.as_bytes())));
@@ -84,15 +86,15 @@ pub(crate) fn watch(watch: WatchRequest) -> Result<Decoded> {
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value.to_vec()));
     let watch = Watch::parse(params.collect()).map_err(status)?;
-    let request = Request::Table(table(&query.table)?, Operation::Watch(Box::new(watch)));
+    let request = Request::Table(parse_table_name(&query.table)?, Operation::Watch(Box::new(watch)));
     Ok((request, Answer::Lines(Lines::new(query.table, true))))
 }
 
-pub(crate) fn rows(mut find: FindRequest) -> Result<Decoded> {
+pub(crate) fn decode_find(mut find: FindRequest) -> Result<Decoded> {
     let query = find.query.take().unwrap_or_default();
     if !find.any_order {
         let remaining = (find.limit > 0).then_some(find.limit);
-        return Pages { query, find, remaining }.next();
+        return Pages { query, find, remaining }.next_page_request();
     }
     if find.for_commit || !find.order.is_empty() || !find.after.is_empty() {
         return Err(invalid("any_order cannot be combined with order, after or for_commit"));
@@ -102,7 +104,7 @@ pub(crate) fn rows(mut find: FindRequest) -> Result<Decoded> {
     } else {
         String::new()
     };
-    let request = request(&query, &[("select", &find.select), ("all", "true"), ("limit", &limit)])?;
+    let request = build_search_request(&query, &[("select", &find.select), ("all", "true"), ("limit", &limit)])?;
     Ok((request, Answer::Lines(Lines::new(query.table, false))))
 }
 
@@ -117,7 +119,7 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    fn next(self) -> Result<Decoded> {
+    fn next_page_request(self) -> Result<Decoded> {
         let FindRequest {
             order,
             after,
@@ -131,11 +133,11 @@ impl Pages {
             ("after", after),
             ("select", select),
             ("limit", &limit),
-            ("seen", flag(*for_commit)),
+            ("seen", flag_param(*for_commit)),
         ];
         Ok((
-            request(&self.query, &params)?,
-            Answer::Whole(Reply(Kind::Page(Box::new(self)))),
+            build_search_request(&self.query, &params)?,
+            Answer::Whole(Reply(ReplyKind::Page(Box::new(self)))),
         ))
     }
 
@@ -144,17 +146,17 @@ impl Pages {
         let rows: Vec<_> = page
             .rows
             .into_iter()
-            .map(|row| reply::row(row, None, page.values))
+            .map(|row| reply::to_proto_row(row, None, page.values))
             .collect();
         self.remaining = self
             .remaining
             .map(|remaining| remaining.saturating_sub(rows.len() as u64));
         let search = page
             .seen
-            .map(|(seen, _)| self.token(&rows, page.next.as_deref(), &seen));
+            .map(|(seen, _)| self.commit_token(&rows, page.next.as_deref(), &seen));
         let mut messages = Messages::default();
         let last = FindReply {
-            rows: reply::push_all_but_last(rows, &mut messages),
+            rows: reply::push_full_messages(rows, &mut messages),
             next: page.next.clone().unwrap_or_default(),
             search: search.transpose()?.unwrap_or_default(),
         };
@@ -163,12 +165,13 @@ impl Pages {
             return Ok((messages, None));
         };
         self.find.after = after;
-        Ok((messages, Some(self.next()?)))
+        Ok((messages, Some(self.next_page_request()?)))
     }
 
     /// The token for a transaction that depends on this page.
-    fn token(&self, rows: &[Row], until: Option<&str>, seen: &[String]) -> Result<Bytes> {
-        let params = search(&self.query, &[("order", &self.find.order), ("after", &self.find.after)])?.json_fields();
+    fn commit_token(&self, rows: &[Row], until: Option<&str>, seen: &[String]) -> Result<Bytes> {
+        let params =
+            parse_search(&self.query, &[("order", &self.find.order), ("after", &self.find.after)])?.json_fields();
         let found: Vec<_> = rows.iter().map(|row| &row.revision).collect();
         let (topic, until, seen, found) = (json!(self.query.table), json!(until), json!(seen), json!(found));
         let predicate = format!("{{{params},\"topic\":{topic},\"until\":{until},\"seen\":{seen},\"found\":{found}}}");

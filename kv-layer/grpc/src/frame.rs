@@ -26,7 +26,7 @@ pub(crate) fn read<M: Message + Default>(body: Bytes, max_bytes: usize) -> Resul
 
 /// Like [`read`], but also counts the fields of the nested query against the limit.
 pub(crate) fn read_search<M: Message + Default>(body: Bytes, max_bytes: usize) -> Result<M> {
-    decode_with(unframe(body, max_bytes)?, Some(QUERY_TAG))
+    decode_with_field_limit(unframe(body, max_bytes)?, Some(QUERY_TAG))
 }
 
 fn unframe(mut body: Bytes, max_bytes: usize) -> Result<Bytes> {
@@ -49,10 +49,10 @@ fn unframe(mut body: Bytes, max_bytes: usize) -> Result<Bytes> {
 
 /// Decodes a message, rejecting it if it has too many fields.
 pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M> {
-    decode_with(body, None)
+    decode_with_field_limit(body, None)
 }
 
-fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<M> {
+fn decode_with_field_limit<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<M> {
     let malformed = |error| {
         invalid(&format!(
             "the message does not match the schema (`weir proto`): {error}"

@@ -16,19 +16,19 @@ use crate::proto::{self, FindReply, GetReply, Row, change, row::Value};
 use crate::{Decoded, Result};
 
 /// The maximum size of the rows of a GetReply, unless the first is larger. Clients accept 4 MiB by default.
-const GET_BYTES: usize = 3 << 20;
+const MAX_GET_REPLY_BYTES: usize = 3 << 20;
 /// The maximum size of the rows of a FindReply, so that it fits in one output buffer.
-const FIND_BYTES: usize = PIECE_BYTES - 1024;
+const MAX_FIND_REPLY_BYTES: usize = PIECE_BYTES - 1024;
 /// The maximum size of the tag and length before a row in a list.
 const ROW_PREFIX_BYTES: usize = 6;
 
 /// Encodes a reply that is not a stream.
 #[derive(Debug)]
-pub struct Reply(pub(crate) Kind);
+pub struct Reply(pub(crate) ReplyKind);
 
 /// What the encoder needs to know about the request.
 #[derive(Debug)]
-pub(crate) enum Kind {
+pub(crate) enum ReplyKind {
     Plain,
     Page(Box<Pages>),
     Commit {
@@ -48,8 +48,8 @@ impl Reply {
             )
         };
         let messages = match (self.0, reply) {
-            (Kind::Page(pages), Typed::Page(page)) => return pages.encode(page),
-            (_, Typed::Rows(rows, values)) => Messages::of(&get_reply(rows, values)),
+            (ReplyKind::Page(pages), Typed::Page(page)) => return pages.encode(page),
+            (_, Typed::Rows(rows, values)) => Messages::of(&build_get_reply(rows, values)),
             (_, Typed::Count(count, _)) => Messages::of(&proto::CountReply { count }),
             (_, Typed::Plan(plan, _)) => Messages::of(&proto::ExplainReply { plan }),
             (_, Typed::Summary(columns, groups)) => {
@@ -58,11 +58,11 @@ impl Reply {
                 Messages::of(&proto::SummarizeReply { columns, groups })
             }
             (_, Typed::Results(results)) => {
-                let results = results.into_iter().map(write_result).collect();
+                let results = results.into_iter().map(to_proto_write_result).collect();
                 Messages::of(&proto::WriteReply { results })
             }
             (_, Typed::Committed(revisions)) => {
-                let revisions = revisions.into_iter().map(text).collect();
+                let revisions = revisions.into_iter().map(revision_text).collect();
                 Messages::of(&proto::CommitReply { revisions })
             }
             (_, Typed::Defined(values, indexes)) => {
@@ -99,14 +99,14 @@ impl Lines {
         let result = chunk.0.into_iter().try_for_each(|item| {
             match item {
                 Item::Row(stored, values) => rows.push(streamed_row(stored, values)),
-                Item::Event(event) => messages.push(&change(event)),
+                Item::Event(event) => messages.push(&to_proto_change(event)),
                 Item::Error(error) => return Err(status(error)),
             }
             Ok(())
         });
         if !rows.is_empty() {
-            let last = push_all_but_last(rows, &mut messages);
-            messages.push(&find_reply(last));
+            let last = push_full_messages(rows, &mut messages);
+            messages.push(&build_find_reply(last));
         }
         (messages, result)
     }
@@ -129,7 +129,7 @@ impl Lines {
     }
 }
 
-pub(crate) fn row(row: KvRow, written: Option<SystemTime>, values: Values) -> Row {
+pub(crate) fn to_proto_row(row: KvRow, written: Option<SystemTime>, values: Values) -> Row {
     let ms = |time: Option<SystemTime>| {
         time.and_then(|time| time.duration_since(UNIX_EPOCH).ok())
             .unwrap_or_default()
@@ -149,7 +149,7 @@ pub(crate) fn row(row: KvRow, written: Option<SystemTime>, values: Values) -> Ro
 
 /// Replaces line breaks in JSON values with spaces, as forwarding does, so that every node returns the same bytes.
 fn streamed_row(stored: KvRow, values: Values) -> Row {
-    let mut row = row(stored, None, values);
+    let mut row = to_proto_row(stored, None, values);
     if let Some(Value::Json(json)) = &mut row.value
         && json.contains(['\n', '\r'])
     {
@@ -158,7 +158,7 @@ fn streamed_row(stored: KvRow, values: Values) -> Row {
     row
 }
 
-fn change(WatchEvent { change, place, values }: WatchEvent) -> proto::Change {
+fn to_proto_change(WatchEvent { change, place, values }: WatchEvent) -> proto::Change {
     let (kind, row) = match change {
         None => (change::Kind::Place, None),
         Some(model::Change::Restart) => (change::Kind::Restart, None),
@@ -184,14 +184,14 @@ fn change(WatchEvent { change, place, values }: WatchEvent) -> proto::Change {
     proto::Change { kind, row, place }
 }
 
-fn get_reply(found: Vec<Option<TimedRow>>, values: Values) -> GetReply {
+fn build_get_reply(found: Vec<Option<TimedRow>>, values: Values) -> GetReply {
     let (mut rows, mut bytes) = (Vec::new(), 0);
     for stored in found {
         let row = stored
-            .map(|(stored, written)| row(stored, written, values))
+            .map(|(stored, written)| to_proto_row(stored, written, values))
             .unwrap_or_default();
         bytes += ROW_PREFIX_BYTES + row.encoded_len();
-        if bytes > GET_BYTES && !rows.is_empty() {
+        if bytes > MAX_GET_REPLY_BYTES && !rows.is_empty() {
             break;
         }
         rows.push(row);
@@ -200,12 +200,12 @@ fn get_reply(found: Vec<Option<TimedRow>>, values: Values) -> GetReply {
 }
 
 /// Packs rows into FindReply messages, and returns the rows for the last message without sending them.
-pub(crate) fn push_all_but_last(all: Vec<Row>, messages: &mut Messages) -> Vec<Row> {
+pub(crate) fn push_full_messages(all: Vec<Row>, messages: &mut Messages) -> Vec<Row> {
     let (mut rows, mut taken) = (Vec::new(), 0);
     for row in all {
         let bytes = ROW_PREFIX_BYTES + row.encoded_len();
-        if taken + bytes > FIND_BYTES && !rows.is_empty() {
-            messages.push(&find_reply(std::mem::take(&mut rows)));
+        if taken + bytes > MAX_FIND_REPLY_BYTES && !rows.is_empty() {
+            messages.push(&build_find_reply(std::mem::take(&mut rows)));
             taken = 0;
         }
         taken += bytes;
@@ -214,22 +214,22 @@ pub(crate) fn push_all_but_last(all: Vec<Row>, messages: &mut Messages) -> Vec<R
     rows
 }
 
-fn find_reply(rows: Vec<Row>) -> FindReply {
+fn build_find_reply(rows: Vec<Row>) -> FindReply {
     FindReply {
         rows,
         ..FindReply::default()
     }
 }
 
-fn write_result(result: Result<table_api::Written, ApiError>) -> proto::Written {
+fn to_proto_write_result(result: Result<table_api::Written, ApiError>) -> proto::Written {
     let written = result.as_ref().copied().unwrap_or_default();
     proto::Written {
-        revision: text(written.revision),
+        revision: revision_text(written.revision),
         number: written.sum.unwrap_or_default(),
         failure: result.err().map(Into::into),
     }
 }
 
-fn text(revision: Option<Revision>) -> String {
+fn revision_text(revision: Option<Revision>) -> String {
     revision.map(|revision| revision.to_string()).unwrap_or_default()
 }

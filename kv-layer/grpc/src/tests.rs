@@ -267,7 +267,12 @@ fn trailers_stay_small() {
         json!({"error": "conflict", "message": format!("row '{key}': read it again"), "key": key, "current": "0:7"});
     let status = refused(412, told.to_string().as_bytes());
     assert!(status.message().len() < 1_000 && status.message().ends_with("read it again"));
-    let trailer = status.metadata().get_bin(failure::TRAILER).unwrap().to_bytes().unwrap();
+    let trailer = status
+        .metadata()
+        .get_bin(failure::FAILURE_TRAILER)
+        .unwrap()
+        .to_bytes()
+        .unwrap();
     let failure = Failure::decode(trailer).unwrap();
     assert_eq!(
         (status.code(), &*failure.key, &*failure.current),

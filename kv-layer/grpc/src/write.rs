@@ -7,13 +7,13 @@ use serde_json::value::RawValue;
 use table_api::{Key, Operation, Payload, Request, Write};
 
 use crate::Result;
-use crate::call::{check_rows, table};
+use crate::call::{check_row_count, parse_table_name};
 use crate::failure::invalid;
 use crate::proto::row_write::{Change, End, OnlyIf};
 use crate::proto::{RowWrite, WriteRequest};
 
-pub(crate) fn batch(request: WriteRequest) -> Result<Request> {
-    check_rows(request.writes.len())?;
+pub(crate) fn decode_write_batch(request: WriteRequest) -> Result<Request> {
+    check_row_count(request.writes.len())?;
     if request
         .writes
         .iter()
@@ -21,7 +21,7 @@ pub(crate) fn batch(request: WriteRequest) -> Result<Request> {
     {
         return Err(invalid("Write takes rows of one table: use Commit for several"));
     }
-    let mut table = table(&request.table)?;
+    let mut table = parse_table_name(&request.table)?;
     // If the request creates the table, its first value determines the format.
     let values = request.writes.iter().find_map(|write| match write.change {
         Some(Change::PutJson(_)) => Some(Values::Json),
@@ -29,11 +29,15 @@ pub(crate) fn batch(request: WriteRequest) -> Result<Request> {
         _ => None,
     });
     table.values = values.unwrap_or_default();
-    let writes = request.writes.into_iter().map(row).collect::<Result<_>>()?;
+    let writes = request
+        .writes
+        .into_iter()
+        .map(decode_row_write)
+        .collect::<Result<_>>()?;
     Ok(Request::Table(table, Operation::Batch(Arc::new(writes))))
 }
 
-pub(crate) fn row(row: RowWrite) -> Result<Write> {
+pub(crate) fn decode_row_write(row: RowWrite) -> Result<Write> {
     let wrong = |problem: &str| invalid(&format!("row '{}': {problem}", String::from_utf8_lossy(&row.key)));
     // The text is kept as written, with its field order and all digits.
     let object = |field: &str, text: String| match RawValue::from_string(text) {

@@ -94,9 +94,9 @@ impl Appender {
             let earliest = Checkpoint {
                 topic: topic.name.clone(),
                 topic_id: topic.log_id(),
-                offsets: offsets(&self.cluster, &topic, OffsetSpec::Earliest).await?,
+                offsets: list_offsets(&self.cluster, &topic, OffsetSpec::Earliest).await?,
             };
-            let ends = offsets(&self.cluster, &topic, OffsetSpec::Latest).await?;
+            let ends = list_offsets(&self.cluster, &topic, OffsetSpec::Latest).await?;
             self.decoder.mark_stale();
             let mut stored = table.checkpoint()?;
             if let Some(stored) = stored.as_mut().filter(|stored| topic.has_log_id(&stored.topic_id)) {
@@ -111,9 +111,9 @@ impl Appender {
                 stored.topic_id.clone_from(&earliest.topic_id);
             }
             let start = stored.as_ref().unwrap_or(&earliest);
-            let (offsets, gaps) = start.resume(&earliest, &ends, self.options.accepts_gaps)?;
-            table.schema()?.declare(&self.options.columns)?;
-            self.publish(&table).await?;
+            let (offsets, gaps) = start.resume_offsets(&earliest, &ends, self.options.accepts_gaps)?;
+            table.schema()?.add_declared_columns(&self.options.columns)?;
+            self.publish_version(&table).await?;
             let goal = goal.get_or_insert_with(|| ends.clone());
             let is_caught_up = offsets.iter().zip(goal.iter()).all(|(next, end)| next >= end);
             if is_caught_up && stored.is_some() && gaps.is_empty() {
@@ -185,8 +185,8 @@ impl Appender {
         }
         let mut schema = table.schema()?;
         let known = schema.last_id;
-        schema.declare(&self.options.columns)?;
-        schema.infer(rows.iter().filter_map(Row::object));
+        schema.add_declared_columns(&self.options.columns)?;
+        schema.infer(rows.iter().filter_map(Row::json_fields));
         let file = rows::write(&schema, &rows)?;
         drop(rows);
         let appended = Appended {
@@ -194,7 +194,7 @@ impl Appender {
             records: file.records,
             misfits: file.rows_with_rest,
             opaque: file.opaque_rows,
-            columns: schema.added_since(known),
+            columns: schema.columns_added_since(known),
         };
         let commit = Commit {
             schema: &schema,
@@ -205,15 +205,15 @@ impl Appender {
         let is_newest = table.commit(&commit).await?;
         if is_newest {
             report(Event::Appended(appended));
-            self.publish(table).await?;
+            self.publish_version(table).await?;
             table.clean_up().await?;
         }
         Ok(is_newest)
     }
 
     /// Points the version hint and the catalog at the current version.
-    async fn publish(&self, table: &Table) -> Result<()> {
-        table.update_hint().await?;
+    async fn publish_version(&self, table: &Table) -> Result<()> {
+        table.update_version_hint().await?;
         match &self.options.catalog {
             Some(catalog) => catalog.sync(table).await,
             None => Ok(()),
@@ -229,7 +229,7 @@ pub(crate) fn consume(cluster: &Arc<Cluster>, topic: &str, starts: &[i64], ends:
 }
 
 /// The log start offset or the last stable offset of each partition.
-pub(crate) async fn offsets(
+pub(crate) async fn list_offsets(
     cluster: &Cluster,
     topic: &Topic,
     spec: OffsetSpec,

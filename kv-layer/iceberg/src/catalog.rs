@@ -20,7 +20,7 @@ const MAX_ATTEMPTS: usize = 10;
 /// Limits on the size of a response, and on the length of an error message quoted from it.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 const MAX_ERROR_CHARS: usize = 500;
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+const URL_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// A client for one table in a REST catalog.
 #[derive(Debug, Clone)]
@@ -60,9 +60,9 @@ impl Catalog {
 
     /// Updates the catalog to at least the table's version, registering the table if needed.
     pub(crate) async fn sync(&self, table: &Table) -> Result<()> {
-        let namespaces = self.namespaces().await?;
-        let namespace = format!("{namespaces}/{}", escaped(&self.namespace.join("\u{1f}")));
-        let path = format!("{namespace}/tables/{}", escaped(&self.name));
+        let namespaces = self.namespaces_path().await?;
+        let namespace = format!("{namespaces}/{}", url_encode(&self.namespace.join("\u{1f}")));
+        let path = format!("{namespace}/tables/{}", url_encode(&self.name));
         for _ in 0..MAX_ATTEMPTS {
             let found = self.send(&path, None, &[StatusCode::NOT_FOUND]).await?;
             let (path, change) = match found {
@@ -88,11 +88,11 @@ impl Catalog {
     }
 
     /// Returns the path of the namespaces endpoint, with the prefix from the catalog's config.
-    async fn namespaces(&self) -> Result<String> {
+    async fn namespaces_path(&self) -> Result<String> {
         let query = self
             .warehouse
             .as_deref()
-            .map(|it| format!("?warehouse={}", escaped(it)));
+            .map(|it| format!("?warehouse={}", url_encode(it)));
         let config = self
             .send(&format!("config{}", query.unwrap_or_default()), None, &[])
             .await?;
@@ -145,8 +145,8 @@ impl Catalog {
     }
 }
 
-fn escaped(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
+fn url_encode(text: &str) -> String {
+    utf8_percent_encode(text, URL_ENCODE_SET).to_string()
 }
 
 fn root_cause(problem: &(dyn std::error::Error + 'static)) -> String {

@@ -40,7 +40,7 @@ impl Checkpoint {
 
     /// Returns the offsets to resume from, given the log's start and end offsets, and a description of each range that
     /// was deleted before it was exported. Such gaps are an error unless `accepts_gaps` is set.
-    pub(crate) fn resume(
+    pub(crate) fn resume_offsets(
         &self,
         earliest: &Checkpoint,
         ends: &[i64],
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn resume_rejects_truncated_log_and_unaccepted_gaps() {
-        let resume = |begins: &[i64], ends: &[i64], accepts| at(&[5]).resume(&at(begins), ends, accepts);
+        let resume = |begins: &[i64], ends: &[i64], accepts| at(&[5]).resume_offsets(&at(begins), ends, accepts);
         assert_eq!(resume(&[5, 0], &[5, 3], false).unwrap(), (vec![5, 0], vec![]));
         let refusal = |begins, ends| resume(begins, ends, false).unwrap_err().to_string();
         assert!(refusal(&[6], &[9]).starts_with("offsets 5 to 5 of t-0 were deleted from the log"));

@@ -7,7 +7,7 @@ use client::admin::OffsetSpec;
 use client::{ClientError, Cluster, ErrorCode};
 use schemas::registry::{self, SchemaCache, State, ValueError};
 
-use crate::append::{consume, offsets};
+use crate::append::{consume, list_offsets};
 use crate::{Error, Result};
 
 const SCHEMAS_TOPIC: &str = "_schemas";
@@ -71,8 +71,8 @@ async fn load_registry(cluster: &Arc<Cluster>) -> std::result::Result<State, Cli
         Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(state),
         topic => topic?,
     };
-    let begins = offsets(cluster, &topic, OffsetSpec::Earliest).await?;
-    let ends = offsets(cluster, &topic, OffsetSpec::Latest).await?;
+    let begins = list_offsets(cluster, &topic, OffsetSpec::Earliest).await?;
+    let ends = list_offsets(cluster, &topic, OffsetSpec::Latest).await?;
     let mut consumer = consume(cluster, SCHEMAS_TOPIC, &begins, &ends);
     while let Some(chunk) = consumer.next().await? {
         for (record, _) in &chunk.decoded.records {

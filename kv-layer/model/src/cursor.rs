@@ -34,7 +34,7 @@ impl Cursor {
     }
 
     /// Creates a cursor for a full-text search. `numbers` is its ranking state.
-    pub(crate) fn ranked(numbers: impl Iterator<Item = u64>, key: &[u8]) -> Self {
+    pub(crate) fn for_ranked_search(numbers: impl Iterator<Item = u64>, key: &[u8]) -> Self {
         Cursor {
             order: RELEVANCE_ORDER.to_owned(),
             values: numbers.map(|number| Found::Number(number.into())).collect(),
@@ -42,7 +42,7 @@ impl Cursor {
         }
     }
 
-    /// The numbers passed to [`Cursor::ranked`], or `None` for any other cursor.
+    /// The numbers passed to [`Cursor::for_ranked_search`], or `None` for any other cursor.
     pub(crate) fn ranking_state(&self) -> Option<Vec<u64>> {
         let numbers = self.values.iter().map(|value| value.to_json().as_u64());
         numbers.collect::<Option<_>>().filter(|_| self.order == RELEVANCE_ORDER)

@@ -25,30 +25,30 @@ use crate::{ExtendedTest, Found, Test, Value};
 pub const TEXT_SORTED: usize = 256;
 /// Length of the prefix on which a sort key and an index always agree, given that sort keys are truncated at a
 /// character boundary.
-pub(crate) const SAFE_PREFIX_LEN: usize = TEXT_SORTED - 6;
+pub(crate) const COMPARABLE_PREFIX_LEN: usize = TEXT_SORTED - 6;
 
 /// Length of the prefix by which the key index sorts a key. Equals the maximum key size for Weir's own writers.
 pub const KEY_SORTED: usize = 16 << 10;
 
-const NULL: u8 = 0x10;
-const FALSE: u8 = 0x20;
-const TRUE: u8 = 0x21;
-const NUMBER: u8 = 0x30;
-const TEXT: u8 = 0x40;
-const OTHER: u8 = 0x50;
+const TAG_NULL: u8 = 0x10;
+const TAG_FALSE: u8 = 0x20;
+const TAG_TRUE: u8 = 0x21;
+const TAG_NUMBER: u8 = 0x30;
+const TAG_TEXT: u8 = 0x40;
+const TAG_OTHER: u8 = 0x50;
 
 /// Appends the encoding of one value. An array is encoded like an object; use [`entries`] to encode its elements.
 pub fn append(value: &Found<'_>, bytes: &mut Vec<u8>) {
     match value {
-        Found::Null => bytes.push(NULL),
-        Found::Bool(false) => bytes.push(FALSE),
-        Found::Bool(true) => bytes.push(TRUE),
+        Found::Null => bytes.push(TAG_NULL),
+        Found::Bool(false) => bytes.push(TAG_FALSE),
+        Found::Bool(true) => bytes.push(TAG_TRUE),
         Found::Number(number) => {
-            bytes.push(NUMBER);
+            bytes.push(TAG_NUMBER);
             number.encode(bytes);
         }
         Found::Text(text) => append_text(text.as_bytes(), TEXT_SORTED, bytes),
-        Found::List(_) | Found::Other => bytes.push(OTHER),
+        Found::List(_) | Found::Other => bytes.push(TAG_OTHER),
     }
 }
 
@@ -62,8 +62,8 @@ pub fn key(key: &[u8]) -> Vec<u8> {
 
 /// Appends the first `sorted` bytes of a string and a terminator, which includes a hash if the string is longer.
 fn append_text(text: &[u8], sorted: usize, bytes: &mut Vec<u8>) {
-    bytes.push(TEXT);
-    escape(&text[..text.len().min(sorted)], bytes);
+    bytes.push(TAG_TEXT);
+    escape_zero_bytes(&text[..text.len().min(sorted)], bytes);
     if text.len() <= sorted {
         bytes.extend_from_slice(&[0, 1]);
     } else {
@@ -82,8 +82,8 @@ pub fn compare_keys(one: &[u8], other: &[u8]) -> Ordering {
 
 /// The range of the key index that holds the keys with `prefix`, starting after the key `after`.
 pub fn keys(prefix: &[u8], after: Option<&[u8]>) -> Range<Vec<u8>> {
-    let mut begin = vec![TEXT];
-    escape(&prefix[..prefix.len().min(KEY_SORTED)], &mut begin);
+    let mut begin = vec![TAG_TEXT];
+    escape_zero_bytes(&prefix[..prefix.len().min(KEY_SORTED)], &mut begin);
     let all = beginning_with(begin);
     let from = after.map_or_else(Vec::new, |after| prefix_end(key(after)));
     all.start.max(from)..all.end
@@ -124,7 +124,7 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
             values.dedup();
             values.into_iter().map(beginning_with).collect()
         }
-        Test::IsNull => vec![beginning_with(vec![NULL])],
+        Test::IsNull => vec![beginning_with(vec![TAG_NULL])],
         Test::StartsWith(prefix) => prefix_ranges(prefix),
         Test::Contains(_) | Test::Matches(_) => match test.extended() {
             None => prefix_ranges(""),
@@ -157,9 +157,9 @@ fn encode_value(value: &Value) -> Vec<u8> {
 fn comparison_ranges(value: &Value, less: bool, inclusive: bool) -> Vec<Range<Vec<u8>>> {
     let (first, last) = match value {
         Value::Null => return Vec::new(),
-        Value::Bool(_) => (FALSE, TRUE),
-        Value::Number(_) => (NUMBER, NUMBER),
-        Value::Text(_) => (TEXT, TEXT),
+        Value::Bool(_) => (TAG_FALSE, TAG_TRUE),
+        Value::Number(_) => (TAG_NUMBER, TAG_NUMBER),
+        Value::Text(_) => (TAG_TEXT, TAG_TEXT),
     };
     let (same, inclusive) = match value {
         // Long strings with the same prefix are ordered by hash, so they can be on either side.
@@ -185,8 +185,8 @@ pub fn from_value(range: &Range<Vec<u8>>, prefix: &[u8], value: &Found<'_>, desc
     let mut bytes = prefix.to_vec();
     match value {
         // The sort key may be truncated earlier than the index entry.
-        Found::Text(text) if text.len() > SAFE_PREFIX_LEN => {
-            append_text_prefix(&text.as_bytes()[..SAFE_PREFIX_LEN], &mut bytes)
+        Found::Text(text) if text.len() > COMPARABLE_PREFIX_LEN => {
+            append_text_prefix(&text.as_bytes()[..COMPARABLE_PREFIX_LEN], &mut bytes)
         }
         other => append(other, &mut bytes),
     }
@@ -198,12 +198,12 @@ pub fn from_value(range: &Range<Vec<u8>>, prefix: &[u8], value: &Found<'_>, desc
 }
 
 fn append_text_prefix(text: &[u8], bytes: &mut Vec<u8>) {
-    bytes.push(TEXT);
-    escape(&text[..text.len().min(TEXT_SORTED)], bytes);
+    bytes.push(TAG_TEXT);
+    escape_zero_bytes(&text[..text.len().min(TEXT_SORTED)], bytes);
 }
 
 /// Escapes `00` as `00 FF`, so that `00` followed by a smaller byte can serve as a terminator.
-pub(crate) fn escape(text: &[u8], bytes: &mut Vec<u8>) {
+pub(crate) fn escape_zero_bytes(text: &[u8], bytes: &mut Vec<u8>) {
     for byte in text {
         bytes.push(*byte);
         if *byte == 0 {

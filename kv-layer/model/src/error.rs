@@ -90,7 +90,7 @@ impl Error {
     }
 
     /// Wraps this error in an [`Error::Decode`] for the row with `key`.
-    pub(crate) fn in_row(self, key: &[u8]) -> Self {
+    pub(crate) fn into_decode_error(self, key: &[u8]) -> Self {
         let (key, reason) = (String::from_utf8_lossy(key).into_owned(), self.to_string());
         Error::Decode { key, reason }
     }

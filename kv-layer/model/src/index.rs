@@ -8,7 +8,7 @@ use crate::condition::Lexer;
 use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// A row whose arrays would produce more entries is instead checked by every lookup.
-const MAX_ENTRIES: usize = 1_000;
+const MAX_ENTRIES_PER_ROW: usize = 1_000;
 
 const MAX_ENTRY_BYTES: usize = 32 << 10;
 
@@ -87,7 +87,7 @@ impl Index {
         let mut list = Vec::new();
         while !lexer.at_end() {
             list.push(Self::parse_next(&mut lexer)?);
-            lexer.symbol(",");
+            lexer.consume_symbol(",");
         }
         Ok(list)
     }
@@ -99,20 +99,20 @@ impl Index {
     }
 
     fn parse_next(lexer: &mut Lexer<'_>) -> Result<Self> {
-        let mut fields = vec![lexer.field_with_lists()?];
-        while lexer.symbol("+") {
-            fields.push(lexer.field_with_lists()?);
+        let mut fields = vec![lexer.parse_field_with_lists()?];
+        while lexer.consume_symbol("+") {
+            fields.push(lexer.parse_field_with_lists()?);
         }
-        let is_unique = lexer.symbol(":");
-        if is_unique && lexer.keyword("text") {
+        let is_unique = lexer.consume_symbol(":");
+        if is_unique && lexer.consume_keyword("text") {
             let several =
                 |_| Error::invalid("a text index covers one field: define one per field, as in title:text body:text");
             return <[_; 1]>::try_from(fields)
                 .map(|[field]| Index::of_words(field))
                 .map_err(several);
         }
-        if is_unique && !lexer.keyword("unique") {
-            return Err(lexer.expected("'unique' or 'text'"));
+        if is_unique && !lexer.consume_keyword("unique") {
+            return Err(lexer.syntax_error("'unique' or 'text'"));
         }
         Ok(Index {
             is_unique,
@@ -270,7 +270,7 @@ impl FromStr for Index {
 fn cross_product(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u8>>> {
     let mut all = vec![Vec::new()];
     for more in fields {
-        if all.len() * more.len() > MAX_ENTRIES {
+        if all.len() * more.len() > MAX_ENTRIES_PER_ROW {
             return None;
         }
         if all.iter().chain(&more).map(Vec::len).max() > Some(MAX_ENTRY_BYTES / 2) {

@@ -63,7 +63,7 @@ impl KeyFields {
         match texts {
             [] => None,
             [one] => Some(one.as_bytes().to_vec()),
-            several => string_format(several.len()).ok()?.join(several).ok(),
+            several => string_key_format(several.len()).ok()?.join(several).ok(),
         }
     }
 
@@ -87,7 +87,7 @@ impl KeyFields {
 
     /// Decodes a key into a JSON object of its fields.
     fn decode_key(&self, key: &[u8]) -> Result<Map<String, Json>> {
-        let texts = string_format(self.paths.len())?.split(key)?;
+        let texts = string_key_format(self.paths.len())?.split(key)?;
         let fields = self.paths.iter().zip(&self.are_text).zip(texts);
         let field = |((path, is_text), text): ((&FieldPath, &bool), String)| {
             let json = serde_json::from_str(&text).ok();
@@ -129,7 +129,7 @@ fn parse_field(text: &str, is_text: bool) -> Found<'_> {
 }
 
 /// A key format that consists of `fields` strings.
-fn string_format(fields: usize) -> Result<KeyFormat> {
+fn string_key_format(fields: usize) -> Result<KeyFormat> {
     vec!["string"; fields].join("/").parse()
 }
 
@@ -150,13 +150,13 @@ impl FromStr for KeyFields {
         let mut lexer = Lexer::new(text, "list of key fields")?;
         let mut fields = KeyFields::default();
         loop {
-            let field = lexer.field()?;
+            let field = lexer.parse_field()?;
             if field.names().len() > 1 {
                 bail!("{field} is a nested field, and cannot be part of the key");
             }
             fields.paths.push(field);
-            fields.are_text.push(!lexer.keyword("json"));
-            if !lexer.symbol(",") {
+            fields.are_text.push(!lexer.consume_keyword("json"));
+            if !lexer.consume_symbol(",") {
                 lexer.expect_end("'json', ',' or the end")?;
                 return Ok(fields);
             }
@@ -198,7 +198,7 @@ impl Shape for AsStored {
         if self.fields.paths.is_empty() {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        let decode_error = |error: Error| error.in_row(key);
+        let decode_error = |error: Error| error.into_decode_error(key);
         let found = self.picker.pick(value).map_err(decode_error)?;
         if self.fields.agree(key, &found) {
             return Ok(Some(Cow::Borrowed(value)));

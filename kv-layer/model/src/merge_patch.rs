@@ -31,7 +31,7 @@ pub fn with_unknown(
     stored: &[u8],
     decodes: impl Fn(&[u8]) -> bool,
 ) -> Result<Option<Vec<u8>>> {
-    let Some(whole) = with_all_unknown(new, known, stored)? else {
+    let Some(whole) = with_all_unknown_fields(new, known, stored)? else {
         return Ok(None);
     };
     if decodes(&whole) {
@@ -46,7 +46,7 @@ pub fn with_unknown(
         let mut one = Object::default();
         one.set(name, Some(value));
         if let Some(with_one) =
-            with_all_unknown(&kept, known, one.into_json().as_bytes())?.filter(|with_one| decodes(with_one))
+            with_all_unknown_fields(&kept, known, one.into_json().as_bytes())?.filter(|with_one| decodes(with_one))
         {
             (kept, changed) = (with_one, true);
         }
@@ -54,13 +54,13 @@ pub fn with_unknown(
     Ok(changed.then_some(kept))
 }
 
-fn with_all_unknown(new: &[u8], known: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>> {
+fn with_all_unknown_fields(new: &[u8], known: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>> {
     let (new, known) = (Object::parse("the row", new)?, Object::parse("the row", known)?);
-    Ok(add_unknown(new, &known, Object::parse("the stored row", stored)?, MAX_DEPTH).map(String::into_bytes))
+    Ok(add_unknown_fields(new, &known, Object::parse("the stored row", stored)?, MAX_DEPTH).map(String::into_bytes))
 }
 
 /// Returns `None` if there are no unknown fields.
-fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, depth: usize) -> Option<String> {
+fn add_unknown_fields<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, depth: usize) -> Option<String> {
     let mut changed = false;
     for (name, value) in stored.into_fields() {
         let replacement = match (new.get(&name), known.get(&name)) {
@@ -70,7 +70,9 @@ fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, 
                 Some(value).filter(|value| value != of_new)
             }
             (Some(of_new), Some(of_known)) if depth > 0 => match [of_new, of_known, &*value].map(Object::from_json) {
-                [Some(new), Some(known), Some(stored)] => add_unknown(new, &known, stored, depth - 1).map(Cow::Owned),
+                [Some(new), Some(known), Some(stored)] => {
+                    add_unknown_fields(new, &known, stored, depth - 1).map(Cow::Owned)
+                }
                 _ => None,
             },
             _ => None,

@@ -26,10 +26,10 @@ impl Order {
             return Ok(orders);
         }
         loop {
-            let field = lexer.field()?;
-            let descending = lexer.keyword("desc");
+            let field = lexer.parse_field()?;
+            let descending = lexer.consume_keyword("desc");
             if !descending {
-                lexer.keyword("asc");
+                lexer.consume_keyword("asc");
             }
             if orders.iter().any(|order: &Order| order.field == field) {
                 bail!("the sort order lists {field} twice");
@@ -38,7 +38,7 @@ impl Order {
                 bail!("a sort order can have at most {MAX_FIELDS} fields");
             }
             orders.push(Order { field, descending });
-            if !lexer.symbol(",") {
+            if !lexer.consume_symbol(",") {
                 lexer.expect_end("'asc', 'desc', ',' or the end")?;
                 return Ok(orders);
             }

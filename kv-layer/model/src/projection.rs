@@ -25,18 +25,18 @@ impl Column {
         let mut lexer = Lexer::new(text, "list of fields")?;
         let mut columns = Vec::new();
         loop {
-            let field = lexer.field()?;
-            let missing = match lexer.keyword("or") {
+            let field = lexer.parse_field()?;
+            let missing = match lexer.consume_keyword("or") {
                 true => lexer
-                    .literal()?
-                    .ok_or_else(|| lexer.expected("a string in single quotes, a number, true or false"))?,
+                    .parse_literal()?
+                    .ok_or_else(|| lexer.syntax_error("a string in single quotes, a number, true or false"))?,
                 false => Value::Null,
             };
             if columns.len() == MAX_COLUMNS {
                 bail!("a field list can have at most {MAX_COLUMNS} fields");
             }
             columns.push(Column { field, missing });
-            if !lexer.symbol(",") {
+            if !lexer.consume_symbol(",") {
                 lexer.expect_end("'or', ',' or the end")?;
                 return Ok(columns);
             }

@@ -188,17 +188,17 @@ impl<S: Shape> Matcher<S> {
 
     /// Returns the row's value, prepared for [`Shape::read`], if the row matches.
     pub fn look<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
-        self.evaluate(key, value, false)
+        self.json_if_matching(key, value, false)
     }
 
     /// Like [`Matcher::look`], but faster, for a value that is known to be a valid JSON object.
     pub fn look_valid<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
-        self.evaluate(key, value, true)
+        self.json_if_matching(key, value, true)
     }
 
     #[inline]
-    fn evaluate<'v>(&self, key: &[u8], value: &'v [u8], is_valid: bool) -> Result<Option<Cow<'v, [u8]>>> {
-        let decode_error = |error: Error| error.in_row(key);
+    fn json_if_matching<'v>(&self, key: &[u8], value: &'v [u8], is_valid: bool) -> Result<Option<Cow<'v, [u8]>>> {
+        let decode_error = |error: Error| error.into_decode_error(key);
         let Some(json) = self.shape.json(key, value)? else {
             return match self.needs_fields {
                 true => Err(Error::invalid(
@@ -209,7 +209,7 @@ impl<S: Shape> Matcher<S> {
         };
         // Use the fast path only if the shape returned the validated bytes themselves.
         let holds = match is_valid && std::ptr::eq(&*json, value) {
-            true => self.filter.matches_trusted(value),
+            true => self.filter.matches_valid_json(value),
             false => self.filter.holds(&json),
         };
         Ok(holds.map_err(decode_error)?.then_some(json))

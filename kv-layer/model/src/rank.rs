@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use crate::encode::{self, SAFE_PREFIX_LEN};
+use crate::encode::{self, COMPARABLE_PREFIX_LEN};
 use crate::{Cursor, FieldPath, Find, Found, KeyFormat, Order, Picker, Relevance, Result};
 
 /// A query's compiled sort order, which computes and compares [`Rank`]s. Ties are broken by typed key order.
@@ -29,8 +29,8 @@ pub struct Rank {
 }
 
 /// The prefix of a string on which sort keys and index entries agree.
-fn safe_prefix(text: &str) -> &[u8] {
-    &text.as_bytes()[..text.len().min(SAFE_PREFIX_LEN)]
+fn comparable_prefix(text: &str) -> &[u8] {
+    &text.as_bytes()[..text.len().min(COMPARABLE_PREFIX_LEN)]
 }
 
 impl Rank {
@@ -141,7 +141,7 @@ impl Ranking {
         };
         let compared = match (first, second) {
             // Sort keys and index entries truncate long strings at slightly different lengths.
-            (Found::Text(one), Found::Text(other)) => safe_prefix(one).cmp(safe_prefix(other)),
+            (Found::Text(one), Found::Text(other)) => comparable_prefix(one).cmp(comparable_prefix(other)),
             // An array is indexed under its elements, not at its sort position.
             (Found::Other, _) => return false,
             (one, other) => one.order(other),

@@ -60,7 +60,7 @@ impl<'a> JsonRow<'a> {
 
     /// Parses one row.
     pub fn parse(text: &'a [u8]) -> Result<Self> {
-        serde_json::from_slice(text).map_err(malformed)
+        serde_json::from_slice(text).map_err(malformed_response)
     }
 
     /// The key for display: invalid UTF-8 is replaced.
@@ -90,7 +90,9 @@ impl<'a> JsonRow<'a> {
     pub fn row(&self) -> Result<KvRow> {
         let value = match self.values() {
             Values::Json => Bytes::copy_from_slice(self.value_text().as_bytes()),
-            Values::Bytes => decode(&serde_json::from_str::<String>(self.value_text()).map_err(malformed)?)?,
+            Values::Bytes => {
+                decode_base64(&serde_json::from_str::<String>(self.value_text()).map_err(malformed_response)?)?
+            }
         };
         let (key, revision) = self.key_and_revision()?;
         let expires = self.expires.map(time);
@@ -104,10 +106,10 @@ impl<'a> JsonRow<'a> {
 
     fn key_and_revision(&self) -> Result<(Bytes, Revision)> {
         let key = match &self.key_bytes {
-            Some(base64) => decode(base64)?,
+            Some(base64) => decode_base64(base64)?,
             None => Bytes::copy_from_slice(self.key.as_bytes()),
         };
-        Ok((key, self.revision.parse().map_err(malformed)?))
+        Ok((key, self.revision.parse().map_err(malformed_response)?))
     }
 }
 
@@ -129,7 +131,7 @@ impl WatchEvent {
             let mut lines = event.split(|byte| *byte == b'\n');
             lines.find_map(|line| line.strip_prefix(name)).unwrap_or_default()
         };
-        let place = str::from_utf8(field(b"id: ")).map_err(malformed)?.parse()?;
+        let place = str::from_utf8(field(b"id: ")).map_err(malformed_response)?.parse()?;
         let (change, values) = match field(b"event: ") {
             b"put" => {
                 let row = JsonRow::parse(field(b"data: "))?;
@@ -146,11 +148,14 @@ impl WatchEvent {
     }
 }
 
-fn decode(base64: &str) -> Result<Bytes> {
-    BASE64_STANDARD.decode(base64).map(Bytes::from).map_err(malformed)
+fn decode_base64(base64: &str) -> Result<Bytes> {
+    BASE64_STANDARD
+        .decode(base64)
+        .map(Bytes::from)
+        .map_err(malformed_response)
 }
 
-fn malformed(error: impl Display) -> Error {
+fn malformed_response(error: impl Display) -> Error {
     Error::Unavailable(format!("cannot parse the broker's response: {error}"))
 }
 

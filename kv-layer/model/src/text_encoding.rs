@@ -42,15 +42,15 @@ impl Beginning {
 
     /// Detects the encoding from the first bytes of a file.
     pub fn of(bytes: &[u8]) -> Self {
-        const fn is_text(byte: u8) -> bool {
+        const fn is_ascii_text(byte: u8) -> bool {
             matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~')
         }
         let (encoding, mark) = match bytes {
             [0xef, 0xbb, 0xbf, ..] => (Encoding::Plain, 3),
             [0xff, 0xfe, ..] => (Encoding::Utf16Le, 2),
             [0xfe, 0xff, ..] => (Encoding::Utf16Be, 2),
-            [one, 0, two, 0, ..] if is_text(*one) && is_text(*two) => (Encoding::Utf16Le, 0),
-            [0, one, 0, two, ..] if is_text(*one) && is_text(*two) => (Encoding::Utf16Be, 0),
+            [one, 0, two, 0, ..] if is_ascii_text(*one) && is_ascii_text(*two) => (Encoding::Utf16Le, 0),
+            [0, one, 0, two, ..] if is_ascii_text(*one) && is_ascii_text(*two) => (Encoding::Utf16Be, 0),
             _ => (Encoding::Plain, 0),
         };
         Beginning { encoding, mark }
@@ -77,7 +77,7 @@ impl Utf16Decoder {
     /// Adds input, and returns the characters that are now complete.
     pub fn decode(&mut self, bytes: &[u8]) -> String {
         self.rest.extend_from_slice(bytes);
-        let mut units = self.units(&self.rest);
+        let mut units = self.to_code_units(&self.rest);
         let mut whole = units.len() * 2;
         // Hold back a high surrogate until the low one arrives.
         if units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
@@ -96,7 +96,7 @@ impl Utf16Decoder {
         }
     }
 
-    fn units(&self, bytes: &[u8]) -> Vec<u16> {
+    fn to_code_units(&self, bytes: &[u8]) -> Vec<u16> {
         let unit = match self.encoding {
             Encoding::Utf16Be => u16::from_be_bytes,
             _ => u16::from_le_bytes,

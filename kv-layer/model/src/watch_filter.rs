@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use crate::{Change, Condition, From, Matcher, Result, Shape};
 
 /// Memory limit for tracking which keys a watcher holds.
-const MAX_BYTES: usize = 1 << 20;
+const MAX_TRACKED_KEY_BYTES: usize = 1 << 20;
 /// Memory per tracked key in addition to the key itself, in bytes.
 const KEY_OVERHEAD: usize = 48;
 
@@ -34,13 +34,13 @@ impl<S: Shape> WatchFilter<S> {
     /// filter unchanged.
     pub fn pass(&mut self, change: Change) -> Result<Option<Change>> {
         let is_match = self.is_match(&change)?;
-        Ok(self.apply(change, is_match))
+        Ok(self.filter_change(change, is_match))
     }
 
     /// Like [`WatchFilter::pass`], but treats a row that cannot be decoded as not matching, as HTTP queries do.
     pub fn pass_stored(&mut self, change: Change) -> Option<Change> {
         let is_match = self.is_match(&change).unwrap_or(false);
-        self.apply(change, is_match)
+        self.filter_change(change, is_match)
     }
 
     fn is_match(&self, change: &Change) -> Result<bool> {
@@ -50,7 +50,7 @@ impl<S: Shape> WatchFilter<S> {
         }
     }
 
-    fn apply(&mut self, change: Change, is_match: bool) -> Option<Change> {
+    fn filter_change(&mut self, change: Change, is_match: bool) -> Option<Change> {
         match change {
             Change::Put(row) if is_match => {
                 self.track(&row.key);
@@ -73,7 +73,7 @@ impl<S: Shape> WatchFilter<S> {
         if self.keys.as_mut().is_some_and(|keys| keys.insert(key.into())) {
             self.bytes += key.len() + KEY_OVERHEAD;
         }
-        if self.bytes > MAX_BYTES {
+        if self.bytes > MAX_TRACKED_KEY_BYTES {
             self.keys = None;
         }
     }
@@ -107,7 +107,7 @@ mod tests {
             let mut filter = WatchFilter::new(&"on = true".parse().unwrap(), shape, &From::Current);
             let (mut table, mut copy) = (BTreeMap::new(), BTreeMap::new());
             for (number, on) in writes {
-                let (key, revision) = (Bytes::from(vec![number; MAX_BYTES / 4]), Revision { partition: 0, offset: 0 });
+                let (key, revision) = (Bytes::from(vec![number; MAX_TRACKED_KEY_BYTES / 4]), Revision { partition: 0, offset: 0 });
                 table.insert(number, on);
                 let change = match on {
                     Some(on) => Change::Put(KvRow { key, value: format!(r#"{{"on":{on}}}"#).into(), revision, expires: None }),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::{Definition, TableSpec, Tables};
 use crate::rpc::{Request, Response};
 use crate::runtime::Task;
-use crate::table::{Catalog, Cluster, Network, Opening, Participant, not_running};
+use crate::table::{Catalog, Cluster, Network, OpeningTable, Participant, not_running_error};
 
 impl Tables {
     /// Connects to the tables of other nodes. Call it once: after the node has caught up with the metadata since its
@@ -37,12 +37,12 @@ impl Tables {
     }
 
     pub(crate) fn cluster(&self) -> Result<&Arc<Cluster>> {
-        self.cluster.get().ok_or_else(not_running)
+        self.cluster.get().ok_or_else(not_running_error)
     }
 
     /// Whether the cluster has had a transaction over several partitions.
     pub fn have_spread(&self) -> bool {
-        self.cluster.get().is_some_and(|cluster| cluster.is_in_use())
+        self.cluster.get().is_some_and(|cluster| cluster.is_two_phase_enabled())
     }
 
     /// The partition's two-phase commit participant, in a cluster. Call it before installing any other gate.
@@ -54,14 +54,14 @@ impl Tables {
 }
 
 impl Catalog for Tables {
-    fn begin_open(&self, partition: &Arc<Partition>) -> Result<Opening> {
+    fn begin_open(&self, partition: &Arc<Partition>) -> Result<OpeningTable> {
         self.check_recovered()?;
         self.open(partition, &self.node.image().clone())
     }
 
     fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>> {
         let definition = Definition::Define(TableSpec::of(Values::Bytes));
-        Box::pin(async move { self.change(TABLE_COMMITS_TOPIC, &definition).await })
+        Box::pin(async move { self.change_definition(TABLE_COMMITS_TOPIC, &definition).await })
     }
 
     fn stop_local_coordinator(&self) -> Result<()> {

@@ -25,10 +25,10 @@ impl Tables {
 
     /// Changes a topic on this node, which must be the controller. Returns `false` if an index to drop did not exist.
     pub async fn change_here(&self, topic: &str, change: &Definition) -> Result<bool> {
-        self.admin.change(&self.node, topic, change).await
+        self.admin.apply_definition(&self.node, topic, change).await
     }
 
-    pub(crate) async fn change(&self, topic: &str, change: &Definition) -> Result<bool> {
+    pub(crate) async fn change_definition(&self, topic: &str, change: &Definition) -> Result<bool> {
         match self.controller.get() {
             Some(controller) => controller.change(topic, change).await,
             None => self.change_here(topic, change).await,

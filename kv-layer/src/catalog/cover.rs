@@ -11,7 +11,7 @@ use node::metadata::features::has_level_2;
 use uuid::Uuid;
 
 use super::Tables;
-use super::routing::{is_assigned, no_replica, partition_of, replicas};
+use super::routing::{is_assigned, no_replica_message, partition_of, replicas};
 use crate::planted::PlantedBug;
 use crate::table::leader_of;
 
@@ -131,7 +131,10 @@ impl Cover {
     }
 
     /// Assigns each unread partition to one of its `candidates` (leader first). The error lists those without any.
-    fn assign(&mut self, candidates: impl Fn(i32) -> Vec<i32>) -> Result<Vec<(i32, PartitionSet)>, Vec<i32>> {
+    fn assign_unread_partitions(
+        &mut self,
+        candidates: impl Fn(i32) -> Vec<i32>,
+    ) -> Result<Vec<(i32, PartitionSet)>, Vec<i32>> {
         let (mut shares, mut unavailable) = (BTreeMap::<i32, Vec<i32>>::new(), Vec::new());
         for &partition in &self.missing {
             let ranked = candidates(partition).into_iter().filter_map(|node| {
@@ -179,7 +182,7 @@ impl Tables {
             .topic(topic)
             .filter(|it| it.partitions.len() > 1 && self.can_gather());
         known.is_some_and(|known| {
-            let can_read = self.can_read(known);
+            let can_read = self.readable_replica_filter(known);
             let has_all = |node: i32| (0..known.partitions.len() as i32).all(|partition| can_read(node, partition));
             !has_all(self.node.meta().node_id) && !replicas(known, 0).iter().copied().any(has_all)
         })
@@ -200,13 +203,14 @@ impl Tables {
     pub fn assign(&self, cover: &mut Cover) -> Result<Vec<(i32, PartitionSet)>, String> {
         let image = self.node.image();
         let known = image.topic_by_id(cover.topic_id).ok_or("the table was just deleted")?;
-        let (own, can_read) = (self.node.meta().node_id, self.can_read(known));
-        let shares = cover.assign(|partition| {
+        let (own, can_read) = (self.node.meta().node_id, self.readable_replica_filter(known));
+        let shares = cover.assign_unread_partitions(|partition| {
             let mut nodes = replicas(known, partition).to_vec();
             let leader = leader_of(&self.node, known, partition);
             // The leader of a partition that is moving may be a replica that the metadata here still lists as new.
             nodes.retain(|node| {
-                can_read(*node, partition) || (Some(*node) == leader && self.is_working(known)(*node, partition))
+                can_read(*node, partition)
+                    || (Some(*node) == leader && self.working_replica_filter(known)(*node, partition))
             });
             nodes.sort_by_key(|node| Some(*node) != leader);
             if nodes.is_empty() && is_assigned(known, own, partition) {
@@ -215,7 +219,7 @@ impl Tables {
             }
             nodes
         });
-        shares.map_err(|partitions| no_replica(&known.name, &partitions))
+        shares.map_err(|partitions| no_replica_message(&known.name, &partitions))
     }
 }
 
@@ -241,7 +245,7 @@ mod tests {
             .filter(|_| random.random_bool(0.4))
             .partition(|node| node % 2 == 0);
         while !cover.is_complete() {
-            match cover.assign(|partition| {
+            match cover.assign_unread_partitions(|partition| {
                 replicas(partition)
                     .into_iter()
                     .filter(|it| !down.contains(it))
@@ -286,7 +290,9 @@ mod tests {
     #[test]
     fn scans_are_spread_and_short_queries_ask_few_nodes() {
         let shares = |preference| {
-            let shares = Cover::new(Uuid::nil(), 0..24, preference).assign(replicas).unwrap();
+            let shares = Cover::new(Uuid::nil(), 0..24, preference)
+                .assign_unread_partitions(replicas)
+                .unwrap();
             Vec::from_iter(shares.into_iter().map(|(node, set)| (node, set.partitions.len())))
         };
         assert_eq!(shares(Preference::Even), Vec::from_iter((0..6).map(|node| (node, 4))));

@@ -16,10 +16,10 @@ use node::{Committed, Node};
 use uuid::Uuid;
 
 use crate::store::{
-    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_list_indexes, check_partitions, check_settings,
-    check_view_change, indexes_of, unavailable,
+    INDEXES_SETTING, KEY_FORMAT_SETTING, MAX_BYTES_TOGETHER, VALUE_FORMAT_SETTING, check_change, check_list_indexes,
+    check_partitions, check_settings, check_view_change, indexes_of, unavailable,
 };
-use crate::table::{DECISIONS, TEXT_ENABLED};
+use crate::table::{DECISION_LOG_PARTITION, TEXT_ENABLED};
 
 /// The settings of a new table's topic. Only sealed segments are compacted, so with Kafka's default segment size a busy
 /// counter would keep 2 GB.
@@ -67,7 +67,7 @@ pub enum Definition {
 
 const REPLICATION_FACTOR: &str = "default.replication.factor";
 /// `default.replication.factor` is not set.
-const UNSET: i16 = 0;
+const UNSET_REPLICATION_FACTOR: i16 = 0;
 
 /// Creates and alters topics by the same rules as a broker.
 pub(crate) struct TableAdmin {
@@ -86,7 +86,7 @@ impl TableAdmin {
             node_id,
             num_partitions: 1,
             default_replication_factor: match settings.origin(REPLICATION_FACTOR) {
-                Origin::Default => UNSET,
+                Origin::Default => UNSET_REPLICATION_FACTOR,
                 _ => i16::try_from(settings.int(REPLICATION_FACTOR)).unwrap_or(1),
             },
             delete_topic_enable: true,
@@ -103,7 +103,7 @@ impl TableAdmin {
     }
 
     /// Changes a topic on this node, which must be the controller. Returns `false` if an index to drop did not exist.
-    pub(crate) async fn change(&self, node: &Node, topic: &str, change: &Definition) -> Result<bool> {
+    pub(crate) async fn apply_definition(&self, node: &Node, topic: &str, change: &Definition) -> Result<bool> {
         match change {
             Definition::Define(spec) => self.define(node, topic, spec).await.map(|()| true),
             Definition::Alter(settings) => self.alter(node, topic, settings).await.map(|()| true),
@@ -118,13 +118,18 @@ impl TableAdmin {
         if is_for_cluster {
             // Delete the decision log of a former single broker. It has only one replica, and is empty by now.
             let remove = |context: &Context<'_>| {
-                let old = context.image.topic(topic).filter(|old| old.id != DECISIONS.topic_id);
+                let old = context
+                    .image
+                    .topic(topic)
+                    .filter(|old| old.id != DECISION_LOG_PARTITION.topic_id);
                 Ok(Vec::from_iter(old.map(|old| decide::delete_topic(old))))
             };
             self.propose(node, remove).await?;
         }
-        self.propose(node, |context| define_records(context, topic, spec, is_for_cluster))
-            .await
+        self.propose(node, |context| {
+            records_to_define_table(context, topic, spec, is_for_cluster)
+        })
+        .await
     }
 
     /// Changes the settings of a topic, which need not be a table.
@@ -132,7 +137,7 @@ impl TableAdmin {
         let decide = |context: &Context<'_>| {
             let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
             overrides.extend(settings.iter().cloned());
-            alter(
+            records_to_alter_settings(
                 context,
                 topic,
                 &overrides,
@@ -152,10 +157,10 @@ impl TableAdmin {
             existed = known.len() < before;
             let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
             match known.is_empty() {
-                true => overrides.remove(INDEXES),
-                false => overrides.insert(INDEXES.to_owned(), Index::text(&known)),
+                true => overrides.remove(INDEXES_SETTING),
+                false => overrides.insert(INDEXES_SETTING.to_owned(), Index::text(&known)),
             };
-            alter(context, topic, &overrides, [INDEXES].into_iter())
+            records_to_alter_settings(context, topic, &overrides, [INDEXES_SETTING].into_iter())
         };
         self.propose(node, decide).await?;
         Ok(existed)
@@ -200,7 +205,7 @@ impl TableAdmin {
     }
 
     /// The maximum record size of a topic, which need not exist yet.
-    pub(crate) fn max_bytes(&self, image: &Image, topic: &str) -> usize {
+    pub(crate) fn max_record_bytes(&self, image: &Image, topic: &str) -> usize {
         let overrides = image.overrides(ResourceType::Topic, topic);
         let config = TopicConfig::resolve(&self.settings, overrides, TopicKind::User);
         usize::try_from(config.max_message_bytes).unwrap_or_default()
@@ -208,7 +213,7 @@ impl TableAdmin {
 }
 
 /// The metadata records that define a table. `is_for_cluster` is set for the cluster's decision log.
-fn define_records(
+fn records_to_define_table(
     context: &Context<'_>,
     topic: &str,
     spec: &TableSpec,
@@ -220,15 +225,15 @@ fn define_records(
     }
     match context.image.topic(topic) {
         _ if is_internal_topic(topic) && topic != TABLE_COMMITS_TOPIC => Err(internal_topic_error(topic)),
-        None => create(context, topic, spec, is_for_cluster),
+        None => records_to_create_table(context, topic, spec, is_for_cluster),
         Some(_) if is_table(context.image, topic) && spec.is_given => Ok(Vec::new()),
-        Some(_) if is_table(context.image, topic) => add_indexes(context, topic, &spec.indexes),
+        Some(_) if is_table(context.image, topic) => records_to_add_indexes(context, topic, &spec.indexes),
         Some(_) => Err(not_a_table(topic)),
     }
 }
 
 /// The metadata records that replace a topic's settings with `overrides`. `changed` names the settings that may differ.
-fn alter<'a>(
+fn records_to_alter_settings<'a>(
     context: &Context<'_>,
     topic: &str,
     overrides: &Overrides,
@@ -242,18 +247,23 @@ fn alter<'a>(
     decide::configure(context, &mut budget, ResourceType::Topic, topic, overrides, changed)
 }
 
-fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
+fn records_to_create_table(
+    context: &Context<'_>,
+    topic: &str,
+    made: &TableSpec,
+    is_for_cluster: bool,
+) -> Result<Vec<Record>, Refusal> {
     let mut configs: Overrides = TABLE_SETTINGS
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into();
     if made.keys != KeyFormat::default() {
-        configs.insert(KEYS.to_owned(), made.keys.to_string());
+        configs.insert(KEY_FORMAT_SETTING.to_owned(), made.keys.to_string());
     }
     if made.values != Values::default() {
-        configs.insert(VALUES.to_owned(), made.values.to_string());
+        configs.insert(VALUE_FORMAT_SETTING.to_owned(), made.values.to_string());
     }
     if !made.indexes.is_empty() {
-        configs.insert(INDEXES.to_owned(), Index::text(&made.indexes));
+        configs.insert(INDEXES_SETTING.to_owned(), Index::text(&made.indexes));
     }
     if topic == TABLE_COMMITS_TOPIC {
         configs.insert("max.message.bytes".to_owned(), MAX_DECISION_BYTES.to_string());
@@ -269,7 +279,7 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
     let existing = decide::assignment::limited_partitions(context.image);
     let mut random = || {
         if is_for_cluster {
-            DECISIONS.topic_id
+            DECISION_LOG_PARTITION.topic_id
         } else {
             Uuid::new_v4()
         }
@@ -289,7 +299,7 @@ fn replication_factor(context: &Context<'_>, is_for_cluster: bool) -> i16 {
     let nodes = i16::try_from(nodes).unwrap_or(i16::MAX).max(1);
     match default_replicas(context) {
         // Tolerates the loss of any one node.
-        UNSET if nodes >= 3 => 3,
+        UNSET_REPLICATION_FACTOR if nodes >= 3 => 3,
         // All tables depend on the decision log.
         wanted if is_for_cluster && nodes >= 3 => wanted.clamp(3, nodes),
         wanted => wanted.clamp(1, nodes),
@@ -299,15 +309,17 @@ fn replication_factor(context: &Context<'_>, is_for_cluster: bool) -> i16 {
 /// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value.
 fn default_replicas(context: &Context<'_>) -> i16 {
     match context.settings.default_replication_factor {
-        UNSET if !context.image.hosts_replicas(context.settings.node_id) => {
+        UNSET_REPLICATION_FACTOR if !context.image.hosts_replicas(context.settings.node_id) => {
             let of_brokers = topic_default(context.image, REPLICATION_FACTOR);
-            of_brokers.and_then(|count| i16::try_from(count).ok()).unwrap_or(UNSET)
+            of_brokers
+                .and_then(|count| i16::try_from(count).ok())
+                .unwrap_or(UNSET_REPLICATION_FACTOR)
         }
         own => own,
     }
 }
 
-fn add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<Vec<Record>, Refusal> {
+fn records_to_add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<Vec<Record>, Refusal> {
     let mut known = indexes_of(context.image, topic);
     let missing: Vec<_> = indexes.iter().filter(|index| !known.contains(index)).cloned().collect();
     if missing.is_empty() {
@@ -315,8 +327,8 @@ fn add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<
     }
     known.extend(missing);
     let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
-    overrides.insert(INDEXES.to_owned(), Index::text(&known));
-    alter(context, topic, &overrides, [INDEXES].into_iter())
+    overrides.insert(INDEXES_SETTING.to_owned(), Index::text(&known));
+    records_to_alter_settings(context, topic, &overrides, [INDEXES_SETTING].into_iter())
 }
 
 impl ConfigRules for TableAdmin {

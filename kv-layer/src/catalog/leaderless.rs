@@ -8,7 +8,7 @@ use node::Partition;
 use tokio::sync::Notify;
 
 use super::Tables;
-use super::partitions::outage;
+use super::partitions::outage_reason;
 
 impl Tables {
     /// Starts to open a topic's tables without waiting for leaders. Returns whether this node knows the topic.
@@ -19,7 +19,7 @@ impl Tables {
         self.check_recovered()?;
         let image = self.node.image().clone();
         for partition in partitions.iter().filter(|partition| partition.has_company()) {
-            if outage(partition).is_some() {
+            if outage_reason(partition).is_some() {
                 continue;
             }
             self.open(partition, &image)?;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 
 use super::Tables;
-use super::partitions::outage;
+use super::partitions::outage_reason;
 use crate::table::{Table, load_error};
 
 /// A partition whose table failed to load the last time that it was tried. A later request for it tries again.
@@ -39,7 +39,7 @@ impl LoadFailures {
     }
 
     /// Whether the last attempt for this replica failed.
-    pub(super) fn has(&self, partition: &Arc<Partition>) -> bool {
+    pub(super) fn has_failed(&self, partition: &Arc<Partition>) -> bool {
         let failures = self.0.lock();
         let failed = failures.get(&partition.id);
         failed.is_some_and(|(replica, _)| std::ptr::eq(replica.as_ptr(), Arc::as_ptr(partition)))
@@ -52,7 +52,7 @@ impl LoadFailures {
     }
 }
 
-const APPLY: Work = Work {
+const TABLE_APPLY_WORK: Work = Work {
     kind: "table_stalled",
     symptom: "the table is not applying committed records",
     advice: "check the broker's log",
@@ -63,13 +63,13 @@ impl Tables {
     #[doc(hidden)]
     pub fn pending_work(&self) -> Vec<Pending> {
         let lagging = self
-            .open_tables()
+            .serving_tables()
             .into_iter()
-            .filter(|it| it.applied() < it.stable().offset || !it.is_open());
+            .filter(|it| it.applied_offset() < it.last_stable_position().offset || !it.is_open());
         lagging
             .map(|it| {
-                APPLY
-                    .at(it.applied())
+                TABLE_APPLY_WORK
+                    .at(it.applied_offset())
                     .of(&it.partition.topic, it.partition.id.partition)
             })
             .collect()
@@ -81,7 +81,7 @@ impl Tables {
         let closed = failures.into_iter().filter_map(|(id, (replica, reason))| {
             let now = self.node.topics().partition_by_id(id.topic_id, id.partition)?;
             let is_current = std::ptr::eq(replica.as_ptr(), Arc::as_ptr(&now)) && is_table(&image, &now.topic);
-            (is_current && outage(&now).is_none()).then(|| ClosedTable {
+            (is_current && outage_reason(&now).is_none()).then(|| ClosedTable {
                 topic: now.topic.to_string(),
                 partition: id.partition,
                 reason,

@@ -8,7 +8,7 @@ use node::metadata::image::ResourceType;
 
 use super::Tables;
 use super::unique::REOPEN_BACKOFF;
-use crate::store::{CachePriority, TTL};
+use crate::store::{CachePriority, TTL_SETTING};
 use crate::table::Table;
 
 /// The time limit for deleting one table's expired rows, so that other tables are not starved.
@@ -28,17 +28,17 @@ impl Tables {
     pub fn housekeep(&self) {
         self.memory.make_room(0, CachePriority::Required);
         self.open_ttl_tables();
-        self.count_unloaded();
-        self.run_steps(KEY_LIST_BUDGET, Table::ttl_step);
+        self.recount_unloaded_offsets();
+        self.step_tables_within_budget(KEY_LIST_BUDGET, Table::sync_write_times_step);
         self.maintain_tables();
         self.maintain_commits();
-        self.run_steps(KEY_LIST_BUDGET, |table| table.key_list_step(false));
-        self.run_steps(INDEX_SAVE_BUDGET, |table| table.save_index_step(false));
+        self.step_tables_within_budget(KEY_LIST_BUDGET, |table| table.write_key_list_step(false));
+        self.step_tables_within_budget(INDEX_SAVE_BUDGET, |table| table.save_index_step(false));
     }
 
     fn maintain_tables(&self) {
-        self.maintain_unique();
-        for table in self.open_tables() {
+        self.maintain_unique_indexes();
+        for table in self.serving_tables() {
             // Lets requests that wait for a Kafka transaction check their timeout.
             table.transactions.wake();
             table.evict_history();
@@ -52,18 +52,18 @@ impl Tables {
     /// Saves key lists and indexes to speed up the next start. Call it at shutdown, after writes have stopped.
     pub fn stop(&self) {
         let started = Instant::now();
-        self.run_steps(SHUTDOWN_KEY_LIST_BUDGET, |table| table.key_list_step(true));
-        self.run_steps(SHUTDOWN_BUDGET.saturating_sub(started.elapsed()), |table| {
+        self.step_tables_within_budget(SHUTDOWN_KEY_LIST_BUDGET, |table| table.write_key_list_step(true));
+        self.step_tables_within_budget(SHUTDOWN_BUDGET.saturating_sub(started.elapsed()), |table| {
             table.save_index_step(true)
         });
     }
 
     /// Repeats `step` on each table until it returns `false` or the time is up. Tables with unique indexes go first,
     /// because their writers wait while they load.
-    fn run_steps(&self, budget: Duration, step: impl Fn(&Table) -> bool) {
+    fn step_tables_within_budget(&self, budget: Duration, step: impl Fn(&Table) -> bool) {
         let started = Instant::now();
-        let mut tables = self.open_tables();
-        tables.sort_by_key(|table| !table.has_unique());
+        let mut tables = self.serving_tables();
+        tables.sort_by_key(|table| !table.has_unique_index());
         for table in tables {
             while step(&table) {
                 if started.elapsed() > budget {
@@ -77,7 +77,7 @@ impl Tables {
     pub(crate) fn open_ttl_tables(&self) {
         let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
         let topics = image.resources(ResourceType::Topic);
-        let topics = topics.filter(|(_, overrides)| overrides.contains_key(TTL));
+        let topics = topics.filter(|(_, overrides)| overrides.contains_key(TTL_SETTING));
         let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
         let is_due = |partition: &&Arc<Partition>| {
             partition.settings().ttl_ms.is_some()

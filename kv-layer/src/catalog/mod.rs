@@ -34,10 +34,10 @@ use uuid::Uuid;
 
 use crate::runtime::{Worker, block_on, spawn_thread};
 use crate::store::{
-    IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, checks_producers, indexes_of, load_secret,
-    uses_schema,
+    IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, indexes_of, load_secret, uses_schema,
+    validates_produced_batches,
 };
-use crate::table::{Cluster, DECISIONS, Opening, Participant, Table, TableHandle, await_metadata};
+use crate::table::{Cluster, DECISION_LOG_PARTITION, OpeningTable, Participant, Table, TableHandle, await_metadata};
 use crate::transaction::{InFlight, LocalCoordinator};
 use crate::write::LoadingGate;
 use definition::{TableAdmin, internal_topic_error, not_a_table};
@@ -48,7 +48,7 @@ pub use cover::{Cover, PartitionSet, Preference};
 pub use definition::{Definition, TableSpec, register_alone};
 pub use load_failures::ClosedTable;
 pub use open_table::Setup;
-pub(crate) use partitions::{LocalPartitions, Needed, has_leader, partitions_of};
+pub(crate) use partitions::{LocalPartitions, NeededPartitions, has_leader, partitions_of};
 pub use routing::Route;
 pub use views::{Freshness, ViewMemory, ViewProblem, ViewService};
 
@@ -93,7 +93,7 @@ impl Tables {
         // A node that ran as a single broker may still have decisions from that time.
         let own = [node.meta().node_id];
         let log = node.image().topic(TABLE_COMMITS_TOPIC).cloned();
-        let log = log.filter(|log| log.id != DECISIONS.topic_id);
+        let log = log.filter(|log| log.id != DECISION_LOG_PARTITION.topic_id);
         let is_recovering = log.is_some_and(|log| log.partitions.iter().all(|it| *it.replicas == own));
         Tables {
             admin: TableAdmin::new(node.meta().node_id, config.settings().clone()),
@@ -154,8 +154,8 @@ impl Tables {
 
     /// Returns the table of each partition, or `None` if the topic does not exist.
     pub async fn find(&self, topic: &str) -> Result<Option<Vec<Arc<Table>>>> {
-        let local = self.find_local(topic, Needed::All).await?;
-        local.map(|local| Ok(local.all()?.to_vec())).transpose()
+        let local = self.open_local_partitions(topic, NeededPartitions::All).await?;
+        local.map(|local| Ok(local.all_tables()?.to_vec())).transpose()
     }
 
     /// Creates the topic and indexes if missing, and returns its id. Waits for the builds of unique indexes.
@@ -164,11 +164,11 @@ impl Tables {
             return Err(Error::invalid(internal_topic_error(topic).message));
         }
         if !self.is_defined(topic, spec) {
-            self.change(topic, &Definition::Define(spec.clone())).await?;
+            self.change_definition(topic, &Definition::Define(spec.clone())).await?;
         }
         // Read the id first: the topic may be recreated during the wait.
-        let id = self.id_of(topic);
-        self.await_unique(topic, &spec.indexes).await;
+        let id = self.topic_id_of(topic);
+        self.await_unique_indexes(topic, &spec.indexes).await;
         Ok(id)
     }
 
@@ -180,7 +180,7 @@ impl Tables {
         !is_internal_topic(topic) && is_table(&image, topic) && has_all
     }
 
-    fn open_tables(&self) -> Vec<Arc<Table>> {
+    fn serving_tables(&self) -> Vec<Arc<Table>> {
         let opened = self.opened.read();
         let tables = opened.values().filter_map(|handle| handle.table.borrow().clone()?.ok());
         tables.filter(|table| table.serves()).collect()
@@ -196,7 +196,7 @@ impl Tables {
         indexes_of(&self.node.image(), topic)
     }
 
-    pub(crate) fn id_of(&self, topic: &str) -> Option<Uuid> {
+    pub(crate) fn topic_id_of(&self, topic: &str) -> Option<Uuid> {
         self.node.image().topic(topic).map(|topic| topic.id)
     }
 
@@ -205,27 +205,27 @@ impl Tables {
         match self.node.topics().partition(topic, 0) {
             Some(partition) => partition.settings().rules.max_message_bytes,
             // The slow path, which resolves all settings of the topic.
-            None => self.admin.max_bytes(&self.node.image(), topic),
+            None => self.admin.max_record_bytes(&self.node.image(), topic),
         }
     }
 
     /// The topic id and layout of a table, or `None` if the topic does not exist.
     pub(crate) fn layout_of(&self, topic: &str) -> Result<Option<(Uuid, Layout)>> {
         let image = self.node.image();
-        Ok(table_in(&image, topic)?.map(|known| (known.id, Layout::of(&image, topic))))
+        Ok(find_table_topic(&image, topic)?.map(|known| (known.id, Layout::of(&image, topic))))
     }
 
     /// The partitions of a table that have a replica here; `None` if there is no such topic.
     fn partitions(&self, topic: &str) -> Result<Option<Vec<Arc<Partition>>>> {
         let image = self.node.image();
-        let Some(known) = table_in(&image, topic)? else {
+        let Some(known) = find_table_topic(&image, topic)? else {
             return Ok(None);
         };
         let here = |index| self.node.topics().partition_by_id(known.id, index);
         Ok(Some((0..known.partitions.len() as i32).filter_map(here).collect()))
     }
 
-    pub(crate) fn open(&self, partition: &Arc<Partition>, image: &Image) -> Result<Opening> {
+    pub(crate) fn open(&self, partition: &Arc<Partition>, image: &Image) -> Result<OpeningTable> {
         let mut opened = self.opened.write();
         if let Some(handle) = opened.get(&partition.id)
             && Arc::ptr_eq(&handle.partition, partition)
@@ -254,7 +254,7 @@ impl Tables {
                 true => Arc::new(Memory::new(Some(usize::MAX))),
                 false => self.memory.clone(),
             },
-            is_open: self.check_recovered().is_ok() && !self.in_flight.lock().has_unwritten(partition.id),
+            is_open: self.check_recovered().is_ok() && !self.in_flight.lock().has_unwritten_rows(partition.id),
             indexes: indexes_of(image, &partition.topic),
             value_check: self.value_check.clone(),
         };
@@ -271,7 +271,7 @@ impl Tables {
         let needs_no_leader = handle.needs_no_leader.clone();
         let indexes = handle.indexes.clone();
         let (others, worker) = (Arc::downgrade(&self.opened), self.worker.clone());
-        let is_checked = checks_producers(image, &partition.topic);
+        let is_checked = validates_produced_batches(image, &partition.topic);
         // Block producers until the table can validate their batches, and also if it fails to load.
         let block_producers = {
             let (node, partition, participant) = (node.clone(), partition.clone(), participant.clone());
@@ -284,7 +284,7 @@ impl Tables {
         block_producers();
         let open = async move {
             setup.secret = *secret.get_or_init(|| load_secret(&node));
-            let opened = open(&node, &partition, setup, participant, &needs_no_leader).await;
+            let opened = open_partition_table(&node, &partition, setup, participant, &needs_no_leader).await;
             failures.record_result(&partition, &opened);
             {
                 let indexes = indexes.lock();
@@ -294,7 +294,7 @@ impl Tables {
                         table.set_siblings(others, worker);
                         table.install_gate();
                         table.reload_ttl();
-                        table.set_unique(&indexes);
+                        table.set_unique_constraints(&indexes);
                         table.declare_indexes(&indexes);
                         table.remove_undeclared_files();
                     }
@@ -303,7 +303,7 @@ impl Tables {
                 sender.send_replace(Some(opened.clone()));
             }
             if let Ok(table) = opened {
-                table.maintain_unique().await;
+                table.maintain_unique_indexes().await;
             }
         };
         let thread = match self.cluster.get() {
@@ -326,7 +326,7 @@ impl TopicObserver for Tables {
         self.block_if_recovering(partition);
         self.close_if_incomplete(partition);
         let image = self.node.image().clone();
-        if checks_producers(&image, &partition.topic) {
+        if validates_produced_batches(&image, &partition.topic) {
             // Maintenance retries after a failure.
             let _ = self.open(partition, &image);
         }
@@ -359,7 +359,7 @@ impl TopicObserver for Tables {
             let is_table = is_table(image, topic);
             if !is_table && let Some(Ok(table)) = &*handle.table.borrow() {
                 table.remove_lists();
-                table.remove_saved(&[]);
+                table.remove_index_files(&[]);
             }
             let stays = handle.keep_or_retire(is_table && Layout::of(image, topic) == handle.layout);
             if stays {
@@ -369,7 +369,7 @@ impl TopicObserver for Tables {
                 let table = handle.table.borrow().clone().and_then(Result::ok);
                 if let Some(table) = table {
                     table.reload_ttl();
-                    table.set_unique(&indexes);
+                    table.set_unique_constraints(&indexes);
                     let has_dropped = table.declare_indexes(&indexes);
                     table.sync_text_indexes(&indexes);
                     if has_dropped || !indexes.is_empty() {
@@ -380,18 +380,18 @@ impl TopicObserver for Tables {
             stays
         });
         drop(opened);
-        self.open_unique(image);
+        self.open_validating_tables(image);
         if to_build.is_empty() {
             return;
         }
         // Build new indexes in the background, before a query needs them.
         let build = move || {
             for (table, indexes) in to_build {
-                table.drop_undeclared();
-                block_on(table.maintain_unique());
+                table.drop_undeclared_indexes();
+                block_on(table.maintain_unique_indexes());
                 for index in indexes.into_iter().filter(|index| !index.is_text()) {
                     // A query that needs the index reports the error.
-                    let _ = block_on(table.build_index(&IndexKind::fields(&index)));
+                    let _ = block_on(table.build_index(&IndexKind::for_index_fields(&index)));
                 }
             }
         };
@@ -401,7 +401,7 @@ impl TopicObserver for Tables {
 }
 
 /// Looks up a topic. Fails if it exists but is not a table.
-fn table_in<'i>(image: &'i Image, topic: &str) -> Result<Option<&'i Topic>> {
+fn find_table_topic<'i>(image: &'i Image, topic: &str) -> Result<Option<&'i Topic>> {
     match image.topic(topic) {
         _ if is_internal_topic(topic) => Err(Error::invalid(internal_topic_error(topic).message)),
         None => Ok(None),
@@ -410,7 +410,7 @@ fn table_in<'i>(image: &'i Image, topic: &str) -> Result<Option<&'i Topic>> {
     }
 }
 
-async fn open(
+async fn open_partition_table(
     node: &Arc<Node>,
     partition: &Arc<Partition>,
     setup: Setup,
@@ -420,19 +420,19 @@ async fn open(
     if !leaderless::wait_until_openable(partition, needs_no_leader).await {
         return Err(match partition.out_of_service() {
             Some(reason) => Error::Unavailable(format!("{partition}: {reason}")),
-            None if partition.has_company() => crate::table::replica_removed(partition),
+            None if partition.has_company() => crate::table::replica_removed_error(partition),
             None => Error::Unavailable(format!("{partition}: the partition was removed")),
         });
     }
-    Table::open_with(node, partition, setup, participant).await
+    Table::open_with_participant(node, partition, setup, participant).await
 }
 
 impl Tables {
     /// The number of skipped keys by topic and reason, over the partitions that are open as tables on this node.
     pub fn skipped(&self) -> BTreeMap<(Arc<str>, SkipReason), u64> {
         let mut counts = BTreeMap::new();
-        for table in self.open_tables() {
-            for (reason, keys) in table.keydir.skipped() {
+        for table in self.serving_tables() {
+            for (reason, keys) in table.keydir.skipped_counts_by_reason() {
                 *counts.entry((table.partition.topic.clone(), reason)).or_default() += keys;
             }
         }

@@ -37,11 +37,11 @@ pub struct Setup {
 impl Table {
     /// Loads the table of a local replica from its key lists and its log. Blocks the caller's thread on disk reads.
     pub async fn open(node: &Arc<Node>, partition: &Arc<Partition>, setup: Setup) -> Result<Arc<Table>> {
-        Self::open_with(node, partition, setup, None).await
+        Self::open_with_participant(node, partition, setup, None).await
     }
 
     /// Like [`Table::open`], with the partition's participant in two-phase commit.
-    pub(crate) async fn open_with(
+    pub(crate) async fn open_with_participant(
         node: &Arc<Node>,
         partition: &Arc<Partition>,
         setup: Setup,
@@ -55,7 +55,7 @@ impl Table {
             files: SegmentFiles::default(),
             indexes: Indexes::default(),
             expiries: Expiries::new(node.clone()),
-            uniques: Constraints::opening(&setup.indexes),
+            uniques: Constraints::for_opening_table(&setup.indexes),
             siblings: OnceLock::new(),
             pending: Mutex::default(),
             locks: RowLocks::default(),
@@ -67,7 +67,7 @@ impl Table {
             applied: AtomicI64::new(reader.start_offset()),
             applying: Mutex::default(),
             append_cache: AppendCache::default(),
-            cache_owner: setup.memory.batches().new_owner(),
+            cache_owner: setup.memory.batch_cache().new_owner(),
             history: HistoryCache::new(&setup.memory),
             key_lists: Mutex::default(),
             cleaned: Mutex::default(),
@@ -101,7 +101,7 @@ impl Table {
         if !table.is_replicated() {
             let _gate = table.gate.lock();
             let end = table.reader.end_offset();
-            table.track_from(end);
+            table.track_pending_from(end);
             table.checked_from.store(end, Ordering::Release);
         }
         partition.set_follower(Some(link));
@@ -112,7 +112,7 @@ impl Table {
         table.init_ttl();
         table.load()?;
         table.check_memory()?;
-        table.memory().register(Arc::<Table>::downgrade(&table));
+        table.memory().register_cache_holder(Arc::<Table>::downgrade(&table));
         table.is_loaded.store(true, Ordering::Release);
         table.catch_up.ask();
         Ok(table)
@@ -132,11 +132,11 @@ impl Table {
             tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot apply the log to the table; will retry");
         }
         self.relocate_compacted();
-        self.check_elected();
+        self.prepare_if_elected();
     }
 
     /// Prepares the table for writes if this node has become the leader.
-    pub(crate) fn check_elected(self: &Arc<Self>) {
+    pub(crate) fn prepare_if_elected(self: &Arc<Self>) {
         if self.is_ready_leader() || self.partition.established_epoch().is_none() {
             return;
         }
@@ -144,11 +144,11 @@ impl Table {
             let _gate = self.gate.lock();
             self.assume_leadership().is_ok()
         };
-        if is_leader && self.has_unique() {
+        if is_leader && self.has_unique_index() {
             let table = self.clone();
-            let task = async move { table.maintain_unique().await };
+            let task = async move { table.maintain_unique_indexes().await };
             // If the thread cannot start, the next maintenance pass does the work.
-            let _ = self.spawn_long("weir-unique", Box::pin(task));
+            let _ = self.spawn_long_task("weir-unique", Box::pin(task));
         }
     }
 }

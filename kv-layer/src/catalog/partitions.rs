@@ -13,9 +13,9 @@ use node::metadata::image::Image;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::{PartitionSet, Tables, table_in};
+use super::{PartitionSet, Tables, find_table_topic};
 use crate::store::Layout;
-use crate::table::{Opening, Table, await_open};
+use crate::table::{OpeningTable, Table, await_open};
 
 /// How long a query over a whole table waits for leader elections, in milliseconds.
 const ELECTION_WAIT_MS: u64 = 5_000;
@@ -23,7 +23,7 @@ const ELECTION_POLL_MS: u64 = 50;
 
 /// The partitions that a request needs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Needed<'k> {
+pub(crate) enum NeededPartitions<'k> {
     All,
     /// All partitions with a local replica and a leader, for a request that does not name its keys.
     Available,
@@ -45,7 +45,7 @@ pub(crate) struct LocalPartitions {
 impl LocalPartitions {
     /// A table of one partition.
     #[cfg(test)]
-    pub(crate) fn of(table: &Arc<Table>) -> Arc<Self> {
+    pub(crate) fn from_single_table(table: &Arc<Table>) -> Arc<Self> {
         Arc::new(LocalPartitions {
             name: (*table.partition.topic).into(),
             layout: table.layout.clone(),
@@ -71,19 +71,19 @@ impl LocalPartitions {
     }
 
     /// The tables of all partitions, in their order.
-    pub(crate) fn all(&self) -> Result<Arc<[Arc<Table>]>> {
+    pub(crate) fn all_tables(&self) -> Result<Arc<[Arc<Table>]>> {
         self.tables.iter().cloned().collect()
     }
 
     /// The tables of a set of partitions, in their order; without a set, all.
     pub(crate) fn select(&self, set: Option<&PartitionSet>) -> Result<Arc<[Arc<Table>]>> {
-        let Some(set) = set else { return self.all() };
-        self.check(set)?;
+        let Some(set) = set else { return self.all_tables() };
+        self.check_same_topic(set)?;
         set.partitions().iter().map(|it| self.get(*it).cloned()).collect()
     }
 
     /// Fails if the set belongs to another topic with the same name, because one node has stale metadata.
-    fn check(&self, set: &PartitionSet) -> Result<()> {
+    fn check_same_topic(&self, set: &PartitionSet) -> Result<()> {
         match set.topic_id == self.topic_id && set.partitions().iter().all(|it| *it < self.layout.partitions) {
             true => Ok(()),
             false => Err(Error::Elsewhere(format!("table {} was just created again", self.name))),
@@ -91,7 +91,7 @@ impl LocalPartitions {
     }
 
     /// The tables that are open, each with its partition.
-    pub(crate) fn open(&self) -> impl Iterator<Item = (i32, &Arc<Table>)> {
+    pub(crate) fn opened_tables(&self) -> impl Iterator<Item = (i32, &Arc<Table>)> {
         let tables = (0..).zip(&self.tables);
         tables.filter_map(|(partition, table)| Some((partition, table.as_ref().ok()?)))
     }
@@ -102,21 +102,21 @@ impl LocalPartitions {
     }
 
     /// The partition of a stored key, and its table.
-    pub(crate) fn of_key(&self, stored: &[u8]) -> Result<(i32, &Arc<Table>)> {
+    pub(crate) fn table_for_key(&self, stored: &[u8]) -> Result<(i32, &Arc<Table>)> {
         let partition = self.layout.partition(stored);
         Ok((partition, self.get(partition)?))
     }
 
     /// Whether this snapshot is still valid for a request. At least one table must be checked, because a deleted topic
     /// or a new layout shows only in retired tables.
-    pub(crate) fn serves(&self, needed: Needed<'_>) -> bool {
+    pub(crate) fn can_serve(&self, needed: NeededPartitions<'_>) -> bool {
         let serves = |table: &Result<Arc<Table>>| table.as_ref().is_ok_and(|table| table.serves());
         let partitions = match needed {
             _ if self.tables.iter().all(serves) => return true,
-            Needed::All | Needed::Available => return false,
-            Needed::Key(key) => partitions_of(&self.layout, [key]),
-            Needed::Keys(keys) => partitions_of(&self.layout, keys),
-            Needed::Partitions(partitions) => partitions.to_vec(),
+            NeededPartitions::All | NeededPartitions::Available => return false,
+            NeededPartitions::Key(key) => partitions_of(&self.layout, [key]),
+            NeededPartitions::Keys(keys) => partitions_of(&self.layout, keys),
+            NeededPartitions::Partitions(partitions) => partitions.to_vec(),
         };
         !partitions.is_empty()
             && partitions
@@ -140,7 +140,7 @@ pub(crate) fn has_leader(partition: &Partition) -> bool {
 }
 
 /// The reason why a replica is out of service, if it is.
-pub(super) fn outage(partition: &Partition) -> Option<String> {
+pub(super) fn outage_reason(partition: &Partition) -> Option<String> {
     // Reads must not wait for the replica's lock, which is held during writes. A replica that fails forgets its leader.
     if partition.has_company() && partition.known_leader().is_some() {
         return None;
@@ -152,14 +152,14 @@ pub(super) fn outage(partition: &Partition) -> Option<String> {
 }
 
 /// Formats partitions for a message, such as `users-1, users-4`.
-pub(super) fn names(topic: &str, partitions: &[i32]) -> String {
-    const MAX_NAMED: usize = 12;
+pub(super) fn format_partition_names(topic: &str, partitions: &[i32]) -> String {
+    const MAX_LISTED_PARTITIONS: usize = 12;
     let named: Vec<_> = partitions
         .iter()
-        .take(MAX_NAMED)
+        .take(MAX_LISTED_PARTITIONS)
         .map(|it| format!("{topic}-{it}"))
         .collect();
-    match partitions.len().saturating_sub(MAX_NAMED) {
+    match partitions.len().saturating_sub(MAX_LISTED_PARTITIONS) {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
     }
@@ -167,13 +167,17 @@ pub(super) fn names(topic: &str, partitions: &[i32]) -> String {
 
 impl Tables {
     /// Starts to open all partitions of a table that have a replica here, and waits for the needed ones. `None` if there is no such topic.
-    pub(crate) async fn find_local(&self, topic: &str, needed: Needed<'_>) -> Result<Option<LocalPartitions>> {
-        if self.id_of(topic).is_none() && self.is_clustered() {
+    pub(crate) async fn open_local_partitions(
+        &self,
+        topic: &str,
+        needed: NeededPartitions<'_>,
+    ) -> Result<Option<LocalPartitions>> {
+        if self.topic_id_of(topic).is_none() && self.is_clustered() {
             // Another node may have just created the topic and acknowledged that to a client.
             self.know_newest().await?;
         }
         let image = self.node.image().clone();
-        let Some(topic_id) = table_in(&image, topic)?.map(|known| known.id) else {
+        let Some(topic_id) = find_table_topic(&image, topic)?.map(|known| known.id) else {
             return Ok(None);
         };
         self.check_recovered()?;
@@ -184,29 +188,31 @@ impl Tables {
             topic_id,
             tables,
         };
-        if let Some(tables) = self.all_serving(topic_id, layout.partitions) {
+        if let Some(tables) = self.tables_if_all_serving(topic_id, layout.partitions) {
             return Ok(Some(local(layout, tables)));
         }
         let of_keys = match needed {
-            Needed::All | Needed::Available => Vec::new(),
-            Needed::Key(key) => partitions_of(&layout, [key]),
-            Needed::Keys(keys) => partitions_of(&layout, keys),
-            Needed::Partitions(partitions) => partitions.to_vec(),
+            NeededPartitions::All | NeededPartitions::Available => Vec::new(),
+            NeededPartitions::Key(key) => partitions_of(&layout, [key]),
+            NeededPartitions::Keys(keys) => partitions_of(&layout, keys),
+            NeededPartitions::Partitions(partitions) => partitions.to_vec(),
         };
         let start = |index: i32| {
             let partition = self.node.topics().partition_by_id(topic_id, index);
             let partition =
-                partition.ok_or_else(|| self.not_ready(topic, index, "has no open replica on this node"))?;
+                partition.ok_or_else(|| self.not_ready_error(topic, index, "has no open replica on this node"))?;
             let is_needed = match needed {
-                Needed::All => true,
-                Needed::Available => has_leader(&partition),
-                Needed::Key(_) | Needed::Keys(_) | Needed::Partitions(_) => of_keys.binary_search(&index).is_ok(),
+                NeededPartitions::All => true,
+                NeededPartitions::Available => has_leader(&partition),
+                NeededPartitions::Key(_) | NeededPartitions::Keys(_) | NeededPartitions::Partitions(_) => {
+                    of_keys.binary_search(&index).is_ok()
+                }
             };
             Ok((self.start_opening(&partition, &image, is_needed)?, partition, is_needed))
         };
         let started: Vec<Result<_>> = (0..layout.partitions).map(start).collect();
         drop(image);
-        if let (Needed::All, Some(Err(error))) = (needed, started.iter().find(|it| it.is_err())) {
+        if let (NeededPartitions::All, Some(Err(error))) = (needed, started.iter().find(|it| it.is_err())) {
             return Err(error.clone());
         }
         let mut tables = Vec::with_capacity(started.len());
@@ -228,7 +234,7 @@ impl Tables {
         loop {
             let partitions = self.partitions(topic)?.unwrap_or_default().into_iter();
             let partitions = partitions.filter(|it| set.is_none_or(|set| set.contains(it.id.partition)));
-            let leaderless = partitions.filter(|it| !has_leader(it) && outage(it).is_none());
+            let leaderless = partitions.filter(|it| !has_leader(it) && outage_reason(it).is_none());
             let leaderless: Vec<_> = leaderless.map(|it| it.id.partition).collect();
             if leaderless.is_empty() {
                 return Ok(());
@@ -236,7 +242,7 @@ impl Tables {
             if waited_ms >= ELECTION_WAIT_MS {
                 return Err(Error::Unavailable(format!(
                     "the request needs all partitions, but there is no leader for {}: a majority of the replicas must be online",
-                    names(topic, &leaderless)
+                    format_partition_names(topic, &leaderless)
                 )));
             }
             cluster.network.pause(ELECTION_POLL_MS).await;
@@ -246,7 +252,7 @@ impl Tables {
 
     /// The tables of all partitions of a topic, if each is open and serves. Every HTTP request comes here, so the broker-wide lock is
     /// taken once, for reading, and not once for each partition.
-    fn all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
+    fn tables_if_all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
         let (topics, opened) = (self.node.topics(), self.opened.read());
         let serving = |index| {
             let partition = topics.partition_by_id(topic_id, index)?;
@@ -260,28 +266,33 @@ impl Tables {
     }
 
     /// A partition that has failed to open is tried again only for a request that needs it.
-    fn start_opening(&self, partition: &Arc<Partition>, image: &Image, is_needed: bool) -> Result<Opening> {
+    fn start_opening(&self, partition: &Arc<Partition>, image: &Image, is_needed: bool) -> Result<OpeningTable> {
         if let Some(handle) = self.opened.read().get(&partition.id)
             && Arc::ptr_eq(&handle.partition, partition)
             && (!is_needed || handle.is_usable())
         {
             return Ok(handle.table.clone());
         }
-        match outage(partition) {
+        match outage_reason(partition) {
             Some(reason) => Err(Error::Unavailable(format!("{partition}: {reason}"))),
             None => self.open(partition, image),
         }
     }
 
-    async fn finish_opening(&self, opening: Opening, partition: &Partition, is_needed: bool) -> Result<Arc<Table>> {
+    async fn finish_opening(
+        &self,
+        opening: OpeningTable,
+        partition: &Partition,
+        is_needed: bool,
+    ) -> Result<Arc<Table>> {
         let is_ready = matches!(&*opening.borrow(), Some(Ok(table)) if table.serves() && table.is_open());
         if !is_needed && !is_ready {
-            return Err(self.not_ready(&partition.topic, partition.id.partition, "is not loaded on this node"));
+            return Err(self.not_ready_error(&partition.topic, partition.id.partition, "is not loaded on this node"));
         }
         let table = await_open(opening, partition).await?;
         if !table.is_open() {
             // Recovery may have finished since the table was opened.
-            self.open_recovered();
+            self.open_recovered_tables();
         }
         if !table.is_open() {
             let reason = format!("{partition} is recovering a committed transaction: retry");
@@ -291,7 +302,7 @@ impl Tables {
     }
 
     /// A retriable error. In a cluster it causes the request to be routed again.
-    fn not_ready(&self, topic: &str, partition: i32, why: &str) -> Error {
+    fn not_ready_error(&self, topic: &str, partition: i32, why: &str) -> Error {
         let reason = format!("{topic}-{partition} {why}: retry");
         match self.is_clustered() {
             true => Error::Elsewhere(reason),

@@ -10,7 +10,7 @@ use model::Result;
 use node::metadata::image::{Image, Topic};
 use storage::journal::GroupId;
 
-use super::partitions::{names, outage};
+use super::partitions::{format_partition_names, outage_reason};
 use super::{Tables, partitions_of};
 use crate::store::Layout;
 use crate::table::leader_of;
@@ -50,8 +50,11 @@ impl Tables {
         else {
             return at;
         };
-        let (leader, can_read) = (at.node().unwrap_or(self.node.meta().node_id), self.can_read(known));
-        match touched(&image, known, None)
+        let (leader, can_read) = (
+            at.node().unwrap_or(self.node.meta().node_id),
+            self.readable_replica_filter(known),
+        );
+        match touched_partitions(&image, known, None)
             .into_iter()
             .all(|partition| can_read(leader, partition))
         {
@@ -66,8 +69,8 @@ impl Tables {
         let Some(known) = image.topic(topic) else {
             return format!("table {topic} was just deleted");
         };
-        let (own, can_read) = (self.node.meta().node_id, self.can_read(known));
-        let mut lacking = touched(&image, known, keys);
+        let (own, can_read) = (self.node.meta().node_id, self.readable_replica_filter(known));
+        let mut lacking = touched_partitions(&image, known, keys);
         lacking.retain(|partition| !can_read(own, *partition));
         let mut lost = lacking.clone();
         lost.retain(|partition| {
@@ -80,9 +83,9 @@ impl Tables {
             ([], _) => format!(
                 "the request needs one node with in-sync replicas of all partitions that it reads, and none is available (node {own} \
                  lacks {}): restore the failed node or disk (`weir cluster health`), or read by key",
-                names(topic, &lacking)
+                format_partition_names(topic, &lacking)
             ),
-            _ => no_replica(topic, &lost),
+            _ => no_replica_message(topic, &lost),
         }
     }
 
@@ -94,31 +97,31 @@ impl Tables {
         let Some(known) = image.topic(topic) else {
             return Route::Here;
         };
-        let partitions = touched(&image, known, keys);
+        let partitions = touched_partitions(&image, known, keys);
         // Earlier releases accept a forwarded Redis read only at the leader of its first key.
         let first = keys.and_then(|keys| partition_of(&image, known, keys.first()?).ok());
         let leader = leader_of(&self.node, known, first.unwrap_or(0));
         let own = self.node.meta().node_id;
-        let (can_read, is_working) = (self.can_read(known), self.is_working(known));
+        let (can_read, is_working) = (self.readable_replica_filter(known), self.working_replica_filter(known));
         let is_new_and_in_sync = |node, partition| {
             let led = self.node.peers().leaders().of(GroupId::new(known.id, partition));
             led.is_some_and(|led| led.in_sync.contains(&node)) && is_working(node, partition)
         };
-        choose_while_moving(known, &partitions, own, leader, can_read, is_new_and_in_sync)
+        choose_reader_during_reassignment(known, &partitions, own, leader, can_read, is_new_and_in_sync)
     }
 
     /// Returns a predicate: whether a node has an assigned, working replica of a partition, as far as this node knows.
-    pub(super) fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
-        let is_working = self.is_working(topic);
+    pub(super) fn readable_replica_filter(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+        let is_working = self.working_replica_filter(topic);
         move |node, partition| is_assigned(topic, node, partition) && is_working(node, partition)
     }
 
-    pub(super) fn is_working(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+    pub(super) fn working_replica_filter(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
         let (own, connected) = (self.node.meta().node_id, self.node.peers().connected());
         move |node, partition| {
             if node == own {
                 let replica = self.node.topics().partition_by_id(topic.id, partition);
-                return replica.is_some_and(|replica| outage(&replica).is_none());
+                return replica.is_some_and(|replica| outage_reason(&replica).is_none());
             }
             let topic_id = topic.id;
             let led = self.node.peers().leaders().of(GroupId { topic_id, partition });
@@ -201,10 +204,10 @@ impl Route {
     }
 }
 
-pub(super) fn no_replica(topic: &str, partitions: &[i32]) -> String {
+pub(super) fn no_replica_message(topic: &str, partitions: &[i32]) -> String {
     format!(
         "no in-sync replica of {} is available: restore the failed node or disk (`weir cluster health`)",
-        names(topic, partitions)
+        format_partition_names(topic, partitions)
     )
 }
 
@@ -217,7 +220,7 @@ pub(super) fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i
 }
 
 /// The partitions of some keys; without keys, all.
-fn touched(image: &Image, topic: &Topic, keys: Option<&[Bytes]>) -> Vec<i32> {
+fn touched_partitions(image: &Image, topic: &Topic, keys: Option<&[Bytes]>) -> Vec<i32> {
     match keys {
         Some(keys) if topic.partitions.len() > 1 => partitions_of(&Layout::of(image, &topic.name), keys),
         _ => (0..topic.partitions.len() as i32).collect(),
@@ -234,9 +237,9 @@ pub(super) fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
     known.is_some_and(|it| it.replicas.contains(&node) && !it.adding_replicas.contains(&node))
 }
 
-/// As [`choose`]. If only some partitions have finished a move, no node has them all assigned: then new replicas count once they are
+/// As [`choose_reader_node`]. If only some partitions have finished a move, no node has them all assigned: then new replicas count once they are
 /// in sync. They come last because their table may still have to be loaded.
-fn choose_while_moving(
+fn choose_reader_during_reassignment(
     topic: &Topic,
     partitions: &[i32],
     own: i32,
@@ -249,8 +252,8 @@ fn choose_while_moving(
             .partition(partition)
             .is_some_and(|it| it.adding_replicas.contains(&node))
     };
-    match choose(topic, partitions, own, leader, &can_read) {
-        Route::Nowhere => choose(topic, partitions, own, leader, |node, partition| {
+    match choose_reader_node(topic, partitions, own, leader, &can_read) {
+        Route::Nowhere => choose_reader_node(topic, partitions, own, leader, |node, partition| {
             can_read(node, partition) || (is_adding(node, partition) && is_in_sync(node, partition))
         }),
         route => route,
@@ -258,7 +261,7 @@ fn choose_while_moving(
 }
 
 /// A node that can read these partitions: this one, or else the leader or another replica.
-fn choose(
+fn choose_reader_node(
     topic: &Topic,
     partitions: &[i32],
     own: i32,
@@ -302,7 +305,7 @@ mod tests {
     /// The choice of node `own` if these replicas, by node and partition, have failed.
     fn chosen(topic: &Topic, partitions: &[i32], own: i32, failed: &[(i32, i32)]) -> Route {
         let can_read = |node, partition| is_assigned(topic, node, partition) && !failed.contains(&(node, partition));
-        choose(topic, partitions, own, Some(1), can_read)
+        choose_reader_node(topic, partitions, own, Some(1), can_read)
     }
 
     #[test]
@@ -323,7 +326,7 @@ mod tests {
             table.partitions[0].adding_replicas = [7, 8].into();
             table.partitions[0].removing_replicas = [1].into();
             let can_read = |node, partition| is_assigned(&table, node, partition);
-            choose_while_moving(&table, &[0, 1], own, Some(1), can_read, |node, _| {
+            choose_reader_during_reassignment(&table, &[0, 1], own, Some(1), can_read, |node, _| {
                 in_sync.contains(&node)
             })
         };

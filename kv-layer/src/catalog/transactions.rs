@@ -13,7 +13,7 @@ use storage::record_batch::ProducedBatch;
 
 use super::{Definition, TableSpec, Tables};
 use crate::runtime::block_on;
-use crate::table::{DECISIONS, Table, await_open};
+use crate::table::{DECISION_LOG_PARTITION, Table, await_open};
 use crate::transaction::{FindTable, LocalCoordinator};
 use crate::write::PartitionGate;
 
@@ -37,7 +37,7 @@ impl Tables {
         }
         self.is_recovering.store(false, Ordering::Release);
         self.unblock_partitions();
-        self.open_recovered();
+        self.open_recovered_tables();
         Ok(())
     }
 
@@ -62,7 +62,7 @@ impl Tables {
                 // Restore the gate of an open table. A table that is loading installs its gate later.
                 Some(Some(Ok(table))) => table.install_gate(),
                 Some(_) => {}
-                None if open.has_unwritten(partition.id) => {}
+                None if open.has_unwritten_rows(partition.id) => {}
                 None => partition.set_gate(
                     self.participant_of(&partition)
                         .as_ref()
@@ -70,15 +70,17 @@ impl Tables {
                 ),
             }
         }
-        self.open_unique(&self.node.image().clone());
+        self.open_validating_tables(&self.node.image().clone());
     }
 
     /// Makes the tables available that no longer lack rows of committed transactions.
-    pub(super) fn open_recovered(&self) {
-        let tables = self.open_tables().into_iter().filter(|table| !table.is_open());
+    pub(super) fn open_recovered_tables(&self) {
+        let tables = self.serving_tables().into_iter().filter(|table| !table.is_open());
         let tables: Vec<_> = tables.collect();
         let open = self.in_flight.lock();
-        let tables = tables.iter().filter(|table| !open.has_unwritten(table.partition.id));
+        let tables = tables
+            .iter()
+            .filter(|table| !open.has_unwritten_rows(table.partition.id));
         tables.for_each(|table| table.set_open());
     }
 
@@ -106,8 +108,8 @@ impl Tables {
     fn has_local_decision_log(&self) -> bool {
         !self.is_clustered()
             || self
-                .id_of(TABLE_COMMITS_TOPIC)
-                .is_some_and(|id| id != DECISIONS.topic_id)
+                .topic_id_of(TABLE_COMMITS_TOPIC)
+                .is_some_and(|id| id != DECISION_LOG_PARTITION.topic_id)
     }
 
     /// Returns the coordinator of multi-partition transactions, and starts it if necessary.
@@ -119,7 +121,7 @@ impl Tables {
         let topic = TABLE_COMMITS_TOPIC;
         if self.node.image().topic(topic).is_none() {
             let made = Definition::Define(TableSpec::of(Values::Bytes));
-            self.admin.change(&self.node, topic, &made).await?;
+            self.admin.apply_definition(&self.node, topic, &made).await?;
         }
         let partition = self.node.topics().partition(topic, 0);
         let partition = partition.ok_or_else(|| Error::Unavailable(format!("{topic} is not open")))?;
@@ -139,9 +141,9 @@ impl Tables {
         let commits = self.coordinator.try_lock().ok().and_then(|commits| commits.clone());
         match commits {
             Some(commits) if commits.is_available() => {
-                commits.sweep();
+                commits.delete_synced_decisions();
                 block_on(commits.recover(self));
-                self.open_recovered();
+                self.open_recovered_tables();
             }
             // The decision log may be back in service. If so, this completes the committed transactions.
             Some(_) if self.has_local_decision_log() => drop(block_on(self.coordinator())),
@@ -153,8 +155,8 @@ impl Tables {
     /// stops compaction, so that recovery can tell which rows were written.
     pub(super) fn close_if_incomplete(&self, partition: &Arc<Partition>) {
         let mut open = self.in_flight.lock();
-        open.pin_reopened(partition);
-        if open.has_unwritten(partition.id) {
+        open.hold_compaction_after_reopen(partition);
+        if open.has_unwritten_rows(partition.id) {
             partition.set_gate(Some(Arc::new(ClosedGate)));
         }
     }

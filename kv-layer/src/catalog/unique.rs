@@ -8,7 +8,7 @@ use node::Partition;
 use node::metadata::image::{Image, ResourceType};
 
 use super::Tables;
-use crate::store::{checks_producers, indexes_of, needs_producer_checks};
+use crate::store::{indexes_of, needs_producer_checks, validates_produced_batches};
 
 /// The delay before a table that failed to open is tried again.
 pub(super) const REOPEN_BACKOFF: Duration = Duration::from_secs(5);
@@ -19,15 +19,15 @@ fn can_open_table(partition: &Partition) -> bool {
 
 impl Tables {
     /// Opens the tables that validate producers' batches. Producers are rejected until these are open.
-    pub(crate) fn open_unique(&self, image: &Image) {
-        for partition in self.validated_partitions(image) {
+    pub(crate) fn open_validating_tables(&self, image: &Image) {
+        for partition in self.partitions_validating_producers(image) {
             // Maintenance retries after a failure.
             let _ = self.open(&partition, image);
         }
     }
 
     /// The local partitions of the tables that validate producers' batches.
-    fn validated_partitions(&self, image: &Image) -> Vec<Arc<Partition>> {
+    fn partitions_validating_producers(&self, image: &Image) -> Vec<Arc<Partition>> {
         let topics = image.resources(ResourceType::Topic);
         let topics = topics.filter(|(_, overrides)| needs_producer_checks(overrides));
         let here = self.node.topics().load_full();
@@ -36,15 +36,19 @@ impl Tables {
     }
 
     /// Activates unique indexes, and reopens failed tables. Call it periodically and after adding an index.
-    pub(crate) fn maintain_unique(&self) {
+    pub(crate) fn maintain_unique_indexes(&self) {
         let image = self.node.image().clone();
         let (mut tables, mut closed) = (Vec::new(), Vec::new());
         let opened = self.opened.read();
         // A table has no handle if its load never started, or if the handle was dropped as stale.
         let is_closed = |partition: &Arc<Partition>| can_open_table(partition) && !opened.contains_key(&partition.id);
-        closed.extend(self.validated_partitions(&image).into_iter().filter(is_closed));
+        closed.extend(
+            self.partitions_validating_producers(&image)
+                .into_iter()
+                .filter(is_closed),
+        );
         for handle in opened.values() {
-            if !checks_producers(&image, &handle.partition.topic) {
+            if !validates_produced_batches(&image, &handle.partition.topic) {
                 // A writer may still wait for the intent of a batch whose index has since been dropped.
                 if let Some(Ok(table)) = &*handle.table.borrow() {
                     table.expire_clearances();
@@ -69,7 +73,7 @@ impl Tables {
         for (table, listed) in &tables {
             // Read the image under the lock: an older one would remove a constraint that was just added.
             let _indexes = listed.lock();
-            table.set_unique(&indexes_of(&self.node.image(), &table.partition().topic));
+            table.set_unique_constraints(&indexes_of(&self.node.image(), &table.partition().topic));
         }
         let mut tables: Vec<_> = tables.into_iter().map(|(table, _)| table).collect();
         for table in &tables {
@@ -81,20 +85,20 @@ impl Tables {
         if let Some(first) = tables.first().cloned() {
             let task = async move {
                 for table in tables {
-                    table.maintain_unique().await;
+                    table.maintain_unique_indexes().await;
                 }
             };
             // If the thread cannot start, the next call retries.
-            let _ = first.spawn_long("weir-unique", Box::pin(task));
+            let _ = first.spawn_long_task("weir-unique", Box::pin(task));
         }
     }
 
     /// Waits for the builds of these unique indexes in open tables. A table that opens later blocks its writers.
-    pub(crate) async fn await_unique(&self, topic: &str, indexes: &[Index]) {
+    pub(crate) async fn await_unique_indexes(&self, topic: &str, indexes: &[Index]) {
         if !indexes.iter().any(Index::is_unique) {
             return;
         }
-        self.maintain_unique();
+        self.maintain_unique_indexes();
         let tables: Vec<_> = {
             let opened = self.opened.read();
             let of_topic = opened.values().filter(|handle| *handle.partition.topic == *topic);
@@ -103,7 +107,7 @@ impl Tables {
             tables.filter(|table| table.is_ready_leader()).collect()
         };
         for table in tables {
-            table.await_unique(indexes).await;
+            table.await_unique_indexes(indexes).await;
         }
     }
 }

@@ -22,13 +22,18 @@ impl Tables {
             return Ok(());
         }
         // Kafka clients can use a topic whose table cannot be loaded. That is how its rows are deleted.
-        if partition.leader_epoch().is_none() || self.failures.has(partition) {
+        if partition.leader_epoch().is_none() || self.failures.has_failed(partition) {
             return Ok(());
         }
         let records = batch.next_offset().abs_diff(batch.base_offset) as usize;
         // The sum lags after a start, and on a new leader.
-        let keys = self.unloaded_offsets.load(Relaxed).max(offsets(partition)) + records;
-        if self.memory.required().saturating_add(Keydir::size_of(keys)) <= self.memory.bound() {
+        let keys = self.unloaded_offsets.load(Relaxed).max(offset_count(partition)) + records;
+        if self
+            .memory
+            .unevictable_bytes()
+            .saturating_add(Keydir::memory_for_keys(keys))
+            <= self.memory.bound()
+        {
             self.unloaded_offsets.fetch_add(records, Relaxed);
             return Ok(());
         }
@@ -40,7 +45,7 @@ impl Tables {
     }
 
     /// Recounts the offsets of the table partitions on this node that are not loaded.
-    pub(super) fn count_unloaded(&self) {
+    pub(super) fn recount_unloaded_offsets(&self) {
         let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
         let topics = image.resources(ResourceType::Topic);
         let topics = topics.filter(|(_, overrides)| says_table(overrides));
@@ -48,7 +53,7 @@ impl Tables {
         let partitions = topics.flat_map(|topic| topic.partitions.values());
         let unloaded = partitions.filter(|partition| !self.is_loaded(partition));
         self.unloaded_offsets
-            .store(unloaded.map(|it| offsets(it)).sum(), Relaxed);
+            .store(unloaded.map(|it| offset_count(it)).sum(), Relaxed);
     }
 
     fn is_loaded(&self, partition: &Arc<Partition>) -> bool {
@@ -59,7 +64,7 @@ impl Tables {
     }
 }
 
-fn offsets(partition: &Partition) -> usize {
+fn offset_count(partition: &Partition) -> usize {
     let reader = partition.reader();
     reader.end_offset().abs_diff(reader.start_offset()) as usize
 }

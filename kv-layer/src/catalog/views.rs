@@ -75,7 +75,7 @@ pub struct ViewMemory(Reservation);
 impl ViewMemory {
     /// Sets the bytes in use.
     pub fn set(&self, bytes: usize) {
-        self.0.set(bytes);
+        self.0.set_unevictable_bytes(bytes);
     }
 }
 

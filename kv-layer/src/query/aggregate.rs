@@ -20,7 +20,7 @@ impl Topic {
 
     /// Like [`Topic::summary`], but the result can be merged with those of other partitions.
     pub async fn groups<'s>(&self, find: &Find, shape: AsStored, summary: &'s Summary) -> Result<Groups<'s>> {
-        if let Some(mut blocks) = self.blocks_for(&find.as_set(), &shape).await? {
+        if let Some(mut blocks) = self.full_scan_blocks(&find.as_set(), &shape).await? {
             let mut groups = Groups::filtered(summary, &find.condition);
             while let Some((_, block)) = blocks.next_block()? {
                 let (mut rows, mut pace) = (block.rows(), YieldBudget::default());
@@ -54,10 +54,10 @@ impl Topic {
     }
 
     /// All rows, if the query has to read them all and can use their values as they are stored.
-    async fn blocks_for(&self, find: &Find, shape: &AsStored) -> Result<Option<Blocks>> {
+    async fn full_scan_blocks(&self, find: &Find, shape: &AsStored) -> Result<Option<Blocks>> {
         let is_whole = find.limit.is_none() && find.after.is_none() && shape.is_plain_json();
         match is_whole && matches!(self.plan(find, false).await?, Plan::FullScan) {
-            true => self.blocks(usize::MAX).await,
+            true => self.scan_row_blocks(usize::MAX).await,
             false => Ok(None),
         }
     }

@@ -5,7 +5,7 @@
 
 use model::{AsStored, Condition, ExtendedTest, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
 
-use super::plan::MAX_ROWS;
+use super::plan::MAX_FULL_SCAN_ROWS;
 use crate::topic::Topic;
 
 /// The maximum number of rows to examine. One is enough if its fields have the right types.
@@ -17,14 +17,14 @@ impl Topic {
     /// Returns a warning if part of a query seems unable to match any row. Unless the result `is_empty`, this checks
     /// only a field named `key`, which users mistake for the row's key.
     pub async fn diagnose(&self, find: &Find, is_empty: bool) -> Result<Option<String>> {
-        let mut probes = probes(find);
+        let mut probes = build_field_probes(find);
         probes.retain(|probe| is_empty || probe.field.names() == ["key"]);
         let is_lookup = find.key.is_some() || find.after.is_some();
         if probes.is_empty() || is_lookup || self.past().is_some() || self.values() != Values::Json {
             return Ok(None);
         }
         // Starting a scan costs more the larger the table is, and a miss in an index has to stay cheap.
-        if !find.scan && self.len().await? > MAX_ROWS {
+        if !find.scan && self.len().await? > MAX_FULL_SCAN_ROWS {
             return Ok(None);
         }
         let mut all = Find::all(Condition::All);
@@ -36,14 +36,14 @@ impl Topic {
             && let Some(row) = rows.next().await?
         {
             examined += 1;
-            probes.retain_mut(|probe| !probe.fits(&row.value));
+            probes.retain_mut(|probe| !probe.check_field_type(&row.value));
         }
         Ok(probes.first().filter(|_| examined > 0).map(|it| it.warning(examined)))
     }
 }
 
 /// One test of a condition, or one field of an order.
-struct Probe<'f> {
+struct FieldTypeProbe<'f> {
     field: &'f FieldPath,
     /// `None` for a sort field.
     test: Option<&'f Test>,
@@ -54,18 +54,18 @@ struct Probe<'f> {
     mismatch: Option<(usize, Found<'static>)>,
 }
 
-fn probes(find: &Find) -> Vec<Probe<'_>> {
+fn build_field_probes(find: &Find) -> Vec<FieldTypeProbe<'_>> {
     let mut tests = Vec::new();
-    collect(&find.condition, &mut tests);
+    collect_field_tests(&find.condition, &mut tests);
     tests.extend(find.order.iter().map(|order| (&order.field, None)));
-    tests.into_iter().take(MAX_PROBES).map(Probe::new).collect()
+    tests.into_iter().take(MAX_PROBES).map(FieldTypeProbe::new).collect()
 }
 
-fn collect<'f>(condition: &'f Condition, tests: &mut Vec<(&'f FieldPath, Option<&'f Test>)>) {
+fn collect_field_tests<'f>(condition: &'f Condition, tests: &mut Vec<(&'f FieldPath, Option<&'f Test>)>) {
     match condition {
         Condition::All => {}
         Condition::Test { field, test } => tests.push((field, Some(test))),
-        Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| collect(part, tests)),
+        Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| collect_field_tests(part, tests)),
         // Skip `!= null`: it matches exactly the rows that would cause a warning for `= null`.
         Condition::Not(inner)
             if matches!(
@@ -75,11 +75,11 @@ fn collect<'f>(condition: &'f Condition, tests: &mut Vec<(&'f FieldPath, Option<
                     ..
                 }
             ) => {}
-        Condition::Not(inner) => collect(inner, tests),
+        Condition::Not(inner) => collect_field_tests(inner, tests),
     }
 }
 
-impl<'f> Probe<'f> {
+impl<'f> FieldTypeProbe<'f> {
     fn new((field, test): (&'f FieldPath, Option<&'f Test>)) -> Self {
         let mut paths: Vec<FieldPath> = Vec::new();
         for name in field.names() {
@@ -89,7 +89,7 @@ impl<'f> Probe<'f> {
         if field.has_lists() {
             paths = vec![field.clone()];
         }
-        Probe {
+        FieldTypeProbe {
             field,
             test,
             picker: Picker::new(&paths),
@@ -99,7 +99,7 @@ impl<'f> Probe<'f> {
     }
 
     /// Whether the row's value has a type that can pass the test. If not, records the mismatch.
-    fn fits(&mut self, row: &[u8]) -> bool {
+    fn check_field_type(&mut self, row: &[u8]) -> bool {
         let Ok(mut found) = self.picker.pick(row) else {
             return false;
         };
@@ -107,11 +107,11 @@ impl<'f> Probe<'f> {
         if self.field.has_lists()
             && let Found::List(elements) = &found[last]
         {
-            let fitting = elements.iter().find(|element| can_pass(self.test, element));
+            let fitting = elements.iter().find(|element| is_compatible_type(self.test, element));
             let element = fitting.or_else(|| elements.iter().find(|element| **element != Found::Null));
             found[last] = element.cloned().unwrap_or(Found::Null);
         }
-        if can_pass(self.test, &found[last]) {
+        if is_compatible_type(self.test, &found[last]) {
             return true;
         }
         let is_obstacle = |(depth, found): &(usize, Found<'_>)| match found {
@@ -172,12 +172,16 @@ impl<'f> Probe<'f> {
             (_, Some(Test::Has(_))) => "`has` is for lists: use `=`, or `contains` for a substring".to_owned(),
             _ => "compare it with a value of that type; quote only text".to_owned(),
         };
-        format!("`{}` is {} ({rows}): {advice}", self.paths[*depth], describe(found))
+        format!(
+            "`{}` is {} ({rows}): {advice}",
+            self.paths[*depth],
+            describe_type(found)
+        )
     }
 }
 
 /// Whether a value of this type can pass a test, or be sorted and indexed.
-fn can_pass(test: Option<&Test>, found: &Found<'_>) -> bool {
+fn is_compatible_type(test: Option<&Test>, found: &Found<'_>) -> bool {
     let is_like =
         |found: &Found<'_>, value: &Value| std::mem::discriminant(found) == std::mem::discriminant(&Found::from(value));
     let is_text = |found: &Found<'_>| matches!(found, Found::Text(_));
@@ -204,7 +208,7 @@ fn can_pass(test: Option<&Test>, found: &Found<'_>) -> bool {
     }
 }
 
-fn describe(found: &Found<'_>) -> &'static str {
+fn describe_type(found: &Found<'_>) -> &'static str {
     match found {
         Found::Null => "null",
         Found::Bool(_) => "a boolean",
@@ -229,8 +233,8 @@ mod tests {
 
     fn warning(condition: &str) -> Option<String> {
         let find = Find::all(condition.parse().unwrap());
-        let mut probes = probes(&find);
-        probes.retain_mut(|probe| !probe.fits(ROW));
+        let mut probes = build_field_probes(&find);
+        probes.retain_mut(|probe| !probe.check_field_type(ROW));
         probes.first().map(|probe| probe.warning(1))
     }
 

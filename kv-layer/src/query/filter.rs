@@ -65,7 +65,7 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
             }
             row
         };
-        self.next_as(|row| row, copy).await
+        self.map_next_match(|row| row, copy).await
     }
 
     /// The candidates, before any is read, if they come in blocks. They are not filtered.
@@ -79,14 +79,14 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
     /// Counts the remaining rows, up to `limit`.
     pub(super) async fn count(mut self, limit: u64) -> Result<u64> {
         let mut count = 0;
-        while count < limit && self.next_as(drop, |_, _, _| ()).await?.is_some() {
+        while count < limit && self.map_next_match(drop, |_, _, _| ()).await?.is_some() {
             count += 1;
         }
         Ok(count)
     }
 
     /// The next match, converted by one of the two functions.
-    async fn next_as<T>(
+    async fn map_next_match<T>(
         &mut self,
         of_row: impl Fn(KvRow) -> T,
         of_block: impl Fn(i32, RowRef<'_>, Cow<'_, [u8]>) -> T,

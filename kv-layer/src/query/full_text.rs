@@ -105,7 +105,7 @@ impl TextPlan {
     }
 
     /// Names the text indexes over these fields for a message, if they would serve the condition.
-    pub(super) fn missing(condition: &Condition, mut fields: Vec<FieldPath>) -> Option<String> {
+    pub(super) fn describe_missing_indexes(condition: &Condition, mut fields: Vec<FieldPath>) -> Option<String> {
         fields.sort_unstable();
         fields.dedup();
         RequiredTerms::of(condition, &|terms| {
@@ -204,8 +204,8 @@ impl TextPlan {
         let mut all: Vec<(i32, PartitionRows)> = Vec::new();
         for (number, mut found) in (0..).zip(partitions) {
             let hits = self.hits(&mut found, number, &weights).await?.into_iter();
-            let partition = found.table.number();
-            let rows = hits.filter_map(move |hit| found.read(&hit).transpose());
+            let partition = found.table.partition_index();
+            let rows = hits.filter_map(move |hit| found.read_hit_row(&hit).transpose());
             all.push((partition, Box::new(rows)));
         }
         Ok(Rows::new(all, false))
@@ -214,11 +214,14 @@ impl TextPlan {
 
 impl PartitionHits {
     /// Reads the current row of a hit. `None` if it is deleted, already returned, or has a newer searched version.
-    pub(super) fn read(&mut self, hit: &Hit) -> Result<Option<Row>> {
+    pub(super) fn read_hit_row(&mut self, hit: &Hit) -> Result<Option<Row>> {
         let latest = self.table.keydir.find(hit.hash).map(|position| position.offset);
         let counts = latest.is_some_and(|latest| latest == hit.offset || latest >= self.end);
         match counts && self.seen.insert(hit.hash) {
-            true => Ok(self.table.latest(hit.hash)?.map(|row| self.table.display(row))),
+            true => Ok(self
+                .table
+                .latest_row(hit.hash)?
+                .map(|row| self.table.with_display_key(row))),
             false => Ok(None),
         }
     }

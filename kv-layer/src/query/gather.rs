@@ -10,7 +10,7 @@ use crate::topic::Topic;
 impl Topic {
     /// Whether the query is rejected if the whole table is large. Needs no replica.
     pub fn is_limited_by_size(&self, find: &Find, is_page: bool) -> bool {
-        !find.scan && Plan::choose(find, self, is_page).is_limited_by_size(find)
+        !find.scan && Plan::choose(find, self, is_page).is_subject_to_scan_limit(find)
     }
 
     /// Whether the query's ranking depends on [`Topic::term_statistics`]. Needs no replica.

@@ -38,7 +38,7 @@ impl Topic {
                 pace.add_row(row.value.len());
                 pace.yield_if_due().await;
                 let is_in_order = search.is_in_order(&row);
-                let row = table.display(row).into_kv(table.number());
+                let row = table.with_display_key(row).into_kv(table.partition_index());
                 let row = match row.key.starts_with(&find.prefix) {
                     true => matcher.complete(row),
                     false => Ok(None),

@@ -21,9 +21,9 @@ use crate::topic::Topic;
 /// The widths of a cursor's fields.
 const HASH_BITS: u32 = 28;
 const SHARD_BITS: u32 = SHARDS.ilog2();
-const TAG_BITS: u32 = 18;
+const REPLICA_TAG_BITS: u32 = 18;
 const NODE_BITS: u32 = 12;
-const PARTITION_SHIFT: u32 = SHARD_BITS + HASH_BITS + TAG_BITS;
+const PARTITION_SHIFT: u32 = SHARD_BITS + HASH_BITS + REPLICA_TAG_BITS;
 /// Each page scans a whole keydir shard, so this limits how often a shard is scanned.
 const MAX_PAGES_PER_SHARD: usize = 256;
 
@@ -51,7 +51,7 @@ impl Topic {
     /// Returns about `count` keys from `cursor`, which is 0 or the `next` of a previous page. A page may be empty
     /// without being the last. May block on disk reads.
     pub async fn keys(&self, cursor: u64, count: usize) -> Result<Keys> {
-        page(&self.caught_up().await?, cursor, count)
+        scan_key_page(&self.caught_up_tables().await?, cursor, count)
     }
 }
 
@@ -63,28 +63,28 @@ fn replica_tag(table: &Table) -> u64 {
     let of_secret = u64::from(table.keydir.hash(b"").to_bytes()[0]);
     low_bits(
         of_secret << NODE_BITS | low_bits(table.node.meta().node_id as u64, NODE_BITS),
-        TAG_BITS,
+        REPLICA_TAG_BITS,
     )
 }
 
 /// `tables` may be a subset. A page ends before a missing partition, and skips it if it starts there.
-pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<Keys> {
-    let tables = &tables[tables.partition_point(|table| table.number() < Keys::partition(cursor))..];
+pub(crate) fn scan_key_page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<Keys> {
+    let tables = &tables[tables.partition_point(|table| table.partition_index() < Keys::partition(cursor))..];
     let mut keys = Vec::new();
     let Some(first) = tables.first() else {
         return Ok(Keys { keys, next: 0 });
     };
-    let (mut number, tag) = (first.number(), replica_tag(first));
-    let (mut shard, mut from) = match number == Keys::partition(cursor) && low_bits(cursor, TAG_BITS) == tag {
+    let (mut number, tag) = (first.partition_index(), replica_tag(first));
+    let (mut shard, mut from) = match number == Keys::partition(cursor) && low_bits(cursor, REPLICA_TAG_BITS) == tag {
         true => (
-            (cursor >> (HASH_BITS + TAG_BITS)) as usize % SHARDS,
-            low_bits(cursor >> TAG_BITS, HASH_BITS),
+            (cursor >> (HASH_BITS + REPLICA_TAG_BITS)) as usize % SHARDS,
+            low_bits(cursor >> REPLICA_TAG_BITS, HASH_BITS),
         ),
         false => (0, 0),
     };
     while let Some(table) = tables
-        .get((number - first.number()) as usize)
-        .filter(|it| it.number() == number)
+        .get((number - first.partition_index()) as usize)
+        .filter(|it| it.partition_index() == number)
     {
         if (shard, from) == (0, 0) {
             table.apply_to(table.reader.high_watermark().offset)?;
@@ -95,8 +95,8 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
             .page_by_hash(shard, u64::BITS - HASH_BITS, from, wanted, MAX_PAGES_PER_SHARD);
         for hash in hashes {
             // The row may have been deleted meanwhile.
-            let row = table.unless_expired(hash, table.stored(hash)?)?;
-            keys.extend(row.map(|row| table.display(row).key));
+            let row = table.unless_expired(hash, table.stored_row(hash)?)?;
+            keys.extend(row.map(|row| table.with_display_key(row).key));
         }
         (number, shard, from) = match next.filter(|next| next >> HASH_BITS == 0) {
             Some(next) => (number, shard, next),
@@ -107,7 +107,7 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
             break;
         }
     }
-    let within = ((shard as u64) << HASH_BITS | from) << TAG_BITS;
+    let within = ((shard as u64) << HASH_BITS | from) << REPLICA_TAG_BITS;
     let next = match number {
         _ if number >= first.layout.partitions => 0,
         _ if number >> (u64::BITS - PARTITION_SHIFT) > 0 => {

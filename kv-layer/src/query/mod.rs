@@ -114,7 +114,7 @@ impl Topic {
         Ok(sorted.into_page())
     }
 
-    /// Like [`Topic::page`], and also returns the offsets up to which the query has seen all records.
+    /// Like [`Topic::scan_key_page`], and also returns the offsets up to which the query has seen all records.
     pub async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let seen = QuerySnapshot {
             keys: self.key_format().await?,
@@ -149,18 +149,18 @@ impl Topic {
         self.matches(find, &matcher).await?.count(limit).await
     }
 
-    /// Describes the query and its plan without running it. With `is_page`, the plan is that of [`Topic::page`].
+    /// Describes the query and its plan without running it. With `is_page`, the plan is that of [`Topic::scan_key_page`].
     pub async fn explain(&self, find: &Find, is_page: bool) -> Result<String> {
         plan::explain(find, self, is_page).await
     }
 
     async fn plan(&self, find: &Find, is_page: bool) -> Result<Plan> {
         let plan = Plan::choose(find, self, is_page);
-        plan.check_size(find, self).await?;
+        plan.check_scan_limit(find, self).await?;
         // Without the key index, a walk to the first matches could take many scans. One is enough to sort them.
-        if matches!(plan, Plan::KeyOrder) && plan.is_limited_by_size(find) && self.past().is_none() {
+        if matches!(plan, Plan::KeyOrder) && plan.is_subject_to_scan_limit(find) && self.past().is_none() {
             for table in self.tables().await?.unwrap_or_default().iter() {
-                if !table.try_index(&IndexKind::Keys).await? {
+                if !table.try_build_index(&IndexKind::Keys).await? {
                     return Ok(Plan::FullScan);
                 }
             }

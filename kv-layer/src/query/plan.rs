@@ -15,9 +15,9 @@ use crate::topic::{Rows, Topic};
 const LOG_TARGET: &str = "tables::find::plan";
 
 /// The maximum table size for a full scan, unless the query sets `scan`.
-pub(super) const MAX_ROWS: u64 = 100_000;
-/// From this table size on, a full scan logs the missing index, as an early warning of [`MAX_ROWS`].
-const WARN_ROWS: u64 = 10_000;
+pub(super) const MAX_FULL_SCAN_ROWS: u64 = 100_000;
+/// From this table size on, a full scan logs the missing index, as an early warning of [`MAX_FULL_SCAN_ROWS`].
+const FULL_SCAN_WARN_ROWS: u64 = 10_000;
 /// Limits the distinct warnings, because clients can query arbitrary fields.
 const MAX_WARNINGS: usize = 1_000;
 
@@ -114,7 +114,7 @@ impl Plan {
             Plan::FullScan => {
                 let stops_at_limit = find.condition == Condition::All && find.order.is_empty() && find.after.is_none();
                 let needed = find.limit.filter(|_| stops_at_limit).unwrap_or(usize::MAX);
-                if let Some(blocks) = topic.blocks(needed).await? {
+                if let Some(blocks) = topic.scan_row_blocks(needed).await? {
                     return Ok(Candidates::Blocks(blocks));
                 }
                 topic.scan_for(needed).await
@@ -124,7 +124,7 @@ impl Plan {
     }
 
     /// Whether the query may read all rows where an index could help.
-    pub(super) fn is_limited_by_size(&self, find: &Find) -> bool {
+    pub(super) fn is_subject_to_scan_limit(&self, find: &Find) -> bool {
         // A key prefix also counts as narrowing the query.
         let is_narrow = match self {
             Plan::Key(_) | Plan::Index(..) | Plan::Text(_) => true,
@@ -136,21 +136,21 @@ impl Plan {
     }
 
     /// Refuses to read all rows of a large table, unless the search allows it.
-    pub(super) async fn check_size(&self, find: &Find, topic: &Topic) -> Result<()> {
-        if !self.is_limited_by_size(find) {
+    pub(super) async fn check_scan_limit(&self, find: &Find, topic: &Topic) -> Result<()> {
+        if !self.is_subject_to_scan_limit(find) {
             return Ok(());
         }
-        let rows = topic.table_rows().await?;
+        let rows = topic.table_row_count().await?;
         let mut helpful = suggest_index(&find.condition, find.in_key.paths());
         helpful.retain(|_| topic.past().is_none());
-        if rows > MAX_ROWS && !find.scan {
+        if rows > MAX_FULL_SCAN_ROWS && !find.scan {
             return Err(Error::NeedsIndex {
                 topic: topic.name().to_owned(),
                 fields: helpful,
             });
         }
-        if rows >= WARN_ROWS && !find.scan {
-            warn_once(topic.name(), &helpful.join("+"));
+        if rows >= FULL_SCAN_WARN_ROWS && !find.scan {
+            warn_missing_index_once(topic.name(), &helpful.join("+"));
         }
         Ok(())
     }
@@ -173,7 +173,9 @@ fn filters_or_sorts(find: &Find) -> bool {
 /// The fields of the best index for a condition: equality fields, then one range field. Empty if none would help.
 fn suggest_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
     let terms = SearchTerms::all(condition).into_iter().map(|terms| terms.field);
-    if let Some(index) = TextPlan::missing(condition, terms.filter(|field| !in_key.contains(field)).collect()) {
+    if let Some(index) =
+        TextPlan::describe_missing_indexes(condition, terms.filter(|field| !in_key.contains(field)).collect())
+    {
         return vec![index];
     }
     let mut fields = condition.fields();
@@ -188,32 +190,32 @@ fn suggest_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
 }
 
 /// Checksums of the warnings that were logged.
-struct Warned(BTreeSet<u64>);
+struct LoggedWarnings(BTreeSet<u64>);
 
-impl Warned {
+impl LoggedWarnings {
     /// Records a warning and returns whether to log it: each only once, and at most [`MAX_WARNINGS`].
-    fn is_new(&mut self, topic: &str, fields: &str) -> bool {
+    fn insert_if_new(&mut self, topic: &str, fields: &str) -> bool {
         self.0.len() < MAX_WARNINGS && self.0.insert(checksum(format!("{topic} {fields}").as_bytes()))
     }
 }
 
 /// Logs a missing index, once per table and set of fields.
-fn warn_once(topic: &str, fields: &str) {
-    static WARNED: Mutex<Warned> = Mutex::new(Warned(BTreeSet::new()));
-    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
-    if !fields.is_empty() && warned.is_new(topic, fields) {
+fn warn_missing_index_once(topic: &str, fields: &str) {
+    static LOGGED_WARNINGS: Mutex<LoggedWarnings> = Mutex::new(LoggedWarnings(BTreeSet::new()));
+    let mut warned = LOGGED_WARNINGS.lock().unwrap_or_else(PoisonError::into_inner);
+    if !fields.is_empty() && warned.insert_if_new(topic, fields) {
         tracing::warn!(target: LOG_TARGET,
             topic,
             fields,
-            "query scans the whole table; add an index, or it will fail above {MAX_ROWS} rows"
+            "query scans the whole table; add an index, or it will fail above {MAX_FULL_SCAN_ROWS} rows"
         );
     }
 }
 
 /// The state of an index that is not ready, as a suffix for [`explain`].
-fn state(topic: &Topic, index: &Index) -> String {
+fn index_state_suffix(topic: &Topic, index: &Index) -> String {
     let name = index.clone().plain().to_string();
-    if let Some(percent) = topic.build_progress().get(&name) {
+    if let Some(percent) = topic.index_build_progress().get(&name) {
         return format!(" (building {percent} %)");
     }
     let states = topic.unique_states().into_iter().filter(|_| index.is_unique());
@@ -223,7 +225,7 @@ fn state(topic: &Topic, index: &Index) -> String {
 
 /// Describes the query and its plan in two lines.
 pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result<String> {
-    let rows = topic.table_rows().await?;
+    let rows = topic.table_row_count().await?;
     let mut text = topic.name().to_owned();
     if find.condition != Condition::All {
         let _ = write!(text, "  where {}", find.condition);
@@ -240,8 +242,8 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         false => ", and sorts the results",
     };
     let plan = Plan::choose(find, topic, is_page || find.after.is_some() || !find.order.is_empty());
-    let refused = match plan.check_size(find, topic).await {
-        Err(Error::NeedsIndex { .. }) => format!("; rejected without scan: more than {MAX_ROWS} rows"),
+    let refused = match plan.check_scan_limit(find, topic).await {
+        Err(Error::NeedsIndex { .. }) => format!("; rejected without scan: more than {MAX_FULL_SCAN_ROWS} rows"),
         _ => String::new(),
     };
     let looked_up = |index: &Index, lookup: &Lookup| {
@@ -252,7 +254,10 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         (Plan::Key(_), _) => "\nreads the row of its key".to_owned(),
         (Plan::Index(index, lookup), _) => {
             let fields = looked_up(&index, &lookup);
-            format!("\nindex {index}{}: looks up {fields}{sorts}", state(topic, &index))
+            format!(
+                "\nindex {index}{}: looks up {fields}{sorts}",
+                index_state_suffix(topic, &index)
+            )
         }
         (Plan::InOrder(IndexOrder { index, lookup, .. }), _) => {
             let fields = looked_up(&index, &lookup);
@@ -262,13 +267,15 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
             };
             format!(
                 "\nindex {index}{}: {known}reads the first rows by {}{refused}",
-                state(topic, &index),
+                index_state_suffix(topic, &index),
                 find.order[0]
             )
         }
         (Plan::Text(words), _) => {
             let indexes = words.indexes().into_iter();
-            let indexes: Vec<_> = indexes.map(|index| format!("{index}{}", state(topic, index))).collect();
+            let indexes: Vec<_> = indexes
+                .map(|index| format!("{index}{}", index_state_suffix(topic, index)))
+                .collect();
             format!("\nindex {}: looks up the words{sorts}", indexes.join(" and "))
         }
         (Plan::KeyOrder, _) => format!("\nno index: reads rows in the order of their keys{sorts}{refused}"),
@@ -286,9 +293,9 @@ mod tests {
 
     #[test]
     fn remembered_warnings_are_bounded() {
-        let mut warned = Warned(BTreeSet::new());
-        assert!(warned.is_new("users", "city") && !warned.is_new("users", "city"));
-        let new = (0..5_000).filter(|field| warned.is_new("users", &field.to_string()));
+        let mut warned = LoggedWarnings(BTreeSet::new());
+        assert!(warned.insert_if_new("users", "city") && !warned.insert_if_new("users", "city"));
+        let new = (0..5_000).filter(|field| warned.insert_if_new("users", &field.to_string()));
         assert_eq!((new.count(), warned.0.len()), (MAX_WARNINGS - 1, MAX_WARNINGS));
     }
 

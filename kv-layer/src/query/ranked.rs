@@ -38,7 +38,7 @@ impl Topic {
         let mut pace = YieldBudget::default();
         while let Some(hit) = hits.pop() {
             pace.yield_if_due().await;
-            let row = partitions[hit.partition as usize].read(&hit)?;
+            let row = partitions[hit.partition as usize].read_hit_row(&hit)?;
             pace.add_row(row.as_ref().map_or(0, |row| row.value.len()));
             let Some(row) = row.filter(|row| row.key.starts_with(&find.prefix)) else {
                 continue;
@@ -47,10 +47,10 @@ impl Topic {
                 (plan.has_exact_scores() && row.offset == hit.offset).then(|| ranking.scored(&row.key, hit.score));
             match &scored {
                 Some(rank) if sorted.can_stop_at(rank) => break,
-                Some(rank) if sorted.excludes(rank) => continue,
+                Some(rank) if sorted.is_past_cutoff(rank) => continue,
                 _ => {}
             }
-            let row = match matcher.complete(row.into_kv(partitions[hit.partition as usize].table.number())) {
+            let row = match matcher.complete(row.into_kv(partitions[hit.partition as usize].table.partition_index())) {
                 Ok(Some(row)) => row,
                 Ok(None) => continue,
                 Err(Error::Decode { .. }) if find.skip_invalid => continue,

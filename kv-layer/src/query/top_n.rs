@@ -3,7 +3,7 @@
 use model::{Page, Rank, Ranking};
 
 /// At least this many rows are buffered before those beyond the limit are dropped.
-const MIN_BUFFERED: usize = 1024;
+const MIN_BUFFERED_ROWS: usize = 1024;
 
 /// Collects rows and keeps the first ones.
 pub(super) struct TopN<'o, R> {
@@ -50,19 +50,19 @@ impl<'o, R> TopN<'o, R> {
     }
 
     /// Whether a row is known to belong to a later page.
-    pub(super) fn excludes(&self, rank: &Rank) -> bool {
+    pub(super) fn is_past_cutoff(&self, rank: &Rank) -> bool {
         self.cutoff
             .as_ref()
             .is_some_and(|end| self.ranking.compare(rank, end).is_ge())
     }
 
     pub(super) fn push(&mut self, rank: Rank, size: usize, row: R) {
-        if self.excludes(&rank) {
+        if self.is_past_cutoff(&rank) {
             return;
         }
         self.bytes += size;
         self.rows.push(Candidate { rank, size, row });
-        let has_too_many = self.rows.len() >= self.limit.saturating_mul(2).max(MIN_BUFFERED);
+        let has_too_many = self.rows.len() >= self.limit.saturating_mul(2).max(MIN_BUFFERED_ROWS);
         if has_too_many || self.bytes / 2 >= self.max_bytes {
             self.truncate();
         }

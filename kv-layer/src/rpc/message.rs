@@ -44,12 +44,12 @@ pub(crate) enum Request {
     /// To a leader: return the outcomes of earlier attempts of these writes.
     Earlier(PartitionId, Vec<(Blob, WriteId)>),
     /// To a leader: run a step of the scan for duplicates in this unique index. Needs level 2 of `weir.version`.
-    Survey(PartitionId, String, SurveyStep),
+    Survey(PartitionId, String, DuplicateScanStep),
 }
 
 /// A request to one partition during the scan for duplicates in a unique index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum SurveyStep {
+pub(crate) enum DuplicateScanStep {
     /// Catch up, and describe the rows whose values cannot be indexed.
     Prepare,
     /// The next index entries from this value on.
@@ -59,7 +59,7 @@ pub(crate) enum SurveyStep {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum SurveyReply {
+pub(crate) enum DuplicateScanReply {
     Prepared(Vec<String>),
     /// Values with offsets, and where to continue.
     Entries(Vec<(Blob, i64)>, Option<Blob>),
@@ -88,7 +88,7 @@ pub(crate) enum Response {
     Row(Option<FoundRow>),
     Values(ValueStatus),
     Earlier(Vec<Option<EarlierAttempt>>),
-    Survey(SurveyReply),
+    Survey(DuplicateScanReply),
 }
 
 /// The reads and writes of a distributed transaction.
@@ -223,7 +223,7 @@ impl Response {
         let response: Result<Response, WireError> = serde_json::from_slice(bytes).map_err(invalid_message)?;
         response.map_err(|refusal| match refusal {
             WireError::Elsewhere(reason) => Error::Elsewhere(reason),
-            WireError::Other(written) => Error::from_json(&written).unwrap_or_else(unexpected),
+            WireError::Other(written) => Error::from_json(&written).unwrap_or_else(unexpected_response),
         })
     }
 }
@@ -233,13 +233,13 @@ fn invalid_message(error: serde_json::Error) -> Error {
 }
 
 /// The error for a response that does not match its request.
-pub(crate) fn unexpected() -> Error {
+pub(crate) fn unexpected_response() -> Error {
     Error::Unavailable("unexpected response from another node".to_owned())
 }
 
 impl PartRequest {
     /// An empty part for this partition.
-    pub(crate) fn of(id: GroupId) -> Self {
+    pub(crate) fn for_partition(id: GroupId) -> Self {
         PartRequest {
             id: id.into(),
             ..PartRequest::default()
@@ -268,7 +268,7 @@ impl PartRequest {
 }
 
 impl SearchRequest {
-    pub(crate) fn read(&self, partition: i32) -> Result<PredicateRead> {
+    pub(crate) fn to_predicate_read(&self, partition: i32) -> Result<PredicateRead> {
         let revisions = |all: &[i64]| all.iter().map(|&offset| Revision { partition, offset }).collect();
         let find = Find {
             in_key: self.in_key.as_deref().map(str::parse).transpose()?.unwrap_or_default(),

@@ -13,12 +13,12 @@ use model::{Error, Result};
 use storage::journal::GroupId;
 use tokio::sync::oneshot;
 
-use crate::store::{Blob, EarlierAttempt, Priority, ValuePosition, ValueQuery, ValueStatus, WriteId};
+use crate::store::{Blob, EarlierAttempt, ValuePosition, ValueQuery, ValueStatus, WriteId, WriterPriority};
 use crate::table::{Cluster, RpcError, leader_of};
 
 pub(crate) use message::{
-    FoundRow, PartRequest, PartResponse, PartitionId, Request, Response, SurveyReply, SurveyStep, Transaction, Vote,
-    WriteRequest, unexpected,
+    DuplicateScanReply, DuplicateScanStep, FoundRow, PartRequest, PartResponse, PartitionId, Request, Response,
+    Transaction, Vote, WriteRequest, unexpected_response,
 };
 
 /// How long a request is retried while its partition has no leader. The gateways' timeout is longer.
@@ -28,7 +28,7 @@ const RETRY_BACKOFF_MS: u64 = 20;
 /// How often a pending request checks that its target is still the leader.
 const LEADER_CHECK_MS: u64 = 100;
 /// The extra wait for a coordinator that has lost its leadership or timed out: it may be about to report the outcome.
-const GRACE_MS: u64 = 3_000;
+const COORDINATOR_GRACE_MS: u64 = 3_000;
 
 impl Cluster {
     /// Retries an operation after [`Error::Elsewhere`], for up to [`REQUEST_TIMEOUT_MS`].
@@ -51,11 +51,11 @@ impl Cluster {
         }
         let _running = self.tables()?;
         let current = || leader_of(&self.node, self.node.image().topic_by_id(id.topic_id)?, id.partition);
-        let leader = current().ok_or_else(|| self.leaderless(id))?;
+        let leader = current().ok_or_else(|| self.no_leader_error(id))?;
         match self.call(leader, request, || current() == Some(leader)).await {
             Ok(response) => response,
-            Err(RpcError::NotAnswered) if !request.is_idempotent() => Err(in_doubt()),
-            Err(_) => Err(self.leaderless(id)),
+            Err(RpcError::NotAnswered) if !request.is_idempotent() => Err(in_doubt_error()),
+            Err(_) => Err(self.no_leader_error(id)),
         }
     }
 
@@ -84,7 +84,7 @@ impl Cluster {
                 self.network.pause(LEADER_CHECK_MS).await;
             }
             if !request.is_idempotent() {
-                self.network.pause(GRACE_MS).await;
+                self.network.pause(COORDINATOR_GRACE_MS).await;
             }
         };
         match select(pin!(answered), pin!(timeout)).await {
@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     /// Asks the leader of a partition whether earlier attempts have performed these writes.
-    pub(crate) async fn earlier_attempts(
+    pub(crate) async fn fetch_earlier_attempts(
         self: &Arc<Self>,
         id: GroupId,
         writes: Vec<(Bytes, WriteId)>,
@@ -103,18 +103,18 @@ impl Cluster {
         let request = Request::Earlier(id.into(), writes.collect());
         match self.retry(|| self.call_leader(id, &request)).await? {
             Response::Earlier(found) => Ok(found),
-            _ => Err(unexpected()),
+            _ => Err(unexpected_response()),
         }
     }
 }
 
-pub(crate) fn in_doubt() -> Error {
+pub(crate) fn in_doubt_error() -> Error {
     let reason = "lost the transaction coordinator; the whole transaction may have been done: check before you retry";
     Error::Unavailable(reason.to_owned())
 }
 
 /// Marks an error as retriable. Only for operations that wrote nothing or are idempotent.
-pub(crate) fn retriable(error: Error) -> Error {
+pub(crate) fn into_retriable(error: Error) -> Error {
     match error {
         Error::Unavailable(reason) => Error::Elsewhere(reason),
         other => other,
@@ -123,11 +123,11 @@ pub(crate) fn retriable(error: Error) -> Error {
 
 impl Cluster {
     /// Asks a partition which of these unique values are taken. `None` if a writer with this priority must back off.
-    pub(crate) async fn query_values(
+    pub(crate) async fn query_unique_values(
         self: &Arc<Self>,
         id: GroupId,
         query: &ValueQuery,
-        priority: Option<Priority>,
+        priority: Option<WriterPriority>,
     ) -> Result<Option<Vec<ValuePosition>>> {
         let request = &Request::Values(id.into(), query.clone());
         self.retry(|| async move {
@@ -137,7 +137,7 @@ impl Cluster {
                 Response::Values(ValueStatus::Wanted(_)) => Err(Error::Elsewhere(
                     "a concurrent write uses the same value in a unique index: retry".to_owned(),
                 )),
-                _ => Err(unexpected()),
+                _ => Err(unexpected_response()),
             }
         })
         .await

@@ -51,7 +51,7 @@ impl AppendCache {
 
 impl CachedBatch {
     /// Whether the log has this batch at its offset, and not another leader's.
-    pub(crate) fn is_in(&self, reader: &LogReader) -> bool {
+    pub(crate) fn is_in_log(&self, reader: &LogReader) -> bool {
         let epoch = reader.epoch_of(self.appended.start.offset);
         epoch.is_none_or(|epoch| epoch == self.appended.header.leader_epoch)
     }

@@ -17,7 +17,7 @@ use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords};
 use super::unavailable;
 
 /// The memory overhead of an entry, excluding its records.
-const ENTRY_BYTES: usize = 256;
+const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// Identifies a table in the cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +81,7 @@ impl BatchCache {
         let (mut entries, key) = (self.entries.write(), (owner, batch.header.last_offset()));
         self.bytes.fetch_add(batch.size(), Ordering::Relaxed);
         match entries.batches.insert(key, batch) {
-            Some(replaced) => self.release(&replaced),
+            Some(replaced) => self.release_memory(&replaced),
             None => entries.queue.push_back(key),
         }
     }
@@ -98,7 +98,7 @@ impl BatchCache {
             if batches[&key].was_read.swap(false, Ordering::Relaxed) {
                 queue.push_back(key);
             } else if let Some(evicted) = batches.remove(&key) {
-                self.release(&evicted);
+                self.release_memory(&evicted);
             }
         }
     }
@@ -112,12 +112,12 @@ impl BatchCache {
         let mut entries = self.entries.write();
         entries.queue.retain(|key| !keys.contains(key));
         let removed: Vec<_> = entries.batches.extract_if(keys, |_, _| true).collect();
-        removed.iter().for_each(|(_, batch)| self.release(batch));
+        removed.iter().for_each(|(_, batch)| self.release_memory(batch));
         // Freeing gigabytes must not block readers.
         drop(entries);
     }
 
-    fn release(&self, batch: &DecompressedBatch) {
+    fn release_memory(&self, batch: &DecompressedBatch) {
         self.bytes.fetch_sub(batch.size(), Ordering::Relaxed);
     }
 }
@@ -153,7 +153,7 @@ impl DecompressedBatch {
     }
 
     fn size(&self) -> usize {
-        ENTRY_BYTES + self.records.len() + size_of_val(&*self.index)
+        ENTRY_OVERHEAD_BYTES + self.records.len() + size_of_val(&*self.index)
     }
 }
 

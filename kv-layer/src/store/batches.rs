@@ -10,7 +10,7 @@ use storage::log::{LogPosition, LogReader, Segment, Slice};
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, RecordHeader, Records};
 use storage::txn_index::AbortedSet;
 
-use super::expiry::EXPIRES;
+use super::expiry::EXPIRES_HEADER;
 use super::{FileLocation, Location, checksum, unavailable};
 
 /// The size of one read from the log, unless a single batch is larger.
@@ -68,14 +68,14 @@ pub(crate) struct Value<'r> {
 
 /// Whether a record's header `expires`, if it has one, is a whole number. One below [`model::MIN_EXPIRY_MS`] is accepted and ignored.
 pub fn says_end(headers: &[RecordHeader]) -> bool {
-    let expires = headers.iter().rfind(|header| header.key == EXPIRES);
+    let expires = headers.iter().rfind(|header| header.key == EXPIRES_HEADER);
     let is_number = |value: &[u8]| str::from_utf8(value).is_ok_and(|text| text.trim().parse::<i64>().is_ok());
     expires.is_none_or(|header| header.value.as_deref().is_some_and(is_number))
 }
 
 /// The expiry time in a record's `expires` header.
 pub(crate) fn expiry_of(record: &Record) -> Option<i64> {
-    let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
+    let expires = record.headers.iter().rfind(|header| header.key == EXPIRES_HEADER);
     parse_expiry(expires?.value.as_deref())
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn for_each_key(
         };
         let value = record.has_value.then(|| Value {
             bytes: record.value.unwrap_or_default(),
-            expiry_ms: parse_expiry(record.header(EXPIRES)),
+            expiry_ms: parse_expiry(record.header(EXPIRES_HEADER)),
         });
         visit(key, location, value);
     }

@@ -13,15 +13,15 @@ use parking_lot::Mutex;
 use super::KeyHash;
 
 /// The header with a row's expiry time, as decimal text.
-pub(crate) const EXPIRES: &str = "expires";
+pub(crate) const EXPIRES_HEADER: &str = "expires";
 /// The header that marks the tombstone of an expired row.
-pub(crate) const EXPIRED: &str = "expired";
+pub(crate) const EXPIRED_HEADER: &str = "expired";
 
 /// The largest wall clock jump, relative to the monotonic clock, that is accepted immediately.
-const DRIFT_MS: i64 = 60_000;
+const MAX_CLOCK_DRIFT_MS: i64 = 60_000;
 /// A larger jump is accepted only after it has lasted this long. Otherwise a clock that is briefly an hour ahead would
 /// delete an hour of sessions.
-const TRUSTED_AFTER_MS: u64 = 600_000;
+const TRUST_CLOCK_JUMP_AFTER_MS: u64 = 600_000;
 
 /// The approximate memory of one expiry entry.
 const ENTRY_BYTES: usize = 100;
@@ -81,7 +81,7 @@ impl ExpiryIndex {
         deadline.map(|deadline| deadline.at_ms)
     }
 
-    fn due_by(&self, until_ms: i64, limit: usize) -> Vec<(KeyHash, i64)> {
+    fn keys_expiring_by(&self, until_ms: i64, limit: usize) -> Vec<(KeyHash, i64)> {
         let first = self.by_time.iter().take_while(|(at_ms, _)| *at_ms <= until_ms);
         let first = first.take(limit);
         first.map(|(_, hash)| (*hash, self.by_key[hash].offset)).collect()
@@ -99,7 +99,7 @@ impl Expiries {
     /// Records the offset of a key's latest record, and its explicit expiry time, if any.
     pub(crate) fn set(&self, hash: KeyHash, offset: i64, at_ms: Option<i64>) {
         self.set_explicit(hash, offset, at_ms);
-        if self.tracks_times() {
+        if self.tracks_write_times() {
             self.write_times.lock().set(hash, offset, None);
         }
     }
@@ -111,7 +111,7 @@ impl Expiries {
     }
 
     fn set_explicit(&self, hash: KeyHash, offset: i64, at_ms: Option<i64>) {
-        if at_ms.is_none() && !self.has_explicit() {
+        if at_ms.is_none() && !self.has_explicit_expiries() {
             return;
         }
         let mut list = self.explicit.lock();
@@ -121,23 +121,25 @@ impl Expiries {
 
     /// The approximate memory usage in bytes.
     pub(crate) fn size(&self) -> usize {
-        let own = self.has_explicit().then(|| self.explicit.lock().by_key.len());
-        let written = self.tracks_times().then(|| self.write_times.lock().by_key.len());
+        let own = self.has_explicit_expiries().then(|| self.explicit.lock().by_key.len());
+        let written = self.tracks_write_times().then(|| self.write_times.lock().by_key.len());
         (own.unwrap_or(0) + written.unwrap_or(0)) * ENTRY_BYTES
     }
 
     /// Whether any row can expire.
-    pub(crate) fn is_active(&self) -> bool {
-        self.has_explicit() || self.ttl_ms().is_some()
+    pub(crate) fn can_any_row_expire(&self) -> bool {
+        self.has_explicit_expiries() || self.ttl_ms().is_some()
     }
 
-    fn has_explicit(&self) -> bool {
+    fn has_explicit_expiries(&self) -> bool {
         self.has_explicit.load(Ordering::Acquire)
     }
 
     /// The expiry time of the row version at this offset.
     pub(crate) fn get(&self, hash: KeyHash, offset: i64) -> Option<i64> {
-        let own = self.has_explicit().then(|| self.explicit.lock().get(hash, offset));
+        let own = self
+            .has_explicit_expiries()
+            .then(|| self.explicit.lock().get(hash, offset));
         own.flatten().or_else(|| {
             let ttl_ms = self.ttl_ms()?;
             Some(self.write_times.lock().get(hash, offset)?.saturating_add(ttl_ms))
@@ -146,10 +148,14 @@ impl Expiries {
 
     /// Up to `limit` expired rows, each with the offset of its record.
     pub(crate) fn expired(&self, now_ms: i64, limit: usize) -> Vec<(KeyHash, i64)> {
-        let mut expired = self.explicit.lock().due_by(now_ms, limit);
+        let mut expired = self.explicit.lock().keys_expiring_by(now_ms, limit);
         if let Some(ttl_ms) = self.ttl_ms() {
             let more = limit - expired.len();
-            expired.extend(self.write_times.lock().due_by(now_ms.saturating_sub(ttl_ms), more));
+            expired.extend(
+                self.write_times
+                    .lock()
+                    .keys_expiring_by(now_ms.saturating_sub(ttl_ms), more),
+            );
         }
         expired
     }
@@ -172,24 +178,24 @@ impl Expiries {
     }
 
     /// Whether the write times of rows are tracked.
-    pub(crate) fn tracks_times(&self) -> bool {
+    pub(crate) fn tracks_write_times(&self) -> bool {
         self.tracks_times.load(Ordering::Acquire)
     }
 
     /// Starts or stops tracking write times, and clears them. No batch may be applied concurrently.
-    pub(crate) fn track_times(&self, enable: bool) {
+    pub(crate) fn set_write_time_tracking(&self, enable: bool) {
         self.change_ttl(|ttl| ttl.untimed = enable.then_some(0..i64::MAX));
         self.tracks_times.store(enable, Ordering::Release);
         let _freed_without_the_lock = std::mem::take(&mut *self.write_times.lock());
     }
 
     /// Sets the range of records whose write times are still unknown, if write times are tracked.
-    pub(crate) fn set_untimed(&self, offsets: Range<i64>) {
+    pub(crate) fn set_offsets_missing_write_times(&self, offsets: Range<i64>) {
         self.change_ttl(|ttl| ttl.untimed = ttl.untimed.take().map(|_| offsets));
     }
 
     /// The range of records whose write times are still unknown, unless it is empty.
-    pub(crate) fn untimed(&self) -> Option<Range<i64>> {
+    pub(crate) fn offsets_missing_write_times(&self) -> Option<Range<i64>> {
         self.ttl.lock().untimed.clone().filter(|offsets| !offsets.is_empty())
     }
 
@@ -204,15 +210,15 @@ impl Expiries {
 
     /// The current Unix time for expiry. It is 0 until the cluster agrees on a time, so that no row expires.
     pub(crate) fn now_ms(&self, clock: &dyn Clock) -> i64 {
-        self.agreed_ms(clock).unwrap_or(0)
+        self.cluster_time_ms(clock).unwrap_or(0)
     }
 
     /// The time from which a new TTL counts.
     pub(crate) fn write_time_ms(&self, clock: &dyn Clock) -> i64 {
-        self.agreed_ms(clock).unwrap_or_else(|| clock.wall_ms())
+        self.cluster_time_ms(clock).unwrap_or_else(|| clock.wall_ms())
     }
 
-    fn agreed_ms(&self, clock: &dyn Clock) -> Option<i64> {
+    fn cluster_time_ms(&self, clock: &dyn Clock) -> Option<i64> {
         Some(self.clock.lock().now(clock.agreed_wall_ms()?, clock.monotonic_ms()))
     }
 }
@@ -230,9 +236,9 @@ impl ExpiryClock {
     fn now(&mut self, wall_ms: i64, monotonic_ms: u64) -> i64 {
         let ahead = wall_ms - monotonic_ms as i64;
         let trusted = *self.ahead_ms.get_or_insert(ahead);
-        if (ahead - trusted).abs() <= DRIFT_MS {
+        if (ahead - trusted).abs() <= MAX_CLOCK_DRIFT_MS {
             (self.ahead_ms, self.jumped_at) = (Some(ahead), None);
-        } else if monotonic_ms - *self.jumped_at.get_or_insert(monotonic_ms) >= TRUSTED_AFTER_MS {
+        } else if monotonic_ms - *self.jumped_at.get_or_insert(monotonic_ms) >= TRUST_CLOCK_JUMP_AFTER_MS {
             // The clock was really set, possibly backwards.
             (self.ahead_ms, self.jumped_at, self.latest) = (Some(ahead), None, 0);
         }
@@ -253,7 +259,7 @@ mod tests {
         let [a, b, c] = [b"a", b"b", b"c"].map(|key| keydir.hash(key));
         let expiries = Expiries::default();
         expiries.set(a, 1, None);
-        assert!(!expiries.is_active());
+        assert!(!expiries.can_any_row_expire());
         expiries.set(a, 2, Some(50));
         expiries.set(b, 3, Some(40));
         expiries.set(c, 4, Some(60));
@@ -265,7 +271,7 @@ mod tests {
         assert_eq!(expiries.expired(60, 9), [(c, 4)]);
         expiries.set(b, 7, None);
         expiries.set(c, 8, None);
-        assert!(!expiries.is_active() && expiries.expired(i64::MAX, 9).is_empty());
+        assert!(!expiries.can_any_row_expire() && expiries.expired(i64::MAX, 9).is_empty());
     }
 
     #[test]

@@ -10,11 +10,11 @@ use super::SECRET_LEN;
 
 const LOG_TARGET: &str = "tables::secret";
 
-const FILE: &str = "tables.secret";
+const SECRET_FILE_NAME: &str = "tables.secret";
 
 /// Loads the node's secret, or creates it on the first call. Must not be called concurrently.
 pub(crate) fn load_secret(node: &Node) -> [u8; SECRET_LEN] {
-    let path = node.data_dir().join(FILE);
+    let path = node.data_dir().join(SECRET_FILE_NAME);
     let secret = rand::random::<[u8; SECRET_LEN]>();
     let saved = match read_file(&**node.disk(), &path) {
         Ok(bytes) => match bytes.try_into() {

@@ -13,7 +13,7 @@ pub(crate) enum IndexKind {
 
 impl IndexKind {
     /// The kind for an index's fields. A unique and a plain index over the same fields share it.
-    pub(crate) fn fields(index: &model::Index) -> Self {
+    pub(crate) fn for_index_fields(index: &model::Index) -> Self {
         IndexKind::Fields(index.clone().plain())
     }
 }

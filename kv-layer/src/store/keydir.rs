@@ -24,12 +24,12 @@ pub(crate) const SHARDS: usize = 64;
 /// The length of the hash secret in bytes.
 pub const SECRET_LEN: usize = 192;
 /// A slot stores a record's length in units of this many bytes.
-const UNIT: usize = 64;
+const LENGTH_UNIT_BYTES: usize = 64;
 /// The maximum length that a slot can store. The rest of a longer record needs a second read.
-const MAX_UNITS: usize = (1 << 14) - 1;
+const MAX_LENGTH_UNITS: usize = (1 << 14) - 1;
 
 /// The worst-case memory per row, reached just after a shard has grown.
-const ROW_BYTES: usize = 55;
+const MEMORY_BYTES_PER_ROW: usize = 55;
 
 /// The hash that identifies a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,8 +100,8 @@ pub(crate) struct FileLocation {
 
 impl FileLocation {
     /// Whether the record may be longer than `len`.
-    pub(crate) fn may_be_longer(&self) -> bool {
-        self.len >= MAX_UNITS * UNIT
+    pub(crate) fn is_length_saturated(&self) -> bool {
+        self.len >= MAX_LENGTH_UNITS * LENGTH_UNIT_BYTES
     }
 }
 
@@ -120,25 +120,25 @@ impl FileLocation {
 struct Slot([u64; 3], u32);
 
 /// The flag of a slot that is in use.
-const OCCUPIED: u64 = 1;
+const OCCUPIED_FLAG: u64 = 1;
 /// The flag of a slot whose record is not a valid row.
-const SKIPPED: u64 = 2;
+const SKIPPED_FLAG: u64 = 2;
 
 impl Slot {
     const FREE: Slot = Slot([0; 3], 0);
 
     fn is_occupied(&self) -> bool {
-        self.0[2] & OCCUPIED != 0
+        self.0[2] & OCCUPIED_FLAG != 0
     }
 
     fn is_skipped(&self) -> bool {
-        self.0[2] & SKIPPED != 0
+        self.0[2] & SKIPPED_FLAG != 0
     }
 
     /// The slot of a skipped key. It needs no file position, because the record is never read.
-    fn skipped(hash: KeyHash, offset: i64, reason: SkipReason) -> Self {
+    fn for_skipped_record(hash: KeyHash, offset: i64, reason: SkipReason) -> Self {
         let mut slot = Slot::new(hash, Location { offset, bytes: None });
-        slot.0[2] |= SKIPPED | (reason as u64) << 16;
+        slot.0[2] |= SKIPPED_FLAG | (reason as u64) << 16;
         slot
     }
 
@@ -156,14 +156,14 @@ impl Slot {
             location.offset
         );
         let bytes = location.bytes.map_or(0, |bytes| {
-            let units = bytes.len.div_ceil(UNIT).clamp(1, MAX_UNITS) as u64;
+            let units = bytes.len.div_ceil(LENGTH_UNIT_BYTES).clamp(1, MAX_LENGTH_UNITS) as u64;
             u64::from(bytes.file) << 48 | u64::from(bytes.position) << 16 | units << 2
         });
         Slot(
             [
                 hash.low,
                 u64::from(hash.high) << 48 | location.offset as u64,
-                bytes | OCCUPIED,
+                bytes | OCCUPIED_FLAG,
             ],
             location.bytes.map_or(0, |bytes| bytes.checksum),
         )
@@ -178,13 +178,13 @@ impl Slot {
     }
 
     fn location(&self) -> Location {
-        let units = (self.0[2] >> 2) as usize & MAX_UNITS;
+        let units = (self.0[2] >> 2) as usize & MAX_LENGTH_UNITS;
         Location {
             offset: self.offset(),
             bytes: (units > 0).then(|| FileLocation {
                 file: (self.0[2] >> 48) as u16,
                 position: (self.0[2] >> 16) as u32,
-                len: units * UNIT,
+                len: units * LENGTH_UNIT_BYTES,
                 checksum: self.1,
             }),
         }
@@ -232,7 +232,7 @@ impl Keydir {
     /// The location of the key's latest record, if that is a row.
     pub(crate) fn find(&self, hash: KeyHash) -> Option<Location> {
         let shard = self.shard(hash).read();
-        shard.row(hash).map(Slot::location)
+        shard.find_row_slot(hash).map(Slot::location)
     }
 
     /// Whether the key's row is the record at this offset.
@@ -249,9 +249,9 @@ impl Keydir {
         // These loads are independent, so their cache misses overlap.
         let touched = hashes
             .iter()
-            .flat_map(|hash| shard(hash).map(|shard| shard.touch(*hash)));
+            .flat_map(|hash| shard(hash).map(|shard| shard.prefetch_slot(*hash)));
         std::hint::black_box(touched.fold(0, std::ops::BitXor::bitxor));
-        let find = |hash: &KeyHash| shard(hash)?.row(*hash).map(Slot::location);
+        let find = |hash: &KeyHash| shard(hash)?.find_row_slot(*hash).map(Slot::location);
         hashes.iter().map(find).collect()
     }
 
@@ -262,7 +262,7 @@ impl Keydir {
 
     /// Records that the key's latest record is not a valid row.
     pub(crate) fn put_skipped(&self, hash: KeyHash, offset: i64, reason: SkipReason) {
-        self.put_slot(hash, Slot::skipped(hash, offset, reason));
+        self.put_slot(hash, Slot::for_skipped_record(hash, offset, reason));
     }
 
     fn put_slot(&self, hash: KeyHash, slot: Slot) {
@@ -281,12 +281,12 @@ impl Keydir {
 
     /// An upper bound for the memory usage, in bytes.
     pub(crate) fn size(&self) -> usize {
-        Self::size_of(self.rows.load(Ordering::Relaxed))
+        Self::memory_for_keys(self.rows.load(Ordering::Relaxed))
     }
 
     /// The memory needed for this many keys, in bytes.
-    pub(crate) fn size_of(keys: usize) -> usize {
-        keys.saturating_mul(ROW_BYTES)
+    pub(crate) fn memory_for_keys(keys: usize) -> usize {
+        keys.saturating_mul(MEMORY_BYTES_PER_ROW)
     }
 
     /// Updates the file position of a record, if it is still the key's latest.
@@ -307,7 +307,7 @@ impl Keydir {
             for slot in shard.write().iter_mut() {
                 let location = slot.location();
                 if location.bytes.is_some_and(|bytes| files.contains(&bytes.file)) {
-                    slot.0[2] = OCCUPIED;
+                    slot.0[2] = OCCUPIED_FLAG;
                     count += 1;
                 }
             }
@@ -330,10 +330,10 @@ impl Keydir {
     }
 
     /// The number of skipped keys by reason, without zeros.
-    pub(crate) fn skipped(&self) -> BTreeMap<SkipReason, u64> {
+    pub(crate) fn skipped_counts_by_reason(&self) -> BTreeMap<SkipReason, u64> {
         let mut counts = BTreeMap::new();
         for shard in &self.shards {
-            for (reason, keys) in shard.read().skipped().filter(|(_, keys)| *keys > 0) {
+            for (reason, keys) in shard.read().skipped_counts_by_reason().filter(|(_, keys)| *keys > 0) {
                 *counts.entry(reason).or_default() += keys;
             }
         }
@@ -404,7 +404,7 @@ mod tests {
             bytes: Some(FileLocation {
                 file: (offset % 7) as u16,
                 position: offset as u32 * 100,
-                len: UNIT * (1 + offset as usize % 5),
+                len: LENGTH_UNIT_BYTES * (1 + offset as usize % 5),
                 checksum: offset as u32,
             }),
         }
@@ -419,7 +419,7 @@ mod tests {
             bytes: Some(FileLocation {
                 file: u16::MAX,
                 position: u32::MAX,
-                len: MAX_UNITS * UNIT,
+                len: MAX_LENGTH_UNITS * LENGTH_UNIT_BYTES,
                 checksum: u32::MAX,
             }),
         };

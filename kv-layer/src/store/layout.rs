@@ -6,14 +6,14 @@ use model::{KeyFormat, KeyPartitioner, Partitioner, Picker, SkipReason, Values};
 use node::metadata::decide::{Refusal, RefusalKind, says_table};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
-use super::is_framed;
+use super::has_schema_header;
 
 /// The setting for the key format.
-pub(crate) const KEYS: &str = "kv.key";
+pub(crate) const KEY_FORMAT_SETTING: &str = "kv.key";
 /// The setting for the value format.
-pub(crate) const VALUES: &str = "kv.value";
+pub(crate) const VALUE_FORMAT_SETTING: &str = "kv.value";
 /// The setting that maps keys to partitions.
-const PARTITIONER: &str = "kv.partitioner";
+const PARTITIONER_SETTING: &str = "kv.partitioner";
 
 /// The formats and partitioning of a table's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,9 +37,11 @@ impl Layout {
 
     /// Parse errors are ignored, because invalid values were rejected when they were set.
     pub(crate) fn from_settings(overrides: &Overrides) -> Self {
-        let keys = overrides.get(KEYS).and_then(|keys| keys.parse().ok());
-        let values = overrides.get(VALUES).and_then(|values| values.parse().ok());
-        let partitioner = overrides.get(PARTITIONER).and_then(|name| name.parse().ok());
+        let keys = overrides.get(KEY_FORMAT_SETTING).and_then(|keys| keys.parse().ok());
+        let values = overrides
+            .get(VALUE_FORMAT_SETTING)
+            .and_then(|values| values.parse().ok());
+        let partitioner = overrides.get(PARTITIONER_SETTING).and_then(|name| name.parse().ok());
         Layout {
             keys: keys.unwrap_or_default(),
             values: values.unwrap_or_default(),
@@ -75,9 +77,9 @@ impl Layout {
     }
 
     /// Whether this record is a valid row in this partition. If not, its key has no row there.
-    pub(crate) fn is_row(&self, partition: i32, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn is_valid_row(&self, partition: i32, key: &[u8], value: &[u8]) -> bool {
         let is_value = || match self.by_schema {
-            true => is_framed(value),
+            true => has_schema_header(value),
             false => self.values == Values::Bytes || model::json::is_object(value),
         };
         self.accepts_key(partition, key) && is_value()
@@ -88,7 +90,7 @@ impl Layout {
         let Some(key) = key else {
             return Some((SkipReason::InvalidKey, "the record has no key".to_owned()));
         };
-        let reason = (!self.is_row(partition, key, value)).then(|| self.skip_reason(partition, key))?;
+        let reason = (!self.is_valid_row(partition, key, value)).then(|| self.skip_reason(partition, key))?;
         let cause = match reason {
             SkipReason::WrongPartition => Some(format!(
                 "the key belongs in partition {} under kv.partitioner={}",
@@ -116,7 +118,9 @@ impl Layout {
 
 /// Whether the values of a topic with these settings have schemas.
 pub(crate) fn uses_schema(overrides: &Overrides) -> bool {
-    overrides.get(VALUES).is_some_and(|values| values.trim() == "schema")
+    overrides
+        .get(VALUE_FORMAT_SETTING)
+        .is_some_and(|values| values.trim() == "schema")
 }
 
 /// Key lists and saved indexes use this text to identify the layout for which they are valid.
@@ -141,7 +145,7 @@ pub fn check_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal>
         return Ok(());
     }
     let message = format!(
-        "cannot change {KEYS}, {VALUES} or {PARTITIONER} of a table: set kv.enable=false, then change them and set kv.enable=true. \
+        "cannot change {KEY_FORMAT_SETTING}, {VALUE_FORMAT_SETTING} or {PARTITIONER_SETTING} of a table: set kv.enable=false, then change them and set kv.enable=true. \
          Records that do not fit the new format or partitioning will be skipped"
     );
     Err(Refusal::new(RefusalKind::Config, message))
@@ -161,19 +165,27 @@ mod tests {
     #[test]
     fn layout_cannot_change_while_topic_is_a_table() {
         let table = overrides(&[("kv.enable", "true")]);
-        let other = overrides(&[("kv.enable", "true"), (PARTITIONER, "crc32")]);
-        let none = overrides(&[(PARTITIONER, "crc32")]);
+        let other = overrides(&[("kv.enable", "true"), (PARTITIONER_SETTING, "crc32")]);
+        let none = overrides(&[(PARTITIONER_SETTING, "crc32")]);
         let refused = check_change(&table, &other).unwrap_err();
         assert!(refused.message.contains("kv.enable=false"), "{}", refused.message);
         assert!(check_change(&other, &table).is_err());
-        for (name, value) in [(KEYS, "int"), (VALUES, "bytes"), (VALUES, "schema")] {
+        for (name, value) in [
+            (KEY_FORMAT_SETTING, "int"),
+            (VALUE_FORMAT_SETTING, "bytes"),
+            (VALUE_FORMAT_SETTING, "schema"),
+        ] {
             let typed = overrides(&[("kv.enable", "true"), (name, value)]);
             assert!(check_change(&table, &typed).is_err() && check_change(&typed, &table).is_err());
         }
         for (current, new) in [(&none, &table), (&none, &other), (&other, &none), (&other, &other)] {
             assert!(check_change(current, new).is_ok());
         }
-        let named = overrides(&[("kv.enable", "true"), (PARTITIONER, "murmur2"), (VALUES, "json")]);
+        let named = overrides(&[
+            ("kv.enable", "true"),
+            (PARTITIONER_SETTING, "murmur2"),
+            (VALUE_FORMAT_SETTING, "json"),
+        ]);
         assert!(check_change(&table, &named).is_ok());
     }
 }

@@ -142,7 +142,7 @@ impl RowLocks {
 
     /// Finds the lock of a row whose new value matches, and returns it with `true`. If the locked rows exceed
     /// `max_bytes`, returns any lock with `false`.
-    pub(crate) fn find_matching(
+    pub(crate) fn find_lock_by_value(
         &self,
         max_bytes: usize,
         is_match: impl Fn(&Bytes, &[u8]) -> bool,
@@ -162,7 +162,7 @@ impl RowLocks {
     }
 
     /// All distinct write locks, ordered by their lowest key.
-    pub(crate) fn all(&self) -> Vec<Arc<Lock>> {
+    pub(crate) fn all_write_locks(&self) -> Vec<Arc<Lock>> {
         let writes = self.writes.lock();
         let (mut all, mut seen): (Vec<_>, HashSet<_>) = (writes.values().collect(), HashSet::new());
         all.sort_unstable_by_key(|held| &held.key);

@@ -18,9 +18,9 @@ use storage::memory::Budget;
 use super::BatchCache;
 
 /// A cache that was used within this time is not evicted for another of its kind. Otherwise two could keep evicting each other.
-const IN_USE_MS: u64 = 60_000;
+const RECENT_USE_WINDOW_MS: u64 = 60_000;
 /// Loading from the log may exceed the limit by `1 / SLACK`.
-const SLACK: usize = 8;
+const LIMIT_SLACK_DIVISOR: usize = 8;
 
 /// The memory of a node's tables.
 pub struct Memory {
@@ -36,11 +36,11 @@ pub struct Memory {
 
 /// An owner of evictable caches.
 pub(crate) trait CacheHolder: Send + Sync {
-    fn caches(self: Arc<Self>) -> Vec<Cache>;
+    fn caches(self: Arc<Self>) -> Vec<EvictableCache>;
 }
 
 /// A candidate for eviction.
-pub(crate) struct Cache {
+pub(crate) struct EvictableCache {
     pub(crate) priority: CachePriority,
     pub(crate) idle_ms: u64,
     pub(crate) evict: Box<dyn FnOnce()>,
@@ -77,15 +77,16 @@ impl Memory {
 
     /// The bytes in use.
     pub fn used(&self) -> usize {
-        self.required().saturating_add(self.cached.load(Ordering::Relaxed))
+        self.unevictable_bytes()
+            .saturating_add(self.cached.load(Ordering::Relaxed))
     }
 
     /// The bytes that cannot be evicted.
-    pub(crate) fn required(&self) -> usize {
+    pub(crate) fn unevictable_bytes(&self) -> usize {
         self.required.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn register(&self, holder: Weak<dyn CacheHolder>) {
+    pub(crate) fn register_cache_holder(&self, holder: Weak<dyn CacheHolder>) {
         let mut holders = self.holders.lock();
         if holders.len() == holders.capacity() {
             holders.retain(|holder| holder.strong_count() > 0);
@@ -99,7 +100,9 @@ impl Memory {
         if !fits() && self.cached.load(Ordering::Relaxed) > 0 {
             let holders = self.holders.lock().clone();
             let mut caches = Vec::from_iter(holders.iter().filter_map(Weak::upgrade).flat_map(CacheHolder::caches));
-            caches.retain(|cache| cache.priority < priority || cache.priority == priority && cache.idle_ms > IN_USE_MS);
+            caches.retain(|cache| {
+                cache.priority < priority || cache.priority == priority && cache.idle_ms > RECENT_USE_WINDOW_MS
+            });
             caches.sort_by_key(|cache| (cache.priority, Reverse(cache.idle_ms)));
             caches
                 .into_iter()
@@ -110,12 +113,12 @@ impl Memory {
     }
 
     /// The decompressed batches of all tables.
-    pub(crate) fn batches(&self) -> &BatchCache {
+    pub(crate) fn batch_cache(&self) -> &BatchCache {
         &self.batches
     }
 
-    /// The bytes that [`Memory::batches`] may take: half of what keys and indexes leave.
-    pub(crate) fn batch_capacity(&self) -> usize {
+    /// The bytes that [`Memory::batch_cache`] may take: half of what keys and indexes leave.
+    pub(crate) fn batch_cache_capacity(&self) -> usize {
         self.bound.saturating_sub(self.used()) / 2
     }
 
@@ -126,12 +129,12 @@ impl Memory {
 
     /// Whether new keys are rejected.
     pub fn is_full(&self) -> bool {
-        self.required() >= self.bound
+        self.unevictable_bytes() >= self.bound
     }
 
     /// Fails a load that exceeds the limit plus slack. Without slack, a table that had filled the memory could not be
     /// loaded after a restart.
-    pub(crate) fn check(&self) -> Result<()> {
+    pub(crate) fn check_limit(&self) -> Result<()> {
         self.make_room(0, CachePriority::Required);
         match self.has_room(0) {
             true => Ok(()),
@@ -141,7 +144,7 @@ impl Memory {
 
     /// Whether `bytes` more fit within the limit plus slack.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        self.required().saturating_add(bytes) <= self.bound.saturating_add(self.bound / SLACK)
+        self.unevictable_bytes().saturating_add(bytes) <= self.bound.saturating_add(self.bound / LIMIT_SLACK_DIVISOR)
     }
 
     /// Builds the out-of-memory error, and calls the `on_full` callback.
@@ -180,20 +183,20 @@ impl Reservation {
     }
 
     /// Sets the bytes that cannot be evicted.
-    pub(crate) fn set(&self, bytes: usize) {
-        self.update(&self.bytes, &self.memory.required, bytes);
+    pub(crate) fn set_unevictable_bytes(&self, bytes: usize) {
+        self.update_byte_counters(&self.bytes, &self.memory.required, bytes);
     }
 
     /// Sets the bytes of caches.
-    pub(crate) fn set_cached(&self, bytes: usize) {
-        self.update(&self.cached, &self.memory.cached, bytes);
+    pub(crate) fn set_cached_bytes(&self, bytes: usize) {
+        self.update_byte_counters(&self.cached, &self.memory.cached, bytes);
     }
 
-    fn update(&self, own: &AtomicUsize, sum: &AtomicUsize, bytes: usize) {
+    fn update_byte_counters(&self, own: &AtomicUsize, sum: &AtomicUsize, bytes: usize) {
         if own.load(Ordering::Relaxed) != bytes {
             let before = own.swap(bytes, Ordering::Relaxed);
             sum.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
-            self.memory.batches.shrink_to(self.memory.batch_capacity());
+            self.memory.batches.shrink_to(self.memory.batch_cache_capacity());
         }
     }
 
@@ -210,8 +213,8 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.set(0);
-        self.set_cached(0);
+        self.set_unevictable_bytes(0);
+        self.set_cached_bytes(0);
     }
 }
 
@@ -223,14 +226,14 @@ mod tests {
     fn reservations_are_counted_and_released() {
         let memory = Arc::new(Memory::new(Some(100)));
         let (one, other) = (Reservation::new(&memory), Reservation::new(&memory));
-        one.set(70);
-        other.set(20);
+        one.set_unevictable_bytes(70);
+        other.set_unevictable_bytes(20);
         assert!(!memory.is_full());
-        other.set(30);
-        assert!(memory.is_full() && memory.check().is_ok());
-        other.set(50);
-        assert!(memory.check().is_err());
-        one.set(60);
+        other.set_unevictable_bytes(30);
+        assert!(memory.is_full() && memory.check_limit().is_ok());
+        other.set_unevictable_bytes(50);
+        assert!(memory.check_limit().is_err());
+        one.set_unevictable_bytes(60);
         assert_eq!(memory.used(), 110);
         drop(other);
         assert_eq!(memory.used(), 60);

@@ -36,7 +36,7 @@ pub(crate) use batches::{
     read_up_to,
 };
 pub(crate) use blob::Blob;
-pub(crate) use expiry::{EXPIRED, EXPIRES, Expiries};
+pub(crate) use expiry::{EXPIRED_HEADER, EXPIRES_HEADER, Expiries};
 pub(crate) use hash_secret::load_secret;
 pub(crate) use idempotency::ledger::{ID_RETENTION_MS, Ledger};
 pub use idempotency::{EarlierAttempt, WriteId};
@@ -45,33 +45,35 @@ pub(crate) use index_kind::IndexKind;
 pub use keydir::SECRET_LEN;
 pub(crate) use keydir::key_list::{KEY_ENTRY_LEN, KeyListEntry};
 pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
-pub(crate) use layout::{KEYS, VALUES, uses_schema};
+pub(crate) use layout::{KEY_FORMAT_SETTING, VALUE_FORMAT_SETTING, uses_schema};
 pub use layout::{Layout, check_change};
 pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;
-pub(crate) use memory::{Cache, CacheHolder, CachePriority, Reservation};
-pub(crate) use mutation::{Blocked, FRAME_BYTES, MAX_BATCH_BYTES, MAX_TXN_ROWS, check_total_size};
+pub(crate) use memory::{CacheHolder, CachePriority, EvictableCache, Reservation};
+pub(crate) use mutation::{Blocked, FRAMING_OVERHEAD_BYTES, MAX_BATCH_BYTES, MAX_TXN_ROWS, check_total_size};
 pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, ReadSet, Write};
-pub(crate) use pending::{PendingRecord, PendingRecords, Replaced};
+pub(crate) use pending::{PendingRecord, PendingRecords, ReplacedEntry};
 pub(crate) use predicate_reads::{Predicate, PredicateReads};
 pub use row::Row;
 pub(crate) use row::{copy_row, key_text, read_row, with_row_key};
 pub use row_block::RowBlock;
 pub(crate) use row_block::RowRef;
-pub(crate) use schema::{SchemaCodec, is_framed};
+pub(crate) use schema::{SchemaCodec, has_schema_header};
 pub use schema::{SchemaError, Schemas, ValueCheck};
 pub(crate) use segment_files::SegmentFiles;
-pub(crate) use settings::{INDEXES, TTL, checks_producers, indexes_of, needs_producer_checks};
+pub(crate) use settings::{
+    INDEXES_SETTING, TTL_SETTING, indexes_of, needs_producer_checks, validates_produced_batches,
+};
 pub use settings::{check_list_indexes, check_partitions, check_settings};
 pub(crate) use sidecar::{LastBatch, checksum, finish_file};
 pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;
-pub(crate) use unique::intent::{Clearance, Intent, Priority, ValuePosition, ValueQuery, ValueStatus};
+pub(crate) use unique::intent::{Intent, UniquenessClearance, ValuePosition, ValueQuery, ValueStatus, WriterPriority};
 pub(crate) use unique::{Constraint, Constraints, UniqueKeys, Violation};
 pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use view::{VIEW_OWNER_SETTINGS, redact_view_reason};
-pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, count_fitting};
+pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, count_fitting_in_batch};
 
 /// Converts a disk or log error into the error that clients see.
 pub(crate) fn unavailable(error: impl std::fmt::Display) -> Error {

@@ -7,8 +7,8 @@ use consensus::BatchEnd;
 use model::{Error, Result};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::expiry::EXPIRES;
-use super::{EXPIRED, Lock, PredicateReads, WriteId};
+use super::expiry::EXPIRES_HEADER;
+use super::{EXPIRED_HEADER, Lock, PredicateReads, WriteId};
 
 pub const MAX_KEY_BYTES: usize = 16 << 10;
 pub(crate) const MAX_TXN_ROWS: usize = 10_000;
@@ -17,7 +17,7 @@ pub const MAX_BYTES_TOGETHER: usize = 16 << 20;
 /// The maximum size of a batch, unless a single record is larger.
 pub(crate) const MAX_BATCH_BYTES: usize = 1 << 20;
 /// An upper bound for the overhead of a record, and of a batch.
-pub(crate) const FRAME_BYTES: usize = 128;
+pub(crate) const FRAMING_OVERHEAD_BYTES: usize = 128;
 
 /// One write of one row.
 #[derive(Debug, Clone)]
@@ -115,14 +115,14 @@ impl Write {
     pub(crate) fn headers(&self) -> Vec<(&'static str, Option<Bytes>)> {
         // Readers ignore an earlier expiry, and the row would stay.
         let expiry_ms = self.ends_ms.map(|expiry_ms| expiry_ms.max(model::MIN_EXPIRY_MS));
-        let ends = expiry_ms.map(|expiry_ms| (EXPIRES, Some(expiry_ms.to_string().into())));
-        let is_expired = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED, None));
+        let ends = expiry_ms.map(|expiry_ms| (EXPIRES_HEADER, Some(expiry_ms.to_string().into())));
+        let is_expired = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED_HEADER, None));
         ends.into_iter().chain(is_expired).collect()
     }
 
     /// An upper bound for the size of the record, in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + FRAME_BYTES
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + FRAMING_OVERHEAD_BYTES
     }
 }
 

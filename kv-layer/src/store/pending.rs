@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::KeyHash;
 
 /// The approximate memory of a pending record, excluding its key and value.
-const OVERHEAD: usize = 128;
+const RECORD_OVERHEAD_BYTES: usize = 128;
 
 /// The newest version of a row, which may be uncommitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,25 +37,25 @@ pub(crate) struct PendingRecords {
 
 /// The entry that a new pending record replaced, to restore it if the append fails.
 #[derive(Debug)]
-pub(crate) struct Replaced {
+pub(crate) struct ReplacedEntry {
     hash: KeyHash,
     pending: Option<PendingRecord>,
 }
 
 impl PendingRecords {
     /// Adds a record that is about to be appended.
-    pub(crate) fn insert(&mut self, hash: KeyHash, pending: PendingRecord) -> Replaced {
-        let bytes = OVERHEAD + pending.key.len() + pending.value.as_ref().map_or(0, Bytes::len);
+    pub(crate) fn insert(&mut self, hash: KeyHash, pending: PendingRecord) -> ReplacedEntry {
+        let bytes = RECORD_OVERHEAD_BYTES + pending.key.len() + pending.value.as_ref().map_or(0, Bytes::len);
         self.order.push_back((pending.offset, hash, bytes));
         self.bytes += bytes;
-        Replaced {
+        ReplacedEntry {
             hash,
             pending: self.newest.insert(hash, pending),
         }
     }
 
     /// Undoes the last insertion after a failed append.
-    pub(crate) fn roll_back(&mut self, before: Replaced) {
+    pub(crate) fn roll_back(&mut self, before: ReplacedEntry) {
         if let Some((_, hash, bytes)) = self.order.pop_back() {
             assert!(hash == before.hash, "records are taken back from the last one on");
             self.bytes -= bytes;
@@ -96,7 +96,7 @@ impl PendingRecords {
     }
 
     /// Returns the applied offset, and the newest pending version of each row that was written at or after `from`.
-    pub(crate) fn since(&self, from: i64) -> (i64, Vec<PendingRecord>) {
+    pub(crate) fn records_since(&self, from: i64) -> (i64, Vec<PendingRecord>) {
         let first = self.order.partition_point(|(offset, ..)| *offset < from);
         let newest = self.order.range(first..).filter_map(|(offset, hash, _)| {
             let newest = self.newest.get(hash)?;
@@ -111,7 +111,7 @@ impl PendingRecords {
     }
 
     /// The number of keys that have a pending record.
-    pub(crate) fn keys(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.newest.len()
     }
 }
@@ -136,11 +136,11 @@ mod tests {
         let mut pending = PendingRecords::default();
         pending.insert(key, record(4));
         pending.insert(key, record(5));
-        assert_eq!(pending.since(0), (0, vec![record(5)]));
+        assert_eq!(pending.records_since(0), (0, vec![record(5)]));
         pending.remove_applied(5);
         assert_eq!(pending.newest(key), Some(&record(5)));
-        assert_eq!(pending.since(5), (5, vec![record(5)]));
-        assert_eq!(pending.since(6), (5, Vec::new()));
+        assert_eq!(pending.records_since(5), (5, vec![record(5)]));
+        assert_eq!(pending.records_since(6), (5, Vec::new()));
         pending.remove_applied(6);
         assert_eq!((pending.newest(key), pending.bytes()), (None, 0));
     }
@@ -153,7 +153,7 @@ mod tests {
         pending.insert(key, record(4));
         pending.clear();
         assert_eq!((pending.newest(key), pending.bytes()), (None, 0));
-        assert_eq!(pending.since(0), (4, Vec::new()));
+        assert_eq!(pending.records_since(0), (4, Vec::new()));
     }
 
     #[test]

@@ -11,9 +11,9 @@ use model::{AsStored, KeyFormat, Matcher, Rank, Ranking};
 use super::SchemaCodec;
 
 /// The maximum bytes of rows to check in one step, with or without the gate. It is divided by the number of queries.
-const MAX_BYTES: usize = 16 << 20;
+const MAX_BYTES_PER_STEP: usize = 16 << 20;
 /// The lower limit of that quotient.
-const MIN_BYTES: usize = 64 << 10;
+const MIN_BYTES_PER_STEP: usize = 64 << 10;
 
 /// The queries of a transaction in one partition.
 #[derive(Default)]
@@ -57,8 +57,8 @@ impl PredicateReads {
     }
 
     /// The maximum bytes of rows to check in one step.
-    pub(crate) fn max_bytes(&self) -> usize {
-        (MAX_BYTES / self.list.len().max(1)).max(MIN_BYTES)
+    pub(crate) fn max_bytes_per_step(&self) -> usize {
+        (MAX_BYTES_PER_STEP / self.list.len().max(1)).max(MIN_BYTES_PER_STEP)
     }
 }
 

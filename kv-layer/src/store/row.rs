@@ -8,7 +8,7 @@ use storage::disk::{DiskFile, read_exact_at};
 use storage::record_batch::LoneRecord;
 
 use super::batches::parse_expiry;
-use super::expiry::EXPIRES;
+use super::expiry::EXPIRES_HEADER;
 use super::{FileLocation, checksum};
 
 /// A row of one partition.
@@ -50,8 +50,9 @@ pub(crate) fn read_row(
     thread_local! {
         static LAST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
-    let copy_verified =
-        |bytes: &mut Vec<u8>| copy(file, location, bytes).filter(|()| checksum(bytes) as u32 == location.checksum);
+    let copy_verified = |bytes: &mut Vec<u8>| {
+        read_record_bytes(file, location, bytes).filter(|()| checksum(bytes) as u32 == location.checksum)
+    };
     if location.len <= SMALL_RECORD_BYTES {
         return LAST.with_borrow_mut(|bytes| {
             copy_verified(bytes)?;
@@ -76,7 +77,7 @@ fn parse_row(
     is_match: impl Fn(&[u8]) -> bool,
     keep: impl Fn(&[u8]) -> Bytes,
 ) -> Option<Row> {
-    let record = LoneRecord::read(record, EXPIRES).ok()?;
+    let record = LoneRecord::read(record, EXPIRES_HEADER).ok()?;
     let key = record.key.filter(|key| is_match(key))?;
     Some(Row {
         key: keep(key),
@@ -87,12 +88,13 @@ fn parse_row(
 }
 
 /// Copies a record from the page cache, or else with a blocking read.
-fn copy(file: &dyn DiskFile, location: FileLocation, bytes: &mut Vec<u8>) -> Option<()> {
+fn read_record_bytes(file: &dyn DiskFile, location: FileLocation, bytes: &mut Vec<u8>) -> Option<()> {
     let position = u64::from(location.position);
     let mut front = [0; LoneRecord::MIN_LEN];
     // The length of a long record is not verified yet, so it is not trusted with an allocation.
     let is_possible = |size: usize| {
-        size <= location.len || location.may_be_longer() && file.len().is_ok_and(|len| position + size as u64 <= len)
+        size <= location.len
+            || location.is_length_saturated() && file.len().is_ok_and(|len| position + size as u64 <= len)
     };
     file.prefetch(position, location.len);
     if file.copy_resident(&mut front, position)

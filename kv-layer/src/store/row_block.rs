@@ -34,7 +34,7 @@ pub(crate) struct RowRef<'b> {
 
 impl RowBlock {
     /// An empty block for rows that are slices of `buffer`.
-    pub(crate) fn within(buffer: &Bytes, capacity: usize) -> Self {
+    pub(crate) fn with_buffer(buffer: &Bytes, capacity: usize) -> Self {
         RowBlock {
             keys: buffer.clone(),
             values: buffer.clone(),
@@ -43,7 +43,7 @@ impl RowBlock {
     }
 
     /// A block with copies of these rows.
-    pub(crate) fn of(rows: &[Row]) -> Self {
+    pub(crate) fn from_rows(rows: &[Row]) -> Self {
         let mut buffer = Vec::new();
         let txn_values = rows.iter().map(|row| RowSpan {
             key: append(&mut buffer, &row.key),

@@ -14,7 +14,7 @@ use model::{Error, Result};
 use super::{Write, key_text, with_row_key};
 
 /// The magic byte 0 and the schema id.
-const HEAD_BYTES: usize = 5;
+const SCHEMA_HEADER_BYTES: usize = 5;
 
 /// Encodes and decodes values by their schemas. Implemented by the broker.
 pub trait Schemas {
@@ -55,8 +55,8 @@ pub(crate) struct SchemaCodec {
 }
 
 /// Whether a value starts with the header of the schema registry's wire format.
-pub(crate) fn is_framed(value: &[u8]) -> bool {
-    value.len() >= HEAD_BYTES && value[0] == 0
+pub(crate) fn has_schema_header(value: &[u8]) -> bool {
+    value.len() >= SCHEMA_HEADER_BYTES && value[0] == 0
 }
 
 impl SchemaCodec {
@@ -65,11 +65,11 @@ impl SchemaCodec {
     }
 
     pub(crate) fn decode(&self, value: &[u8]) -> Result<Result<Bytes, SchemaError>> {
-        Ok(self.schemas()?.row(value))
+        Ok(self.require_registry()?.row(value))
     }
 
     /// The client's error for a row that cannot be decoded.
-    pub(crate) fn error(&self, key: &[u8], error: SchemaError) -> Error {
+    pub(crate) fn decode_error(&self, key: &[u8], error: SchemaError) -> Error {
         match error {
             SchemaError::Away(why) | SchemaError::NoSchema(why) => Error::Unavailable(format!(
                 "cannot decode row '{}' of table {}: {why}",
@@ -91,11 +91,11 @@ impl SchemaCodec {
 
     /// Encodes a JSON row for the log.
     pub(crate) async fn encode(&self, key: &[u8], row: Bytes, before: Option<Bytes>) -> Result<Bytes> {
-        let written = self.schemas()?.value(self.topic.clone(), row, before).await;
+        let written = self.require_registry()?.value(self.topic.clone(), row, before).await;
         written.map_err(|error| with_row_key(key, error))
     }
 
-    fn schemas(&self) -> Result<Arc<dyn ValueCheck>> {
+    fn require_registry(&self) -> Result<Arc<dyn ValueCheck>> {
         self.registry.get().cloned().ok_or_else(|| {
             Error::invalid(format!(
                 "table {} has kv.value=schema, which needs a broker's schema registry: connect to a broker",

@@ -5,18 +5,18 @@ use node::metadata::decide::{Refusal, RefusalKind, says_table};
 use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
-use super::VALUES;
-use super::{KEYS, Layout};
+use super::VALUE_FORMAT_SETTING;
+use super::{KEY_FORMAT_SETTING, Layout};
 
 /// The setting that lists the indexes.
-pub(crate) const INDEXES: &str = "kv.indexes";
+pub(crate) const INDEXES_SETTING: &str = "kv.indexes";
 /// The setting for how to handle records that are not valid rows.
-const INVALID: &str = "kv.invalid";
+const INVALID_RECORDS_SETTING: &str = "kv.invalid";
 /// The setting for whether Kafka transactions lock their rows.
-const ISOLATION: &str = "kv.isolation";
+const ISOLATION_SETTING: &str = "kv.isolation";
 
 /// The setting for the default lifetime of rows.
-pub(crate) const TTL: &str = "kv.ttl.ms";
+pub(crate) const TTL_SETTING: &str = "kv.ttl.ms";
 
 /// The indexes that a topic's settings declare.
 pub(crate) fn indexes_of(image: &Image, topic: &str) -> Vec<Index> {
@@ -25,48 +25,66 @@ pub(crate) fn indexes_of(image: &Image, topic: &str) -> Vec<Index> {
 
 fn parse_indexes(overrides: &Overrides) -> Vec<Index> {
     // Invalid values were rejected when they were set.
-    let indexes = overrides.get(INDEXES).and_then(|text| Index::list(text).ok());
+    let indexes = overrides.get(INDEXES_SETTING).and_then(|text| Index::list(text).ok());
     indexes.unwrap_or_default()
 }
 
 /// Whether a topic is a table that validates producers' batches, for unique indexes or strict isolation.
-pub(crate) fn checks_producers(image: &Image, topic: &str) -> bool {
+pub(crate) fn validates_produced_batches(image: &Image, topic: &str) -> bool {
     needs_producer_checks(image.overrides(ResourceType::Topic, topic))
 }
 
-/// Like [`checks_producers`], from a topic's settings.
+/// Like [`validates_produced_batches`], from a topic's settings.
 pub(crate) fn needs_producer_checks(overrides: &Overrides) -> bool {
-    let is_strict = overrides.get(ISOLATION).is_some_and(|value| value.trim() == "strict");
+    let is_strict = overrides
+        .get(ISOLATION_SETTING)
+        .is_some_and(|value| value.trim() == "strict");
     (is_strict || parse_indexes(overrides).iter().any(Index::is_unique)) && says_table(overrides)
 }
 
 /// Validates the `kv.*` settings of a topic, beyond their types.
 pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
-    if overrides.get(TTL).is_some_and(|ms| ms.trim().parse() == Ok(0_i64)) {
-        let message = format!("Invalid value for {TTL}: 0 would delete every row; use -1 to disable expiry");
+    if overrides
+        .get(TTL_SETTING)
+        .is_some_and(|ms| ms.trim().parse() == Ok(0_i64))
+    {
+        let message = format!("Invalid value for {TTL_SETTING}: 0 would delete every row; use -1 to disable expiry");
         return Err(Refusal::new(RefusalKind::Config, message));
     }
-    if let Some(Err(error)) = overrides.get(KEYS).map(|keys| keys.parse::<KeyFormat>()) {
-        let message = format!("Invalid value for {KEYS}: {error}");
+    if let Some(Err(error)) = overrides.get(KEY_FORMAT_SETTING).map(|keys| keys.parse::<KeyFormat>()) {
+        let message = format!("Invalid value for {KEY_FORMAT_SETTING}: {error}");
         return Err(Refusal::new(RefusalKind::Config, message));
     }
-    let Some(text) = overrides.get(INDEXES) else {
+    let Some(text) = overrides.get(INDEXES_SETTING) else {
         return Ok(());
     };
     let indexes = Index::list(text);
-    let refused = |reason: String| Refusal::new(RefusalKind::Config, format!("Invalid value for {INDEXES}: {reason}"));
+    let refused = |reason: String| {
+        Refusal::new(
+            RefusalKind::Config,
+            format!("Invalid value for {INDEXES_SETTING}: {reason}"),
+        )
+    };
     match indexes {
         Err(error) => Err(refused(error.to_string())),
-        Ok(indexes) if !indexes.is_empty() && Layout::from_settings(overrides).values == Values::Bytes => {
-            Err(refused(format!("a table with {VALUES}=bytes has no fields to index")))
-        }
-        Ok(indexes) if Layout::from_settings(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(
-            format!("a table with {VALUES}=schema supports only plain indexes: list field names only"),
+        Ok(indexes) if !indexes.is_empty() && Layout::from_settings(overrides).values == Values::Bytes => Err(refused(
+            format!("a table with {VALUE_FORMAT_SETTING}=bytes has no fields to index"),
         )),
+        Ok(indexes) if Layout::from_settings(overrides).by_schema && !indexes.iter().all(is_plain_index) => {
+            Err(refused(format!(
+                "a table with {VALUE_FORMAT_SETTING}=schema supports only plain indexes: list field names only"
+            )))
+        }
         Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
-            Some(index) if overrides.get(INVALID).is_some_and(|invalid| invalid != "reject") => Err(refused(format!(
-                "{index} needs {INVALID}=reject, because invalid records cannot be checked for uniqueness"
-            ))),
+            Some(index)
+                if overrides
+                    .get(INVALID_RECORDS_SETTING)
+                    .is_some_and(|invalid| invalid != "reject") =>
+            {
+                Err(refused(format!(
+                    "{index} needs {INVALID_RECORDS_SETTING}=reject, because invalid records cannot be checked for uniqueness"
+                )))
+            }
             _ => Ok(()),
         },
     }
@@ -77,7 +95,7 @@ pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Re
     let has_lists = |index: &Index| index.fields().iter().any(FieldPath::has_lists);
     match parse_indexes(overrides).into_iter().find(has_lists) {
         Some(index) if !knows_kafka_4_4(image) => {
-            let message = format!("Invalid value for {INDEXES}: {index} has [], and {NEEDS_LEVEL_2}");
+            let message = format!("Invalid value for {INDEXES_SETTING}: {index} has [], and {NEEDS_LEVEL_2}");
             Err(Refusal::new(RefusalKind::Config, message))
         }
         _ => Ok(()),
@@ -85,7 +103,7 @@ pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Re
 }
 
 /// Whether an index is neither unique nor full-text. Only such an index tolerates a temporarily unknown schema.
-fn is_simple(index: &Index) -> bool {
+fn is_plain_index(index: &Index) -> bool {
     *index == Index::over(index.fields().iter().cloned())
 }
 
@@ -97,7 +115,7 @@ pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), 
         Some(index) => Err(Refusal::new(
             RefusalKind::Config,
             format!(
-                "Invalid value for {INDEXES}: {index} on a table of {partitions} partitions is not supported while nodes may run an \
+                "Invalid value for {INDEXES_SETTING}: {index} on a table of {partitions} partitions is not supported while nodes may run an \
                  earlier release: upgrade all nodes, then run `weir cluster upgrade`"
             ),
         )),

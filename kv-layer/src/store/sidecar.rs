@@ -32,11 +32,11 @@ impl LastBatch {
     /// within it.
     pub(crate) fn of(reader: &LogReader) -> Option<Self> {
         let last = Self::at_or_after(reader, reader.high_watermark().offset.checked_sub(1)?);
-        last.filter(|last| last.is_in(reader))
+        last.filter(|last| last.is_committed_in_log(reader))
     }
 
     /// Whether the log has this batch among its committed ones, at any file position.
-    pub(crate) fn is_in(&self, reader: &LogReader) -> bool {
+    pub(crate) fn is_committed_in_log(&self, reader: &LogReader) -> bool {
         Self::at_or_after(reader, self.offset).is_some_and(|there| {
             let position = self.position;
             Self { position, ..there } == *self

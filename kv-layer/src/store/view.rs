@@ -26,15 +26,15 @@ pub fn view_is_read_only(topic: &str) -> String {
 /// Why a view has stopped, for a user who may not read its source. Earlier releases quote the invalid record.
 #[doc(hidden)]
 pub fn redact_view_reason(reason: &str) -> &str {
-    const INVALID: &str = ": invalid record";
+    const INVALID_RECORD_MARKER: &str = ": invalid record";
     reason
-        .find(INVALID)
-        .map_or(reason, |start| &reason[..start + INVALID.len()])
+        .find(INVALID_RECORD_MARKER)
+        .map_or(reason, |start| &reason[..start + INVALID_RECORD_MARKER.len()])
 }
 
 /// Refuses to set, change or remove the definition or owner of an existing topic, and changes that would break a view.
 pub fn check_view_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
-    const FIXED: [&str; 6] = [
+    const IMMUTABLE_SETTINGS: [&str; 6] = [
         "kv.enable",
         "kv.key",
         "kv.value",
@@ -58,10 +58,12 @@ pub fn check_view_change(current: &Overrides, new: &Overrides) -> Result<(), Ref
     if !new.contains_key(VIEW_SETTING) {
         return Ok(());
     }
-    if let Some(name) = FIXED.into_iter().find(|name| differs(name)) {
+    if let Some(name) = IMMUTABLE_SETTINGS.into_iter().find(|name| differs(name)) {
         return refuse(&format!("cannot change {name} of a view: create another view"));
     }
-    let indexes = new.get(super::INDEXES).and_then(|text| model::Index::list(text).ok());
+    let indexes = new
+        .get(super::INDEXES_SETTING)
+        .and_then(|text| model::Index::list(text).ok());
     match indexes.iter().flatten().any(model::Index::is_unique) {
         true => refuse("a view cannot have a unique index, because it cannot reject its source's records"),
         false => Ok(()),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::Result;
 use parking_lot::Mutex;
 
-use super::{Blocked, Clearance, Decided, MAX_BATCH_BYTES, OnlyIf, ReadSet, UniqueKeys, Write, WriteId};
+use super::{Blocked, Decided, MAX_BATCH_BYTES, OnlyIf, ReadSet, UniqueKeys, UniquenessClearance, Write, WriteId};
 
 /// More writes than this make an efficient batch by themselves.
 const MAX_WAITING_WRITES: usize = 16;
@@ -19,7 +19,7 @@ pub(crate) struct WriteQueue(pub(crate) Mutex<VecDeque<Arc<QueuedWrites>>>);
 /// Whether a writer lets the other tasks of its thread add to its batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Batching {
-    /// The writer yields once, if the table has other writers and [`QueuedWrites::may_wait`].
+    /// The writer yields once, if the table has other writers and [`QueuedWrites::may_wait_for_batch`].
     Shared,
     /// The writer appends immediately, so the rows that it has just read are unlikely to change.
     Immediate,
@@ -34,7 +34,7 @@ impl WriteQueue {
 
     pub(crate) fn next_batch(&self) -> Vec<Arc<QueuedWrites>> {
         let mut queue = self.0.lock();
-        let count = count_fitting(queue.iter().map(|queued| queued.size())).min(queue.len());
+        let count = count_fitting_in_batch(queue.iter().map(|queued| queued.size())).min(queue.len());
         queue.drain(..count).collect()
     }
 }
@@ -63,7 +63,11 @@ pub(crate) struct QueuedWrites {
 
 impl QueuedWrites {
     /// Sets the idempotency ids, and the other partitions' responses about the unique values.
-    pub(crate) fn with(mut self, ids: Vec<WriteId>, clearance: Option<Arc<Clearance>>) -> Self {
+    pub(crate) fn with_ids_and_clearance(
+        mut self,
+        ids: Vec<WriteId>,
+        clearance: Option<Arc<UniquenessClearance>>,
+    ) -> Self {
         (self.ids, self.unique.clearance) = (ids, clearance);
         self
     }
@@ -75,7 +79,7 @@ impl QueuedWrites {
 
     /// Whether it gains from a shared batch and loses nothing by waiting for one. A write that depends on the row that it changes does
     /// not wait: of several such writes to a hot row, all but one would be refused.
-    pub(crate) fn may_wait(&self) -> bool {
+    pub(crate) fn may_wait_for_batch(&self) -> bool {
         let reads = self.read_set.as_ref().map_or(&[][..], |read_set| &read_set.reads);
         let is_blind =
             |write: &Write| write.only_if == OnlyIf::Always && reads.iter().all(|(key, _)| *key != write.key);
@@ -114,7 +118,7 @@ impl QueuedWrites {
 }
 
 /// How many leading items fit into one batch. At least one.
-pub(crate) fn count_fitting(sizes: impl Iterator<Item = usize>) -> usize {
+pub(crate) fn count_fitting_in_batch(sizes: impl Iterator<Item = usize>) -> usize {
     let mut bytes = 0;
     let fits = sizes.take_while(|size| {
         bytes += size;

@@ -22,30 +22,30 @@ const LOG_TARGET: &str = "tables::apply";
 impl Table {
     /// Applies all stable records below `end`, which must be committed.
     pub(crate) fn apply_to(&self, end: i64) -> Result<()> {
-        let is_behind = || self.applied() < end && self.applied() < self.stable().offset;
+        let is_behind = || self.applied_offset() < end && self.applied_offset() < self.last_stable_position().offset;
         while is_behind() {
             let _applying = self.applying.lock();
             if is_behind() {
                 if !self.is_loaded() {
                     self.check_memory()?;
                 }
-                self.apply_next()?;
+                self.apply_next_chunk()?;
             }
         }
-        self.check_intact()
+        self.check_log_intact()
     }
 
     /// Applies the next chunk of the log. The caller must hold `applying`.
-    fn apply_next(&self) -> Result<()> {
-        let limit = self.stable();
-        let from = self.applied().max(self.reader.start_offset());
+    fn apply_next_chunk(&self) -> Result<()> {
+        let limit = self.last_stable_position();
+        let from = self.applied_offset().max(self.reader.start_offset());
         if let Some(cached) = self.append_cache.take(from, limit.offset)
             && !self.indexes.has_any()
-            && (!self.is_replicated() || cached.is_in(&self.reader))
+            && (!self.is_replicated() || cached.is_in_log(&self.reader))
             && let Some(segment) = cached.segment(&self.reader)
         {
             let (header, start) = (&cached.appended.header, cached.appended.start);
-            let file = self.files.number_of(segment.file());
+            let file = self.files.get_or_assign_number(segment.file());
             self.update_keydir(header, &cached.bytes, file.map(|file| (file, start.position)))?;
             self.set_applied(header.next_offset());
             return Ok(());
@@ -54,7 +54,7 @@ impl Table {
             self.set_applied(limit.offset);
             return Ok(());
         };
-        let file = self.files.number_of(&slice.file);
+        let file = self.files.get_or_assign_number(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
             if aborted.of(header).is_none() || is_planted(Bug::AbortedRowApplied) {
                 self.apply_batch(header, batch, file.map(|file| (file, slice.position + at as u64)))?;
@@ -70,7 +70,7 @@ impl Table {
         }
         let update = self
             .indexes
-            .prepare(&self.keydir, &self.layout.keys, batch, self.max_decompressed)?;
+            .prepare_update(&self.keydir, &self.layout.keys, batch, self.max_decompressed)?;
         let mut indexes = self.indexes.lock();
         self.update_keydir(header, batch, at)?;
         indexes.apply(&self.keydir, update);
@@ -87,7 +87,7 @@ impl Table {
             }
             let hash = self.keydir.hash(key);
             // Set the expiry time before the row appears, and clear it after the row is removed.
-            match times.add_to(self.classify(key, location.offset, value), location.offset) {
+            match times.attach_write_time(self.classify_record(key, location.offset, value), location.offset) {
                 RecordKind::RowWithTtl(written_ms) => {
                     self.expiries.set_write_time(hash, location.offset, written_ms);
                     self.keydir.put(hash, location);
@@ -106,20 +106,20 @@ impl Table {
     }
 
     /// Classifies a record as a row, a tombstone or invalid.
-    pub(crate) fn classify(&self, key: &[u8], offset: i64, value: Option<Value>) -> RecordKind {
+    pub(crate) fn classify_record(&self, key: &[u8], offset: i64, value: Option<Value>) -> RecordKind {
         match value {
             None => RecordKind::Tombstone,
-            Some(value) if self.is_row(offset, key, value.bytes) => RecordKind::Row(value.expiry_ms),
+            Some(value) if self.is_valid_row(offset, key, value.bytes) => RecordKind::Row(value.expiry_ms),
             Some(_) => RecordKind::Skipped(self.layout.skip_reason(self.partition.id.partition, key)),
         }
     }
 
     /// The keys of all records from offset `from` on, at least as far as any index has applied.
-    pub(crate) fn written_since(&self, mut from: i64) -> Result<Vec<KeyHash>> {
+    pub(crate) fn keys_written_since(&self, mut from: i64) -> Result<Vec<KeyHash>> {
         let mut written = HashSet::new();
         // An index can be ahead of `applied`, but not of the commit. The loop ends because reads outpace writes.
-        while from < self.stable().offset && !is_planted(Bug::SearchLooksOnce) {
-            let limit = self.stable();
+        while from < self.last_stable_position().offset && !is_planted(Bug::SearchLooksOnce) {
+            let limit = self.last_stable_position();
             let Some(bytes) = read_log(&self.reader, from, limit)? else {
                 break;
             };
@@ -138,7 +138,7 @@ impl Table {
         self.pending.lock().remove_applied(end);
         self.uniques.remove_applied(end);
         self.indexes.texts.on_applied(end);
-        self.count_memory();
+        self.update_memory_reservation();
     }
 
     /// Queues a compacted segment that has replaced `old`.
@@ -155,7 +155,7 @@ impl Table {
             return;
         };
         if cleaned.position == 0 {
-            self.uncache(&cleaned.new);
+            self.evict_replaced_batches(&cleaned.new);
         }
         match self.relocate_chunk(&mut cleaned) {
             Ok(true) => {
@@ -179,11 +179,11 @@ impl Table {
     }
 
     /// Frees the decompressed batches of the segments that `new` has replaced.
-    fn uncache(&self, new: &Segment) {
+    fn evict_replaced_batches(&self, new: &Segment) {
         let segments = self.reader.segments();
         let next = segments.iter().find(|next| next.base_offset() > new.base_offset());
         let offsets = new.base_offset()..next.map_or(i64::MAX, |next| next.base_offset());
-        self.memory().batches().remove(self.cache_owner, offsets);
+        self.memory().batch_cache().remove(self.cache_owner, offsets);
     }
 
     /// Updates the positions of the records in the next chunk. Returns whether to continue.
@@ -191,7 +191,7 @@ impl Table {
         let (file, end) = (cleaned.new.file(), cleaned.new.size());
         let number = {
             let _applying = self.applying.lock();
-            self.files.number_of(file)
+            self.files.get_or_assign_number(file)
         };
         let Some(number) = number.filter(|_| cleaned.position < end) else {
             return Ok(false);

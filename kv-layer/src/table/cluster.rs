@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::{Opening, Participant, Table, TxnId, await_open};
+use super::{OpeningTable, Participant, Table, TxnId, await_open};
 use crate::runtime::{Task, spawn_thread};
 
 /// The partition of the cluster's decision log. A single broker gives `__table_commits` a random id, so this fixed id
 /// shows that two-phase commit is in use.
-pub(crate) const DECISIONS: GroupId = GroupId::new(Uuid::from_bytes(*b"weir.tbl.commits"), 0);
+pub(crate) const DECISION_LOG_PARTITION: GroupId = GroupId::new(Uuid::from_bytes(*b"weir.tbl.commits"), 0);
 
 /// Why a request to another node got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub trait Network: Send + Sync {
 /// What the handlers of cluster requests need from [`Tables`](crate::Tables), which owns them. Local reads and writes do not use it.
 pub(crate) trait Catalog: Send + Sync {
     /// Starts to open the table of a partition, unless it is open.
-    fn begin_open(&self, partition: &Arc<Partition>) -> Result<Opening>;
+    fn begin_open(&self, partition: &Arc<Partition>) -> Result<OpeningTable>;
 
     /// Creates the cluster's `__table_commits`.
     fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>>;
@@ -71,11 +71,11 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Whether two-phase commit is enabled, with its fences and read barrier. It is never disabled again.
-    pub(crate) fn is_in_use(&self) -> bool {
+    pub(crate) fn is_two_phase_enabled(&self) -> bool {
         if self.is_in_use.load(Ordering::Acquire) {
             return true;
         }
-        let is_in_use = self.node.image().topic_by_id(DECISIONS.topic_id).is_some();
+        let is_in_use = self.node.image().topic_by_id(DECISION_LOG_PARTITION.topic_id).is_some();
         if is_in_use {
             // Stop compaction before any caller sees `true`.
             let participants = self.participants.lock();
@@ -89,7 +89,7 @@ impl Cluster {
 
     pub(crate) fn partition(&self, id: GroupId) -> Result<Arc<Partition>> {
         let partition = self.node.topics().partition_by_id(id.topic_id, id.partition);
-        partition.ok_or_else(|| self.leaderless(id))
+        partition.ok_or_else(|| self.no_leader_error(id))
     }
 
     pub(crate) async fn table(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
@@ -98,14 +98,14 @@ impl Cluster {
     }
 
     pub(crate) fn tables(&self) -> Result<Arc<dyn Catalog>> {
-        self.tables.upgrade().ok_or_else(not_running)
+        self.tables.upgrade().ok_or_else(not_running_error)
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
         self.node.clock().monotonic_ms()
     }
 
-    pub(crate) fn leaderless(&self, id: GroupId) -> Error {
+    pub(crate) fn no_leader_error(&self, id: GroupId) -> Error {
         let image = self.node.image();
         let name = image.topic_by_id(id.topic_id).map(|topic| topic.name.to_string());
         Error::Elsewhere(format!(
@@ -116,7 +116,7 @@ impl Cluster {
     }
 }
 
-pub(crate) fn not_running() -> Error {
+pub(crate) fn not_running_error() -> Error {
     Error::Elsewhere("the node is starting or stopping".to_owned())
 }
 

@@ -27,9 +27,9 @@ impl Table {
     pub(crate) async fn await_commit(&self, end: BatchEnd) -> Result<()> {
         match self.partition.committed(end).await {
             Ok(Committed::Yes) => Ok(()),
-            Ok(Committed::Overruled) => Err(self.leader_changed()),
-            Ok(Committed::Unknown) => Err(self.in_doubt()),
-            _ => Err(self.out_of_service()),
+            Ok(Committed::Overruled) => Err(self.leader_changed_error()),
+            Ok(Committed::Unknown) => Err(self.in_doubt_error()),
+            _ => Err(self.out_of_service_error()),
         }
     }
 
@@ -51,7 +51,7 @@ impl Table {
     /// Waits until the pending records are committed, and applies them.
     pub(crate) async fn drain_pending(&self) -> Result<()> {
         if self.partition.writable().await.is_err() {
-            return Err(self.cannot_serve());
+            return Err(self.cannot_serve_error());
         }
         self.settle_all().await?;
         self.apply_to(self.reader.high_watermark().offset)
@@ -62,7 +62,7 @@ impl Table {
         while !self.partition.is_synced_to(end) {
             let flushed = self.partition.next_flush();
             if self.partition.leader_epoch().is_none() || !self.serves() {
-                return Err(self.out_of_service());
+                return Err(self.out_of_service_error());
             }
             if !self.partition.is_synced_to(end) {
                 self.partition.sync_soon();

@@ -26,10 +26,10 @@ pub(crate) struct TableHandle {
     pub(crate) started: Instant,
     /// Tells the loading task not to wait for a leader.
     pub(crate) needs_no_leader: Arc<Notify>,
-    pub(crate) table: Opening,
+    pub(crate) table: OpeningTable,
 }
 
-pub(crate) type Opening = watch::Receiver<Option<Result<Arc<Table>>>>;
+pub(crate) type OpeningTable = watch::Receiver<Option<Result<Arc<Table>>>>;
 
 impl TableHandle {
     /// Whether the handle is still usable. A table that failed or is out of service must be reopened, but one that ran
@@ -51,7 +51,7 @@ impl TableHandle {
     }
 }
 
-pub(crate) async fn await_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
+pub(crate) async fn await_open(mut opening: OpeningTable, partition: &Partition) -> Result<Arc<Table>> {
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
     let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("cannot load {partition}"))));

@@ -7,7 +7,7 @@
 //! - the state that a write is validated against (pending records, unique values) belongs to the epoch in which it is
 //!   appended;
 //! - no client sees a result that another leader may have overwritten. A read on any replica first waits until the
-//!   replica has every acknowledged write ([`Table::read_index`]). A result that depends on the leader's uncommitted
+//!   replica has every acknowledged write ([`Table::await_read_index`]). A result that depends on the leader's uncommitted
 //!   state, a rejection included, is returned only after the leadership is confirmed ([`Table::confirm_leadership`]).
 
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ use crate::store::Blocked;
 
 pub(crate) const NO_EPOCH: i64 = -1;
 
-pub(crate) fn replica_removed(partition: &Partition) -> Error {
+pub(crate) fn replica_removed_error(partition: &Partition) -> Error {
     Error::Elsewhere(format!("this node no longer has a replica of {partition}: retry"))
 }
 
@@ -61,7 +61,7 @@ impl Table {
         self.append_cache.clear();
         self.uniques.reset();
         self.set_untracked_below(0);
-        self.track_from(end);
+        self.track_pending_from(end);
         self.checked_from.store(end, Ordering::Release);
         self.write_epoch.store(i64::from(epoch), Ordering::Release);
         Ok(Some(epoch))
@@ -70,7 +70,7 @@ impl Table {
     /// Like [`Table::assume_leadership`], and blocks until the table has caught up. The caller must hold the gate.
     pub(crate) fn check_leader_ready(&self) -> Result<Option<i32>, Blocked> {
         let epoch = self.assume_leadership()?;
-        self.check_fenced()?;
+        self.check_fence_complete()?;
         match self.is_replicated() && !self.tracks_all_pending() {
             true => Err(Blocked::Retry),
             false => Ok(epoch),
@@ -78,15 +78,15 @@ impl Table {
     }
 
     /// Blocks until this leader has the rows of all committed transactions that earlier leaders voted for.
-    pub(crate) fn check_fenced(&self) -> Result<(), Blocked> {
+    pub(crate) fn check_fence_complete(&self) -> Result<(), Blocked> {
         self.participant
             .as_ref()
-            .map_or(Ok(()), |participant| participant.check_fenced())
+            .map_or(Ok(()), |participant| participant.check_fence_complete())
     }
 
     /// Waits until this node can write. Fails if another node is the leader.
     pub(crate) async fn await_leadership(&self) -> Result<()> {
-        while self.is_replicated() && !self.tracks_all_pending() || self.check_fenced().is_err() {
+        while self.is_replicated() && !self.tracks_all_pending() || self.check_fence_complete().is_err() {
             let ready = {
                 let _gate = self.gate.lock();
                 self.check_leader_ready()
@@ -99,7 +99,7 @@ impl Table {
     }
 
     /// Spawns a task that may read all rows. A cluster uses its `Network`, so that simulations control the task.
-    pub(crate) fn spawn_long(&self, name: &str, work: Task) -> std::io::Result<()> {
+    pub(crate) fn spawn_long_task(&self, name: &str, work: Task) -> std::io::Result<()> {
         match self.participant.as_ref().and_then(|it| it.cluster().ok()) {
             Some(cluster) => cluster.network.spawn_long(work),
             None => spawn_thread(name, work),
@@ -107,19 +107,19 @@ impl Table {
     }
 
     /// Raft's ReadIndex: waits until this replica has committed every write that was acknowledged so far.
-    pub(crate) async fn read_index(&self) -> Result<()> {
+    pub(crate) async fn await_read_index(&self) -> Result<()> {
         match self.partition.readable() {
             None => Ok(()),
-            Some(readable) => readable.await.map_err(|_| self.cannot_serve()),
+            Some(readable) => readable.await.map_err(|_| self.cannot_serve_error()),
         }
     }
 
     /// The error of a request that has had no effect, because this replica has failed or was removed. After a reassignment the request
     /// is routed again.
-    pub(crate) fn cannot_serve(&self) -> Error {
+    pub(crate) fn cannot_serve_error(&self) -> Error {
         match self.is_replicated() && self.partition.out_of_service().is_none() {
-            true => replica_removed(&self.partition),
-            false => self.out_of_service(),
+            true => replica_removed_error(&self.partition),
+            false => self.out_of_service_error(),
         }
     }
 
@@ -130,7 +130,7 @@ impl Table {
         }
         let epoch = i32::try_from(write_epoch).unwrap_or(-1);
         let confirmed = self.partition.confirm_lead_in(epoch).await;
-        confirmed.map_err(|_| self.leader_changed())
+        confirmed.map_err(|_| self.leader_changed_error())
     }
 
     pub(crate) fn not_leader(&self) -> Error {
@@ -138,7 +138,7 @@ impl Table {
     }
 
     /// The error for a write that a new leader has discarded.
-    pub(crate) fn leader_changed(&self) -> Error {
+    pub(crate) fn leader_changed_error(&self) -> Error {
         Error::Elsewhere(format!(
             "the leader of {} changed, and the write was not applied: retry",
             self.partition
@@ -146,7 +146,7 @@ impl Table {
     }
 
     /// The error for a write whose outcome is unknown after a change of leader.
-    pub(crate) fn in_doubt(&self) -> Error {
+    pub(crate) fn in_doubt_error(&self) -> Error {
         Error::Unavailable(format!(
             "the leader of {} changed, and the write may have been done: check before you retry",
             self.partition

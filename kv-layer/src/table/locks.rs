@@ -50,7 +50,7 @@ impl Table {
             self.await_stable(None).await?;
         }
         if self.locks.any_locked() {
-            for lock in self.locks.all() {
+            for lock in self.locks.all_write_locks() {
                 lock.wait().await?;
             }
         }

@@ -45,9 +45,11 @@ use key_lists::KeyLists;
 use siblings::Siblings;
 use skipped::SkipLog;
 
-pub(crate) use cluster::{ActiveTxn, Catalog, Cluster, DECISIONS, await_metadata, leader_of, not_running};
+pub(crate) use cluster::{
+    ActiveTxn, Catalog, Cluster, DECISION_LOG_PARTITION, await_metadata, leader_of, not_running_error,
+};
 pub use cluster::{Network, RpcError};
-pub(crate) use handle::{Opening, TableHandle, await_open, load_error};
+pub(crate) use handle::{OpeningTable, TableHandle, await_open, load_error};
 pub use index::key_order::Walk;
 pub use index::lookup::Search;
 pub(crate) use index::text::{TEXT_ENABLED, TextMatches};
@@ -55,12 +57,12 @@ pub(crate) use index::{Indexes, catch_all_range, value_range};
 pub(crate) use kafka_transactions::KafkaTransactions;
 pub(crate) use kafka_transactions::expired::MAX_CLOCK_SKEW_MS;
 pub(crate) use leadership::NO_EPOCH;
-pub(crate) use leadership::replica_removed;
+pub(crate) use leadership::replica_removed_error;
 pub(crate) use multi_get::PinnedRow;
 pub(crate) use participant::{Participant, PreparedPart, Term, TxnId};
 pub(crate) use point_in_time::{HistoryCache, TableAsOf};
 pub use scan::Scan;
-pub(crate) use siblings::WaitingBatch;
+pub(crate) use siblings::BatchAwaitingClearance;
 
 /// If the pending records exceed this size, writers wait and producers get a retriable error.
 const MAX_PENDING_BYTES: usize = 64 << 20;
@@ -167,7 +169,7 @@ impl Table {
 
     /// Whether a row with this expiry time is hidden from readers.
     pub(crate) fn is_expired(&self, expiry_ms: Option<i64>) -> bool {
-        expiry_ms.is_some_and(|expiry_ms| self.hidden_until_ms().is_some_and(|until_ms| expiry_ms <= until_ms))
+        expiry_ms.is_some_and(|expiry_ms| self.expiry_cutoff_ms().is_some_and(|until_ms| expiry_ms <= until_ms))
     }
 
     /// Whether rows expire by the local clock. A replicated row expires only when the leader deletes it.
@@ -176,25 +178,25 @@ impl Table {
     }
 
     /// Tracks pending records from `end` on. Earlier ones will be applied soon, unless a Kafka transaction is open.
-    pub(crate) fn track_from(&self, end: i64) {
+    pub(crate) fn track_pending_from(&self, end: i64) {
         let mut from = end;
         if self.reader.is_in_transaction() {
             self.set_untracked_below(end);
-            from = end.min(self.stable().offset);
+            from = end.min(self.last_stable_position().offset);
         }
         self.tracked_from.store(from, Ordering::Release);
     }
 
     /// Whether the pending window has all unapplied records, except those of [Kafka transactions](kafka_transactions).
     pub(crate) fn tracks_all_pending(&self) -> bool {
-        self.applied() >= self.tracked_from.load(Ordering::Acquire) && self.is_ready_leader()
+        self.applied_offset() >= self.tracked_from.load(Ordering::Acquire) && self.is_ready_leader()
     }
 
     /// Whether this record is a valid row. If not, its key has no row.
-    pub(crate) fn is_row(&self, offset: i64, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn is_valid_row(&self, offset: i64, key: &[u8], value: &[u8]) -> bool {
         let is_checked =
             offset >= self.checked_from.load(Ordering::Acquire) && !self.has_unchecked.load(Ordering::Acquire);
-        is_checked && self.is_ready_leader() || self.layout.is_row(self.partition.id.partition, key, value)
+        is_checked && self.is_ready_leader() || self.layout.is_valid_row(self.partition.id.partition, key, value)
     }
 
     pub(crate) fn is_loaded(&self) -> bool {
@@ -202,11 +204,11 @@ impl Table {
     }
 
     /// Updates the table's reservation in the memory budget.
-    pub(crate) fn count_memory(&self) {
+    pub(crate) fn update_memory_reservation(&self) {
         let (unique, cached) = self.index_sizes();
         self.memory
-            .set(self.keydir.size() + self.ledgers.size() + self.expiries.size() + unique);
-        self.memory.set_cached(cached + self.indexes.texts.size());
+            .set_unevictable_bytes(self.keydir.size() + self.ledgers.size() + self.expiries.size() + unique);
+        self.memory.set_cached_bytes(cached + self.indexes.texts.size());
     }
 
     /// The memory budget of all tables.
@@ -216,12 +218,12 @@ impl Table {
 
     /// Updates the reservation, and fails if the budget is exceeded.
     pub(crate) fn check_memory(&self) -> Result<()> {
-        self.count_memory();
-        self.memory.budget().check()
+        self.update_memory_reservation();
+        self.memory.budget().check_limit()
     }
 
     /// Returns an error if memory is full and one of these keys is new.
-    pub(crate) fn reject_new_keys<'k>(&self, keys: impl IntoIterator<Item = &'k Bytes>) -> Option<Error> {
+    pub(crate) fn reject_new_keys_if_full<'k>(&self, keys: impl IntoIterator<Item = &'k Bytes>) -> Option<Error> {
         if !self.memory.budget().is_full() {
             return None;
         }
@@ -229,13 +231,13 @@ impl Table {
         has_new.then(|| self.memory.budget().full_error())
     }
 
-    /// Like [`Table::reject_new_keys`] for a producer's batch, which can have so many new keys that the table could not
+    /// Like [`Table::reject_new_keys_if_full`] for a producer's batch, which can have so many new keys that the table could not
     /// be loaded again.
-    pub(crate) fn reject_batch<'k>(&self, keys: impl Iterator<Item = &'k Bytes> + Clone) -> Option<Error> {
-        let pending = self.pending.lock().keys();
-        let fits = |new: usize| new == 0 || self.memory.budget().has_room(Keydir::size_of(pending + new));
+    pub(crate) fn reject_batch_if_full<'k>(&self, keys: impl Iterator<Item = &'k Bytes> + Clone) -> Option<Error> {
+        let pending = self.pending.lock().key_count();
+        let fits = |new: usize| new == 0 || self.memory.budget().has_room(Keydir::memory_for_keys(pending + new));
         match fits(keys.clone().count()) || fits(keys.clone().filter(|key| self.is_new_key(key)).count()) {
-            true => self.reject_new_keys(keys),
+            true => self.reject_new_keys_if_full(keys),
             false => Some(self.memory.budget().full_error()),
         }
     }
@@ -249,16 +251,16 @@ impl Table {
     }
 
     /// The offset below which all records are in the keydir.
-    pub(crate) fn applied(&self) -> i64 {
+    pub(crate) fn applied_offset(&self) -> i64 {
         self.applied.load(Ordering::Acquire)
     }
 
-    pub(crate) fn excess_backlog(&self) -> Option<usize> {
+    pub(crate) fn backlog_bytes_if_over_limit(&self) -> Option<usize> {
         let bytes = self.pending.lock().bytes();
         (bytes > MAX_PENDING_BYTES).then_some(bytes)
     }
 
-    pub(crate) fn out_of_service(&self) -> Error {
+    pub(crate) fn out_of_service_error(&self) -> Error {
         let reason = self.partition.out_of_service();
         let reason = reason.unwrap_or_else(|| "this node is not its leader".to_owned());
         Error::Unavailable(format!("{}: {reason}", self.partition))
@@ -274,7 +276,7 @@ impl Table {
 
 impl Drop for Table {
     fn drop(&mut self) {
-        self.memory().batches().remove(self.cache_owner, 0..i64::MAX);
+        self.memory().batch_cache().remove(self.cache_owner, 0..i64::MAX);
     }
 }
 
@@ -286,7 +288,7 @@ impl std::fmt::Debug for Table {
 
 impl Table {
     /// Whether there is a unique index.
-    pub(crate) fn has_unique(&self) -> bool {
+    pub(crate) fn has_unique_index(&self) -> bool {
         !self.uniques.0.load().is_empty()
     }
 }

@@ -38,7 +38,7 @@ impl Table {
         } else {
             self.apply_for_keys(&hashes)?;
             // A batch enters the keydir key by key. The lock is needed unless there was nothing to apply during the lookups.
-            let applied = self.applied();
+            let applied = self.applied_offset();
             let is_idle = || applied >= self.reader.high_watermark().offset;
             let pin_all = || hashes.iter().map(|hash| self.pin_applied(*hash)).collect::<Vec<_>>();
             is_idle().then(pin_all).filter(|_| is_idle()).unwrap_or_else(|| {
@@ -46,7 +46,7 @@ impl Table {
                 pin_all()
             })
         };
-        if let Some(until_ms) = self.hidden_until_ms() {
+        if let Some(until_ms) = self.expiry_cutoff_ms() {
             for row in &mut rows {
                 row.take_if(|row| row.expiry_ms.is_some_and(|expiry_ms| expiry_ms <= until_ms));
             }
@@ -70,7 +70,7 @@ impl Table {
     fn pin_applied(&self, hash: KeyHash) -> Option<PinnedRow> {
         let files = self.files.load();
         let location = self.keydir.find(hash)?;
-        let bytes = location.bytes.filter(|_| self.files.is_same(&files));
+        let bytes = location.bytes.filter(|_| self.files.is_current_snapshot(&files));
         Some(PinnedRow {
             offset: location.offset,
             expiry_ms: self.expiries.get(hash, location.offset),
@@ -94,7 +94,7 @@ impl Table {
         if row.is_none() {
             row = self.row_at(pinned.offset)?;
         }
-        self.decoded(row)
+        self.decode_row(row)
     }
 
     /// Like [`Table::get`] for several keys. The rows are in the order of `keys`.
@@ -136,12 +136,12 @@ impl Table {
             rows.push(found);
         }
         // If a file number may have been reassigned, all of these reads are discarded.
-        let is_same = self.files.is_same(&files);
+        let is_same = self.files.is_current_snapshot(&files);
         drop(files);
         for ((row, location), (hash, key)) in rows[begin..].iter_mut().zip(&locations).zip(hashes.iter().zip(keys)) {
             *row = match row.take().filter(|_| is_same) {
-                Some(row) => self.decoded(self.unless_expired(*hash, Some(row))?)?,
-                None if location.is_some() => self.latest_of(*hash, Some(key.as_ref()))?,
+                Some(row) => self.decode_row(self.unless_expired(*hash, Some(row))?)?,
+                None if location.is_some() => self.latest_row_with_key(*hash, Some(key.as_ref()))?,
                 None => None,
             };
         }

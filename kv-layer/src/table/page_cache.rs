@@ -14,7 +14,7 @@ const CACHE_TTL_MS: u64 = 8_192;
 /// The cache is direct-mapped. After a collision the kernel is asked again.
 const CACHE_SLOTS: usize = 1 << 14;
 
-static RESIDENT: [AtomicU64; CACHE_SLOTS] = [const { AtomicU64::new(0) }; CACHE_SLOTS];
+static RESIDENT_REGIONS: [AtomicU64; CACHE_SLOTS] = [const { AtomicU64::new(0) }; CACHE_SLOTS];
 
 impl Table {
     /// Whether this key can be looked up without blocking on the disk.
@@ -36,7 +36,7 @@ impl Table {
         let id = table ^ u64::from(location.file) << 48 ^ u64::from(region) << 32;
         // Fibonacci hashing.
         let tag = id.wrapping_add(time).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        let slot = &RESIDENT[(tag >> (u64::BITS - CACHE_SLOTS.ilog2())) as usize];
+        let slot = &RESIDENT_REGIONS[(tag >> (u64::BITS - CACHE_SLOTS.ilog2())) as usize];
         if slot.load(Ordering::Relaxed) == tag {
             return true;
         }

@@ -10,14 +10,14 @@ use model::{Error, Result};
 use node::Partition;
 use parking_lot::Mutex;
 
-use super::{Cluster, Table, not_running};
+use super::{Cluster, Table, not_running_error};
 use crate::store::{Blocked, Decided, Lock};
 
 /// Identifies one attempt of a transaction. Its rows carry it in a header.
 pub(crate) type TxnId = u64;
 
 /// How long producers wait for a fence to complete before they get a retriable error.
-const PRODUCERS_WAIT_MS: u64 = 500;
+const PRODUCER_FENCE_WAIT_MS: u64 = 500;
 
 /// The participant state of one replica.
 pub(crate) struct Participant {
@@ -75,11 +75,13 @@ impl State {
 
 impl Participant {
     pub(crate) fn cluster(&self) -> Result<Arc<Cluster>> {
-        self.cluster.upgrade().ok_or_else(not_running)
+        self.cluster.upgrade().ok_or_else(not_running_error)
     }
 
-    fn is_in_use(&self) -> bool {
-        self.cluster.upgrade().is_some_and(|cluster| cluster.is_in_use())
+    fn is_two_phase_enabled(&self) -> bool {
+        self.cluster
+            .upgrade()
+            .is_some_and(|cluster| cluster.is_two_phase_enabled())
     }
 
     /// The current term, if its fence is complete. Starts the fence of a new term.
@@ -100,7 +102,7 @@ impl Participant {
         match (state.term, &state.fence) {
             (Some(term), None) => Ok(term),
             (_, Some(fence)) => Err(Blocked::Lock(fence.clone())),
-            (None, None) => Err(Blocked::Failed(cluster.leaderless(self.partition.id))),
+            (None, None) => Err(Blocked::Failed(cluster.no_leader_error(self.partition.id))),
         }
     }
 
@@ -110,31 +112,31 @@ impl Participant {
             match self.term() {
                 Ok(term) => return Ok(term),
                 Err(Blocked::Lock(fence)) => fence.wait().await?,
-                Err(_) => return Err(self.cluster()?.leaderless(self.partition.id)),
+                Err(_) => return Err(self.cluster()?.no_leader_error(self.partition.id)),
             }
         }
     }
 
     /// Fails if the term has ended.
-    pub(crate) fn check(&self, term: Term) -> Result<()> {
+    pub(crate) fn check_term(&self, term: Term) -> Result<()> {
         match self.state.lock().term == Some(term) && self.partition.leader_epoch() == Some(term.epoch) {
             true => Ok(()),
-            false => Err(self.cluster()?.leaderless(self.partition.id)),
+            false => Err(self.cluster()?.no_leader_error(self.partition.id)),
         }
     }
 
     /// Blocks writes and leader reads until the fence is complete.
-    pub(crate) fn check_fenced(self: &Arc<Self>) -> Result<(), Blocked> {
-        match self.is_in_use() {
+    pub(crate) fn check_fence_complete(self: &Arc<Self>) -> Result<(), Blocked> {
+        match self.is_two_phase_enabled() {
             true => self.term().map(drop),
             false => Ok(()),
         }
     }
 
-    /// Like [`Participant::check_fenced`], with the errors for a Kafka producer.
+    /// Like [`Participant::check_fence_complete`], with the errors for a Kafka producer.
     pub(crate) fn admit_producer(self: &Arc<Self>) -> Result<(), AppendError> {
-        let is_recent = |cluster: Arc<Cluster>| cluster.now_ms() < self.state.lock().since_ms + PRODUCERS_WAIT_MS;
-        self.check_fenced().map_err(|blocked| match blocked {
+        let is_recent = |cluster: Arc<Cluster>| cluster.now_ms() < self.state.lock().since_ms + PRODUCER_FENCE_WAIT_MS;
+        self.check_fence_complete().map_err(|blocked| match blocked {
             Blocked::Lock(_) if self.cluster().is_ok_and(is_recent) => AppendError::Held,
             Blocked::Lock(_) => AppendError::NotReady,
             _ => AppendError::NotLeader,
@@ -165,7 +167,7 @@ impl Participant {
         }
     }
 
-    pub(crate) fn prepared(&self, is_match: impl Fn(&PreparedPart) -> bool) -> Vec<Arc<PreparedPart>> {
+    pub(crate) fn find_prepared_parts(&self, is_match: impl Fn(&PreparedPart) -> bool) -> Vec<Arc<PreparedPart>> {
         let state = self.state.lock();
         state
             .prepared

@@ -20,7 +20,12 @@ impl Table {
     pub fn len(&self) -> Result<usize> {
         self.apply_to(self.reader.high_watermark().offset)?;
         // Exclude expired rows that are not deleted yet.
-        let expired = match self.expiries.is_active().then(|| self.hidden_until_ms()).flatten() {
+        let expired = match self
+            .expiries
+            .can_any_row_expire()
+            .then(|| self.expiry_cutoff_ms())
+            .flatten()
+        {
             Some(until_ms) => self.expiries.expired(until_ms, usize::MAX).len(),
             None => 0,
         };
@@ -35,7 +40,7 @@ impl Table {
     pub fn get(&self, key: &[u8]) -> Result<Option<Row>> {
         let hash = self.keydir.hash(key);
         self.apply_for_keys(&[hash])?;
-        self.latest_of(hash, Some(key))
+        self.latest_row_with_key(hash, Some(key))
     }
 
     /// Whether this key has a row.
@@ -66,25 +71,28 @@ impl Table {
                     return Ok(None);
                 }
                 let shown = self.layout.keys.shown(record.key.clone().unwrap_or_default());
-                record.value = record.value.map(|value| self.json_of(&shown, &value)).transpose()?;
+                record.value = record
+                    .value
+                    .map(|value| self.decode_to_json(&shown, &value))
+                    .transpose()?;
                 return Ok(Some(record));
             }
             self.resolve_compacted(hash, location.offset)?;
         }
-        Err(self.moved_too_often())
+        Err(self.moved_too_often_error())
     }
 
     /// The batch that has this offset or, after compaction, a later one. It is verified.
     fn batch_at(&self, offset: i64) -> Result<Option<(Slice, BatchHeader, Bytes)>> {
         let limit = self.reader.high_watermark();
         let Some((slice, batch)) = read_up_to(&self.reader, offset, limit, 1)? else {
-            return self.check_intact().map(|()| None);
+            return self.check_log_intact().map(|()| None);
         };
         Ok(Some((slice, BatchHeader::parse(&batch).map_err(unavailable)?, batch)))
     }
 
     /// Fails if the log is quarantined. It then ends at the corruption, and the rows after that must not count as absent.
-    pub(crate) fn check_intact(&self) -> Result<()> {
+    pub(crate) fn check_log_intact(&self) -> Result<()> {
         self.reader.check_damage(i64::MAX).map_err(unavailable)
     }
 
@@ -96,7 +104,7 @@ impl Table {
         let segments = self.reader.segments();
         let number = segments.partition_point(|segment| segment.base_offset() <= offset);
         let file = segments[number.checked_sub(1)?].file();
-        self.memory().batches().get(self.cache_owner, file, offset)
+        self.memory().batch_cache().get(self.cache_owner, file, offset)
     }
 
     /// The row at an offset, as it is stored, unless the cleaner has removed it. A compressed batch is cached for its other rows.
@@ -116,8 +124,8 @@ impl Table {
             )?);
             let memory = self.memory();
             memory
-                .batches()
-                .insert(self.cache_owner, batch.clone(), memory.batch_capacity());
+                .batch_cache()
+                .insert(self.cache_owner, batch.clone(), memory.batch_cache_capacity());
             return Ok(batch.record(offset).and_then(|record| copy_row(record, offset)));
         }
         let records = &batch[HEADER_LEN..];
@@ -158,7 +166,7 @@ impl Table {
         let pending = self.pending.lock().newest(hash).cloned();
         drop(gate);
         let Some(pending) = pending else {
-            return self.latest_of(hash, Some(key));
+            return self.latest_row_with_key(hash, Some(key));
         };
         let row = pending.value.map(|value| Row {
             key: Bytes::copy_from_slice(key),
@@ -166,15 +174,15 @@ impl Table {
             offset: pending.offset,
             ends_ms: pending.expiry_ms,
         });
-        self.decoded(row.filter(|row| !self.is_expired(row.ends_ms)))
+        self.decode_row(row.filter(|row| !self.is_expired(row.ends_ms)))
     }
 
     /// Applies the log if it has committed but unapplied records for these keys.
     pub(crate) fn apply_for_keys(&self, hashes: &[KeyHash]) -> Result<()> {
         let end = self.reader.committed();
-        let applied = self.applied();
+        let applied = self.applied_offset();
         if applied >= end || is_planted(Bug::TableWithoutWindow) {
-            return self.check_intact();
+            return self.check_log_intact();
         }
         let is_pending = || {
             let pending = self.pending.lock();
@@ -187,21 +195,21 @@ impl Table {
     }
 
     /// The decoded row that the keydir points to, unless it has expired.
-    pub(crate) fn latest(&self, hash: KeyHash) -> Result<Option<Row>> {
-        self.latest_of(hash, None)
+    pub(crate) fn latest_row(&self, hash: KeyHash) -> Result<Option<Row>> {
+        self.latest_row_with_key(hash, None)
     }
 
-    /// Like [`Table::latest`]. If `key` is given, it is compared directly, which is cheaper than hashing.
-    pub(crate) fn latest_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
-        self.decoded(self.unless_expired(hash, self.stored_of(hash, key)?)?)
+    /// Like [`Table::latest_row`]. If `key` is given, it is compared directly, which is cheaper than hashing.
+    pub(crate) fn latest_row_with_key(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
+        self.decode_row(self.unless_expired(hash, self.stored_row_with_key(hash, key)?)?)
     }
 
     /// The row that the keydir points to, without decoding or an expiry check.
-    pub(crate) fn stored(&self, hash: KeyHash) -> Result<Option<Row>> {
-        self.stored_of(hash, None)
+    pub(crate) fn stored_row(&self, hash: KeyHash) -> Result<Option<Row>> {
+        self.stored_row_with_key(hash, None)
     }
 
-    fn stored_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
+    fn stored_row_with_key(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
         let is_match = |found: &[u8]| key.map_or_else(|| self.keydir.hash(found) == hash, |key| key == found);
         for _ in 0..MAX_ATTEMPTS {
             let files = self.files.load();
@@ -211,7 +219,7 @@ impl Table {
             if let Some(bytes) = location.bytes
                 && let Some(Some(file)) = files.get(usize::from(bytes.file))
                 && let Some(row) = read_row(&**file, bytes, location.offset, is_match)
-                && self.files.is_same(&files)
+                && self.files.is_current_snapshot(&files)
             {
                 return Ok(Some(row));
             }
@@ -220,7 +228,7 @@ impl Table {
             }
             self.resolve_compacted(hash, location.offset)?;
         }
-        Err(self.moved_too_often())
+        Err(self.moved_too_often_error())
     }
 
     /// Applies the successor of a record that compaction has removed. If that is gone too, it was a tombstone.
@@ -234,7 +242,7 @@ impl Table {
         Ok(())
     }
 
-    fn moved_too_often(&self) -> Error {
+    fn moved_too_often_error(&self) -> Error {
         Error::Unavailable(format!(
             "a row of {} moved too often during the read: retry",
             self.partition
@@ -242,19 +250,19 @@ impl Table {
     }
 
     /// Converts a row's key from stored form to display form.
-    pub(crate) fn display(&self, row: Row) -> Row {
+    pub(crate) fn with_display_key(&self, row: Row) -> Row {
         Row {
             key: self.layout.keys.shown(row.key),
             ..row
         }
     }
 
-    /// Applies [`Table::display`] to each row.
-    pub(crate) fn display_all<I>(self: &Arc<Self>, rows: I) -> impl Iterator<Item = Result<Row>> + use<I>
+    /// Applies [`Table::with_display_key`] to each row.
+    pub(crate) fn with_display_keys<I>(self: &Arc<Self>, rows: I) -> impl Iterator<Item = Result<Row>> + use<I>
     where
         I: Iterator<Item = Result<Row>>,
     {
         let table = self.clone();
-        rows.map(move |row| row.map(|row| table.display(row)))
+        rows.map(move |row| row.map(|row| table.with_display_key(row)))
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 
 use super::Table;
-use crate::store::{Row, SchemaCodec, Write, is_framed};
+use crate::store::{Row, SchemaCodec, Write, has_schema_header};
 
 impl Table {
     /// The codec, if the table has `kv.value=schema`.
@@ -17,10 +17,10 @@ impl Table {
 
     /// Decodes a stored row's value to JSON. May block to fetch a schema.
     #[inline]
-    pub(crate) fn decoded(&self, row: Option<Row>) -> Result<Option<Row>> {
+    pub(crate) fn decode_row(&self, row: Option<Row>) -> Result<Option<Row>> {
         match row {
             Some(row) if self.layout.by_schema => {
-                let value = self.json_of(&self.layout.keys.shown(row.key.clone()), &row.value)?;
+                let value = self.decode_to_json(&self.layout.keys.shown(row.key.clone()), &row.value)?;
                 Ok(Some(Row { value, ..row }))
             }
             row => Ok(row),
@@ -28,11 +28,11 @@ impl Table {
     }
 
     /// Decodes a stored value to JSON. `key` is in display form, for error messages.
-    pub(crate) fn json_of(&self, key: &[u8], value: &Bytes) -> Result<Bytes> {
+    pub(crate) fn decode_to_json(&self, key: &[u8], value: &Bytes) -> Result<Bytes> {
         let Some(codec) = self.schema_codec() else {
             return Ok(value.clone());
         };
-        codec.decode(value)?.map_err(|error| codec.error(key, error))
+        codec.decode(value)?.map_err(|error| codec.decode_error(key, error))
     }
 
     /// Encodes a write's value for the log.
@@ -56,10 +56,11 @@ impl Table {
         let pending = self.pending.lock().newest(hash).map(|pending| pending.value.clone());
         let before = match pending {
             Some(value) => value,
-            None => self.stored(hash)?.map(|row| row.value),
+            None => self.stored_row(hash)?.map(|row| row.value),
         };
         let key = self.layout.keys.shown(write.key.clone());
-        let is_same = |before: &Bytes| old == Some(&row[..]) && self.json_of(&key, before).is_ok_and(|it| it == row);
+        let is_same =
+            |before: &Bytes| old == Some(&row[..]) && self.decode_to_json(&key, before).is_ok_and(|it| it == row);
         let value = match before {
             Some(before) if is_same(&before) => Ok(before),
             before => Box::pin(codec.encode(&key, row, before)).await,
@@ -74,7 +75,7 @@ impl Table {
 
     /// A final check on every write path that the values are encoded.
     pub(crate) fn check_encoded(&self, writes: &[Write]) -> Result<()> {
-        match self.layout.by_schema && Write::values(writes).flatten().any(|value| !is_framed(value)) {
+        match self.layout.by_schema && Write::values(writes).flatten().any(|value| !has_schema_header(value)) {
             false => Ok(()),
             true => Err(Error::invalid(format!(
                 "table {} has kv.value=schema, but the value has no schema id: write over HTTP or with a serializer",

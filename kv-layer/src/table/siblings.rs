@@ -7,9 +7,9 @@ use model::{Error, Result};
 use parking_lot::{Mutex, RwLock};
 use storage::journal::GroupId;
 
-use super::{Opening, Table, TableHandle, await_open};
+use super::{OpeningTable, Table, TableHandle, await_open};
 use crate::runtime::Worker;
-use crate::store::Clearance;
+use crate::store::UniquenessClearance;
 
 /// What a table needs to reach the other partitions of its topic.
 pub(crate) struct Siblings {
@@ -17,7 +17,7 @@ pub(crate) struct Siblings {
     opened: Weak<RwLock<HashMap<GroupId, TableHandle>>>,
     pub(crate) worker: Arc<Worker>,
     /// Producer batches whose values are being looked up, by checksum and size.
-    pub(crate) batches: Mutex<BTreeMap<(u32, usize), WaitingBatch>>,
+    pub(crate) batches: Mutex<BTreeMap<(u32, usize), BatchAwaitingClearance>>,
 }
 
 impl Table {
@@ -36,7 +36,7 @@ impl Table {
     }
 
     /// The index of the table's partition.
-    pub(crate) fn number(&self) -> i32 {
+    pub(crate) fn partition_index(&self) -> i32 {
         self.partition.id.partition
     }
 
@@ -53,7 +53,7 @@ impl Table {
 
     /// The local table of another partition. The caller must not hold the gate.
     pub(crate) async fn sibling(&self, id: GroupId) -> Result<Arc<Table>> {
-        let (opening, partition) = self.opening(id).ok_or_else(|| {
+        let (opening, partition) = self.find_sibling_handle(id).ok_or_else(|| {
             Error::Unavailable(format!(
                 "cannot check unique values: {}-{} is not open on this node; retry",
                 self.partition.topic, id.partition
@@ -63,12 +63,12 @@ impl Table {
     }
 
     /// The topic's tables that are open on this node. The caller must not hold the gate.
-    pub(crate) fn open_siblings(&self) -> Vec<Arc<Table>> {
-        let tables = self.partition_ids().filter_map(|id| self.opening(id));
+    pub(crate) fn opened_siblings(&self) -> Vec<Arc<Table>> {
+        let tables = self.partition_ids().filter_map(|id| self.find_sibling_handle(id));
         tables.filter_map(|(table, _)| table.borrow().clone()?.ok()).collect()
     }
 
-    fn opening(&self, id: GroupId) -> Option<(Opening, Arc<node::Partition>)> {
+    fn find_sibling_handle(&self, id: GroupId) -> Option<(OpeningTable, Arc<node::Partition>)> {
         let opened = self.siblings.get()?.opened.upgrade()?;
         let opened = opened.read();
         let handle = opened.get(&id)?;
@@ -76,7 +76,7 @@ impl Table {
     }
 
     /// The error for a request that had no effect. In a cluster it is retried automatically.
-    pub(crate) fn retry_later(&self, reason: String) -> Error {
+    pub(crate) fn retriable_error(&self, reason: String) -> Error {
         match self.participant {
             Some(_) => Error::Elsewhere(reason),
             None => Error::Unavailable(reason),
@@ -84,8 +84,8 @@ impl Table {
     }
 }
 
-pub(crate) struct WaitingBatch {
+pub(crate) struct BatchAwaitingClearance {
     /// The monotonic time at which the lookup started or, if it has a result, finished.
     pub(crate) since_ms: u64,
-    pub(crate) result: Option<Result<Option<Arc<Clearance>>>>,
+    pub(crate) result: Option<Result<Option<Arc<UniquenessClearance>>>>,
 }

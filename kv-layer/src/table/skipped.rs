@@ -24,7 +24,7 @@ impl Table {
         if log.checked.is_some_and(|checked| checked.elapsed() < LOG_INTERVAL) {
             return;
         }
-        let counts = self.keydir.skipped();
+        let counts = self.keydir.skipped_counts_by_reason();
         for (reason, &keys) in &counts {
             if log.counts.get(reason).is_none_or(|before| keys > *before) {
                 let (problem, fix) = (reason.problem(), reason.fix(self.layout.key_partitioner()));

@@ -11,7 +11,7 @@ use model::{Result, Values};
 use storage::record_batch::{BatchHeader, Record, Records};
 
 use super::Table;
-use crate::store::TTL;
+use crate::store::TTL_SETTING;
 use crate::store::{KeyHash, RecordKind, Row, expiry_of, for_each_batch, read_log, unavailable};
 
 const LOG_TARGET: &str = "tables::ttl";
@@ -25,7 +25,7 @@ pub(crate) struct WriteTimes(Vec<(i64, i64)>);
 
 impl WriteTimes {
     /// Adds the write time to a row that has no explicit expiry time.
-    pub(crate) fn add_to(&self, kind: RecordKind, offset: i64) -> RecordKind {
+    pub(crate) fn attach_write_time(&self, kind: RecordKind, offset: i64) -> RecordKind {
         match (kind, self.0.binary_search_by_key(&offset, |(offset, _)| *offset)) {
             (RecordKind::Row(None), Ok(index)) => RecordKind::RowWithTtl(self.0[index].1),
             _ => kind,
@@ -37,8 +37,8 @@ impl Table {
     /// Enables tracking of write times if a TTL is set. Call it before loading the table.
     pub(crate) fn init_ttl(&self) {
         if self.reload_ttl() {
-            self.expiries.track_times(true);
-            self.expiries.set_untimed(0..0);
+            self.expiries.set_write_time_tracking(true);
+            self.expiries.set_offsets_missing_write_times(0..0);
         }
     }
 
@@ -48,29 +48,29 @@ impl Table {
     }
 
     /// After a TTL was set or removed, loads more write times or drops them all. Returns whether there is more to do.
-    pub(crate) fn ttl_step(&self) -> bool {
+    pub(crate) fn sync_write_times_step(&self) -> bool {
         let is_wanted = self.reload_ttl();
-        if is_wanted == self.expiries.tracks_times() && self.expiries.untimed().is_none() {
+        if is_wanted == self.expiries.tracks_write_times() && self.expiries.offsets_missing_write_times().is_none() {
             return false;
         }
         let _applying = self.applying.lock();
-        if is_wanted != self.expiries.tracks_times() {
+        if is_wanted != self.expiries.tracks_write_times() {
             // A key list must not mix entries with and without write times.
             let mut lists = self.key_lists.lock();
             lists.invalidate();
-            self.expiries.track_times(is_wanted);
-            self.expiries.set_untimed(0..self.applied());
+            self.expiries.set_write_time_tracking(is_wanted);
+            self.expiries.set_offsets_missing_write_times(0..self.applied_offset());
         }
-        let more = self.read_times().inspect_err(|error| {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, "cannot read the log; {TTL} does not apply yet");
+        let more = self.load_next_write_times().inspect_err(|error| {
+            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, "cannot read the log; {TTL_SETTING} does not apply yet");
         });
         more.unwrap_or(false)
     }
 
     /// Loads the next chunk's write times, and returns whether there is more. The caller must hold `applying`.
-    fn read_times(&self) -> Result<bool> {
-        let Some(mut rest) = self.expiries.untimed() else {
-            self.count_memory();
+    fn load_next_write_times(&self) -> Result<bool> {
+        let Some(mut rest) = self.expiries.offsets_missing_write_times() else {
+            self.update_memory_reservation();
             return Ok(false);
         };
         let (from, limit) = (rest.start.max(self.reader.start_offset()), self.reader.high_watermark());
@@ -86,14 +86,14 @@ impl Table {
                 })
             })?,
         }
-        self.expiries.set_untimed(rest);
-        self.count_memory();
-        Ok(self.expiries.untimed().is_some())
+        self.expiries.set_offsets_missing_write_times(rest);
+        self.update_memory_reservation();
+        Ok(self.expiries.offsets_missing_write_times().is_some())
     }
 
     pub(crate) fn write_times(&self, header: &BatchHeader, batch: &Bytes) -> Result<WriteTimes> {
         let mut write_times = Vec::new();
-        if self.expiries.tracks_times() {
+        if self.expiries.tracks_write_times() {
             // The bytes of a batch from the append cache do not have its real base offset.
             let shift = header.base_offset - BatchHeader::parse(batch).map_err(unavailable)?.base_offset;
             self.for_each_timestamp(header, batch, |record, written_ms| {
@@ -139,7 +139,7 @@ impl Table {
 
     /// Whether a row that was just read through the keydir has expired.
     pub(crate) fn is_row_expired(&self, hash: KeyHash, row: &Row) -> Result<bool> {
-        if row.ends_ms.is_some() || self.expiries.ttl_ms().is_none() || self.hidden_until_ms().is_none() {
+        if row.ends_ms.is_some() || self.expiries.ttl_ms().is_none() || self.expiry_cutoff_ms().is_none() {
             return Ok(self.is_expired(row.ends_ms));
         }
         Ok(match self.expiries.get(hash, row.offset) {
@@ -160,10 +160,10 @@ impl Table {
     }
 
     /// Whether the committed row of a key, or any row, is due for deletion by this node's clock.
-    pub(crate) fn is_overdue(&self, key: Option<&[u8]>) -> model::Result<bool> {
+    pub(crate) fn is_due_for_expiry(&self, key: Option<&[u8]>) -> model::Result<bool> {
         let Some(hash) = key.map(|key| self.keydir.hash(key)) else {
             self.apply_to(self.reader.high_watermark().offset)?;
-            return Ok(self.expiries.is_active() && !self.expiries.expired(self.now_ms(), 1).is_empty());
+            return Ok(self.expiries.can_any_row_expire() && !self.expiries.expired(self.now_ms(), 1).is_empty());
         };
         self.apply_for_keys(&[hash])?;
         Ok(self

@@ -90,13 +90,15 @@ impl TestEnv {
         for table in tables
             .all
             .iter()
-            .filter(|table| in_flight.lock().has_unwritten(table.partition.id))
+            .filter(|table| in_flight.lock().has_unwritten_rows(table.partition.id))
         {
             table.set_closed();
         }
         let table = &tables.all[UNIQUE];
-        table.build_index_inline(&IndexKind::fields(&unique), || ()).unwrap();
-        wait(&host.node, table.maintain_unique());
+        table
+            .build_index_inline(&IndexKind::for_index_fields(&unique), || ())
+            .unwrap();
+        wait(&host.node, table.maintain_unique_indexes());
         Rc::new(TestEnv {
             host,
             tables,
@@ -118,7 +120,7 @@ impl TestEnv {
         self.host.node.housekeep();
         self.tables.unavailable.store(usize::MAX, Ordering::Relaxed);
         wait(&self.host.node, self.coordinator.recover(&self.tables));
-        self.coordinator.sweep();
+        self.coordinator.delete_synced_decisions();
     }
 }
 
@@ -611,10 +613,10 @@ fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
     // All rows are written, but recovery would still search for them. A partition that was just opened has no pin.
     let partition = &tables[0].partition;
     partition.keep_uncleaned(None);
-    env.in_flight.lock().pin_reopened(partition);
+    env.in_flight.lock().hold_compaction_after_reopen(partition);
     assert_eq!(
         (
-            env.in_flight.lock().has_unwritten(partition.id),
+            env.in_flight.lock().has_unwritten_rows(partition.id),
             partition.uncleaned_from()
         ),
         (false, 0)

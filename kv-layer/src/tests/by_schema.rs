@@ -85,7 +85,7 @@ fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>, registry: &Arc<Registry>)
             set("kv.value", "schema"),
             set("kv.enable", "true"),
         ] {
-            wait(&host.node, admin.change(&host.node, TOPIC, &change)).unwrap();
+            wait(&host.node, admin.apply_definition(&host.node, TOPIC, &change)).unwrap();
         }
     }
     let table = host.table(TOPIC, &Arc::new(Memory::new(Some(usize::MAX)))).unwrap();
@@ -111,7 +111,7 @@ fn run(seed: u64, _: bool) -> u64 {
     let (disk, clock, registry) = (SimulatedDisk::new(seed), Arc::default(), Arc::<Registry>::default());
     let (mut random, mut rows, mut late) = (StdRng::seed_from_u64(seed), BTreeMap::new(), 0);
     let index = Index::over([FieldPath::named("city")]);
-    let over = IndexKind::fields(&index);
+    let over = IndexKind::for_index_fields(&index);
     let mut env = start(&disk, &clock, &registry);
     assert!(write(&env, 0, Some(br#"{"city":1}"#.to_vec())).is_err());
     for _ in 0..STEPS {
@@ -140,7 +140,7 @@ fn run(seed: u64, _: bool) -> u64 {
                 env.table.build_index_inline(&over, || ()).unwrap();
                 let unplaced = || {
                     env.table
-                        .look_up(&over, &mut Some(catch_all_range()), false)
+                        .read_index_entries(&over, &mut Some(catch_all_range()), false)
                         .unwrap()
                         .len() as u64
                 };

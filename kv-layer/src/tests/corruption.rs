@@ -197,10 +197,10 @@ fn run(seed: u64, _: bool) -> u64 {
     if reads_first {
         world.read(seed % READS).unwrap();
     }
-    while lists_first && world.env.table.key_list_step(true) {}
+    while lists_first && world.env.table.write_key_list_step(true) {}
     world.flip();
     while world.env.node.go_on() {}
-    while lists_after && world.env.table.key_list_step(true) {}
+    while lists_after && world.env.table.write_key_list_step(true) {}
     if restarts {
         world.env.node.stop();
         drop(world.env);

@@ -140,7 +140,7 @@ impl World {
                 80..84 => self.check_scan(&env),
                 84..88 => self.check_watch(&env),
                 88..91 => compact(&env.node),
-                91..94 => while env.table.key_list_step(false) || env.table.save_index_step(false) {},
+                91..94 => while env.table.write_key_list_step(false) || env.table.save_index_step(false) {},
                 94..97 => {
                     self.clock.advance(500);
                     env.node.housekeep();
@@ -277,7 +277,7 @@ impl World {
 
     fn check_scan(&mut self, env: &TestEnv) {
         let (stable, expected) = self.rows(env.table.reader.committed());
-        assert_eq!(env.table.stable().offset, stable);
+        assert_eq!(env.table.last_stable_position().offset, stable);
         let as_rows = |row: model::Result<crate::Row>| row.map(|row| (row.key[0], (row.offset, row.value))).unwrap();
         assert_eq!(env.table.scan().unwrap().map(as_rows).collect::<Rows>(), expected);
         let over = Index::over([FieldPath::named("kind")]);
@@ -317,7 +317,7 @@ impl World {
     /// Stops, kills or powers off the node, and starts it again.
     fn restart(&mut self, TestEnv { node, table }: TestEnv, how: i32) -> TestEnv {
         self.watch = None;
-        while how == 97 && (table.key_list_step(true) || table.save_index_step(true)) {}
+        while how == 97 && (table.write_key_list_step(true) || table.save_index_step(true)) {}
         drop(table);
         if how == 97 {
             node.stop();
@@ -393,14 +393,17 @@ fn read_only_commit_does_not_wait_for_open_transaction() {
 fn row_locks_and_kafka_transactions_exclude_each_other() {
     let (env, _) = start(TOPIC, &[]);
     let (hold, writes) = (Lock::new(), [put(2, None, OnlyIf::Always)]);
-    env.table
-        .lock_rows(&writes, &env.table.uniques.encode(Write::values(&writes)), &hold);
+    env.table.lock_rows(
+        &writes,
+        &env.table.uniques.extract_unique_keys(Write::values(&writes)),
+        &hold,
+    );
     assert!(matches!(produce(&env, Some(1), &row(1)), Err(AppendError::Held)));
     env.table.release(&hold);
     produce(&env, Some(1), &row(1)).unwrap();
     let mut part = crate::transaction::TxnPart::of(env.table.clone());
     part.writes.extend(writes);
-    let checked = part.validate(&env.table.uniques.encode(Write::values(&part.writes)));
+    let checked = part.validate(&env.table.uniques.extract_unique_keys(Write::values(&part.writes)));
     assert!(matches!(checked, Err(crate::store::Blocked::InTransaction)));
 }
 
@@ -423,10 +426,10 @@ fn a_unique_index_waits_for_open_transactions_and_refuses_new_ones() {
     produce(&env, Some(1), &same(2)).unwrap();
     let unique: Index = "u:unique".parse().unwrap();
     env.table
-        .build_index_inline(&IndexKind::fields(&unique), || ())
+        .build_index_inline(&IndexKind::for_index_fields(&unique), || ())
         .unwrap();
-    env.table.set_unique(&[unique]);
-    let mut tended = pin!(env.table.maintain_unique());
+    env.table.set_unique_constraints(&[unique]);
+    let mut tended = pin!(env.table.maintain_unique_indexes());
     for _ in 0..20 {
         assert!(poll(tended.as_mut()).is_pending());
         env.node.go_on();

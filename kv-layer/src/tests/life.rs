@@ -132,7 +132,7 @@ impl TestHost {
     /// Changes a topic setting.
     pub(crate) fn set(&self, topic: &str, name: &str, value: &str) -> Result<bool> {
         let change = Definition::Alter(vec![(name.to_owned(), value.to_owned())]);
-        wait(&self.node, self.admin.change(&self.node, topic, &change))
+        wait(&self.node, self.admin.apply_definition(&self.node, topic, &change))
     }
 
     /// Opens a topic's table, and creates the topic if necessary.
@@ -148,16 +148,16 @@ impl TestHost {
         wait(
             node,
             self.admin
-                .change(node, topic, &Definition::Define(TableSpec::of(values))),
+                .apply_definition(node, topic, &Definition::Define(TableSpec::of(values))),
         )
         .unwrap();
         if takes_any {
             let skip = Definition::Alter(vec![("kv.invalid".to_owned(), "skip".to_owned())]);
-            wait(node, self.admin.change(node, topic, &skip)).unwrap();
+            wait(node, self.admin.apply_definition(node, topic, &skip)).unwrap();
         }
         if topic == STRICT {
             let strict = Definition::Alter(vec![("kv.isolation".to_owned(), "strict".to_owned())]);
-            wait(node, self.admin.change(node, topic, &strict)).unwrap();
+            wait(node, self.admin.apply_definition(node, topic, &strict)).unwrap();
         }
         let partition = node.topics().partition(topic, 0).unwrap();
         wait(node, partition.writable()).unwrap();

@@ -52,7 +52,7 @@ fn key(number: u8) -> Bytes {
 pub(super) fn set_lag(env: &TestEnv, lag_ms: i64) {
     let tables = Tables::new(env.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
     let change = crate::Definition::Alter(vec![("min.compaction.lag.ms".to_owned(), lag_ms.to_string())]);
-    wait(&env.node, tables.change(TOPIC, &change)).unwrap();
+    wait(&env.node, tables.change_definition(TOPIC, &change)).unwrap();
     while env.node.go_on() {}
 }
 

@@ -185,7 +185,7 @@ fn decompressed_batches_are_cached_within_the_memory_limit() {
         world.produce(Codec::Lz4, (first..first + 10).map(|key| (key, true)));
     }
     let table = world.env.table.clone();
-    let (memory, cache) = (table.memory(), table.memory().batches());
+    let (memory, cache) = (table.memory(), table.memory().batch_cache());
     assert!(table.get(&[0]).unwrap().is_some());
     assert!(table.is_cached(&[9]) && !table.is_cached(&[10]));
 

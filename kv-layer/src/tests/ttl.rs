@@ -13,8 +13,8 @@ use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::life::{TOPIC, TestClock, TestHost, compact, wait};
-use crate::query::key_scan::page;
-use crate::store::TTL;
+use crate::query::key_scan::scan_key_page;
+use crate::store::TTL_SETTING;
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
 
 const STEPS: usize = 120;
@@ -89,7 +89,7 @@ impl World {
         assert_eq!(many, there);
         let count = there.iter().filter(|is_there| **is_there).count();
         assert_eq!((table.len().unwrap(), table.scan().unwrap().count()), (count, count));
-        let listed = page(std::slice::from_ref(table), 0, KEYS.len() + 1).unwrap();
+        let listed = scan_key_page(std::slice::from_ref(table), 0, KEYS.len() + 1).unwrap();
         assert_eq!(listed.keys.len(), count);
     }
 }
@@ -121,9 +121,9 @@ fn run(seed: u64, verbose: bool) -> u64 {
             45..65 => world.clock.advance(world.random.random_range(0..400)),
             65..73 => {
                 let ttl_ms = [-1, 300, 900][world.random.random_range(0..3)];
-                host.set(TOPIC, TTL, &ttl_ms.to_string()).unwrap();
+                host.set(TOPIC, TTL_SETTING, &ttl_ms.to_string()).unwrap();
                 world.ttl_ms = (ttl_ms > 0).then_some(ttl_ms);
-                while table.ttl_step() {}
+                while table.sync_write_times_step() {}
             }
             73..80 => {
                 let over = world.rows.keys().copied().filter(|key| !world.is_visible(key));
@@ -133,7 +133,7 @@ fn run(seed: u64, verbose: bool) -> u64 {
                 world.rows.retain(|key, _| !over.contains(key));
                 ended += over.len() as u64;
             }
-            80..90 => while table.key_list_step(false) {},
+            80..90 => while table.write_key_list_step(false) {},
             90..94 => compact(&host.node),
             _ => {
                 drop((table, host));
@@ -158,7 +158,7 @@ fn rows_expire_on_time_for_table_writes_and_producers() {
 fn rejects_zero_or_invalid_ttl() {
     let host = TestHost::start(&SimulatedDisk::new(0), &Arc::default());
     host.table(TOPIC, &Arc::new(Memory::new(None))).unwrap();
-    let refused = host.set(TOPIC, TTL, "0").unwrap_err().to_string();
+    let refused = host.set(TOPIC, TTL_SETTING, "0").unwrap_err().to_string();
     assert!(refused.contains("-1"), "{refused}");
-    assert!(host.set(TOPIC, TTL, "-2").is_err() && host.set(TOPIC, TTL, "1h").is_err());
+    assert!(host.set(TOPIC, TTL_SETTING, "-2").is_err() && host.set(TOPIC, TTL_SETTING, "1h").is_err());
 }

@@ -16,7 +16,7 @@ use storage::planted::{Bug, plant};
 
 use super::life::{TestClock, TestEnv, wait};
 use super::{SEEDS, SEEDS_TO_CATCH, env_number};
-use crate::query::key_scan::page;
+use crate::query::key_scan::scan_key_page;
 use crate::{CommandBatch, Settling, Tables, Topic, Values};
 
 const STEPS: usize = 150;
@@ -53,7 +53,11 @@ fn topic(env: &TestEnv) -> Topic {
 }
 
 fn begin(env: &TestEnv, uncommitted: bool) -> CommandBatch {
-    topic(env).new_batch(Some(crate::catalog::LocalPartitions::of(&env.table)), uncommitted, true)
+    topic(env).new_batch(
+        Some(crate::catalog::LocalPartitions::from_single_table(&env.table)),
+        uncommitted,
+        true,
+    )
 }
 
 fn amount(row: Option<crate::Row>) -> i64 {
@@ -222,7 +226,7 @@ fn key_scan_returns_each_stable_key_once() {
         }
         let (mut seen, mut cursor) = (BTreeMap::<Bytes, usize>::new(), 0);
         loop {
-            let found = page(std::slice::from_ref(&env.table), cursor, random.random_range(1..40)).unwrap();
+            let found = scan_key_page(std::slice::from_ref(&env.table), cursor, random.random_range(1..40)).unwrap();
             found
                 .keys
                 .into_iter()

@@ -30,15 +30,15 @@ impl Topic {
         let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
         for table in self.readable_tables().await?.iter() {
             let scan = table.scan()?;
-            let scan = if is_sample(rows) { scan.for_sample() } else { scan };
-            partitions.push((table.number(), Box::new(table.display_all(scan))));
+            let scan = if is_sample_sized(rows) { scan.for_sample() } else { scan };
+            partitions.push((table.partition_index(), Box::new(table.with_display_keys(scan))));
         }
         Ok(Rows::new(partitions, false))
     }
 
     /// Like [`Topic::scan_for`]. Returns `None` for a sample, a read of the past, or values that are not stored as JSON.
-    pub(crate) async fn blocks(&self, rows: usize) -> Result<Option<Blocks>> {
-        if self.past().is_some() || is_sample(rows) {
+    pub(crate) async fn scan_row_blocks(&self, rows: usize) -> Result<Option<Blocks>> {
+        if self.past().is_some() || is_sample_sized(rows) {
             return Ok(None);
         }
         let mut scans = VecDeque::new();
@@ -46,13 +46,13 @@ impl Topic {
             if table.layout.values == Values::Bytes || table.layout.by_schema {
                 return Ok(None);
             }
-            scans.push_back((table.number(), table.scan()?));
+            scans.push_back((table.partition_index(), table.scan()?));
         }
         Ok(Some(Blocks { scans }))
     }
 }
 
-fn is_sample(rows: usize) -> bool {
+fn is_sample_sized(rows: usize) -> bool {
     rows <= MAX_SAMPLE_ROWS
 }
 

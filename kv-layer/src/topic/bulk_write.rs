@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{Result, Revision, RowWrite};
 
 use super::{Topic, write};
-use crate::catalog::Needed;
+use crate::catalog::NeededPartitions;
 use crate::store::{Outcome, Write};
 
 /// The result of a write: its revision, or `None` if there was nothing to delete.
@@ -16,12 +16,14 @@ impl Topic {
     /// Writes rows in order, and returns the result of each. The writes are independent, but share batches and syncs.
     pub async fn write_each(&self, rows: Vec<RowWrite>) -> Result<Vec<WriteResult>> {
         let keys: Vec<_> = rows.iter().map(|row| row.key.clone()).collect();
-        if self.local(Needed::Keys(&keys)).await?.is_none() && rows.iter().all(|row| row.value.is_none()) {
+        if self.local_partitions(NeededPartitions::Keys(&keys)).await?.is_none()
+            && rows.iter().all(|row| row.value.is_none())
+        {
             // Deletions alone do not create the topic.
             let none = rows.iter().map(|row| row.only_if.check(&row.key, None).map(|()| None));
             return Ok(none.collect());
         }
-        let tables = self.local_or_create(Needed::Keys(&keys)).await?;
+        let tables = self.local_partitions_or_create(NeededPartitions::Keys(&keys)).await?;
         if tables.layout.partitions == 1 {
             tables.get(0)?;
         }
@@ -30,7 +32,7 @@ impl Topic {
         let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, row) in rows.iter().enumerate() {
             let located = tables.stored_key(&row.key);
-            let located = located.and_then(|key| Ok((tables.of_key(&key)?, Bytes::copy_from_slice(&key))));
+            let located = located.and_then(|key| Ok((tables.table_for_key(&key)?, Bytes::copy_from_slice(&key))));
             let ((partition, table), key) = match located {
                 Ok(located) => located,
                 Err(error) => {
@@ -59,7 +61,7 @@ impl Topic {
         }
         let mut decided = Vec::with_capacity(by_partition.len());
         for (partition, (indexes, writes)) in by_partition {
-            let (table, ids) = (tables.get(partition)?, self.ids_at(&indexes));
+            let (table, ids) = (tables.get(partition)?, self.write_ids_at(&indexes));
             decided.push((partition, table, indexes, table.submit_each(writes, &ids).await));
         }
         for (partition, table, indexes, (decided, done)) in decided {

@@ -17,7 +17,7 @@ use storage::planted::{Bug, is_planted};
 use super::write::unique_violation;
 use super::{Snapshot, Topic};
 
-use crate::catalog::{LocalPartitions, Needed, Tables, has_leader, partitions_of};
+use crate::catalog::{LocalPartitions, NeededPartitions, Tables, has_leader, partitions_of};
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
 use crate::store::{Batching, Blob, Decided, MAX_BYTES_TOGETHER, MAX_TXN_ROWS, OnlyIf, Outcome, Row, Write};
 use crate::table::{PinnedRow, Table};
@@ -123,16 +123,16 @@ impl Topic {
     /// Starts a command batch. With `uncommitted`, its reads see uncommitted rows, and the caller must wait for their
     /// commit before it responds. Without `may_wait`, a read that would block returns [`BatchPause::Cold`].
     pub async fn turn(&self, uncommitted: bool, may_wait: bool) -> Result<CommandBatch> {
-        let tables = self.local(self.needed()).await?;
+        let tables = self.local_partitions(self.needed_partitions()).await?;
         let needs_leader = self.tables.have_spread();
         let mut prepared = self.tables.is_clustered().then(Vec::new);
         if let (Some(tables), Some(prepared)) = (&tables, &mut prepared) {
-            for (partition, table) in self.in_scope(tables) {
+            for (partition, table) in self.tables_in_scope(tables) {
                 let is_shared = needs_leader || table.is_replicated();
                 let ready = match table.partition.leader_epoch() {
                     Some(_) if is_shared => table.await_leadership().await,
                     // A follower can serve reads once it has every acknowledged write.
-                    None if is_shared && !needs_leader => table.read_index().await,
+                    None if is_shared && !needs_leader => table.await_read_index().await,
                     _ => Ok(()),
                 };
                 prepared.push((partition, ready));
@@ -152,9 +152,9 @@ impl Topic {
     }
 
     /// The open tables that a batch may use: those of [its keys](Topic::for_keys), or else all that have a leader.
-    fn in_scope<'t>(&self, tables: &'t LocalPartitions) -> Vec<(i32, &'t Arc<Table>)> {
+    fn tables_in_scope<'t>(&self, tables: &'t LocalPartitions) -> Vec<(i32, &'t Arc<Table>)> {
         let of_keys = self.scope.as_deref().map(|keys| partitions_of(&tables.layout, keys));
-        let used = tables.open().filter(|(partition, table)| match &of_keys {
+        let used = tables.opened_tables().filter(|(partition, table)| match &of_keys {
             Some(partitions) => partitions.binary_search(partition).is_ok(),
             None => has_leader(&table.partition),
         });
@@ -165,7 +165,7 @@ impl Topic {
     /// [snapshot](Topic::moment); other keys return [`BatchPause::Cold`].
     pub async fn turn_apart(&self, snapshot: Snapshot) -> Result<CommandBatch> {
         let batch = self
-            .new_batch(self.local(Needed::Keys(&[])).await?, false, false)
+            .new_batch(self.local_partitions(NeededPartitions::Keys(&[])).await?, false, false)
             .wide();
         Ok(CommandBatch {
             snapshot: Some(snapshot),
@@ -176,7 +176,7 @@ impl Topic {
     /// Whether the topic is replicated, so that other nodes may write to it.
     pub fn has_company(&self) -> bool {
         let found = self.cached.lock().clone();
-        found.is_some_and(|local| local.open().any(|(_, table)| table.is_replicated()))
+        found.is_some_and(|local| local.opened_tables().any(|(_, table)| table.is_replicated()))
     }
 
     /// Starts a command batch on tables that are already open.
@@ -212,8 +212,8 @@ impl Topic {
 
     /// The partitions that this node leads before a batch, to validate its reads with [`LedPartitions::still`].
     pub async fn led_now(&self) -> Result<LedPartitions> {
-        let tables = self.local(self.needed()).await?;
-        let tables = tables.iter().flat_map(|tables| self.in_scope(tables));
+        let tables = self.local_partitions(self.needed_partitions()).await?;
+        let tables = tables.iter().flat_map(|tables| self.tables_in_scope(tables));
         let led = tables
             .filter(|(_, table)| table.is_replicated())
             .filter_map(|(_, table)| {
@@ -225,7 +225,9 @@ impl Topic {
 
     /// Creates the topic if it does not exist.
     pub async fn make(&self) -> Result<()> {
-        self.local_or_create(self.needed()).await.map(drop)
+        self.local_partitions_or_create(self.needed_partitions())
+            .await
+            .map(drop)
     }
 
     /// Waits until all records appended so far are committed.
@@ -239,7 +241,7 @@ impl Topic {
         if read.is_empty() {
             read.extend(self.cached.lock().clone());
         }
-        let tables = read.iter().flat_map(|local| local.open());
+        let tables = read.iter().flat_map(|local| local.opened_tables());
         let settling: Vec<_> = tables.map(|(_, table)| table.settle_all()).collect();
         try_join_all(settling).await.map(drop)
     }
@@ -274,12 +276,12 @@ impl CommandBatch {
             return Ok(());
         }
         // The batch's own writes have no offsets yet, so the read belongs in the next batch.
-        if keys.iter().any(|key| self.own_write(key).is_some()) {
+        if keys.iter().any(|key| self.read_own_write(key).is_some()) {
             return Err(BatchPause::Full);
         }
         self.partition_of(&keys[0])?;
         let table = self.table(partition)?;
-        keys.iter().try_for_each(|key| self.check_cached(table, key))?;
+        keys.iter().try_for_each(|key| self.check_readable_now(table, key))?;
         let rows = table.pin_rows(&keys, self.uncommitted)?;
         if !self.needs_leader && self.catalog.have_spread() {
             return Err(table.not_leader().into());
@@ -305,7 +307,7 @@ impl CommandBatch {
             return self.get_to_write(key);
         }
         let key = &self.stored_key(key)?;
-        if let Some(own) = self.own_write(key) {
+        if let Some(own) = self.read_own_write(key) {
             return Ok(own);
         }
         if let Some((partition, rows)) = &self.pinned
@@ -321,7 +323,7 @@ impl CommandBatch {
             return Ok(None);
         };
         let table = self.table(partition)?;
-        self.check_cached(table, key)?;
+        self.check_readable_now(table, key)?;
         let row = match self.uncommitted {
             true => table.newest(key)?,
             false => table.get(key)?,
@@ -342,7 +344,7 @@ impl CommandBatch {
     /// Reads a row and adds it to the read set, which is validated when the writes are appended.
     pub fn get_to_write(&mut self, key: &Bytes) -> Result<Option<Row>, BatchPause> {
         let key = &self.stored_key(key)?;
-        if let Some(own) = self.own_write(key) {
+        if let Some(own) = self.read_own_write(key) {
             return Ok(own);
         }
         let Some(partition) = self.partition_of(key)? else {
@@ -350,7 +352,7 @@ impl CommandBatch {
         };
         self.bind_partition(partition)?;
         if self.snapshot.is_none() {
-            self.check_cached(self.table(partition)?, key)?;
+            self.check_readable_now(self.table(partition)?, key)?;
         }
         if self.read_set.len() >= READS_PER_WRITE * self.max_writes() {
             return Err(BatchPause::Full);
@@ -406,7 +408,7 @@ impl CommandBatch {
     /// The Unix time for expiry. It is read once per batch, so the batch's own writes do not expire during it. If a row
     /// of the read set expires, the batch runs again.
     pub fn now_ms(&self) -> i64 {
-        let tables = self.tables.as_ref().and_then(|tables| tables.open().next());
+        let tables = self.tables.as_ref().and_then(|tables| tables.opened_tables().next());
         let read = || {
             tables.map_or_else(
                 || self.catalog.node.clock().wall_ms(),
@@ -481,7 +483,7 @@ impl CommandBatch {
                 let Some(row) = write.value.clone() else { continue };
                 let key = tables.layout.keys.shown(write.key.clone());
                 write.value = Some(Box::pin(by_schema.encode(&key, row, None)).await?);
-                if let Ok((_, table)) = tables.of_key(&write.key) {
+                if let Ok((_, table)) = tables.table_for_key(&write.key) {
                     table.check_size(write)?;
                 }
             }
@@ -496,7 +498,7 @@ impl CommandBatch {
         };
         let reads = read_set.len();
         // The keys are needed only to report the violation of a unique index.
-        let keys: Vec<_> = match table.has_unique() {
+        let keys: Vec<_> = match table.has_unique_index() {
             true => self.writes.iter().map(|write| write.key.clone()).collect(),
             false => Vec::new(),
         };
@@ -571,7 +573,7 @@ impl CommandBatch {
     }
 
     /// The row as this batch has written it. The outer `None` means that it has not written the key.
-    fn own_write(&mut self, key: &Bytes) -> Option<Option<Row>> {
+    fn read_own_write(&mut self, key: &Bytes) -> Option<Option<Row>> {
         let index = match self.writes.len() {
             ..=MAX_LINEAR_SEARCH => self.writes.iter().rposition(|write| write.key == key)?,
             len => {
@@ -593,13 +595,14 @@ impl CommandBatch {
     }
 
     /// Fails if the row cannot be read now.
-    fn check_cached(&self, table: &Table, key: &[u8]) -> Result<(), BatchPause> {
+    fn check_readable_now(&self, table: &Table, key: &[u8]) -> Result<(), BatchPause> {
         // Reading an expired row of a replicated table waits for its deletion.
-        let is_slow = || !table.is_cached(key) || !table.expires_by_clock() && table.is_overdue(Some(key)) != Ok(false);
+        let is_slow =
+            || !table.is_cached(key) || !table.expires_by_clock() && table.is_due_for_expiry(Some(key)) != Ok(false);
         if table.is_locked(key) || !self.may_wait && is_slow() {
             return Err(BatchPause::Cold);
         }
-        match self.needs_leader && table.check_fenced().is_err() {
+        match self.needs_leader && table.check_fence_complete().is_err() {
             true => Err(table.not_leader().into()),
             false => Ok(()),
         }
@@ -660,7 +663,7 @@ async fn commit_distributed(
 ) -> Result<Vec<Vec<Outcome>>> {
     let mut transaction = Transaction::default();
     for (partition, part) in parts {
-        let mut request = PartRequest::of(topic.id(partition));
+        let mut request = PartRequest::for_partition(topic.id(partition));
         request
             .reads
             .extend(part.reads.into_iter().map(|(key, only_if)| (Blob(key), only_if)));

@@ -20,7 +20,7 @@ impl DeclaredIndexes {
         *self.0.lock()
     }
 
-    pub(super) fn set(&self, topic: Option<Uuid>) {
+    pub(super) fn set_topic_id(&self, topic: Option<Uuid>) {
         *self.0.lock() = topic;
     }
 }
@@ -28,7 +28,7 @@ impl DeclaredIndexes {
 impl Topic {
     /// Whether this program has already created its indexes. A missing one may then have been dropped on purpose.
     pub(super) fn has_declared_indexes(&self) -> bool {
-        let id = self.tables.id_of(&self.name);
+        let id = self.tables.topic_id_of(&self.name);
         id.is_some() && self.declared.id() == id
     }
 }

@@ -8,10 +8,10 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::Topic;
-use super::transaction::{PartOutcomes, RowRequest, local_condition, unchanged};
+use super::transaction::{PartOutcomes, RowRequest, partition_precondition, unchanged_precondition};
 use crate::catalog::Tables;
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
-use crate::store::{Blob, FRAME_BYTES, Layout, MAX_TXN_ROWS, OnlyIf, Row, check_total_size};
+use crate::store::{Blob, FRAMING_OVERHEAD_BYTES, Layout, MAX_TXN_ROWS, OnlyIf, Row, check_total_size};
 
 /// Rows as they were at one instant, by stored key.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl Topic {
 
     /// `None` if the topic does not exist.
     pub(super) async fn placement(&self) -> Result<Option<Placement>> {
-        if self.tables.id_of(&self.name).is_none() {
+        if self.tables.topic_id_of(&self.name).is_none() {
             self.tables.know_newest().await?;
         }
         let layout = self.tables.layout_of(&self.name)?;
@@ -91,7 +91,7 @@ impl Topic {
     }
 
     /// Splits a commit by partition. `topic` is the position of this topic in the transaction.
-    fn split_remote(
+    fn split_into_part_requests(
         &self,
         placement: &Placement,
         commit: Commit,
@@ -114,10 +114,10 @@ impl Topic {
                 key,
                 only_if,
             });
-            Ok((id, stored, local_condition(only_if, partition)))
+            Ok((id, stored, partition_precondition(only_if, partition)))
         };
         for (key, revision) in commit.reads {
-            let (id, key, only_if) = register(key, unchanged(&revision), true)?;
+            let (id, key, only_if) = register(key, unchanged_precondition(&revision), true)?;
             part_mut(&mut parts, id).reads.push((key, only_if));
         }
         for (index, write) in commit.writes.into_iter().enumerate() {
@@ -143,7 +143,8 @@ pub(super) async fn commit(
     absent: &[bool],
 ) -> Result<(Vec<RowRequest>, PartOutcomes)> {
     let writes = commits.iter().flat_map(|(_, commit)| &commit.writes);
-    let sizes = writes.map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + FRAME_BYTES);
+    let sizes =
+        writes.map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + FRAMING_OVERHEAD_BYTES);
     check_total_size(sizes)?;
     let (mut requests, mut part_ids, mut transaction) = (Vec::new(), Vec::new(), Transaction::default());
     for (index, (topic, commit)) in commits.into_iter().enumerate() {
@@ -155,7 +156,7 @@ pub(super) async fn commit(
         }
         let gone = || Error::Unavailable(format!("table {} was just deleted", topic.name));
         let placement = topic.placement().await?.ok_or_else(gone)?;
-        for (id, part) in topic.split_remote(&placement, commit, &mut requests, index)? {
+        for (id, part) in topic.split_into_part_requests(&placement, commit, &mut requests, index)? {
             part_ids.push((index, id.partition));
             transaction.shares.push(part);
         }
@@ -169,5 +170,5 @@ pub(super) async fn commit(
 }
 
 fn part_mut(parts: &mut BTreeMap<GroupId, PartRequest>, id: GroupId) -> &mut PartRequest {
-    parts.entry(id).or_insert_with(|| PartRequest::of(id))
+    parts.entry(id).or_insert_with(|| PartRequest::for_partition(id))
 }

@@ -7,7 +7,7 @@ use model::{Error, Result};
 use storage::journal::GroupId;
 
 use super::Topic;
-use crate::catalog::Needed;
+use crate::catalog::NeededPartitions;
 use crate::store::{EarlierAttempt, WriteId};
 
 impl Topic {
@@ -31,7 +31,7 @@ impl Topic {
     }
 
     /// The ids of the writes at these positions.
-    pub(super) fn ids_at(&self, indexes: &[usize]) -> Vec<WriteId> {
+    pub(super) fn write_ids_at(&self, indexes: &[usize]) -> Vec<WriteId> {
         indexes
             .iter()
             .filter_map(|index| self.ids().get(*index).copied())
@@ -59,8 +59,8 @@ impl Topic {
         for (partition, (indexes, writes)) in by_partition {
             let id = GroupId { topic_id, partition };
             let attempts = match self.is_distributed {
-                true => self.tables.cluster()?.earlier_attempts(id, writes).await?,
-                false => match self.local(Needed::Keys(keys)).await? {
+                true => self.tables.cluster()?.fetch_earlier_attempts(id, writes).await?,
+                false => match self.local_partitions(NeededPartitions::Keys(keys)).await? {
                     Some(local) if local.layout == layout => local.get(partition)?.earlier_attempts(&writes).await?,
                     Some(_) => {
                         return Err(Error::Unavailable(format!(

@@ -26,7 +26,7 @@ use model::{
 };
 use parking_lot::Mutex;
 
-use crate::catalog::{Definition, LocalPartitions, Needed, PartitionSet, TableSpec, Tables, partitions_of};
+use crate::catalog::{Definition, LocalPartitions, NeededPartitions, PartitionSet, TableSpec, Tables, partitions_of};
 use crate::runtime::{yield_now, yield_sometimes};
 use crate::store::{UniqueState, WriteId, expiry_of};
 use crate::table::Table;
@@ -130,7 +130,7 @@ impl Topic {
         if self.is_distributed {
             return Ok(self.placement().await?.is_some());
         }
-        Ok(self.local(self.needed()).await?.is_some())
+        Ok(self.local_partitions(self.needed_partitions()).await?.is_some())
     }
 
     /// The maximum size of a row, in bytes.
@@ -155,13 +155,15 @@ impl Topic {
             return Box::pin(self.get_as_of(as_of, key)).await;
         }
         yield_sometimes().await;
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
+        let Some(tables) = self.local_partitions(NeededPartitions::Key(key)).await? else {
             return Ok(None);
         };
         let key = tables.stored_key(key)?;
-        let (partition, table) = tables.of_key(&key)?;
+        let (partition, table) = tables.table_for_key(&key)?;
         self.await_readable(table, &key).await?;
-        Ok(table.get(&key)?.map(|row| table.display(row).into_kv(partition)))
+        Ok(table
+            .get(&key)?
+            .map(|row| table.with_display_key(row).into_kv(partition)))
     }
 
     /// Returns the newest version of a row, which may be uncommitted, for a compare-and-set on its revision.
@@ -169,15 +171,17 @@ impl Topic {
         if self.is_distributed {
             return Box::pin(self.get_distributed(key)).await;
         }
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
+        let Some(tables) = self.local_partitions(NeededPartitions::Key(key)).await? else {
             return Ok(None);
         };
         let key = tables.stored_key(key)?;
-        let (partition, table) = tables.of_key(&key)?;
+        let (partition, table) = tables.table_for_key(&key)?;
         // Include the writes that an earlier leader has acknowledged.
         self.read_barrier(table, &key).await?;
         table.await_leadership().await?;
-        Ok(table.newest(&key)?.map(|row| table.display(row).into_kv(partition)))
+        Ok(table
+            .newest(&key)?
+            .map(|row| table.with_display_key(row).into_kv(partition)))
     }
 
     /// Whether this key has a row.
@@ -186,11 +190,11 @@ impl Topic {
             return Ok(Box::pin(self.get_as_of(as_of, key)).await?.is_some());
         }
         yield_sometimes().await;
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
+        let Some(tables) = self.local_partitions(NeededPartitions::Key(key)).await? else {
             return Ok(false);
         };
         let key = tables.stored_key(key)?;
-        let (_, table) = tables.of_key(&key)?;
+        let (_, table) = tables.table_for_key(&key)?;
         self.await_readable(table, &key).await?;
         table.has(&key)
     }
@@ -203,11 +207,11 @@ impl Topic {
             let keys = keys.iter().map(|key| key.as_ref().to_vec()).collect();
             return Box::pin(self.get_many_as_of(as_of, keys)).await;
         }
-        let tables = match self.cached(Needed::All) {
+        let tables = match self.cached_partitions(NeededPartitions::All) {
             Some(tables) => Some(tables),
             None => {
                 let keys: Vec<_> = keys.iter().map(|key| Bytes::copy_from_slice(key.as_ref())).collect();
-                self.local(Needed::Keys(&keys)).await?
+                self.local_partitions(NeededPartitions::Keys(&keys)).await?
             }
         };
         let Some(tables) = tables else {
@@ -219,7 +223,9 @@ impl Topic {
             let table = tables.get(0)?;
             self.await_all_readable(std::slice::from_ref(table)).await?;
             let rows = table.get_many(&keys)?.into_iter();
-            return Ok(rows.map(|row| row.map(|row| table.display(row).into_kv(0))).collect());
+            return Ok(rows
+                .map(|row| row.map(|row| table.with_display_key(row).into_kv(0)))
+                .collect());
         }
         let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, key) in keys.iter().enumerate() {
@@ -233,7 +239,7 @@ impl Topic {
         let mut rows: Vec<_> = keys.iter().map(|_| None).collect();
         for (table, (partition, (indexes, keys))) in touched.iter().zip(by_partition) {
             for (index, row) in indexes.into_iter().zip(table.get_many(&keys)?) {
-                rows[index] = row.map(|row| table.display(row).into_kv(partition));
+                rows[index] = row.map(|row| table.with_display_key(row).into_kv(partition));
             }
         }
         Ok(rows)
@@ -245,11 +251,11 @@ impl Topic {
             return Box::pin(self.entry_as_of(as_of, key)).await;
         }
         yield_sometimes().await;
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
+        let Some(tables) = self.local_partitions(NeededPartitions::Key(key)).await? else {
             return Ok(None);
         };
         let stored = tables.stored_key(key)?;
-        let (partition, table) = tables.of_key(&stored)?;
+        let (partition, table) = tables.table_for_key(&stored)?;
         self.await_readable(table, &stored).await?;
         Ok(table.record(&stored)?.map(|record| Entry {
             key: Bytes::copy_from_slice(key),
@@ -285,16 +291,19 @@ impl Topic {
         for table in self.readable_tables().await?.iter() {
             keys.clone_from(&table.layout.keys);
             partitions.push((
-                table.number(),
-                Box::new(table.display_all(table.walk(prefix, after).await?)),
+                table.partition_index(),
+                Box::new(table.with_display_keys(table.walk(prefix, after).await?)),
             ));
         }
-        Ok(Rows::new(partitions, true).sorted_as(keys))
+        Ok(Rows::new(partitions, true).with_key_order(keys))
     }
 
     /// Watches the rows whose keys start with `prefix`. Creates the topic if necessary.
     pub async fn watch(&self, from: &From, prefix: &[u8]) -> Result<Watch> {
-        let tables = self.local_or_create(Needed::All).await?.all()?;
+        let tables = self
+            .local_partitions_or_create(NeededPartitions::All)
+            .await?
+            .all_tables()?;
         // The client's cursor may come from a node that is ahead of this one.
         self.read_barriers(&tables).await?;
         Watch::new(&tables, from, prefix)
@@ -314,8 +323,8 @@ impl Topic {
         let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
         for table in self.readable_tables().await?.iter() {
             partitions.push((
-                table.number(),
-                Box::new(table.display_all(table.search(index, lookup).await?)),
+                table.partition_index(),
+                Box::new(table.with_display_keys(table.search(index, lookup).await?)),
             ));
         }
         Ok(Rows::new(partitions, false))
@@ -325,14 +334,14 @@ impl Topic {
     pub(crate) async fn stable_offsets(&self) -> Result<Vec<Revision>> {
         let tables = self.tables().await?.unwrap_or_default();
         let offsets = tables.iter().map(|table| Revision {
-            partition: table.number(),
-            offset: table.stable().offset,
+            partition: table.partition_index(),
+            offset: table.last_stable_position().offset,
         });
         Ok(offsets.collect())
     }
 
     pub async fn key_format(&self) -> Result<KeyFormat> {
-        let local = self.local(Needed::Keys(&[])).await?;
+        let local = self.local_partitions(NeededPartitions::Keys(&[])).await?;
         Ok(local.map_or_else(|| self.spec.keys.clone(), |local| local.layout.keys.clone()))
     }
 
@@ -340,14 +349,14 @@ impl Topic {
     pub async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let change = Definition::Alter(settings.iter().map(owned).collect());
-        self.tables.change(&self.name, &change).await.map(drop)
+        self.tables.change_definition(&self.name, &change).await.map(drop)
     }
 
     /// Drops an index, and returns whether it existed.
     pub async fn drop_index(&self, index: &Index) -> Result<bool> {
-        self.local(Needed::Keys(&[])).await?;
+        self.local_partitions(NeededPartitions::Keys(&[])).await?;
         let change = Definition::DropIndex(index.clone());
-        self.tables.change(&self.name, &change).await
+        self.tables.change_definition(&self.name, &change).await
     }
 
     /// The table's indexes. Point-in-time reads use none.
@@ -368,7 +377,7 @@ impl Topic {
     pub fn unique_states(&self) -> Vec<(Arc<str>, UniqueState)> {
         if self.indexes().iter().any(Index::is_unique) {
             // The cause of a failed build may have been fixed.
-            self.tables.maintain_unique();
+            self.tables.maintain_unique_indexes();
         }
         let tables = self.cached_tables().unwrap_or_default();
         // Partition 0 reports the state of the whole table.
@@ -387,35 +396,39 @@ impl Topic {
 
     /// The tables of all partitions, or `None` if the topic does not exist.
     pub(crate) async fn tables(&self) -> Result<Option<Partitions>> {
-        let local = self.local(self.query_scope()).await?;
+        let local = self.local_partitions(self.query_scope()).await?;
         local.map(|local| local.select(self.subset())).transpose()
     }
 
     /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
-    async fn local(&self, needed: Needed<'_>) -> Result<Option<Arc<LocalPartitions>>> {
-        if let Some(found) = self.cached(needed) {
+    async fn local_partitions(&self, needed: NeededPartitions<'_>) -> Result<Option<Arc<LocalPartitions>>> {
+        if let Some(found) = self.cached_partitions(needed) {
             return Ok(Some(found));
         }
         // Boxed, to keep the futures of ordinary reads small.
-        let Some(local) = Box::pin(self.find_local(needed)).await? else {
+        let Some(local) = Box::pin(self.open_local_partitions(needed)).await? else {
             return Ok(None);
         };
         if !self.spec.indexes.is_empty() && !self.has_declared_indexes() {
-            self.declared.set(self.tables.define(&self.name, &self.spec).await?);
+            self.declared
+                .set_topic_id(self.tables.define(&self.name, &self.spec).await?);
         }
-        Ok(Some(self.cache(local)))
+        Ok(Some(self.cache_partitions(local)))
     }
 
     /// The partitions needed by an operation that is given no keys.
-    fn needed(&self) -> Needed<'_> {
-        let unscoped = self.subset().map_or(Needed::Available, |_| self.query_scope());
-        self.scope.as_deref().map_or(unscoped, Needed::Keys)
+    fn needed_partitions(&self) -> NeededPartitions<'_> {
+        let unscoped = self
+            .subset()
+            .map_or(NeededPartitions::Available, |_| self.query_scope());
+        self.scope.as_deref().map_or(unscoped, NeededPartitions::Keys)
     }
 
     /// The partitions needed by a query.
-    fn query_scope(&self) -> Needed<'_> {
-        self.subset()
-            .map_or(Needed::All, |set| Needed::Partitions(set.partitions()))
+    fn query_scope(&self) -> NeededPartitions<'_> {
+        self.subset().map_or(NeededPartitions::All, |set| {
+            NeededPartitions::Partitions(set.partitions())
+        })
     }
 
     fn subset(&self) -> Option<&PartitionSet> {
@@ -447,8 +460,8 @@ impl Topic {
         if self.scope.is_none() && !self.is_fresh {
             self.tables.wait_for_leaders(&self.name, self.subset()).await?;
         }
-        let needed = self.scope.as_deref().map_or(self.query_scope(), Needed::Keys);
-        let Some(local) = self.local(needed).await? else {
+        let needed = self.scope.as_deref().map_or(self.query_scope(), NeededPartitions::Keys);
+        let Some(local) = self.local_partitions(needed).await? else {
             return Ok(self);
         };
         let partitions = self.scope.as_deref().map(|keys| partitions_of(&local.layout, keys));
@@ -498,33 +511,33 @@ impl Topic {
         table.released(key).await
     }
 
-    /// As [`Topic::local`], but creates the topic if it does not exist.
-    async fn local_or_create(&self, needed: Needed<'_>) -> Result<Arc<LocalPartitions>> {
-        if let Some(found) = self.cached(needed) {
+    /// As [`Topic::local_partitions`], but creates the topic if it does not exist.
+    async fn local_partitions_or_create(&self, needed: NeededPartitions<'_>) -> Result<Arc<LocalPartitions>> {
+        if let Some(found) = self.cached_partitions(needed) {
             return Ok(found);
         }
         let spec = TableSpec {
             is_given: self.has_declared_indexes(),
             ..TableSpec::clone(&self.spec)
         };
-        self.declared.set(self.tables.define(&self.name, &spec).await?);
-        let tables = Box::pin(self.tables.find_local(&self.name, needed)).await?;
+        self.declared.set_topic_id(self.tables.define(&self.name, &spec).await?);
+        let tables = Box::pin(self.tables.open_local_partitions(&self.name, needed)).await?;
         let gone = || Error::Unavailable(format!("table {} was just deleted", self.name));
         let tables = tables.ok_or_else(gone)?;
-        Ok(self.cache(tables))
+        Ok(self.cache_partitions(tables))
     }
 
     /// The tables of all partitions, if they are open.
     fn cached_tables(&self) -> Option<Partitions> {
-        self.cached(self.query_scope())?.select(self.subset()).ok()
+        self.cached_partitions(self.query_scope())?.select(self.subset()).ok()
     }
 
-    fn cached(&self, needed: Needed<'_>) -> Option<Arc<LocalPartitions>> {
+    fn cached_partitions(&self, needed: NeededPartitions<'_>) -> Option<Arc<LocalPartitions>> {
         let found = self.cached.lock().clone();
-        found.filter(|local| local.serves(needed))
+        found.filter(|local| local.can_serve(needed))
     }
 
-    fn cache(&self, local: LocalPartitions) -> Arc<LocalPartitions> {
+    fn cache_partitions(&self, local: LocalPartitions) -> Arc<LocalPartitions> {
         let local = Arc::new(local);
         *self.cached.lock() = Some(local.clone());
         local

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use model::{AsOf, Entry, KvRow, Reading, Result, time};
 
 use super::{PartitionRows, Partitions, Rows, Topic};
-use crate::catalog::{LocalPartitions, Needed};
+use crate::catalog::{LocalPartitions, NeededPartitions};
 use crate::runtime::yield_sometimes;
 use crate::table::TableAsOf;
 
@@ -26,11 +26,11 @@ impl Topic {
     }
 
     /// Opens the local partitions. A follower read does not wait for their leaders.
-    pub(super) async fn find_local(&self, needed: Needed<'_>) -> Result<Option<LocalPartitions>> {
+    pub(super) async fn open_local_partitions(&self, needed: NeededPartitions<'_>) -> Result<Option<LocalPartitions>> {
         if self.reading == Reading::Follower && !self.tables.open_leaderless(&self.name)? {
             return Ok(None);
         }
-        self.tables.find_local(&self.name, needed).await
+        self.tables.open_local_partitions(&self.name, needed).await
     }
 
     /// Rejects `as_of` for an operation that reads only current rows.
@@ -42,7 +42,7 @@ impl Topic {
     }
 
     /// Returns the tables after they have every acknowledged write.
-    pub(crate) async fn caught_up(&self) -> Result<Partitions> {
+    pub(crate) async fn caught_up_tables(&self) -> Result<Partitions> {
         let tables = self.tables().await?.unwrap_or_default();
         self.read_barriers(&tables).await?;
         Ok(tables)
@@ -51,15 +51,15 @@ impl Topic {
     /// A key's row at a point in time, with the snapshot that it was read from.
     async fn lookup_as_of(&self, as_of: AsOf, key: &[u8]) -> Result<Option<(KvRow, TableAsOf)>> {
         yield_sometimes().await;
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
+        let Some(tables) = self.local_partitions(NeededPartitions::Key(key)).await? else {
             return Ok(None);
         };
         let key = Bytes::copy_from_slice(&tables.stored_key(key)?);
-        let (partition, table) = tables.of_key(&key)?;
+        let (partition, table) = tables.table_for_key(&key)?;
         self.read_barrier(table, &key).await?;
         let snapshot = table.snapshot_at(as_of).await?;
         let row = snapshot.get(&key).await?;
-        Ok(row.map(|row| (table.display(row).into_kv(partition), snapshot)))
+        Ok(row.map(|row| (table.with_display_key(row).into_kv(partition), snapshot)))
     }
 
     pub(super) async fn get_as_of(&self, as_of: AsOf, key: &[u8]) -> Result<Option<KvRow>> {
@@ -89,7 +89,7 @@ impl Topic {
 
     pub(super) async fn len_as_of(&self, as_of: AsOf) -> Result<u64> {
         let mut rows = 0;
-        for table in self.caught_up().await?.iter() {
+        for table in self.caught_up_tables().await?.iter() {
             rows += table.snapshot_at(as_of).await?.len().await?;
         }
         Ok(rows)
@@ -97,11 +97,11 @@ impl Topic {
 
     pub(super) async fn walk_as_of(&self, as_of: AsOf, prefix: &[u8], after: Option<&[u8]>) -> Result<Rows> {
         let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
-        for table in self.caught_up().await?.iter() {
+        for table in self.caught_up_tables().await?.iter() {
             let rows = table.snapshot_at(as_of).await?.walk(prefix, after).await?;
-            partitions.push((table.number(), Box::new(rows) as _));
+            partitions.push((table.partition_index(), Box::new(rows) as _));
         }
         let keys = self.key_format().await?;
-        Ok(Rows::new(partitions, true).sorted_as(keys))
+        Ok(Rows::new(partitions, true).with_key_order(keys))
     }
 }

@@ -47,7 +47,7 @@ impl Rows {
     }
 
     /// Merges in the order of this key format's types.
-    pub(super) fn sorted_as(mut self, keys: KeyFormat) -> Self {
+    pub(super) fn with_key_order(mut self, keys: KeyFormat) -> Self {
         self.keys = keys;
         self
     }

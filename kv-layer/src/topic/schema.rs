@@ -3,10 +3,10 @@
 use model::{Commit, Result, RowWrite};
 
 use super::Topic;
-use crate::store::is_framed;
+use crate::store::has_schema_header;
 
 /// Encodes the values that these commits write to tables with schemas.
-pub(super) async fn encoded(mut commits: Vec<(Topic, Commit)>) -> Result<Vec<(Topic, Commit)>> {
+pub(super) async fn encode_commit_values(mut commits: Vec<(Topic, Commit)>) -> Result<Vec<(Topic, Commit)>> {
     for (topic, commit) in &mut commits {
         let Some(codec) = topic.tables.schema_codec(&topic.name) else {
             continue;
@@ -21,10 +21,10 @@ pub(super) async fn encoded(mut commits: Vec<(Topic, Commit)>) -> Result<Vec<(To
 }
 
 impl Topic {
-    /// Rejects an invalid row, unless [`encoded`] has already validated and encoded it.
+    /// Rejects an invalid row, unless [`encode_commit_values`] has already validated and encoded it.
     pub(super) fn validate_write(&self, write: &RowWrite) -> Result<()> {
         let value = write.value.as_deref();
-        match value.is_some_and(is_framed) && self.tables.schema_codec(&self.name).is_some() {
+        match value.is_some_and(has_schema_header) && self.tables.schema_codec(&self.name).is_some() {
             true => Ok(()),
             false => self.validate(&write.key, value),
         }

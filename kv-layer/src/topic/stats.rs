@@ -27,7 +27,7 @@ impl Topic {
         let tables = self.tables().await?.unwrap_or_default();
         let mut stats = Stats {
             rows,
-            building: self.build_progress(),
+            building: self.index_build_progress(),
             ..Stats::default()
         };
         for table in tables.iter() {
@@ -42,14 +42,14 @@ impl Topic {
     pub async fn skipped(&self) -> Result<BTreeMap<SkipReason, u64>> {
         let tables = self.tables().await?.unwrap_or_default();
         let mut counts = BTreeMap::new();
-        for (reason, keys) in tables.iter().flat_map(|table| table.keydir.skipped()) {
+        for (reason, keys) in tables.iter().flat_map(|table| table.keydir.skipped_counts_by_reason()) {
             *counts.entry(reason).or_default() += keys;
         }
         Ok(counts)
     }
 
     /// The indexes that are being built, with their progress in percent. Empty if the table is not open.
-    pub(crate) fn build_progress(&self) -> BTreeMap<String, u8> {
+    pub(crate) fn index_build_progress(&self) -> BTreeMap<String, u8> {
         let tables = self.cached_tables().unwrap_or_default();
         let mut progress = BTreeMap::new();
         for (index, percent) in tables

@@ -31,7 +31,7 @@ impl Topic {
     }
 
     /// The number of rows in the whole table if it is known, or else in the subset.
-    pub(crate) async fn table_rows(&self) -> Result<u64> {
+    pub(crate) async fn table_row_count(&self) -> Result<u64> {
         match self.subset.as_ref().and_then(|subset| subset.table_rows) {
             Some(rows) => Ok(rows),
             None => self.len().await,

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use model::{Commit, Error, Precondition, Result, Revision};
 use node::metadata::decide::is_table;
 
-use super::schema::encoded;
+use super::schema::encode_commit_values;
 use super::{Topic, distributed, write};
-use crate::catalog::Needed;
+use crate::catalog::NeededPartitions;
 use crate::store::{MAX_TXN_ROWS, OnlyIf, Outcome, Write, key_text};
 use crate::transaction::TxnPart;
 
@@ -24,7 +24,7 @@ impl Topic {
     }
 
     /// Splits a commit by partition. Empty if the topic does not exist and need not be created.
-    async fn split_local(
+    async fn split_into_local_parts(
         &self,
         commit: Commit,
         requested: &mut Vec<RowRequest>,
@@ -33,25 +33,25 @@ impl Topic {
         let is_written = commit.writes.iter().any(|write| write.value.is_some());
         let keys: Vec<_> = keys_of(&commit).cloned().collect();
         let needed = match commit.searches.is_empty() {
-            true => Needed::Keys(&keys),
-            false => Needed::All,
+            true => NeededPartitions::Keys(&keys),
+            false => NeededPartitions::All,
         };
         let tables = match is_written {
-            true => Some(self.local_or_create(needed).await?),
-            false => self.local(needed).await?,
+            true => Some(self.local_partitions_or_create(needed).await?),
+            false => self.local_partitions(needed).await?,
         };
         let mut parts = BTreeMap::new();
         let reads = commit
             .reads
             .into_iter()
-            .map(|(key, revision)| (key, unchanged(&revision)));
+            .map(|(key, revision)| (key, unchanged_precondition(&revision)));
         let Some(tables) = tables else {
             // The preconditions were already checked against the missing table.
             return Ok(parts);
         };
         let mut register = |key: &Bytes, only_if: Precondition, is_read: bool| -> Result<_> {
             let at = Bytes::copy_from_slice(&tables.stored_key(key)?);
-            let (partition, table) = tables.of_key(&at)?;
+            let (partition, table) = tables.table_for_key(&at)?;
             requested.push(RowRequest {
                 topic,
                 partition,
@@ -62,7 +62,7 @@ impl Topic {
             Ok((partition, table.clone(), at))
         };
         for searched in &commit.searches {
-            for (partition, table) in (0..).zip(tables.all()?.iter()) {
+            for (partition, table) in (0..).zip(tables.all_tables()?.iter()) {
                 let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table.clone()));
                 let searches = &mut part.searches;
                 searches.add(searched, self.values(), table, partition)?;
@@ -71,7 +71,7 @@ impl Topic {
         for (key, only_if) in reads {
             let (partition, table, key) = register(&key, only_if, true)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
-            part.reads.push((key, local_condition(only_if, partition)));
+            part.reads.push((key, partition_precondition(only_if, partition)));
         }
         for (index, write) in commit.writes.into_iter().enumerate() {
             self.validate_write(&write)?;
@@ -79,7 +79,7 @@ impl Topic {
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
             part.ids.extend(self.ids().get(index));
             let (only_if, expiry_ms) = (
-                local_condition(write.only_if, partition),
+                partition_precondition(write.only_if, partition),
                 write.end.ms(part.table.write_time_ms()),
             );
             part.writes
@@ -129,7 +129,10 @@ pub async fn commit_all(
         absent.push(is_absent);
         if is_absent {
             // Check first, so that a rejected commit creates no topic.
-            let reads = commit.reads.iter().map(|(key, revision)| (key, unchanged(revision)));
+            let reads = commit
+                .reads
+                .iter()
+                .map(|(key, revision)| (key, unchanged_precondition(revision)));
             let writes = commit.writes.iter().map(|write| (&write.key, write.only_if));
             reads
                 .chain(writes)
@@ -138,7 +141,7 @@ pub async fn commit_all(
     }
     // A missing table has no rows to lock. If it is created before the validation, the commit starts over.
     let retry = absent.contains(&true).then(|| commits.clone());
-    let commits = encoded(commits).await?;
+    let commits = encode_commit_values(commits).await?;
     let Some(tables) = commits.first().map(|(topic, _)| topic.tables.clone()) else {
         return Ok(revisions);
     };
@@ -148,7 +151,7 @@ pub async fn commit_all(
     }
     let (mut requested, mut part_ids, mut parts) = (Vec::new(), Vec::new(), Vec::new());
     for (index, (topic, commit)) in commits.into_iter().enumerate() {
-        let topic_parts = topic.split_local(commit, &mut requested, index).await?;
+        let topic_parts = topic.split_into_local_parts(commit, &mut requested, index).await?;
         if topic_parts.is_empty() && absent[index] && !tables.is_clustered() {
             missing_tables.push(topic.name().to_owned());
         }
@@ -229,12 +232,12 @@ fn collect_revisions(
 }
 
 /// Converts a precondition for this partition. A revision of another partition never matches.
-pub(super) fn local_condition(only_if: Precondition, partition: i32) -> OnlyIf {
+pub(super) fn partition_precondition(only_if: Precondition, partition: i32) -> OnlyIf {
     write::to_only_if(only_if, partition).unwrap_or(OnlyIf::At(-1))
 }
 
 /// The precondition that a row is unchanged since it was read.
-pub(super) fn unchanged(revision: &Option<Revision>) -> Precondition {
+pub(super) fn unchanged_precondition(revision: &Option<Revision>) -> Precondition {
     revision.map_or(Precondition::Absent, Precondition::At)
 }
 

@@ -10,7 +10,7 @@ use super::watch::cursor::{cursor_at, matches_logs};
 impl Topic {
     /// Builds a cursor from each partition's next offset. A partition without an offset starts at its beginning.
     pub async fn place_at(&self, offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
-        cursor_at(&self.caught_up().await?, offset_of, self.subset().is_some())
+        cursor_at(&self.caught_up_tables().await?, offset_of, self.subset().is_some())
     }
 
     /// The number of partitions, as far as this node knows.
@@ -23,7 +23,7 @@ impl Topic {
     pub fn check_place(&self, place: &WatchPlace) -> Result<()> {
         let is_own = self.tables.layout_of(&self.name)?.is_some_and(|(id, layout)| {
             place.offsets.len() == layout.partitions as usize
-                && (id.as_bytes().ends_with(&place.topic.to_be_bytes()) || self.may_match(place))
+                && (id.as_bytes().ends_with(&place.topic.to_be_bytes()) || self.cursor_may_match_logs(place))
         });
         match is_own {
             true => Ok(()),
@@ -35,7 +35,7 @@ impl Topic {
     }
 
     /// Whether the local logs match this cursor, or cannot tell. A wrong cursor only makes its watcher restart.
-    fn may_match(&self, cursor: &WatchPlace) -> bool {
+    fn cursor_may_match_logs(&self, cursor: &WatchPlace) -> bool {
         let topics = self.tables.node.topics();
         let local = (0..cursor.offsets.len() as i32).map(|index| topics.partition(&self.name, index));
         let Some(local) = local.collect::<Option<Vec<_>>>() else {

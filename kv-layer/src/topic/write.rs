@@ -4,7 +4,7 @@ use bytes::Bytes;
 use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite, Values};
 
 use super::Topic;
-use crate::catalog::Needed;
+use crate::catalog::NeededPartitions;
 use crate::runtime::yield_now;
 use crate::store::{OnlyIf, Outcome, Row, Write, key_text, with_row_key};
 
@@ -40,7 +40,7 @@ impl Topic {
 
     /// Deletes a row, and returns whether it existed.
     pub async fn delete(&self, key: &[u8], only_if: Precondition) -> Result<bool> {
-        if self.local(Needed::Key(key)).await?.is_none() {
+        if self.local_partitions(NeededPartitions::Key(key)).await?.is_none() {
             return match only_if {
                 Precondition::None | Precondition::Absent => Ok(false),
                 other => Err(other.refusal(key, None)),
@@ -56,10 +56,10 @@ impl Topic {
         only_if: Precondition,
         end: End,
     ) -> Result<Option<Revision>> {
-        let tables = self.local_or_create(Needed::Key(key)).await?;
+        let tables = self.local_partitions_or_create(NeededPartitions::Key(key)).await?;
         self.validate(key, value.as_deref())?;
         let stored = tables.stored_key(key)?;
-        let (partition, table) = tables.of_key(&stored)?;
+        let (partition, table) = tables.table_for_key(&stored)?;
         let Some(condition) = to_only_if(only_if, partition) else {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
@@ -117,18 +117,20 @@ impl Topic {
         key: &[u8],
         mut change: impl FnMut(Option<&KvRow>) -> Result<Option<(Bytes, End)>>,
     ) -> Result<Option<KvRow>> {
-        let tables = self.local_or_create(Needed::Key(key)).await?;
+        let tables = self.local_partitions_or_create(NeededPartitions::Key(key)).await?;
         let stored = Bytes::copy_from_slice(&tables.stored_key(key)?);
-        let (partition, table) = tables.of_key(&stored)?;
+        let (partition, table) = tables.table_for_key(&stored)?;
         loop {
             table.await_leadership().await?;
             let write_epoch = table.write_epoch();
             table.released(&stored).await?;
-            if !table.expires_by_clock() && table.is_overdue(Some(&stored))? {
+            if !table.expires_by_clock() && table.is_due_for_expiry(Some(&stored))? {
                 table.expire_row(&stored);
             }
             // Read uncommitted versions too, so that many updates of one row can share a sync.
-            let newest = table.newest(&stored)?.map(|row| table.display(row).into_kv(partition));
+            let newest = table
+                .newest(&stored)?
+                .map(|row| table.with_display_key(row).into_kv(partition));
             let changed = change(newest.as_ref()).and_then(|changed| {
                 self.validate(key, changed.as_ref().map(|(value, _)| &value[..]))?;
                 Ok(changed)

@@ -11,7 +11,7 @@ use uuid::Uuid;
 /// The format version.
 const VERSION: u8 = 1;
 /// The encoded size of a part, excluding its batch.
-const PART_LEN: usize = 16 + 4 + 8 + 4;
+const PART_HEADER_LEN: usize = 16 + 4 + 8 + 4;
 
 /// A committed transaction, whose rows may not be in their partitions yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,11 @@ pub struct DecisionPart {
 impl Decision {
     /// Encodes the decision as a record value.
     pub fn encode(&self) -> Bytes {
-        let len = self.parts.iter().map(|part| PART_LEN + part.rows.len()).sum::<usize>();
+        let len = self
+            .parts
+            .iter()
+            .map(|part| PART_HEADER_LEN + part.rows.len())
+            .sum::<usize>();
         let mut bytes = BytesMut::with_capacity(9 + len);
         bytes.put_u8(VERSION);
         bytes.put_u64(self.mark);
@@ -56,7 +60,7 @@ impl Decision {
         let txn_id = bytes.get_u64();
         let mut parts = Vec::new();
         while bytes.has_remaining() {
-            if bytes.remaining() < PART_LEN {
+            if bytes.remaining() < PART_HEADER_LEN {
                 return None;
             }
             let partition = GroupId::new(Uuid::from_u128(bytes.get_u128()), bytes.get_i32());

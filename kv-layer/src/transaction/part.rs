@@ -82,7 +82,7 @@ impl TxnPart {
         if let Some(lock) = lock.or_else(|| table.find_value_lock(unique)) {
             return Err(Blocked::Lock(lock));
         }
-        if table.excess_backlog().is_some() {
+        if table.backlog_bytes_if_over_limit().is_some() {
             return Err(Blocked::Retry);
         }
         // Deletions may use the reserved disk space.
@@ -90,7 +90,7 @@ impl TxnPart {
             let room = table.node.check_room(&table.partition);
             room.map_err(|full| Blocked::Failed(Error::Full(full.to_string())))?;
             table
-                .reject_inserts(writes)
+                .reject_inserts_if_full(writes)
                 .map_or(Ok(()), |full| Err(Blocked::Failed(full)))?;
         }
         table.check_phantoms(&self.searches)?;
@@ -107,13 +107,13 @@ impl TxnPart {
                 match table.check_unique(unique, rows.enumerate(), now_ms) {
                     Ok(expired) if expired.is_empty() => None,
                     Ok(expired) => table.delete_expired(expired).map(|()| None)?,
-                    Err(violation) => Some(violation.outcomes(reads.len(), writes.len())),
+                    Err(violation) => Some(violation.into_outcomes(reads.len(), writes.len())),
                 }
             }
         };
         let is_refused = refused.is_some();
         let result = PartResult {
-            outcomes: refused.unwrap_or_else(|| table.outcomes(reads.len(), writes, now_ms)),
+            outcomes: refused.unwrap_or_else(|| table.provisional_outcomes(reads.len(), writes, now_ms)),
             depends_on: table.uncommitted_end(),
             from: table.reader.end_offset(),
         };
@@ -130,7 +130,7 @@ pub(crate) fn build_batch(part: &TxnPart, outcomes: &[Outcome], txn_id: u64) -> 
             let mut headers = write.headers();
             headers.extend(part.ids.get(index).map(WriteId::header));
             headers.push((COMMIT_HEADER, Some(txn_id.clone())));
-            headers.extend(part.ids.get(index).and_then(WriteId::keep_header));
+            headers.extend(part.ids.get(index).and_then(WriteId::compaction_exemption_header));
             let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
             batch.push(now_ms, Some(&write.key), write.value.as_deref(), &headers);
         }

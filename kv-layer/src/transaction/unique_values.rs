@@ -49,7 +49,7 @@ impl ValueConflict {
     }
 
     /// Records the violation in its part's outcomes, after `reads` reads. A failed precondition takes precedence.
-    pub(crate) fn record(&self, outcomes: &mut [Outcome], reads: usize) {
+    pub(crate) fn record_in_outcomes(&self, outcomes: &mut [Outcome], reads: usize) {
         let outcome = &mut outcomes[reads + self.write];
         if !matches!(outcome, Outcome::Refused(_)) {
             *outcome = Outcome::Taken(self.index.clone());
@@ -77,7 +77,7 @@ impl TxnValues {
                 continue;
             };
             for index in indexes_of(image, &topic.name).into_iter().filter(Index::is_unique) {
-                txn_values.add(topic_id, &index.plain(), &rows);
+                txn_values.add_index_values(topic_id, &index.plain(), &rows);
             }
             if txn_values.by_topic.contains_key(&topic_id) {
                 let all = (0..topic.partitions.len() as i32).map(|partition| GroupId { topic_id, partition });
@@ -89,11 +89,11 @@ impl TxnValues {
 
     /// Like [`TxnValues::of`] on a single node. Adds a part for each other partition, and waits for its indexes.
     pub(crate) async fn add_unique_checks(parts: &mut Vec<TxnPart>) -> Result<Self> {
-        let is_match = |part: &&TxnPart| part.table.is_partitioned() && part.table.has_unique();
+        let is_match = |part: &&TxnPart| part.table.is_partitioned() && part.table.has_unique_index();
         let Some(any) = parts.iter().find(is_match).map(|part| part.table.clone()) else {
             return Ok(TxnValues::default());
         };
-        let (txn_values, missing) = TxnValues::of(&any.node.image(), parts.iter().map(written));
+        let (txn_values, missing) = TxnValues::of(&any.node.image(), parts.iter().map(written_values));
         for id in missing {
             parts.push(TxnPart::of(any.sibling(id).await?));
         }
@@ -107,8 +107,10 @@ impl TxnValues {
 
     /// The values that a partition must check.
     pub(crate) fn query(&self, id: GroupId) -> &ValueQuery {
-        static NOTHING: ValueQuery = ValueQuery(Vec::new());
-        self.by_topic.get(&id.topic_id).map_or(&NOTHING, |topic| &topic.query)
+        static EMPTY_QUERY: ValueQuery = ValueQuery(Vec::new());
+        self.by_topic
+            .get(&id.topic_id)
+            .map_or(&EMPTY_QUERY, |topic| &topic.query)
     }
 
     /// A write that has the same value as another write of the transaction.
@@ -122,7 +124,7 @@ impl TxnValues {
         Some(ValueConflict::new(topic.rows[index][position], &topic.query.0[index].0))
     }
 
-    fn add(&mut self, topic_id: Uuid, index: &Index, written: &[(WriteIndex, &[u8])]) {
+    fn add_index_values(&mut self, topic_id: Uuid, index: &Index, written: &[(WriteIndex, &[u8])]) {
         let (name, picker) = (index.to_string(), index.picker());
         let (mut values, mut rows, mut known) = (Vec::new(), Vec::new(), HashMap::new());
         for (row, json) in written {
@@ -147,7 +149,7 @@ impl TxnValues {
     }
 }
 
-fn written(part: &TxnPart) -> (GroupId, impl Iterator<Item = Option<&[u8]>>) {
+fn written_values(part: &TxnPart) -> (GroupId, impl Iterator<Item = Option<&[u8]>>) {
     let values = part.writes.iter().map(|write| write.value.as_deref());
     (part.table.partition.id, values)
 }
@@ -170,7 +172,7 @@ impl Table {
                 .any(|row| row.get(position).is_some_and(|it| !it.is_empty()));
             // The transaction was built before the index was known.
             if has_values && query.0.iter().all(|(name, _)| **name != *constraint.name) {
-                return Err(self.still_building(&constraint.name));
+                return Err(self.index_building_error(&constraint.name));
             }
         }
         if query.0.is_empty() {

@@ -13,15 +13,15 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use super::precondition::no_op_outcome;
 use crate::store::view_is_read_only;
 use crate::store::{
-    Blocked, Decided, KeyHash, Outcome, PendingRecord, QueuedWrites, ReadSet, Replaced, UniqueKeys, Violation, Write,
-    WriteId,
+    Blocked, Decided, KeyHash, Outcome, PendingRecord, QueuedWrites, ReadSet, ReplacedEntry, UniqueKeys, Violation,
+    Write, WriteId,
 };
 use crate::table::{NO_EPOCH, Table};
 
 impl QueuedWrites {
     pub(super) fn new(table: &Table, writes: Vec<Write>, read_set: Option<ReadSet>) -> Self {
         QueuedWrites {
-            unique: table.uniques.encode(Write::values(&writes)),
+            unique: table.uniques.extract_unique_keys(Write::values(&writes)),
             writes,
             ids: Vec::new(),
             read_set,
@@ -38,7 +38,7 @@ struct OpenBatch<'t> {
     now_ms: i64,
     batch: BatchBuilder,
     /// The pending records that this batch has replaced, for a rollback.
-    replaced: Vec<Replaced>,
+    replaced: Vec<ReplacedEntry>,
     /// The writes that have an idempotency id, with their offsets.
     idempotent: Vec<(WriteId, Write, i64)>,
 }
@@ -49,7 +49,7 @@ impl OpenBatch<'_> {
         let offset = self.base + self.batch.len() as i64;
         let mut headers = write.headers();
         headers.extend(write_id.map(WriteId::header));
-        headers.extend(write_id.and_then(WriteId::keep_header));
+        headers.extend(write_id.and_then(WriteId::compaction_exemption_header));
         self.idempotent
             .extend(write_id.map(|write_id| (*write_id, write.clone(), offset)));
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
@@ -73,7 +73,7 @@ impl OpenBatch<'_> {
     }
 
     /// Whether this batch may contain another attempt of these writes, which the ledger does not have yet.
-    fn has_attempt_of(&self, queued: &QueuedWrites) -> bool {
+    fn has_same_write_id(&self, queued: &QueuedWrites) -> bool {
         let is_in_batch = |first: &WriteId| self.idempotent.iter().any(|(write_id, ..)| write_id.has_same_id(first));
         queued.ids.first().is_some_and(is_in_batch)
     }
@@ -90,7 +90,7 @@ impl Table {
             Ok(epoch)
         });
         let epoch = match prepared {
-            Ok(epoch) if self.excess_backlog().is_none() => epoch,
+            Ok(epoch) if self.backlog_bytes_if_over_limit().is_none() => epoch,
             taken => {
                 let blocked = taken.err().unwrap_or(Blocked::Retry);
                 queued.iter().for_each(|queued| queued.set_result(Err(blocked.clone())));
@@ -111,9 +111,11 @@ impl Table {
         };
         let mut outcomes = Vec::with_capacity(queued.len());
         for queued in queued {
-            let unique = self.uniques.refresh(&queued.unique, Write::values(&queued.writes));
+            let unique = self
+                .uniques
+                .refresh_unique_keys(&queued.unique, Write::values(&queued.writes));
             match self.check_admission(queued, &unique, &space, now_ms) {
-                Ok(()) if open.has_attempt_of(queued) => queued.set_result(Err(Blocked::Revalidate)),
+                Ok(()) if open.has_same_write_id(queued) => queued.set_result(Err(Blocked::Revalidate)),
                 Ok(()) => outcomes.push((queued, Ok(self.add_writes(queued, &unique, now_ms, &mut open)))),
                 Err(changed @ Blocked::Conflict(_)) => outcomes.push((queued, Err(changed))),
                 Err(blocked) => queued.set_result(Err(blocked)),
@@ -158,7 +160,7 @@ impl Table {
     ) -> Result<(), Blocked> {
         self.check_writable(&queued.writes)?;
         self.check_write_ids(&queued.ids, &queued.writes)?;
-        self.check_transactions(queued, now_ms)?;
+        self.check_kafka_transactions(queued, now_ms)?;
         // A re-elected leader must verify its unique indexes before it relies on them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
         if self.partition.has_company() && writes_rows() && self.uniques.why_blocked().is_some() {
@@ -177,7 +179,7 @@ impl Table {
         {
             return Err(Blocked::Failed(full.clone()));
         }
-        if let Some(full) = self.reject_inserts(&queued.writes) {
+        if let Some(full) = self.reject_inserts_if_full(&queued.writes) {
             return Err(Blocked::Failed(full));
         }
         match &queued.read_set {
@@ -201,17 +203,19 @@ impl Table {
     }
 
     /// Blocks during a Kafka transaction. A read-only request needs only stable records, unless isolation is strict.
-    fn check_transactions(&self, queued: &QueuedWrites, now_ms: i64) -> Result<(), Blocked> {
+    fn check_kafka_transactions(&self, queued: &QueuedWrites, now_ms: i64) -> Result<(), Blocked> {
         let only_reads = || {
             queued.writes.is_empty()
                 && !self.partition.settings().is_strict
                 && self.expiry_tombstones(queued.observed_keys(), now_ms).is_empty()
         };
         match self.check_no_transaction() {
-            Err(Blocked::InTransaction) if only_reads() => match self.applied() < self.stable().offset {
-                true => Err(Blocked::Retry),
-                false => Ok(()),
-            },
+            Err(Blocked::InTransaction) if only_reads() => {
+                match self.applied_offset() < self.last_stable_position().offset {
+                    true => Err(Blocked::Retry),
+                    false => Ok(()),
+                }
+            }
             checked => checked,
         }
     }
@@ -234,12 +238,12 @@ impl Table {
             let rows = queued.writes.iter().map(|write| self.keydir.hash(&write.key));
             match self.check_unique(unique, rows.enumerate(), now_ms) {
                 Ok(expired) => open.push_all(&expired),
-                Err(violation) => return violation.outcomes(reads.len(), queued.writes.len()),
+                Err(violation) => return violation.into_outcomes(reads.len(), queued.writes.len()),
             }
         }
         for (row, write) in queued.writes.iter().enumerate() {
             let hash = self.keydir.hash(&write.key);
-            let newest = self.newest_for(hash, write.only_if, now_ms);
+            let newest = self.newest_visible_offset(hash, write.only_if, now_ms);
             if let Some(outcome) = no_op_outcome(write.only_if, newest, write.value.is_none()) {
                 decided.push(outcome);
                 continue;
@@ -252,7 +256,7 @@ impl Table {
                 Ok(expired) => {
                     open.push_all(&expired);
                     let offset = open.push(hash, write, queued.ids.get(row));
-                    self.uniques.claim(unique, row, hash, &write.key, offset);
+                    self.uniques.claim_row_values(unique, row, hash, &write.key, offset);
                     Outcome::Written(offset)
                 }
                 Err(Violation { index, .. }) => Outcome::Taken(index),
@@ -292,7 +296,7 @@ impl Table {
             linked @ AppendError::Linked(_) => Blocked::Failed(Error::invalid(linked.to_string())),
             AppendError::Full(reason) => Blocked::Failed(Error::Full(reason)),
             AppendError::NotLeader if self.is_replicated() => Blocked::Failed(self.not_leader()),
-            AppendError::NotLeader | AppendError::Replica(_) => Blocked::Failed(self.out_of_service()),
+            AppendError::NotLeader | AppendError::Replica(_) => Blocked::Failed(self.out_of_service_error()),
             error => Blocked::Failed(Error::Unavailable(error.to_string())),
         }
     }

@@ -24,7 +24,7 @@ impl Table {
 
     /// Deletes a batch of expired rows, and returns their keys in log order. Blocked rows are left for the next call.
     pub fn end_rows(&self) -> Vec<Bytes> {
-        if !self.expiries.is_active() || !self.is_ready_leader() {
+        if !self.expiries.can_any_row_expire() || !self.is_ready_leader() {
             return Vec::new();
         }
         let (mut writes, mut bytes) = (Vec::new(), 0);
@@ -33,10 +33,10 @@ impl Table {
                 continue;
             }
             // An unreadable row must not block the deletion of others.
-            let Some(row) = self.stored(hash).ok().flatten().filter(|row| row.offset == offset) else {
+            let Some(row) = self.stored_row(hash).ok().flatten().filter(|row| row.offset == offset) else {
                 continue;
             };
-            writes.push(deletion(row.key, offset));
+            writes.push(expiry_tombstone(row.key, offset));
             bytes += writes.last().map_or(0, Write::size);
             if writes.len() == MAX_DELETIONS || bytes > MAX_BATCH_BYTES / 2 {
                 break;
@@ -55,7 +55,10 @@ impl Table {
     /// Deletes one row if it has expired.
     pub(crate) fn expire_row(&self, key: &[u8]) {
         if let Some(location) = self.keydir.find(self.keydir.hash(key)) {
-            _ = self.submit(vec![deletion(Bytes::copy_from_slice(key), location.offset)], None);
+            _ = self.submit(
+                vec![expiry_tombstone(Bytes::copy_from_slice(key), location.offset)],
+                None,
+            );
         }
     }
 
@@ -67,7 +70,7 @@ impl Table {
         }
         let expired = keys.filter_map(|key| {
             let (offset, expiry_ms) = self.newest_record(self.keydir.hash(key))?;
-            (expiry_ms? <= now_ms).then(|| (offset, deletion(key.clone(), offset)))
+            (expiry_ms? <= now_ms).then(|| (offset, expiry_tombstone(key.clone(), offset)))
         });
         expired.collect::<BTreeMap<_, _>>().into_values().collect()
     }
@@ -80,6 +83,6 @@ impl Table {
     }
 }
 
-fn deletion(key: Bytes, offset: i64) -> Write {
+fn expiry_tombstone(key: Bytes, offset: i64) -> Write {
     Write::new(key, None, OnlyIf::Ended(offset))
 }

@@ -27,8 +27,8 @@ impl Table {
             if self.reader.high_watermark().offset < end {
                 self.settle_all().await?;
             }
-            if let Some(state) = self.ledgers.of(id).lock().as_mut() {
-                self.read_ids(state, id)?;
+            if let Some(state) = self.ledgers.ledger_for(id).lock().as_mut() {
+                self.load_next_write_ids(state, id)?;
             }
             yield_now().await;
         }
@@ -39,7 +39,7 @@ impl Table {
     fn begin_ledger(&self, id: &WriteId) -> Result<i64> {
         let _gate = self.gate.lock();
         let epoch = self.partition.leader_epoch().ok_or_else(|| self.leadership_error())?;
-        let mut state = self.ledgers.of(id).lock();
+        let mut state = self.ledgers.ledger_for(id).lock();
         state.take_if(|state| state.epoch != epoch);
         let now_ms = self.write_time_ms();
         let from_ms = self.now_ms()
@@ -59,7 +59,7 @@ impl Table {
     }
 
     /// Loads the ids of this kind (with or without a sequence) from the next chunk of the log.
-    fn read_ids(&self, state: &mut EpochLedger, kind: &WriteId) -> Result<()> {
+    fn load_next_write_ids(&self, state: &mut EpochLedger, kind: &WriteId) -> Result<()> {
         let limit = self.reader.high_watermark();
         if state.is_loaded() || limit.offset < state.end {
             return Ok(());
@@ -76,7 +76,7 @@ impl Table {
             state.next = Some(state.end);
             return Ok(());
         };
-        let (cleaned, now_ms) = (self.cleaned_until(), self.write_time_ms());
+        let (cleaned, now_ms) = (self.compacted_end_offset(), self.write_time_ms());
         for_each_batch(&bytes, |_, header, batch| {
             if header.base_offset < cleaned {
                 // Compaction may have removed a record that this batch has overwritten.
@@ -86,7 +86,7 @@ impl Table {
             if header.producer_id < 0 && header.base_offset < state.end {
                 for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
                     let record = record.map_err(unavailable)?;
-                    if let Some(id) = id_of(&record).filter(|id| (id.sequence > 0) == (kind.sequence > 0)) {
+                    if let Some(id) = write_id_of(&record).filter(|id| (id.sequence > 0) == (kind.sequence > 0)) {
                         let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
                         state
                             .ledger
@@ -100,7 +100,7 @@ impl Table {
     }
 
     /// The end of the last segment that the cleaner has written.
-    fn cleaned_until(&self) -> i64 {
+    fn compacted_end_offset(&self) -> i64 {
         let segments = self.reader.segments();
         let last = segments.windows(2).rfind(|pair| pair[0].cleaned().is_some());
         last.map_or(0, |pair| pair[1].base_offset())
@@ -108,7 +108,7 @@ impl Table {
 
     /// Calls `act` with the ledger for an id. Fails unless it is fully loaded for the current epoch.
     fn with_ledger<T>(&self, id: &WriteId, act: impl FnOnce(&mut Ledger) -> T) -> Result<T> {
-        let (mut state, epoch) = (self.ledgers.of(id).lock(), self.partition.leader_epoch());
+        let (mut state, epoch) = (self.ledgers.ledger_for(id).lock(), self.partition.leader_epoch());
         let state = state
             .as_mut()
             .filter(|state| Some(state.epoch) == epoch && state.is_loaded());
@@ -120,7 +120,7 @@ impl Table {
     fn leadership_error(&self) -> Error {
         match self.is_replicated() && self.serves() {
             true => self.not_leader(),
-            false => self.out_of_service(),
+            false => self.out_of_service_error(),
         }
     }
 
@@ -139,7 +139,7 @@ impl Table {
 
     /// Records the id of an appended write. The caller must hold the gate.
     pub(crate) fn record_write_id(&self, id: &WriteId, key: &[u8], value: Option<&[u8]>, offset: i64) {
-        if let Some(state) = self.ledgers.of(id).lock().as_mut() {
+        if let Some(state) = self.ledgers.ledger_for(id).lock().as_mut() {
             state.ledger.record(id, key, value, offset, self.write_time_ms());
         }
     }
@@ -147,7 +147,7 @@ impl Table {
     /// Records the ids in a multi-partition transaction's batch, which starts at offset `base`.
     pub(crate) fn record_batch_ids(&self, records: &[Record], base: i64) {
         for (record, offset) in records.iter().zip(base..) {
-            if let (Some(id), Some(key)) = (id_of(record), &record.key) {
+            if let (Some(id), Some(key)) = (write_id_of(record), &record.key) {
                 self.record_write_id(&id, key, record.value.as_deref(), offset);
             }
         }
@@ -217,12 +217,12 @@ impl Table {
             }
         }
         if self.ledgers.size.swap(size, Ordering::Relaxed) != size {
-            self.count_memory();
+            self.update_memory_reservation();
         }
     }
 }
 
-fn id_of(record: &Record) -> Option<WriteId> {
+fn write_id_of(record: &Record) -> Option<WriteId> {
     let header = record.headers.iter().rfind(|header| header.key == WRITE_ID_HEADER)?;
     WriteId::parse(header.value.as_deref()?)
 }

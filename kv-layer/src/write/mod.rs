@@ -29,7 +29,7 @@ use storage::record_batch::{BatchHeader, ProducedBatch};
 
 use crate::store::{
     Batching, Blocked, Decided, MAX_KEY_BYTES, Outcome, QueuedWrites, ReadSet, Write, WriteId, check_total_size,
-    count_fitting, unavailable,
+    count_fitting_in_batch, unavailable,
 };
 use crate::table::Table;
 
@@ -74,16 +74,17 @@ impl Table {
         if let Err(error) = self.load_ledger(ids).await {
             return (decided, Err(error));
         }
-        if let Err(error) = self.precheck(&writes).await {
+        if let Err(error) = self.precheck_writes(&writes).await {
             return (decided, Err(error));
         }
         while !writes.is_empty() {
-            let rest = writes.split_off(count_fitting(writes.iter().map(Write::size)));
+            let rest = writes.split_off(count_fitting_in_batch(writes.iter().map(Write::size)));
             loop {
                 let ids = ids.iter().skip(decided.len()).take(writes.len()).copied().collect();
                 let submitted = match self.get_clearance(&writes).await {
                     Ok(clearance) => {
-                        let queued = QueuedWrites::new(self, writes.clone(), None).with(ids, clearance);
+                        let queued =
+                            QueuedWrites::new(self, writes.clone(), None).with_ids_and_clearance(ids, clearance);
                         self.submit_batched(queued, Batching::Shared).await
                     }
                     Err(error) => Err(Blocked::Failed(error)),
@@ -92,7 +93,7 @@ impl Table {
                     Ok(more) => break decided.extend(more),
                     Err(blocked) => {
                         let waited = match self.await_retry(blocked).await {
-                            Ok(()) => self.precheck(&writes).await,
+                            Ok(()) => self.precheck_writes(&writes).await,
                             late => late,
                         };
                         if let Err(error) = waited {
@@ -125,18 +126,18 @@ impl Table {
         writes: Vec<Write>,
         batching: Batching,
     ) -> Result<Vec<Decided>> {
-        self.precheck(&writes).await?;
+        self.precheck_writes(&writes).await?;
         self.load_ledger(&read_set.ids).await?;
         loop {
             self.precheck_phantoms(&read_set.searches).await?;
             let clearance = self.get_clearance(&writes).await?;
-            let queued =
-                QueuedWrites::new(self, writes.clone(), Some(read_set.clone())).with(read_set.ids.clone(), clearance);
+            let queued = QueuedWrites::new(self, writes.clone(), Some(read_set.clone()))
+                .with_ids_and_clearance(read_set.ids.clone(), clearance);
             match self.submit_batched(queued, batching).await {
                 Ok(decided) => return Ok(decided),
                 Err(blocked) => self.await_retry(blocked).await?,
             }
-            self.precheck(&writes).await?;
+            self.precheck_writes(&writes).await?;
         }
     }
 
@@ -146,12 +147,12 @@ impl Table {
     }
 
     /// Appends the locked rows of a committed multi-partition transaction. Returns the outcome of the first row.
-    pub(crate) async fn append_locked(self: &Arc<Self>, rows: &Bytes) -> Result<Decided> {
-        self.append_locked_in(rows, None, || true).await
+    pub(crate) async fn append_locked_rows(self: &Arc<Self>, rows: &Bytes) -> Result<Decided> {
+        self.append_locked_rows_in_epoch(rows, None, || true).await
     }
 
-    /// Like [`Table::append_locked`], but only in this epoch and if `is_allowed`, which is called under the gate.
-    pub(crate) async fn append_locked_in(
+    /// Like [`Table::append_locked_rows`], but only in this epoch and if `is_allowed`, which is called under the gate.
+    pub(crate) async fn append_locked_rows_in_epoch(
         self: &Arc<Self>,
         rows: &Bytes,
         epoch: Option<i32>,
@@ -189,9 +190,9 @@ impl Table {
                 if !commit.settle(&table.node) {
                     match commit.done().await {
                         Committed::Yes => {}
-                        Committed::Never => return Err(table.out_of_service()),
-                        Committed::Overruled => return Err(table.leader_changed()),
-                        Committed::Unknown => return Err(table.in_doubt()),
+                        Committed::Never => return Err(table.out_of_service_error()),
+                        Committed::Overruled => return Err(table.leader_changed_error()),
+                        Committed::Unknown => return Err(table.in_doubt_error()),
                     }
                 }
                 // The write is committed, even if reading it back fails.
@@ -233,7 +234,7 @@ impl WriterGuard {
 impl Drop for WriterGuard {
     fn drop(&mut self) {
         let is_last = self.0.writers.fetch_sub(1, Ordering::AcqRel) == 1;
-        if is_last && self.0.applied() < self.0.reader.high_watermark().offset {
+        if is_last && self.0.applied_offset() < self.0.reader.high_watermark().offset {
             self.0.on_commit();
         }
     }

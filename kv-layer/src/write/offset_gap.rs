@@ -1,7 +1,7 @@
 //! A revision is an offset, so it names one state of a row only if no offset is used twice under a table's name.
 //!
 //! Offsets would be reused by a table that is created again, and by a log that was restored or recovered. Nobody knows how far the
-//! earlier log went. Before its first write such a table therefore skips a pseudo-random number of offsets, at least [`MIN_SKIPPED`]:
+//! earlier log went. Before its first write such a table therefore skips a pseudo-random number of offsets, at least [`MIN_SKIPPED_OFFSETS`]:
 //! an old revision matches only if the same key was written at exactly that offset.
 //!
 //! The skip is a batch without records. It is replicated like any other and precedes the write, so no sync orders anything here.
@@ -17,14 +17,14 @@ use twox_hash::XxHash3_128;
 
 use crate::table::Table;
 
-const MIN_SKIPPED: u128 = 1_000_000;
-const MAX_SKIPPED: u128 = 9_000_000;
+const MIN_SKIPPED_OFFSETS: u128 = 1_000_000;
+const MAX_SKIPPED_OFFSETS: u128 = 9_000_000;
 
 impl Table {
     /// Skips offsets if the next one may have been used before. Call it under the gate, before rows get their offsets.
     pub(crate) fn skip_reused_offsets(&self, led: Option<i32>) -> Result<(), AppendError> {
         let epoch = led.or_else(|| self.partition.leader_epoch());
-        match epoch.and_then(|epoch| skip_batch(&self.node, &self.partition, epoch)) {
+        match epoch.and_then(|epoch| build_gap_batch(&self.node, &self.partition, epoch)) {
             Some(batch) => self.node.append_past_gate(&self.partition, &batch, led).map(drop),
             None => Ok(()),
         }
@@ -34,14 +34,14 @@ impl Table {
 /// Skips reused offsets before a producer's batch. The table need not be open. Concurrent producers may skip twice.
 pub fn skip_reused_offsets(node: &Node, partition: &Arc<Partition>) -> Result<(), AppendError> {
     let epoch = partition.leader_epoch();
-    match epoch.and_then(|epoch| skip_batch(node, partition, epoch)) {
+    match epoch.and_then(|epoch| build_gap_batch(node, partition, epoch)) {
         Some(batch) => node.append(partition, &batch).map(drop),
         None => Ok(()),
     }
 }
 
 /// The empty batch that skips offsets, if the leader of this epoch needs one.
-fn skip_batch(node: &Node, partition: &Partition, epoch: i32) -> Option<ProducedBatch> {
+fn build_gap_batch(node: &Node, partition: &Partition, epoch: i32) -> Option<ProducedBatch> {
     let (name, id, reader) = (&partition.topic, partition.id.topic_id, partition.reader());
     let end = reader.end_offset();
     let is_recreated = end == 0 && node.reuses_topic_name(name, id);
@@ -51,7 +51,7 @@ fn skip_batch(node: &Node, partition: &Partition, epoch: i32) -> Option<Produced
         return None;
     }
     let random = XxHash3_128::oneshot_with_seed(epoch as u64, id.as_bytes());
-    let count = MIN_SKIPPED + random % (MAX_SKIPPED - MIN_SKIPPED);
+    let count = MIN_SKIPPED_OFFSETS + random % (MAX_SKIPPED_OFFSETS - MIN_SKIPPED_OFFSETS);
     let (header, bytes) = skipping(count as i32, node.clock().wall_ms());
     Some(ProducedBatch::new(header, bytes))
 }

@@ -9,7 +9,7 @@ use node::{Follower, Gate, Node, Partition};
 use storage::log::Segment;
 use storage::record_batch::ProducedBatch;
 
-use crate::store::checks_producers;
+use crate::store::validates_produced_batches;
 use crate::table::{Participant, Table};
 
 /// Receives the appends and commit notifications of a table's partition.
@@ -81,7 +81,7 @@ impl LoadingGate {
 
 impl Gate for LoadingGate {
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        let needs_checks = |node: Arc<Node>| checks_producers(&node.image(), &partition.topic);
+        let needs_checks = |node: Arc<Node>| validates_produced_batches(&node.image(), &partition.topic);
         if batch.header.attributes.is_control() || !self.0.upgrade().is_some_and(needs_checks) {
             return append_without_table(&self.1, self, partition, batch, now_ms);
         }

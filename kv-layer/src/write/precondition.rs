@@ -15,7 +15,7 @@ impl Table {
         now_ms: i64,
     ) -> Option<Vec<Outcome>> {
         let check = |key: &Bytes, only_if: OnlyIf| {
-            let newest = self.newest_for(self.keydir.hash(key), only_if, now_ms);
+            let newest = self.newest_visible_offset(self.keydir.hash(key), only_if, now_ms);
             match is_met(only_if, newest) {
                 true => Outcome::Unneeded,
                 false => Outcome::Refused(newest),
@@ -29,22 +29,22 @@ impl Table {
     }
 
     /// Returns an error if memory is full and a write would insert a new key. The caller must hold the gate.
-    pub(crate) fn reject_inserts(&self, writes: &[Write]) -> Option<Error> {
+    pub(crate) fn reject_inserts_if_full(&self, writes: &[Write]) -> Option<Error> {
         let may_be_new = |write: &&Write| write.value.is_some() && is_met(write.only_if, None);
-        self.reject_new_keys(writes.iter().filter(may_be_new).map(|write| &write.key))
+        self.reject_new_keys_if_full(writes.iter().filter(may_be_new).map(|write| &write.key))
     }
 
     /// The outcomes of validated reads and writes, with placeholder offsets. The caller must hold the gate.
-    pub(crate) fn outcomes(&self, reads: usize, writes: &[Write], now_ms: i64) -> Vec<Outcome> {
+    pub(crate) fn provisional_outcomes(&self, reads: usize, writes: &[Write], now_ms: i64) -> Vec<Outcome> {
         let writes = writes.iter().map(|write| {
-            let newest = self.newest_for(self.keydir.hash(&write.key), write.only_if, now_ms);
+            let newest = self.newest_visible_offset(self.keydir.hash(&write.key), write.only_if, now_ms);
             no_op_outcome(write.only_if, newest, write.value.is_none()).unwrap_or(Outcome::Written(0))
         });
         std::iter::repeat_n(Outcome::Unneeded, reads).chain(writes).collect()
     }
 
     /// The offset of a row's newest version, if it is visible to this precondition. The caller must hold the gate.
-    pub(super) fn newest_for(&self, hash: KeyHash, only_if: OnlyIf, now_ms: i64) -> Option<i64> {
+    pub(super) fn newest_visible_offset(&self, hash: KeyHash, only_if: OnlyIf, now_ms: i64) -> Option<i64> {
         let (offset, expiry_ms) = self.newest_record(hash)?;
         let is_expired = expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms);
         (is_expired == matches!(only_if, OnlyIf::Ended(_))).then_some(offset)

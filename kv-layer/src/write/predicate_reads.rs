@@ -18,7 +18,7 @@ use crate::store::{
 use crate::table::Table;
 
 /// How long validation tries to catch up with concurrent writers.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl PredicateReads {
     /// Adds a query that the transaction has run on this table.
@@ -70,10 +70,10 @@ impl Table {
         }
         let started = Instant::now();
         self.apply_to(self.reader.high_watermark().offset)?;
-        let end = self.applied();
+        let end = self.applied_offset();
         while self.scan_for_phantoms(searches, end)? {
-            if started.elapsed() > TIMEOUT {
-                return Err(self.validation_timeout());
+            if started.elapsed() > VALIDATION_TIMEOUT {
+                return Err(self.validation_timeout_error());
             }
             yield_now().await;
         }
@@ -88,19 +88,23 @@ impl Table {
         if !self.tracks_all_pending() {
             return Err(Blocked::Retry);
         }
-        let or_timeout = |blocked| match searches.lagging_since.get_or_init(Instant::now).elapsed() > TIMEOUT {
-            true => Blocked::Failed(self.validation_timeout()),
+        let or_timeout = |blocked| match searches.lagging_since.get_or_init(Instant::now).elapsed() > VALIDATION_TIMEOUT
+        {
+            true => Blocked::Failed(self.validation_timeout_error()),
             false => blocked,
         };
-        let max_bytes = searches.max_bytes();
+        let max_bytes = searches.max_bytes_per_step();
         let is_phantom = |key: &Bytes, value: &[u8]| searches.is_phantom(i64::MAX, key, value);
-        if let Some((lock, is_certain)) = self.locks.find_matching(max_bytes, is_phantom)
+        if let Some((lock, is_certain)) = self.locks.find_lock_by_value(max_bytes, is_phantom)
             && !is_planted(Bug::HeldRowNotSought)
         {
             let locked = Blocked::Lock(lock);
             return Err(if is_certain { locked } else { or_timeout(locked) });
         }
-        let (applied, pending) = self.pending.lock().since(searches.checked_to.load(Ordering::Relaxed));
+        let (applied, pending) = self
+            .pending
+            .lock()
+            .records_since(searches.checked_to.load(Ordering::Relaxed));
         let size = |pending: &PendingRecord| pending.key.len() + pending.value.as_ref().map_or(0, Bytes::len);
         if pending.iter().map(size).sum::<usize>() > max_bytes {
             return Err(or_timeout(Blocked::Retry));
@@ -128,7 +132,7 @@ impl Table {
             return Ok(false);
         }
         let limit = self.reader.high_watermark();
-        let max_bytes = searches.max_bytes().min(1 << 20) as u64;
+        let max_bytes = searches.max_bytes_per_step().min(1 << 20) as u64;
         let Some((_, bytes)) = read_up_to(&self.reader, from, limit, max_bytes)? else {
             return Ok(false);
         };
@@ -156,7 +160,7 @@ impl Table {
         Ok(next < end)
     }
 
-    fn validation_timeout(&self) -> Error {
+    fn validation_timeout_error(&self) -> Error {
         Error::Unavailable(format!(
             "too many writes to {} to validate the transaction's queries: retry the transaction",
             self.partition

@@ -49,13 +49,13 @@ impl Table {
         let records =
             Records::new(&batch.bytes, self.max_decompressed).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let values = || records.iter().flatten().map(|record| record.value.as_ref());
-        let mut encoded = self.uniques.encode(values());
+        let mut encoded = self.uniques.extract_unique_keys(values());
         encoded.clearance = clearance;
         // A lower bound for the offsets of the records.
         let end = self.reader.end_offset();
         let is_row = |record: &Record| {
             let record = record.key.as_ref().zip(record.value.as_ref());
-            record.is_some_and(|(key, value)| self.is_row(end, key, value))
+            record.is_some_and(|(key, value)| self.is_valid_row(end, key, value))
         };
         let are_rows: Vec<_> = records.iter().flatten().map(is_row).collect();
         let _gate = self.gate.lock();
@@ -63,11 +63,11 @@ impl Table {
             Blocked::Failed(_) => AppendError::NotLeader,
             _ => AppendError::NotReady,
         })?;
-        if let Some(bytes) = self.excess_backlog() {
+        if let Some(bytes) = self.backlog_bytes_if_over_limit() {
             self.catch_up.ask();
             return Err(AppendError::Backlog { bytes: bytes as u64 });
         }
-        let encoded = self.uniques.refresh(&encoded, values());
+        let encoded = self.uniques.refresh_unique_keys(&encoded, values());
         if is_new {
             self.admit_records(&records)?;
             self.admit_transactional(&batch.header)?;
@@ -102,7 +102,7 @@ impl Table {
                 };
                 let hash = self.keydir.hash(key);
                 replaced.push(self.pending.lock().insert(hash, pending));
-                self.uniques.claim(&encoded, index, hash, key, offset);
+                self.uniques.claim_row_values(&encoded, index, hash, key, offset);
             }
         }
         if records.is_err() {
@@ -148,7 +148,7 @@ impl Table {
             }
         }
         let written = rows().filter(|record| record.value.is_some());
-        match self.reject_batch(written.filter_map(|record| record.key.as_ref())) {
+        match self.reject_batch_if_full(written.filter_map(|record| record.key.as_ref())) {
             Some(full) => Err(AppendError::Full(full.to_string())),
             None => Ok(()),
         }

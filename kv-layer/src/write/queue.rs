@@ -17,7 +17,7 @@ impl Table {
     /// Validates and appends writes, together with all that are queued.
     pub(super) fn submit(&self, writes: Vec<Write>, read_set: Option<ReadSet>) -> Result<Vec<Decided>, Blocked> {
         let ids = read_set.as_ref().map(|set| set.ids.clone());
-        let queued = QueuedWrites::new(self, writes, read_set).with(ids.unwrap_or_default(), None);
+        let queued = QueuedWrites::new(self, writes, read_set).with_ids_and_clearance(ids.unwrap_or_default(), None);
         self.process_queue(&self.queue.push(queued))
     }
 
@@ -28,7 +28,8 @@ impl Table {
         batching: Batching,
     ) -> Result<Vec<Decided>, Blocked> {
         // While other writers wait for a flush, the yield delays nothing: this write needs the next flush anyway.
-        let yields = batching == Batching::Shared && self.writers.load(Ordering::Relaxed) > 0 && queued.may_wait();
+        let yields =
+            batching == Batching::Shared && self.writers.load(Ordering::Relaxed) > 0 && queued.may_wait_for_batch();
         let queued = self.queue.push(queued);
         if yields {
             let mut guard = CancelGuard(Some((&self.queue, &queued)));

@@ -19,6 +19,6 @@ impl Table {
             return Err(self.memory().full_error());
         }
         let is_unchanged = || !self.is_retired() && self.reader.end_offset() == end;
-        self.append_locked_in(batch, Some(epoch), is_unchanged).await
+        self.append_locked_rows_in_epoch(batch, Some(epoch), is_unchanged).await
     }
 }

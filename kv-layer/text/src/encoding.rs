@@ -17,7 +17,7 @@ use tantivy::directory::RamDirectory;
 use crate::{Mark, Segment, index_error};
 
 /// Tantivy's manifest, which lists the other files.
-const META: &str = "meta.json";
+const MANIFEST_FILE: &str = "meta.json";
 
 impl Segment {
     /// Serializes the segment.
@@ -30,7 +30,7 @@ impl Segment {
             bytes.extend(length.to_le_bytes());
         }
         let listed = self.index.load_metas().map_err(index_error)?.list_segment_files();
-        for name in listed.into_iter().chain([PathBuf::from(META)]) {
+        for name in listed.into_iter().chain([PathBuf::from(MANIFEST_FILE)]) {
             // The list includes optional files that may not exist.
             if self.files.exists(&name).map_err(index_error)? {
                 let file = self.files.atomic_read(&name).map_err(index_error)?;

@@ -18,11 +18,11 @@ use tantivy::{
 use crate::index_error;
 
 /// The only field in the tantivy schema.
-const WORDS: Field = Field::from_field_id(0);
+const WORDS_FIELD: Field = Field::from_field_id(0);
 /// The memory budget with which tantivy's writer starts.
-const WRITER_BYTES: usize = 1 << 20;
+const WRITER_MEMORY_BYTES: usize = 1 << 20;
 /// Approximate memory per segment, in addition to its files and rows.
-const OVERHEAD: usize = 16 << 10;
+const SEGMENT_OVERHEAD_BYTES: usize = 16 << 10;
 
 /// Identifies one version of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ fn new_writer() -> Result<(SingleSegmentIndexWriter, RamDirectory)> {
     schema.add_text_field("words", TextOptions::default().set_indexing_options(indexing));
     let files = RamDirectory::create();
     let index = Index::builder().schema(schema.build()).settings(settings());
-    let writer = index.single_segment_index_writer(files.clone(), WRITER_BYTES);
+    let writer = index.single_segment_index_writer(files.clone(), WRITER_MEMORY_BYTES);
     Ok((writer.map_err(index_error)?, files))
 }
 
@@ -91,7 +91,7 @@ impl Builder {
             none => none.insert(new_writer()?),
         };
         let mut document = TantivyDocument::new();
-        document.add_text(WORDS, words);
+        document.add_text(WORDS_FIELD, words);
         writer.add_document(document).map_err(index_error)?;
         self.rows.push((mark, length));
         Ok(())
@@ -116,9 +116,9 @@ impl Segment {
         }
         rows.shrink_to_fit();
         Ok(Segment {
-            words: reader.inverted_index(WORDS).map_err(index_error)?,
+            words: reader.inverted_index(WORDS_FIELD).map_err(index_error)?,
             length: rows.iter().map(|(_, length)| u64::from(*length)).sum(),
-            size: files.total_mem_usage() + size_of_val(&rows[..]) + OVERHEAD,
+            size: files.total_mem_usage() + size_of_val(&rows[..]) + SEGMENT_OVERHEAD_BYTES,
             files,
             rows,
             index,
@@ -161,7 +161,7 @@ impl Segment {
         for (word, rows) in words.iter().zip(&mut statistics.each) {
             *rows += u64::from(
                 self.words
-                    .doc_freq(&Term::from_field_text(WORDS, word))
+                    .doc_freq(&Term::from_field_text(WORDS_FIELD, word))
                     .map_err(index_error)?,
             );
         }
@@ -172,7 +172,7 @@ impl Segment {
     pub fn find(&self, words: &[String], weights: &Weights, mut emit: impl FnMut(Mark, u64)) -> Result<()> {
         let mut postings = Vec::with_capacity(words.len());
         for word in words {
-            let term = Term::from_field_text(WORDS, word);
+            let term = Term::from_field_text(WORDS_FIELD, word);
             match self.words.read_postings(&term, IndexRecordOption::WithFreqs) {
                 Ok(Some(list)) => postings.push(list),
                 Ok(None) => return Ok(()),

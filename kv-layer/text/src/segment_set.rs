@@ -15,7 +15,7 @@ const MERGE_RATIO: usize = 3;
 const LARGE_SEGMENT_BYTES: usize = 16 << 20;
 /// A segment is rewritten when 1 in this many of its rows is dead. The check runs after enough records to kill that
 /// fraction of the index.
-const DEAD_ROW_DIVISOR: usize = 4;
+const PURGE_AT_ONE_DEAD_ROW_IN: usize = 4;
 
 /// The segments of one index, large ones first. A clone is a snapshot that shares them.
 #[derive(Clone, Default)]
@@ -57,7 +57,7 @@ impl Shelf {
             self.segments.splice(first.., merged.map(Arc::new));
         }
         self.since_purge = self.since_purge.saturating_add(records);
-        if self.since_purge >= self.rows() / DEAD_ROW_DIVISOR {
+        if self.since_purge >= self.rows() / PURGE_AT_ONE_DEAD_ROW_IN {
             self.since_purge = 0;
             self.purge_dead_rows(&is_live)?;
         }
@@ -81,7 +81,7 @@ impl Shelf {
     fn purge_dead_rows(&mut self, is_live: &impl Fn(&Mark) -> bool) -> Result<()> {
         for index in (0..self.segments.len()).rev() {
             let rows = &self.segments[index].rows;
-            if rows.iter().filter(|(mark, _)| !is_live(mark)).count() * DEAD_ROW_DIVISOR >= rows.len() {
+            if rows.iter().filter(|(mark, _)| !is_live(mark)).count() * PURGE_AT_ONE_DEAD_ROW_IN >= rows.len() {
                 let purged = Segment::merge(&self.segments[index..=index], is_live)?;
                 self.segments.splice(index..=index, purged.map(Arc::new));
             }

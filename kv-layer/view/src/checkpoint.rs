@@ -124,7 +124,7 @@ impl Checkpoint {
     }
 
     /// The later of the start time and the caught-up time. The view may lack records written after it.
-    pub(crate) fn complete_ms(&self) -> i64 {
+    pub(crate) fn complete_until_ms(&self) -> i64 {
         self.started_ms.max(self.caught_up_ms)
     }
 

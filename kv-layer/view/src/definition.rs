@@ -13,7 +13,7 @@ const VERSION: u32 = 1;
 /// Maximum number of fields in `key`, in `group_by`, or per aggregate function.
 const MAX_FIELDS: usize = 32;
 /// The longest window and retention: 100 years.
-const MAX_SPAN_MS: i64 = 100 * 365 * 86_400_000;
+const MAX_DURATION_MS: i64 = 100 * 365 * 86_400_000;
 
 /// What a view contains. With `group_by`, a window or a measure it is an aggregate; otherwise it has the latest value of each key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +100,7 @@ pub enum OnError {
 
 /// An aggregate function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Function {
+pub(crate) enum AggregateFunction {
     Sum,
     Avg,
     Min,
@@ -110,7 +110,7 @@ pub(crate) enum Function {
 /// One computed field of an aggregate's rows.
 #[derive(Debug, Clone)]
 pub(crate) struct Measure {
-    pub(crate) function: Function,
+    pub(crate) function: AggregateFunction,
     pub(crate) field: FieldPath,
     pub(crate) column: String,
 }
@@ -184,12 +184,12 @@ impl Definition {
             self.window_ms.is_some() || (self.retain_ms.is_none() && self.time_field.is_none()),
             "--retain and --time-field need --window",
         )?;
-        let is_span = |ms: Option<i64>| ms.is_none_or(|ms| (1..=MAX_SPAN_MS).contains(&ms));
+        let is_span = |ms: Option<i64>| ms.is_none_or(|ms| (1..=MAX_DURATION_MS).contains(&ms));
         require(
             is_span(self.window_ms) && is_span(self.retain_ms),
             "--window and --retain must be between 1 ms and 100 years",
         )?;
-        self.filter()?;
+        self.parse_filter()?;
         parse_fields(&self.key)?;
         parse_fields(self.time_field.as_slice())?;
         self.check_columns()
@@ -212,7 +212,7 @@ impl Definition {
             .parse()
             .map_err(|error| DefinitionError(format!("--key-type: {error}")))?;
         let parts = self.key.len() + self.group_by.len() + usize::from(self.window_ms.is_some());
-        let is_any_text = keys.len() == 1 && keys.stored(crate::mapper::ONLY_GROUP.as_bytes()).is_ok();
+        let is_any_text = keys.len() == 1 && keys.stored(crate::mapper::GLOBAL_GROUP_KEY.as_bytes()).is_ok();
         require(
             is_any_text || keys.len() == parts || (parts == 0 && !self.is_aggregate()),
             &format!("--key-type {key_type} does not fit a key of {parts} fields"),
@@ -241,17 +241,17 @@ impl Definition {
         Ok(())
     }
 
-    pub(crate) fn filter(&self) -> Result<Option<Condition>, DefinitionError> {
+    pub(crate) fn parse_filter(&self) -> Result<Option<Condition>, DefinitionError> {
         let parsed = self.condition.as_deref().map(str::parse::<Condition>).transpose();
         parsed.map_err(|error| DefinitionError(format!("--where: {error}")))
     }
 
     pub(crate) fn measures(&self) -> Result<Vec<Measure>, DefinitionError> {
         let lists = [
-            (Function::Sum, "sum", &self.sum),
-            (Function::Avg, "avg", &self.avg),
-            (Function::Min, "min", &self.min),
-            (Function::Max, "max", &self.max),
+            (AggregateFunction::Sum, "sum", &self.sum),
+            (AggregateFunction::Avg, "avg", &self.avg),
+            (AggregateFunction::Min, "min", &self.min),
+            (AggregateFunction::Max, "max", &self.max),
         ];
         let mut measures = Vec::new();
         for (function, prefix, names) in lists {

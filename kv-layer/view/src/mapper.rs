@@ -9,14 +9,14 @@ use serde_json::Value;
 
 use crate::definition::{Measure, column_name, parse_fields};
 use crate::planted::PlantedBug;
-use crate::tally::Event;
+use crate::tally::AggregateInput;
 use crate::unwrap::{self, Unwrap, UnwrapError};
 use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch};
 
 /// Skip reasons are truncated to this length, because checkpoints store several of them.
 const MAX_REASON_BYTES: usize = 200;
 /// The key of the only row of an aggregate without groups and windows.
-pub(crate) const ONLY_GROUP: &str = "all";
+pub(crate) const GLOBAL_GROUP_KEY: &str = "all";
 
 /// A compiled view definition.
 #[derive(Debug)]
@@ -63,13 +63,13 @@ pub enum DecodeError {
 pub struct Paused(pub String);
 
 /// Decodes the schema registry's format to JSON.
-type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<Bytes, DecodeError>;
+type SchemaDecoder<'a> = &'a dyn Fn(&[u8]) -> Result<Bytes, DecodeError>;
 /// A key or value, borrowed from the source record if possible.
-type Field<'r> = Cow<'r, [u8]>;
+type KeyOrValue<'r> = Cow<'r, [u8]>;
 /// A change's kind, key and value.
-type Effect<'r> = (ChangeKind, Field<'r>, Field<'r>);
+type MappedChange<'r> = (ChangeKind, KeyOrValue<'r>, KeyOrValue<'r>);
 
-const EMPTY: Field<'static> = Cow::Borrowed(&[]);
+const EMPTY: KeyOrValue<'static> = Cow::Borrowed(&[]);
 
 /// The reason must not quote the record: it is stored in the view's log, whose readers need no permission on the source.
 fn invalid(reason: impl Into<String>) -> DecodeError {
@@ -101,7 +101,7 @@ impl Mapper {
             .chain(&time);
         Ok(Mapper {
             picker: Picker::new(picked),
-            filter: definition.filter()?.as_ref().map(Filter::new),
+            filter: definition.parse_filter()?.as_ref().map(Filter::new),
             definition,
             keys,
             partitions,
@@ -121,8 +121,13 @@ impl Mapper {
     }
 
     /// Maps a record, and appends the resulting change, if any, to `batch`.
-    pub fn map(&self, record: &SourceRecord<'_>, decode: Decode<'_>, batch: &mut MappedBatch) -> Result<(), Paused> {
-        let (kind, key, value) = match self.effect(record, decode) {
+    pub fn map(
+        &self,
+        record: &SourceRecord<'_>,
+        decode: SchemaDecoder<'_>,
+        batch: &mut MappedBatch,
+    ) -> Result<(), Paused> {
+        let (kind, key, value) = match self.record_to_change(record, decode) {
             Ok(Some(effect)) => effect,
             Ok(None) => return Ok(()),
             Err(DecodeError::Unavailable(reason)) => return Err(Paused(reason)),
@@ -154,7 +159,7 @@ impl Mapper {
     }
 
     /// Whether a row meets the condition. Fails unless it is a JSON object.
-    pub(crate) fn passes(&self, row: &[u8]) -> model::Result<bool> {
+    pub(crate) fn passes_filter(&self, row: &[u8]) -> model::Result<bool> {
         match &self.filter {
             Some(filter) => filter.holds(row),
             None => self.picker.pick(row).map(|_| true),
@@ -169,27 +174,31 @@ impl Mapper {
         self.key_fields.is_empty() && !self.definition.is_aggregate()
     }
 
-    fn envelope(&self) -> Option<Unwrap> {
+    fn envelope_format(&self) -> Option<Unwrap> {
         self.definition.unwrap.map(|envelope| match envelope {
             Envelope::Connect => Unwrap::Connect,
             Envelope::Debezium => Unwrap::Debezium,
         })
     }
 
-    fn effect<'r>(&self, record: &SourceRecord<'r>, decode: Decode<'_>) -> Result<Option<Effect<'r>>, DecodeError> {
+    fn record_to_change<'r>(
+        &self,
+        record: &SourceRecord<'r>,
+        decode: SchemaDecoder<'_>,
+    ) -> Result<Option<MappedChange<'r>>, DecodeError> {
         let keyed = |kind, value| Ok(Some((kind, self.record_key(record, decode)?, value)));
         let delete = || match self.uses_source_key() {
             true => keyed(ChangeKind::Delete, EMPTY),
             false => Err(invalid("the record has no value")),
         };
-        let json: Field<'r> = match (record.value, self.definition.format) {
+        let json: KeyOrValue<'r> = match (record.value, self.definition.format) {
             (None, _) => return delete(),
             (Some(value), Format::Bytes) => return keyed(ChangeKind::Put, value.into()),
             (Some(value), Format::Json) => value.into(),
             (Some(value), Format::Schema) => Vec::from(decode(value)?).into(),
         };
         let row = match self
-            .envelope()
+            .envelope_format()
             .map(|envelope| envelope.value(&json))
             .transpose()
             .map_err(invalid_envelope)?
@@ -204,14 +213,14 @@ impl Mapper {
             Some(unwrap::Event::Ignore) => return Ok(None),
         };
         if self.definition.is_aggregate() {
-            let passes = self.filter.is_none() || self.passes(&row).map_err(invalid_json)?;
-            return passes.then(|| self.group_event(record, &row)).transpose();
+            let passes = self.filter.is_none() || self.passes_filter(&row).map_err(invalid_json)?;
+            return passes.then(|| self.build_aggregate_change(record, &row)).transpose();
         }
         let key = match self.uses_source_key() {
             true => self.record_key(record, decode),
-            false => self.field_key(&row),
+            false => self.key_from_fields(&row),
         };
-        match (self.passes(&row).map_err(invalid_json)?, key) {
+        match (self.passes_filter(&row).map_err(invalid_json)?, key) {
             (true, key) => Ok(Some((ChangeKind::Put, key?, row))),
             (false, _) if PlantedBug::FilterSkips.is_planted() => Ok(None),
             // A record that is filtered out need not have a key.
@@ -220,9 +229,13 @@ impl Mapper {
         }
     }
 
-    fn record_key<'r>(&self, record: &SourceRecord<'r>, decode: Decode<'_>) -> Result<Field<'r>, DecodeError> {
+    fn record_key<'r>(
+        &self,
+        record: &SourceRecord<'r>,
+        decode: SchemaDecoder<'_>,
+    ) -> Result<KeyOrValue<'r>, DecodeError> {
         let key = record.key.ok_or_else(|| invalid("the record has no key"))?;
-        let Some(envelope) = self.envelope() else {
+        let Some(envelope) = self.envelope_format() else {
             return self.validate_key(key.into());
         };
         let is_framed = self.definition.format == Format::Schema && key.first() == Some(&0);
@@ -234,17 +247,17 @@ impl Mapper {
         )
     }
 
-    fn field_key(&self, row: &[u8]) -> Result<Field<'static>, DecodeError> {
+    fn key_from_fields(&self, row: &[u8]) -> Result<KeyOrValue<'static>, DecodeError> {
         let found = self.picker.pick(row).map_err(invalid_json)?;
-        let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar(row, field, found)? {
+        let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar_field_value(row, field, found)? {
             Value::Null => Err(invalid(format!("the key field {field} is missing or null"))),
             value => Ok(key_text(&value).into()),
         };
         let parts: Result<Vec<_>, _> = self.key_fields.iter().zip(&found).map(part).collect();
-        self.stored_key(join(&parts?).as_bytes())
+        self.stored_key(join_key_parts(&parts?).as_bytes())
     }
 
-    fn stored_key(&self, key: &[u8]) -> Result<Field<'static>, DecodeError> {
+    fn stored_key(&self, key: &[u8]) -> Result<KeyOrValue<'static>, DecodeError> {
         self.validate_key(
             self.keys
                 .stored(key)
@@ -254,7 +267,7 @@ impl Mapper {
         )
     }
 
-    fn validate_key<'r>(&self, key: Field<'r>) -> Result<Field<'r>, DecodeError> {
+    fn validate_key<'r>(&self, key: KeyOrValue<'r>) -> Result<KeyOrValue<'r>, DecodeError> {
         self.keys.check(&key).map_err(|_| self.invalid_key())?;
         match *key == *CHECKPOINT_KEY {
             true => Err(invalid("the key __weir_checkpoint is reserved")),
@@ -267,17 +280,21 @@ impl Mapper {
     }
 
     /// The change that adds a record to its group.
-    fn group_event(&self, record: &SourceRecord<'_>, row: &[u8]) -> Result<Effect<'static>, DecodeError> {
+    fn build_aggregate_change(
+        &self,
+        record: &SourceRecord<'_>,
+        row: &[u8],
+    ) -> Result<MappedChange<'static>, DecodeError> {
         let found = self.picker.pick(row).map_err(invalid_json)?;
         let (groups, rest) = found.split_at(self.key_fields.len());
         let (amounts, time) = rest.split_at(self.measures.len());
-        let window = self.window(record, time.first())?;
+        let window = self.window_bounds(record, time.first())?;
         let mut value = Vec::with_capacity(128);
         let number = |found: &Found<'_>| match found {
             Found::Number(number) => Some(*number),
             _ => None,
         };
-        Event::encode(window.map(|(_, end_ms)| end_ms), amounts.iter().map(number), &mut value);
+        AggregateInput::encode(window.map(|(_, end_ms)| end_ms), amounts.iter().map(number), &mut value);
 
         let (mut parts, group_start) = (Vec::new(), value.len());
         let name = |name: &str, out: &mut Vec<u8>| {
@@ -294,7 +311,7 @@ impl Mapper {
                 json::push_text(text, &mut value);
                 parts.push(Cow::Borrowed(&**text));
             } else {
-                let scalar = scalar(row, field, found)?;
+                let scalar = scalar_field_value(row, field, found)?;
                 serde_json::to_writer(&mut value, &scalar).map_err(invalid_json)?;
                 parts.push(key_text(&scalar).into());
             }
@@ -318,11 +335,19 @@ impl Mapper {
         if let Some((measure, _)) = measured.find(|(_, found)| !matches!(found, Found::Null | Found::Number(_))) {
             return Err(invalid(format!("the field {} is not a number", measure.field)));
         }
-        Ok((ChangeKind::Add, self.stored_key(join(&parts).as_bytes())?, value.into()))
+        Ok((
+            ChangeKind::Add,
+            self.stored_key(join_key_parts(&parts).as_bytes())?,
+            value.into(),
+        ))
     }
 
     /// The start and end of a record's window, if the view has windows.
-    fn window(&self, record: &SourceRecord<'_>, time: Option<&Found<'_>>) -> Result<Option<(i64, i64)>, DecodeError> {
+    fn window_bounds(
+        &self,
+        record: &SourceRecord<'_>,
+        time: Option<&Found<'_>>,
+    ) -> Result<Option<(i64, i64)>, DecodeError> {
         let Some(length) = self.definition.window_ms else {
             return Ok(None);
         };
@@ -345,11 +370,11 @@ fn event_time(record: &SourceRecord<'_>, field: Option<&Found<'_>>) -> Result<Ti
     })
 }
 
-fn scalar(row: &[u8], field: &FieldPath, found: &Found<'_>) -> Result<Value, DecodeError> {
+fn scalar_field_value(row: &[u8], field: &FieldPath, found: &Found<'_>) -> Result<Value, DecodeError> {
     match found {
         Found::Null => Ok(Value::Null),
         Found::Bool(bool) => Ok((*bool).into()),
-        Found::Number(number) => match inexact_text(row, field) {
+        Found::Number(number) => match high_precision_number_text(row, field) {
             Some(digits) => Ok(String::from_utf8_lossy(digits).into()),
             None => serde_json::from_str(&number.to_string()).map_err(invalid_json),
         },
@@ -359,7 +384,7 @@ fn scalar(row: &[u8], field: &FieldPath, found: &Found<'_>) -> Result<Value, Dec
 }
 
 /// The text of a number that has more digits than a 64-bit number holds. Rounding it would merge different keys.
-fn inexact_text<'r>(row: &'r [u8], field: &FieldPath) -> Option<&'r [u8]> {
+fn high_precision_number_text<'r>(row: &'r [u8], field: &FieldPath) -> Option<&'r [u8]> {
     let child = |object: &'r [u8], name: &String| {
         let mut last = None;
         json::each_field(object, |key, value| {
@@ -379,10 +404,10 @@ fn key_text(value: &Value) -> String {
 }
 
 /// Joins the parts of a key as tables do.
-fn join<'p>(parts: &'p [Cow<'_, str>]) -> Cow<'p, str> {
+fn join_key_parts<'p>(parts: &'p [Cow<'_, str>]) -> Cow<'p, str> {
     let escaped = |part: &Cow<'_, str>| part.replace('%', "%25").replace('/', "%2F");
     match parts {
-        [] => ONLY_GROUP.into(),
+        [] => GLOBAL_GROUP_KEY.into(),
         [only] => Cow::Borrowed(only),
         _ => parts.iter().map(escaped).collect::<Vec<_>>().join("/").into(),
     }

@@ -65,12 +65,12 @@ pub struct MappedBatch {
     has_gaps: bool,
     encoded: Vec<u8>,
     /// The location of each change in `encoded`, in offset order.
-    entries: Vec<Entry>,
+    entries: Vec<EncodedChange>,
 }
 
 /// One change of a [`MappedBatch`].
 #[derive(Debug)]
-struct Entry {
+struct EncodedChange {
     target: Target,
     offset: i64,
     encoded: Range<usize>,
@@ -106,7 +106,7 @@ impl SourceBounds {
         }
     }
 
-    fn limit(&self) -> i64 {
+    fn readable_end_offset(&self) -> i64 {
         match (PlantedBug::ReadPastHighWatermark, PlantedBug::ReadPastLastStable) {
             (bug, _) if bug.is_planted() && self.last_stable == self.high_watermark => self.end,
             (_, bug) if bug.is_planted() => self.high_watermark,
@@ -135,13 +135,13 @@ impl MappedBatch {
 
     /// The approximate memory in use.
     pub fn bytes(&self) -> usize {
-        size_of::<Self>() + self.encoded.capacity() + self.entries.capacity() * size_of::<Entry>()
+        size_of::<Self>() + self.encoded.capacity() + self.entries.capacity() * size_of::<EncodedChange>()
     }
 
     pub(crate) fn push(&mut self, target: Target, change: Change<'_>) {
         let start = self.encoded.len();
         change.encode(&mut self.encoded);
-        self.entries.push(Entry {
+        self.entries.push(EncodedChange {
             target,
             offset: change.offset,
             encoded: start..self.encoded.len(),
@@ -171,7 +171,11 @@ impl ShareBuilder {
         ShareBuilder {
             share,
             view_partition,
-            limit: if loss.is_some() { next.next } else { bounds.limit() },
+            limit: if loss.is_some() {
+                next.next
+            } else {
+                bounds.readable_end_offset()
+            },
             changes: Vec::new(),
             max_bytes,
         }

@@ -33,7 +33,7 @@ pub struct State {
     /// Keeps producers from choosing keys whose hashes collide.
     seed: u64,
     /// Indexed by key hash. Deleted keys keep their stamp, so that an older record cannot recreate the row.
-    stamps: Vec<HashMap<u128, Slot, RandomState>>,
+    stamps: Vec<HashMap<u128, PackedStamp, RandomState>>,
     /// Indexed by key hash. Stored encoded to save memory.
     tallies: Vec<HashMap<u128, Box<[u8]>, RandomState>>,
     /// The keys of `tallies` by the end of their window.
@@ -46,7 +46,7 @@ pub struct State {
 
 /// A [`Stamp`] in 16 bytes, with the age of its tombstone.
 #[derive(Debug, Clone, Copy)]
-struct Slot {
+struct PackedStamp {
     timestamp: i64,
     partition: i32,
     /// When the tombstone was appended, rounded up to seconds; `u32::MAX` for a row.
@@ -81,13 +81,13 @@ impl State {
         } else if !self.is_aggregate {
             let Stamp { timestamp, partition } = Stamp::decode(header()?)?;
             let deleted_s = u32::try_from(appended_ms / 1000 + 1).ok();
-            let slot = Slot {
+            let slot = PackedStamp {
                 timestamp,
                 partition,
                 deleted_s: deleted_s.filter(|_| record.value.is_none()).unwrap_or(u32::MAX),
             };
             let hash = self.hash(record.key);
-            self.stamps[shard(hash)].insert(hash, slot);
+            self.stamps[shard_index(hash)].insert(hash, slot);
         } else if record.value.is_some() {
             self.put_tally(record.key, header()?)?;
         } else {
@@ -106,7 +106,7 @@ impl State {
 
     /// Frees the stamps of tombstones that were appended before this time.
     pub fn forget_tombstones(&mut self, before_ms: i64) {
-        let is_kept = |slot: &Slot| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
+        let is_kept = |slot: &PackedStamp| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
         for shard in &mut self.stamps {
             shard.retain(|_, slot| is_kept(slot));
             shard.shrink_to(shard.len() * 2);
@@ -124,7 +124,7 @@ impl State {
 
     pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         let hash = self.hash(key);
-        let slot = self.stamps[shard(hash)].get(&hash)?;
+        let slot = self.stamps[shard_index(hash)].get(&hash)?;
         Some(Stamp {
             timestamp: slot.timestamp,
             partition: slot.partition,
@@ -133,38 +133,40 @@ impl State {
 
     pub(crate) fn tally(&self, key: &[u8]) -> Option<Tally> {
         let hash = self.hash(key);
-        self.tallies[shard(hash)].get(&hash).map(|encoded| decode(encoded))
+        self.tallies[shard_index(hash)]
+            .get(&hash)
+            .map(|encoded| decode_tally(encoded))
     }
 
     /// The keys of the windows that end at or before the horizon.
-    pub(crate) fn expired(&self, horizon_ms: i64) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn expired_window_keys(&self, horizon_ms: i64) -> impl Iterator<Item = &[u8]> {
         let expired = self.windows.iter().take_while(move |(end_ms, _)| *end_ms <= horizon_ms);
         expired.map(|(_, key)| &**key)
     }
 
     fn put_tally(&mut self, key: &[u8], encoded: &[u8]) -> Result<(), FormatError> {
         let (tally, hash): (Tally, _) = (serde_json::from_slice(encoded)?, self.hash(key));
-        self.heap_bytes += allocated(encoded);
-        if let Some(old) = self.tallies[shard(hash)].insert(hash, encoded.into()) {
-            self.heap_bytes -= allocated(&old);
+        self.heap_bytes += allocation_size(encoded);
+        if let Some(old) = self.tallies[shard_index(hash)].insert(hash, encoded.into()) {
+            self.heap_bytes -= allocation_size(&old);
         } else if let Some(end_ms) = tally.window_end_ms {
             self.windows.insert((end_ms, key.into()));
-            self.heap_bytes += allocated(key);
+            self.heap_bytes += allocation_size(key);
         }
         Ok(())
     }
 
     fn remove_tally(&mut self, key: &[u8]) {
         let hash = self.hash(key);
-        let tallies = &mut self.tallies[shard(hash)];
+        let tallies = &mut self.tallies[shard_index(hash)];
         let Some(old) = tallies.remove(&hash) else { return };
         tallies.shrink_to(tallies.len() * 2);
-        self.heap_bytes -= allocated(&old);
-        if decode(&old)
+        self.heap_bytes -= allocation_size(&old);
+        if decode_tally(&old)
             .window_end_ms
             .is_some_and(|end_ms| self.windows.remove(&(end_ms, key.into())))
         {
-            self.heap_bytes -= allocated(key);
+            self.heap_bytes -= allocation_size(key);
         }
     }
 
@@ -173,13 +175,13 @@ impl State {
     }
 }
 
-fn decode(tally: &[u8]) -> Tally {
+fn decode_tally(tally: &[u8]) -> Tally {
     serde_json::from_slice(tally).expect("it was decoded before it was stored")
 }
 
 /// Skewed so that the first shard gets twice the keys of the last. Equal shards would all resize in the same batch, far
 /// exceeding the memory limit.
-fn shard(hash: u128) -> usize {
+fn shard_index(hash: u128) -> usize {
     let uniform = f64::from(hash as u32) / (f64::from(u32::MAX) + 1.0);
     (uniform * (2.0 + uniform) / 3.0 * SHARDS as f64) as usize
 }
@@ -193,7 +195,7 @@ fn map_bytes<V>(map: &HashMap<u128, V, RandomState>) -> usize {
 }
 
 /// The allocator has four size classes per power of two, at least 16 bytes apart.
-fn allocated(bytes: &[u8]) -> usize {
+fn allocation_size(bytes: &[u8]) -> usize {
     bytes
         .len()
         .next_multiple_of((bytes.len().next_power_of_two() / 8).max(16))

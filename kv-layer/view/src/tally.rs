@@ -5,7 +5,7 @@ use model::Number;
 use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
-use crate::definition::{Function, Measure};
+use crate::definition::{AggregateFunction, Measure};
 
 const AMOUNT_BYTES: usize = 17;
 
@@ -16,7 +16,7 @@ const AMOUNT_BYTES: usize = 17;
 /// amount  0 and 16 zeros if the field is missing, 1 and an i128, or 2, an f64 and 8 zeros
 /// ```
 #[derive(Debug)]
-pub(crate) struct Event<'a> {
+pub(crate) struct AggregateInput<'a> {
     pub(crate) window_end_ms: Option<i64>,
     /// One for each measure.
     amounts: &'a [[u8; AMOUNT_BYTES]],
@@ -62,11 +62,11 @@ fn is_zero(number: &i128) -> bool {
 }
 
 /// JSON has no infinity.
-fn finite(number: f64) -> f64 {
+fn clamp_to_finite(number: f64) -> f64 {
     number.clamp(f64::MIN, f64::MAX)
 }
 
-impl<'a> Event<'a> {
+impl<'a> AggregateInput<'a> {
     /// Appends an event without its `group`, which the caller appends next.
     pub(crate) fn encode(window_end_ms: Option<i64>, amounts: impl Iterator<Item = Option<Number>>, out: &mut Vec<u8>) {
         out.put_u8(window_end_ms.is_some().into());
@@ -86,7 +86,7 @@ impl<'a> Event<'a> {
         let (has_window, window_end_ms) = (bytes.try_get_u8()? != 0, bytes.try_get_i64()?);
         let amounts = bytes.split_off(..measures * AMOUNT_BYTES);
         let amounts = amounts.ok_or_else(|| FormatError("an event lacks some amounts".to_owned()))?;
-        Ok(Event {
+        Ok(AggregateInput {
             window_end_ms: has_window.then_some(window_end_ms),
             amounts: amounts.as_chunks().0,
             group: bytes,
@@ -99,7 +99,7 @@ impl Amount {
         let mut bits = &bits[..];
         match kind {
             1 => Some(Amount::Integer(bits.get_i128())),
-            2 => Some(Amount::Float(finite(bits.get_f64()))),
+            2 => Some(Amount::Float(clamp_to_finite(bits.get_f64()))),
             _ => None,
         }
     }
@@ -127,7 +127,7 @@ impl Amount {
 }
 
 impl Tally {
-    pub(crate) fn add(&mut self, event: &Event<'_>, measures: &[Measure]) {
+    pub(crate) fn add(&mut self, event: &AggregateInput<'_>, measures: &[Measure]) {
         self.window_end_ms = event.window_end_ms;
         self.count += 1;
         self.measures.resize_with(measures.len(), Accumulator::default);
@@ -139,7 +139,7 @@ impl Tally {
     }
 
     /// The group's row: the fields of the JSON object `group`, the count, and the measures.
-    pub(crate) fn row(&self, group: &str, measures: &[Measure]) -> String {
+    pub(crate) fn to_row_json(&self, group: &str, measures: &[Measure]) -> String {
         let mut row = group.strip_suffix('}').unwrap_or(group).to_owned();
         let comma = if row.len() > 1 { "," } else { "" };
         row += &format!("{comma}\"count\":{}", self.count);
@@ -154,35 +154,39 @@ impl Tally {
 }
 
 impl Accumulator {
-    fn add(&mut self, function: Function, amount: Amount) {
+    fn add(&mut self, function: AggregateFunction, amount: Amount) {
         self.n += 1;
         match (function, amount) {
-            (Function::Min, _) if self.extreme.is_none_or(|min| amount.is_less(min)) => self.extreme = Some(amount),
-            (Function::Max, _) if self.extreme.is_none_or(|max| max.is_less(amount)) => self.extreme = Some(amount),
-            (Function::Min | Function::Max, _) => {}
+            (AggregateFunction::Min, _) if self.extreme.is_none_or(|min| amount.is_less(min)) => {
+                self.extreme = Some(amount)
+            }
+            (AggregateFunction::Max, _) if self.extreme.is_none_or(|max| max.is_less(amount)) => {
+                self.extreme = Some(amount)
+            }
+            (AggregateFunction::Min | AggregateFunction::Max, _) => {}
             (_, Amount::Integer(integer)) => self.integers = self.integers.saturating_add(integer),
             (_, Amount::Float(float)) => {
                 let (sum, compensation) = self.floats.unwrap_or_default();
-                let total = finite(sum + float);
+                let total = clamp_to_finite(sum + float);
                 let lost = match sum.abs() >= float.abs() {
                     true => (sum - total) + float,
                     false => (float - total) + sum,
                 };
-                self.floats = Some((total, finite(compensation + lost)));
+                self.floats = Some((total, clamp_to_finite(compensation + lost)));
             }
         }
     }
 
-    fn result(&self, function: Function) -> Option<Amount> {
+    fn result(&self, function: AggregateFunction) -> Option<Amount> {
         let sum = match self.floats {
             None => Amount::Integer(self.integers),
-            Some((sum, compensation)) => Amount::Float(finite(self.integers as f64 + sum + compensation)),
+            Some((sum, compensation)) => Amount::Float(clamp_to_finite(self.integers as f64 + sum + compensation)),
         };
         match function {
             _ if self.n == 0 => None,
-            Function::Sum => Some(sum),
-            Function::Avg => Some(Amount::Float(sum.as_f64() / self.n as f64)),
-            Function::Min | Function::Max => self.extreme,
+            AggregateFunction::Sum => Some(sum),
+            AggregateFunction::Avg => Some(Amount::Float(sum.as_f64() / self.n as f64)),
+            AggregateFunction::Min | AggregateFunction::Max => self.extreme,
         }
     }
 }

@@ -12,7 +12,7 @@ use model::{Error, Result};
 /// Dropping this cancels the task at its next await point and joins the thread, so the task cannot keep the database
 /// open.
 #[derive(Debug)]
-pub(crate) struct Background {
+pub(crate) struct BackgroundTask {
     thread: Option<JoinHandle<()>>,
     is_cancelled: Arc<AtomicBool>,
 }
@@ -26,7 +26,7 @@ impl Wake for Unpark {
     }
 }
 
-impl Background {
+impl BackgroundTask {
     pub(crate) fn start(name: &str, work: impl Future<Output = ()> + Send + 'static) -> Result<Self> {
         let is_cancelled = Arc::new(AtomicBool::new(false));
         let cancelled = is_cancelled.clone();
@@ -41,7 +41,7 @@ impl Background {
         };
         let thread = Builder::new().name(name.to_owned()).spawn(run);
         let thread = thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
-        Ok(Background {
+        Ok(BackgroundTask {
             thread: Some(thread),
             is_cancelled,
         })
@@ -52,7 +52,7 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundTask {
     fn drop(&mut self) {
         self.is_cancelled.store(true, SeqCst);
         // Do not join the current thread: it can run this drop by waking a task to which it holds the last reference.

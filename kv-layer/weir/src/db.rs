@@ -78,7 +78,7 @@ impl Weir {
     #[cfg(feature = "embedded")]
     pub fn memory() -> Result<Weir> {
         Ok(Weir {
-            backend: Backend::Embedded(Database::memory()?),
+            backend: Backend::Embedded(Database::open_in_memory()?),
         })
     }
 

@@ -221,14 +221,14 @@ impl Clean {
                 }
                 None => {
                     self.phase = Phase::Done;
-                    Ok(self.done())
+                    Ok(self.done_progress())
                 }
             },
             Phase::Write { current, .. } => match current.take() {
-                Some(writing) => self.write(writing, budget),
+                Some(writing) => self.advance_rewrite(writing, budget),
                 None => Ok(Progress::More),
             },
-            Phase::Done => Ok(self.done()),
+            Phase::Done => Ok(self.done_progress()),
         }
     }
 
@@ -242,7 +242,7 @@ impl Clean {
         }
     }
 
-    fn done(&self) -> Progress {
+    fn done_progress(&self) -> Progress {
         Progress::Done {
             dirty_from: self.mapped_until + 1,
         }
@@ -254,7 +254,7 @@ impl Clean {
         next.map_or(self.choice.first_uncleanable, |next| next.base_offset())
     }
 
-    fn aborted_in(&self, index: usize) -> Result<AbortedSet, LogError> {
+    fn aborted_txns_in_segment(&self, index: usize) -> Result<AbortedSet, LogError> {
         let (from, until) = (self.segments[index].base_offset(), self.segment_end(index));
         Ok(AbortedSet::new(self.reader.aborted_among(
             &self.all_segments,
@@ -277,7 +277,7 @@ impl Clean {
                     let segment = self.segments[index].clone();
                     let io_bytes = self.options.io_bytes;
                     let from = self.choice.first_dirty.max(segment.base_offset());
-                    self.aborted = self.aborted_in(index)?;
+                    self.aborted = self.aborted_txns_in_segment(index)?;
                     batches.insert(BatchReader::from_offset(&self.reader, segment, from, end, io_bytes)?)
                 }
             };
@@ -321,7 +321,7 @@ impl Clean {
         }
         // Includes the segment in which the map filled up.
         let until = self.mapped_until;
-        let mut groups = self.groups(until);
+        let mut groups = self.segment_groups(until);
         if self.stopped_at_kept_record && self.map.is_empty() {
             groups.clear();
         }
@@ -331,7 +331,7 @@ impl Clean {
     }
 
     /// The groups of the segments that begin at or below `until`.
-    fn groups(&self, until: i64) -> Vec<Range<usize>> {
+    fn segment_groups(&self, until: i64) -> Vec<Range<usize>> {
         let below = self.segments.partition_point(|segment| segment.base_offset() <= until);
         let sizes: Vec<SegmentSize> = self.segments[..below]
             .iter()
@@ -355,7 +355,7 @@ impl Clean {
         producers: BTreeMap<i64, LastBatch>,
     ) -> Result<GroupRewrite, CleanError> {
         let base = self.segments[group.start].base_offset();
-        self.aborted = self.aborted_in(group.start)?;
+        self.aborted = self.aborted_txns_in_segment(group.start)?;
         let (interval, sync_bytes) = (self.options.index_interval_bytes, self.options.sync_bytes);
         let writer = CleanedWriter::create(self.reader.files(), base, interval, sync_bytes)?;
         let writer = writer.ok_or(CleanError::Gone)?;
@@ -377,8 +377,8 @@ impl Clean {
         )
     }
 
-    fn write(&mut self, mut writing: Box<GroupRewrite>, budget: u64) -> Result<Progress, CleanError> {
-        match self.write_some(&mut writing, budget) {
+    fn advance_rewrite(&mut self, mut writing: Box<GroupRewrite>, budget: u64) -> Result<Progress, CleanError> {
+        match self.rewrite_batches(&mut writing, budget) {
             Ok(false) => {
                 self.set_current_group(writing);
                 Ok(Progress::More)
@@ -403,7 +403,7 @@ impl Clean {
     }
 
     /// Returns `true` once the whole group is written.
-    fn write_some(&mut self, writing: &mut GroupRewrite, budget: u64) -> Result<bool, CleanError> {
+    fn rewrite_batches(&mut self, writing: &mut GroupRewrite, budget: u64) -> Result<bool, CleanError> {
         let GroupRewrite {
             group,
             index,
@@ -433,12 +433,12 @@ impl Clean {
                         return Ok(true);
                     }
                     *batches = self.batch_reader(*index);
-                    self.aborted = self.aborted_in(*index)?;
+                    self.aborted = self.aborted_txns_in_segment(*index)?;
                     continue;
                 }
             };
             let begin = out.len();
-            let verdict = self.open_txns.observe(&header, &self.aborted);
+            let verdict = self.open_txns.classify_batch(&header, &self.aborted);
             if let Some(entry) = verdict.entry {
                 writer.add_aborted(entry);
             }

@@ -88,7 +88,7 @@ impl OffsetMap {
     pub fn insert(&mut self, key: KeyHash, offset: i64) -> bool {
         let index = self.shard_of(key);
         let shard = &mut self.shards[index];
-        let position = shard.find(key);
+        let position = shard.find_slot(key);
         let slot = &mut shard.slots[position];
         if !is_free(slot) {
             slot[2] = offset as u64;
@@ -107,7 +107,7 @@ impl OffsetMap {
     #[inline]
     pub fn get(&self, key: KeyHash) -> Option<i64> {
         let shard = &self.shards[self.shard_of(key)];
-        let slot = &shard.slots[shard.find(key)];
+        let slot = &shard.slots[shard.find_slot(key)];
         (!is_free(slot)).then_some(slot[2] as i64)
     }
 
@@ -145,7 +145,7 @@ impl Shard {
 
     /// The slot of a key, or the free one where it would go.
     #[inline]
-    fn find(&self, key: KeyHash) -> usize {
+    fn find_slot(&self, key: KeyHash) -> usize {
         let mut index = home_slot(&self.slots, key);
         loop {
             let slot = &self.slots[index];
@@ -176,7 +176,7 @@ impl Shard {
     }
 
     fn put(&mut self, slot: Slot) {
-        let index = self.find(KeyHash([slot[0], slot[1]]));
+        let index = self.find_slot(KeyHash([slot[0], slot[1]]));
         self.slots[index] = slot;
     }
 }

@@ -37,7 +37,7 @@ impl LastBatch {
             Some(batch) => LastBatch::Records(batch.last_offset),
             None => LastBatch::Marker {
                 epoch: entry.epoch(),
-                from: entry.markers_below(),
+                from: entry.offset_after_last_marker(),
             },
         };
         producers.iter().map(|(id, entry)| (id, last(entry))).collect()
@@ -179,7 +179,7 @@ impl<'a> Filter<'a> {
             Ok(Filtered::Whole)
         } else {
             let horizon = sets_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms.max(0)));
-            rewrite(header, &summary, horizon, records, &mut scratch, out).map(Filtered::Rewritten)
+            rewrite_batch(header, &summary, horizon, records, &mut scratch, out).map(Filtered::Rewritten)
         };
         if filtered == Ok(Filtered::Whole) {
             out.extend_from_slice(batch);
@@ -274,7 +274,7 @@ fn write_empty_batch(header: &BatchHeader, out: &mut Vec<u8>) -> Result<BatchHea
 }
 
 /// Writes the batch with only the retained records. A delete `horizon`, if given, becomes the new base timestamp.
-fn rewrite(
+fn rewrite_batch(
     header: &BatchHeader,
     summary: &RecordSummary,
     horizon: Option<i64>,
@@ -297,10 +297,10 @@ fn rewrite(
     let begin = out.len();
     out.resize(begin + HEADER_LEN, 0);
     let result = if codec == Codec::None {
-        copy_runs(records, &scratch.runs, header, rewritten.base_timestamp, out)
+        copy_record_ranges(records, &scratch.runs, header, rewritten.base_timestamp, out)
     } else {
         scratch.records.clear();
-        copy_runs(
+        copy_record_ranges(
             records,
             &scratch.runs,
             header,
@@ -318,7 +318,7 @@ fn rewrite(
 }
 
 /// Copies records, making their timestamp deltas relative to `base_timestamp`.
-fn copy_runs(
+fn copy_record_ranges(
     records: &[u8],
     runs: &[(usize, usize)],
     header: &BatchHeader,

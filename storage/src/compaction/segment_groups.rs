@@ -12,7 +12,7 @@ pub struct SegmentSize {
 }
 
 /// Entry size of the time index, the larger of the two indexes.
-const ENTRY_BYTES: u64 = 12;
+const INDEX_ENTRY_BYTES: u64 = 12;
 
 /// Groups consecutive `segments`, the last of which ends at `end_offset`. A group of several segments stays within
 /// `max_bytes`, and each of its indexes within `max_index_bytes`, assuming one entry per `index_interval` bytes.
@@ -23,7 +23,7 @@ pub fn group(
     max_index_bytes: u64,
     index_interval: u64,
 ) -> Vec<Range<usize>> {
-    let max_entries = max_index_bytes / ENTRY_BYTES;
+    let max_entries = max_index_bytes / INDEX_ENTRY_BYTES;
     let max_bytes = max_bytes.min(max_entries.saturating_mul(index_interval.max(1)));
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0;

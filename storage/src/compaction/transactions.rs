@@ -11,7 +11,7 @@ use crate::txn_index::{Aborted, AbortedSet};
 
 /// How its transaction affects the compaction of a batch.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct DiscardDecision {
     /// The batch is aborted, or is the marker of a transaction with no batches left.
     pub(super) may_discard: bool,
     /// For a retained abort marker, the entry to write to the new transaction index.
@@ -24,20 +24,20 @@ pub(super) struct OpenTransactions(HashSet<i64>);
 
 impl OpenTransactions {
     /// Must be called for each batch, in log order.
-    pub(super) fn observe(&mut self, header: &BatchHeader, aborted: &AbortedSet) -> Verdict {
+    pub(super) fn classify_batch(&mut self, header: &BatchHeader, aborted: &AbortedSet) -> DiscardDecision {
         if !header.is_of_transaction() {
-            return Verdict::default();
+            return DiscardDecision::default();
         }
         let aborted = aborted.of(header);
         if !header.attributes.is_control() {
             self.0.insert(header.producer_id);
-            return Verdict {
+            return DiscardDecision {
                 may_discard: aborted.is_some(),
                 entry: None,
             };
         }
         let has_batches = self.0.remove(&header.producer_id) && !is_planted(Bug::MarkerDroppedEarly);
-        Verdict {
+        DiscardDecision {
             may_discard: !has_batches,
             entry: aborted.filter(|_| has_batches),
         }

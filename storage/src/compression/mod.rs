@@ -237,6 +237,6 @@ fn read_error(codec: Codec, limit: usize, error: &io::Error) -> CompressionError
 }
 
 /// An error for invalid snappy or lz4 framing.
-fn invalid(reason: &'static str) -> io::Error {
+fn framing_error(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

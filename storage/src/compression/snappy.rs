@@ -11,13 +11,13 @@
 
 use std::io;
 
-use super::invalid;
+use super::framing_error;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: i32 = 1;
 const HEADER_LEN: usize = 16;
 /// Uncompressed bytes in a block, as Java writes them.
-const BLOCK: usize = 32 * 1024;
+const BLOCK_BYTES: usize = 32 * 1024;
 /// A 3-byte snappy element yields at most 64 bytes, so a block that declares a higher ratio is invalid.
 const MAX_RATIO: usize = 22;
 
@@ -28,10 +28,10 @@ pub(super) fn compress(input: &[u8]) -> io::Result<Vec<u8>> {
     output.extend_from_slice(&VERSION.to_be_bytes());
     output.extend_from_slice(&VERSION.to_be_bytes());
     let mut encoder = snap::raw::Encoder::new();
-    let mut block = vec![0; snap::raw::max_compress_len(BLOCK.min(input.len()))];
-    for chunk in input.chunks(BLOCK) {
+    let mut block = vec![0; snap::raw::max_compress_len(BLOCK_BYTES.min(input.len()))];
+    for chunk in input.chunks(BLOCK_BYTES) {
         let len = encoder.compress(chunk, &mut block)?;
-        let declared = i32::try_from(len).map_err(|_| invalid("a compressed block is too long"))?;
+        let declared = i32::try_from(len).map_err(|_| framing_error("a compressed block is too long"))?;
         output.extend_from_slice(&declared.to_be_bytes());
         output.extend_from_slice(&block[..len]);
     }
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
     /// Refuses a block of more than `limit` bytes with [`io::ErrorKind::FileTooLarge`].
     pub(super) fn new(input: &'a [u8], limit: usize) -> io::Result<Self> {
         let framed = input.starts_with(&MAGIC);
-        let rest = if framed { after_header(input)? } else { input };
+        let rest = if framed { strip_header(input)? } else { input };
         Ok(Self {
             rest,
             framed,
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
             let compressed = self.next_block()?;
             let declared = snap::raw::decompress_len(compressed)?;
             if declared > compressed.len().saturating_mul(MAX_RATIO) {
-                return Err(invalid("a block declares more bytes than it can hold"));
+                return Err(framing_error("a block declares more bytes than it can hold"));
             }
             if declared > self.limit {
                 return Err(io::ErrorKind::FileTooLarge.into());
@@ -88,29 +88,30 @@ impl<'a> Reader<'a> {
             return Ok(std::mem::take(&mut self.rest));
         }
         while self.rest.starts_with(&MAGIC) {
-            self.rest = after_header(self.rest)?;
+            self.rest = strip_header(self.rest)?;
         }
         let (length, rest) = self
             .rest
             .split_first_chunk()
-            .ok_or_else(|| invalid("the stream ends in a block length"))?;
-        let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| invalid("a block length is negative"))?;
+            .ok_or_else(|| framing_error("the stream ends in a block length"))?;
+        let length =
+            usize::try_from(i32::from_be_bytes(*length)).map_err(|_| framing_error("a block length is negative"))?;
         let (block, rest) = rest
             .split_at_checked(length)
-            .ok_or_else(|| invalid("the stream ends within a block"))?;
+            .ok_or_else(|| framing_error("the stream ends within a block"))?;
         self.rest = rest;
         Ok(block)
     }
 }
 
 /// Validates the stream header and returns the bytes after it.
-fn after_header(input: &[u8]) -> io::Result<&[u8]> {
+fn strip_header(input: &[u8]) -> io::Result<&[u8]> {
     let (header, rest) = input
         .split_first_chunk::<HEADER_LEN>()
-        .ok_or_else(|| invalid("the stream ends within its header"))?;
+        .ok_or_else(|| framing_error("the stream ends within its header"))?;
     let version = i32::from_be_bytes([header[8], header[9], header[10], header[11]]);
     if version < VERSION {
-        return Err(invalid("the framing has an unknown version"));
+        return Err(framing_error("the framing has an unknown version"));
     }
     Ok(rest)
 }

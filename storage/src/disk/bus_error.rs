@@ -1,6 +1,6 @@
 //! Handles the `SIGBUS` raised when a memory-mapped page cannot be read, which would otherwise kill the process.
 //!
-//! Invariant: only faults inside [`guard`] are handled; others are forwarded to the previous handler. A program that
+//! Invariant: only faults inside [`with_sigbus_guard`] are handled; others are forwarded to the previous handler. A program that
 //! installs its own handler later must forward likewise, or it disables this protection.
 
 #![allow(unsafe_code)]
@@ -22,7 +22,7 @@ static PREVIOUS_HANDLER: OnceLock<libc::sigaction> = OnceLock::new();
 static IS_INSTALLED: OnceLock<bool> = OnceLock::new();
 
 /// Runs `copy`. If it raises `SIGBUS`, `map` is poisoned instead of killing the process.
-pub(super) fn guard(map: &Map, copy: impl FnOnce()) {
+pub(super) fn with_sigbus_guard(map: &Map, copy: impl FnOnce()) {
     COPIED.set(map);
     // The handler runs in this thread, in the middle of the copy.
     compiler_fence(Ordering::SeqCst);

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 
 /// Maximum slots examined per eviction sweep. If all are dirty, the cache stays over its limit until a later sweep.
-const SWEEP_STEPS: usize = 128;
+const MAX_EVICTION_STEPS: usize = 128;
 
 /// How long a sync waits for a free descriptor before it fails.
 const SYNC_OPEN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ pub(super) struct Slot {
     sync_failed: AtomicBool,
     /// A `syncfs` failed while this file was dirty. Only a sync of the file itself clears this.
     syncfs_failed: AtomicBool,
-    /// The device of the filesystem, for [`Descriptors::dirty_on`].
+    /// The device of the filesystem, for [`DescriptorCache::dirty_slots_on`].
     device: u64,
 }
 
@@ -105,17 +105,17 @@ impl Slot {
         self.syncfs_failed.store(false, Ordering::SeqCst);
     }
 
-    pub(super) fn synced_with_filesystem(&self, covered: u64) {
+    pub(super) fn mark_synced_by_syncfs(&self, covered: u64) {
         if !self.syncfs_failed.load(Ordering::SeqCst) {
             self.synced.fetch_max(covered, Ordering::SeqCst);
         }
     }
 
-    pub(super) fn sync_failed(&self) {
+    pub(super) fn mark_sync_failed(&self) {
         self.sync_failed.store(true, Ordering::SeqCst);
     }
 
-    pub(super) fn filesystem_sync_failed(&self) {
+    pub(super) fn mark_syncfs_failed(&self) {
         self.syncfs_failed.store(true, Ordering::SeqCst);
     }
 
@@ -164,26 +164,26 @@ impl fmt::Debug for Slot {
 
 /// The slots with an open descriptor, in a ring with a clock hand (second chance).
 #[derive(Debug)]
-pub(super) struct Descriptors {
+pub(super) struct DescriptorCache {
     limit: usize,
-    ring: Mutex<Ring>,
+    ring: Mutex<EvictionClock>,
     /// A reserved descriptor, closed if a sync hits the open file limit.
     reserved: Mutex<Option<OwnedFd>>,
 }
 
 #[derive(Debug, Default)]
-struct Ring {
+struct EvictionClock {
     open: BTreeMap<u64, Arc<Slot>>,
     hand: u64,
 }
 
-impl Descriptors {
+impl DescriptorCache {
     /// Keeps at most `limit` descriptors open, plus those of dirty, unlinked and in-use files.
     pub(super) fn new(limit: usize) -> Self {
-        Descriptors {
+        DescriptorCache {
             limit: limit.max(1),
             ring: Mutex::default(),
-            reserved: Mutex::new(open_reserved()),
+            reserved: Mutex::new(open_spare_descriptor()),
         }
     }
 
@@ -207,7 +207,7 @@ impl Descriptors {
     pub(super) fn retry_after_evicting<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match open() {
             Err(error) if is_out_of_descriptors(&error) => {
-                let closed = self.ring.lock().sweep(0);
+                let closed = self.ring.lock().evict_down_to(0);
                 if closed.is_empty() {
                     return Err(error);
                 }
@@ -235,10 +235,10 @@ impl Descriptors {
     }
 
     /// Reacquires the reserved descriptor if a sync released it.
-    pub(super) fn restore_reserved(&self) {
+    pub(super) fn restore_spare_descriptor(&self) {
         let mut reserved = self.reserved.lock();
         if reserved.is_none() {
-            *reserved = open_reserved();
+            *reserved = open_spare_descriptor();
         }
     }
 
@@ -252,7 +252,7 @@ impl Descriptors {
         let descriptor = Arc::new(descriptor);
         slot.recently_used.store(true, Ordering::Relaxed);
         let closed = if ring.open.len() >= self.limit {
-            ring.sweep(self.limit - 1)
+            ring.evict_down_to(self.limit - 1)
         } else {
             Vec::new()
         };
@@ -264,11 +264,11 @@ impl Descriptors {
     }
 
     /// Evicts descriptors above the limit. Call after files have been synced.
-    pub(super) fn shrink(&self) {
+    pub(super) fn evict_to_limit(&self) {
         let closed = {
             let mut ring = self.ring.lock();
             if ring.open.len() > self.limit {
-                ring.sweep(self.limit)
+                ring.evict_down_to(self.limit)
             } else {
                 Vec::new()
             }
@@ -285,7 +285,7 @@ impl Descriptors {
     }
 
     /// The dirty slots on one device. All of them are in the ring, as a dirty file stays open.
-    pub(super) fn dirty_on(&self, device: u64) -> Vec<Arc<Slot>> {
+    pub(super) fn dirty_slots_on(&self, device: u64) -> Vec<Arc<Slot>> {
         let ring = self.ring.lock();
         ring.open
             .values()
@@ -295,11 +295,11 @@ impl Descriptors {
     }
 }
 
-impl Ring {
-    /// Advances the clock hand and evicts slots until at most `keep` are open, for up to [`SWEEP_STEPS`] steps.
-    fn sweep(&mut self, keep: usize) -> Vec<Arc<OwnedFd>> {
+impl EvictionClock {
+    /// Advances the clock hand and evicts slots until at most `keep` are open, for up to [`MAX_EVICTION_STEPS`] steps.
+    fn evict_down_to(&mut self, keep: usize) -> Vec<Arc<OwnedFd>> {
         let mut closed = Vec::new();
-        for _ in 0..SWEEP_STEPS {
+        for _ in 0..MAX_EVICTION_STEPS {
             if self.open.len() <= keep {
                 break;
             }
@@ -326,7 +326,7 @@ impl Ring {
     }
 }
 
-fn open_reserved() -> Option<OwnedFd> {
+fn open_spare_descriptor() -> Option<OwnedFd> {
     std::fs::File::open("/dev/null").ok().map(OwnedFd::from)
 }
 

@@ -9,14 +9,14 @@ use rustix::fs::{FsWord, Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
 
 /// The `statfs` type of ext2, ext3 and ext4.
-const EXT: FsWord = 0xEF53;
+const EXT_MAGIC: FsWord = 0xEF53;
 /// The `statfs` type of tmpfs.
-const TMPFS: FsWord = 0x0102_1994;
+const TMPFS_MAGIC: FsWord = 0x0102_1994;
 /// Filesystems on which `syncfs` equals an `fsync` of every file and directory: ext4, xfs, btrfs, f2fs, tmpfs. On
 /// others it may not reach the server (FUSE, 9p, CIFS) or may hide errors (overlayfs; zfs if a pool lost its devices).
-const RELIABLE_SYNCFS_TYPES: [FsWord; 5] = [EXT, 0x5846_5342, 0x9123_683E, 0xF2F5_2010, TMPFS];
+const RELIABLE_SYNCFS_TYPES: [FsWord; 5] = [EXT_MAGIC, 0x5846_5342, 0x9123_683E, 0xF2F5_2010, TMPFS_MAGIC];
 /// The first Linux version whose `syncfs` reports both writeback and cache flush errors.
-const MIN_KERNEL: (u32, u32) = (5, 17);
+const MIN_SYNCFS_KERNEL: (u32, u32) = (5, 17);
 /// The first Linux version whose `fsync` always flushes the device cache on ext4 without a journal.
 const MIN_KERNEL_NO_JOURNAL: (u32, u32) = (6, 5);
 
@@ -40,8 +40,12 @@ impl Filesystem {
     pub(super) fn of(descriptor: OwnedFd) -> io::Result<Self> {
         let kind = rustix::fs::fstatfs(&descriptor)?.f_type;
         let device = rustix::fs::fstat(&descriptor)?.st_dev;
-        let needs_fsync = kind == EXT && !has_journal(device);
-        let oldest = if needs_fsync { MIN_KERNEL_NO_JOURNAL } else { MIN_KERNEL };
+        let needs_fsync = kind == EXT_MAGIC && !has_journal(device);
+        let oldest = if needs_fsync {
+            MIN_KERNEL_NO_JOURNAL
+        } else {
+            MIN_SYNCFS_KERNEL
+        };
         let system = rustix::system::uname();
         let release = kernel_version(system.release().to_str().unwrap_or_default());
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -98,7 +102,7 @@ impl AsFd for Filesystem {
 
 /// Whether a file is on tmpfs.
 pub(super) fn is_tmpfs(descriptor: BorrowedFd<'_>) -> io::Result<bool> {
-    Ok(rustix::fs::fstatfs(descriptor)?.f_type == TMPFS)
+    Ok(rustix::fs::fstatfs(descriptor)?.f_type == TMPFS_MAGIC)
 }
 
 /// Whether sysfs reports a journal for this ext4 device. Without one, `syncfs` writes directories last and leaves them
@@ -160,7 +164,7 @@ mod tests {
     fn parses_and_compares_kernel_versions() {
         assert_eq!(kernel_version("6.1.0-18-amd64"), (6, 1));
         assert_eq!(kernel_version("5.10.0+"), (5, 10));
-        assert!(kernel_version("4.18.0-553.el8") < MIN_KERNEL && kernel_version("x") < MIN_KERNEL);
+        assert!(kernel_version("4.18.0-553.el8") < MIN_SYNCFS_KERNEL && kernel_version("x") < MIN_SYNCFS_KERNEL);
     }
 
     #[test]

@@ -61,11 +61,11 @@ pub(super) fn read_nowait(file: BorrowedFd<'_>, parts: &mut [IoSliceMut<'_>], po
 
 /// Reads a range into the page cache by sending it to `/dev/null`. Returns the position that it has reached.
 pub(super) fn read_without_copy(file: BorrowedFd<'_>, Range { mut start, end }: Range<u64>) -> u64 {
-    static NULL: LazyLock<Option<File>> = LazyLock::new(|| {
+    static DEV_NULL: LazyLock<Option<File>> = LazyLock::new(|| {
         let null = File::options().write(true).open("/dev/null").ok()?;
         null.metadata().ok()?.file_type().is_char_device().then_some(null)
     });
-    while let Some(null) = &*NULL
+    while let Some(null) = &*DEV_NULL
         && let left @ 1.. = end.saturating_sub(start)
         && let Ok(1..) = rustix::fs::sendfile(null, file, Some(&mut start), left as usize)
     {}

@@ -22,12 +22,12 @@ pub(super) const MAP_BYTES: usize = 128 << 20;
 /// Leaves most of the process's roughly 65,000 mappings (`vm.max_map_count`) to the allocator.
 const MAX_MAPS: usize = 16_384;
 /// Residency is checked in groups of this many pages, the number that one page fault maps.
-const GROUP_PAGES: usize = 16;
+const RESIDENCY_GROUP_PAGES: usize = 16;
 const CACHE_LINE: usize = 64;
 /// The hardware prefetcher loads the rest of a longer range.
 const PREFETCHED_LINES: usize = 4;
 /// Resolution of residency timestamps. A power of two.
-const TICK_SECS: u64 = 4;
+const RESIDENCY_TICK_SECS: u64 = 4;
 /// How many ticks a page is assumed to stay resident after `mincore` reported it.
 const RESIDENCY_TTL_TICKS: u32 = 2;
 
@@ -79,7 +79,7 @@ impl Map {
         Ok(Map {
             mapping,
             page_size,
-            residency: (0..MAP_BYTES / (GROUP_PAGES * page_size))
+            residency: (0..MAP_BYTES / (RESIDENCY_GROUP_PAGES * page_size))
                 .map(|_| AtomicU32::new(0))
                 .collect(),
             is_poisoned: AtomicBool::new(false),
@@ -93,7 +93,7 @@ impl Map {
         if !is_inside || self.is_poisoned.load(Ordering::Relaxed) || !self.is_in_memory(at, buf.len()) {
             return false;
         }
-        bus_error::guard(self, || {
+        bus_error::with_sigbus_guard(self, || {
             // SAFETY: the range lies in the map, which lives as long as `self`, and does not overlap `buf`.
             unsafe { std::ptr::copy_nonoverlapping(self.mapping.as_ptr().add(at), buf.as_mut_ptr(), buf.len()) };
         });
@@ -136,13 +136,16 @@ impl Map {
     /// Whether all pages of a range were in memory a few seconds ago, or are now.
     fn is_in_memory(&self, at: usize, len: usize) -> bool {
         let (first, last) = (at / self.page_size, (at + len.max(1) - 1) / self.page_size);
-        (first / GROUP_PAGES..=last / GROUP_PAGES).all(|group| {
-            let begin = group * GROUP_PAGES;
-            let (from, to) = (first.max(begin) - begin, last.min(begin + GROUP_PAGES - 1) - begin);
+        (first / RESIDENCY_GROUP_PAGES..=last / RESIDENCY_GROUP_PAGES).all(|group| {
+            let begin = group * RESIDENCY_GROUP_PAGES;
+            let (from, to) = (
+                first.max(begin) - begin,
+                last.min(begin + RESIDENCY_GROUP_PAGES - 1) - begin,
+            );
             let wanted = (1u32 << (to + 1)) - (1u32 << from);
-            let now = now();
+            let now = current_tick();
             let cached = self.residency[group].load(Ordering::Relaxed);
-            let is_recent = now.wrapping_sub(cached >> GROUP_PAGES) & 0xffff <= RESIDENCY_TTL_TICKS;
+            let is_recent = now.wrapping_sub(cached >> RESIDENCY_GROUP_PAGES) & 0xffff <= RESIDENCY_TTL_TICKS;
             (cached & wanted == wanted && is_recent) || self.refresh_residency(group, now) & wanted == wanted
         })
     }
@@ -150,11 +153,14 @@ impl Map {
     /// Calls `mincore` for a page group, and caches and returns the bitmap.
     #[cold]
     fn refresh_residency(&self, group: usize, now: u32) -> u32 {
-        let mut found = [0u8; GROUP_PAGES];
+        let mut found = [0u8; RESIDENCY_GROUP_PAGES];
         // SAFETY: the group lies in the map, and `found` has a byte for each of its pages.
         let status = unsafe {
-            let start = self.mapping.as_mut_ptr().add(group * GROUP_PAGES * self.page_size);
-            libc::mincore(start.cast(), GROUP_PAGES * self.page_size, found.as_mut_ptr())
+            let start = self
+                .mapping
+                .as_mut_ptr()
+                .add(group * RESIDENCY_GROUP_PAGES * self.page_size);
+            libc::mincore(start.cast(), RESIDENCY_GROUP_PAGES * self.page_size, found.as_mut_ptr())
         };
         if status != 0 {
             return 0;
@@ -162,14 +168,14 @@ impl Map {
         let bits = (0..)
             .zip(found)
             .fold(0, |bits, (page, found)| bits | u32::from(found & 1) << page);
-        self.residency[group].store(now << GROUP_PAGES | bits, Ordering::Relaxed);
+        self.residency[group].store(now << RESIDENCY_GROUP_PAGES | bits, Ordering::Relaxed);
         bits
     }
 }
 
 /// Monotonic time in ticks, wrapping at 16 bits.
-fn now() -> u32 {
-    (clock_gettime(ClockId::MonotonicCoarse).tv_sec as u64 / TICK_SECS) as u32 & 0xffff
+fn current_tick() -> u32 {
+    (clock_gettime(ClockId::MonotonicCoarse).tv_sec as u64 / RESIDENCY_TICK_SECS) as u32 & 0xffff
 }
 
 /// The memory maps of one file, created lazily.

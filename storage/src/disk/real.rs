@@ -32,7 +32,7 @@ use parking_lot::{Mutex, RwLock};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
 
-use super::descriptors::{DescriptorGuard, Descriptors, Slot};
+use super::descriptors::{DescriptorCache, DescriptorGuard, Slot};
 use super::filesystem::{self, Filesystem};
 use super::map::{Map, Maps};
 use super::open_paths::OpenPaths;
@@ -61,7 +61,7 @@ pub struct RealDisk {
 
 #[derive(Debug)]
 struct Shared {
-    descriptors: Descriptors,
+    descriptors: DescriptorCache,
     /// Write-locked while paths change, read-locked while a handle reopens its file. Lock order: before `descriptors`.
     paths: RwLock<OpenPaths>,
     next_id: AtomicU64,
@@ -104,7 +104,7 @@ impl RealDisk {
     fn with_options(max_descriptors: usize, boot_id_path: PathBuf, access: OFlags, sync_enabled: bool) -> Self {
         RealDisk {
             shared: Arc::new(Shared {
-                descriptors: Descriptors::new(max_descriptors),
+                descriptors: DescriptorCache::new(max_descriptors),
                 paths: RwLock::default(),
                 next_id: AtomicU64::new(1),
                 boot_id_path,
@@ -267,7 +267,7 @@ impl Disk for RealDisk {
         system::sync_all(descriptor.as_fd())?;
         check_writable(descriptor.as_fd())?;
         drop(descriptor);
-        self.shared.descriptors.restore_reserved();
+        self.shared.descriptors.restore_spare_descriptor();
         Ok(())
     }
 
@@ -285,7 +285,7 @@ impl Disk for RealDisk {
         if !filesystem.has_reliable_syncfs() {
             return Err(unsupported("syncfs is not known to be reliable on this filesystem"));
         }
-        let dirty = self.shared.descriptors.dirty_on(device);
+        let dirty = self.shared.descriptors.dirty_slots_on(device);
         let covered: Vec<u64> = dirty.iter().map(|slot| slot.begin_sync()).collect();
         let synced = match self.shared.pending_sync_error.swap(false, Ordering::SeqCst) {
             _ if !self.shared.sync_enabled => Ok(()),
@@ -295,14 +295,14 @@ impl Disk for RealDisk {
         match synced {
             Ok(()) => {
                 for (slot, covered) in dirty.iter().zip(covered) {
-                    slot.synced_with_filesystem(covered);
+                    slot.mark_synced_by_syncfs(covered);
                 }
-                self.shared.descriptors.shrink();
+                self.shared.descriptors.evict_to_limit();
                 Ok(())
             }
             Err(errno) => {
                 for slot in &dirty {
-                    slot.filesystem_sync_failed();
+                    slot.mark_syncfs_failed();
                 }
                 Err(errno.into())
             }
@@ -368,10 +368,10 @@ impl RealFile {
     }
 
     /// Runs something that makes the file dirty.
-    fn modify<T>(&self, change: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
+    fn with_write_descriptor<T>(&self, change: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
         self.slot.begin_write();
         let guard = self.open_descriptor().inspect_err(|_| self.slot.cancel_write())?;
-        let result = change(borrow(&guard));
+        let result = change(borrow_fd(&guard));
         self.slot.end_write();
         result
     }
@@ -391,7 +391,7 @@ impl RealFile {
     }
 
     /// Checks that a successful sync can be trusted: see [`check_writable`].
-    fn check_filesystem(&self, descriptor: BorrowedFd<'_>) -> Result<(), Errno> {
+    fn check_filesystem_writable(&self, descriptor: BorrowedFd<'_>) -> Result<(), Errno> {
         // Prefer another inode, because the check would block on writes in progress to this file.
         let filesystem = self.shared.filesystems.lock().get(&self.slot.device()).cloned();
         check_writable(filesystem.as_ref().map_or(descriptor, |filesystem| filesystem.as_fd()))
@@ -435,19 +435,21 @@ impl RealFile {
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
         let guard = self.open_descriptor()?;
-        Ok(rustix::fs::fstat(borrow(&guard))?.st_size as u64)
+        Ok(rustix::fs::fstat(borrow_fd(&guard))?.st_size as u64)
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let guard = self.open_descriptor()?;
         Ok(retry_on_intr(|| {
-            rustix::io::pread(borrow(&guard), &mut *buf, position)
+            rustix::io::pread(borrow_fd(&guard), &mut *buf, position)
         })?)
     }
 
     fn copy_resident(&self, buf: &mut [u8], position: u64) -> bool {
         let maps = self.maps.get_or_init(Box::default);
-        maps.copy(buf, position, |from| Map::new(borrow(&self.open_descriptor()?), from))
+        maps.copy(buf, position, |from| {
+            Map::new(borrow_fd(&self.open_descriptor()?), from)
+        })
     }
 
     fn prefetch(&self, position: u64, len: usize) {
@@ -463,7 +465,7 @@ impl DiskFile for RealFile {
             return Ok(n);
         }
         let guard = self.open_descriptor()?;
-        let descriptor = borrow(&guard);
+        let descriptor = borrow_fd(&guard);
         // Only whole pages are dropped, so the range grows to whole pages.
         let alignment = DIRECT_ALIGNMENT as u64;
         let start = position - position % alignment;
@@ -473,7 +475,7 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.modify(|descriptor| Ok(system::write(descriptor, parts, position)?))
+        self.with_write_descriptor(|descriptor| Ok(system::write(descriptor, parts, position)?))
     }
 
     fn overwrite_durably(&self, blocks: &[u8], position: u64) -> io::Result<()> {
@@ -485,34 +487,34 @@ impl DiskFile for RealFile {
                 n => done += n,
             }
         }
-        Ok(self.check_filesystem(descriptor.as_fd())?)
+        Ok(self.check_filesystem_writable(descriptor.as_fd())?)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.modify(|descriptor| Ok(retry_on_intr(|| rustix::fs::ftruncate(descriptor, len))?))
+        self.with_write_descriptor(|descriptor| Ok(retry_on_intr(|| rustix::fs::ftruncate(descriptor, len))?))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let covered = self.slot.begin_sync();
         if !self.shared.sync_enabled {
             self.slot.mark_synced(covered);
-            self.shared.descriptors.shrink();
+            self.shared.descriptors.evict_to_limit();
             return Ok(());
         }
         let guard = match self.slot.get() {
             Some(guard) => guard,
             None => self.shared.descriptors.open_for_sync(|| self.reopen())?,
         };
-        let descriptor = borrow(&guard);
-        match system::sync_data(descriptor).and_then(|()| self.check_filesystem(descriptor)) {
+        let descriptor = borrow_fd(&guard);
+        match system::sync_data(descriptor).and_then(|()| self.check_filesystem_writable(descriptor)) {
             Ok(()) => {
                 self.slot.mark_synced(covered);
-                self.shared.descriptors.shrink();
-                self.shared.descriptors.restore_reserved();
+                self.shared.descriptors.evict_to_limit();
+                self.shared.descriptors.restore_spare_descriptor();
                 Ok(())
             }
             Err(errno) => {
-                self.slot.sync_failed();
+                self.slot.mark_sync_failed();
                 Err(errno.into())
             }
         }
@@ -521,7 +523,7 @@ impl DiskFile for RealFile {
     fn start_writeback(&self, end: u64) {
         // A file that is not open is not dirty.
         if let Some(guard) = self.slot.get() {
-            system::start_writeback(borrow(&guard), end);
+            system::start_writeback(borrow_fd(&guard), end);
         }
     }
 
@@ -545,11 +547,11 @@ impl DiskFile for RealFile {
             let mut byte = [0];
             let mut slices = [IoSliceMut::new(&mut byte)];
             let at = position + distance as u64;
-            match system::read_nowait(borrow(&guard), &mut slices, at) {
+            match system::read_nowait(borrow_fd(&guard), &mut slices, at) {
                 Ok(0) => return Ok(true),
                 Ok(_) => {}
                 Err(Errno::OPNOTSUPP) => {
-                    let file = borrow(&guard);
+                    let file = borrow_fd(&guard);
                     return Ok(self.is_tmpfs(file)? || system::is_cached(file, position, len).unwrap_or(false));
                 }
                 Err(Errno::AGAIN | Errno::NOSYS) => return Ok(false),
@@ -614,7 +616,7 @@ fn open_dir(dir: &Path) -> io::Result<OwnedFd> {
     Ok(retry_on_intr(|| rustix::fs::open(dir, flags, Mode::empty()))?)
 }
 
-fn borrow(guard: &DescriptorGuard) -> BorrowedFd<'_> {
+fn borrow_fd(guard: &DescriptorGuard) -> BorrowedFd<'_> {
     guard
         .as_ref()
         .expect("a guard is made only of an open descriptor")

@@ -116,11 +116,11 @@ impl Run {
             return Ok(());
         };
         self.interleave_writes(journal);
-        let new = journal.build(&rewriting)?;
+        let new = journal.write_new_generation(&rewriting)?;
         self.interleave_writes(journal);
         journal.switch_to(new)?;
         self.interleave_writes(journal);
-        journal.finish(&rewriting)
+        journal.finish_rewrite(&rewriting)
     }
 
     fn interleave_writes(&mut self, journal: &Journal) {
@@ -256,7 +256,9 @@ fn recovery_ignores_abandoned_generation() {
     for seed in 0..400 {
         let disk = disk(seed);
         let (journal, _) = open(&disk).unwrap();
-        let new = journal.build(&journal.begin_rewriting().unwrap().unwrap()).unwrap();
+        let new = journal
+            .write_new_generation(&journal.begin_rewriting().unwrap().unwrap())
+            .unwrap();
         disk.fail_next(Fault::WriteError, Path::new(DIR), 1);
         journal.switch_to(new).unwrap_err();
         journal.append(&[(group(1), vote(1, 1))]).unwrap();

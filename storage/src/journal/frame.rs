@@ -1,7 +1,7 @@
 //! The header of a journal file and the frame around each write (layout: see the journal's module page).
 
 pub(super) const FILE_HEADER_LEN: usize = 24;
-pub(super) const HEAD_LEN: usize = 24;
+pub(super) const FRAME_HEADER_LEN: usize = 24;
 /// The length and CRC fields, which a frame's length excludes.
 const PREFIX_LEN: usize = 8;
 /// Maximum size of a frame's records.
@@ -12,7 +12,7 @@ const MAGIC: &[u8; 8] = b"weirjrnl";
 
 /// The result of validating a file header.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Header {
+pub(super) enum HeaderStatus {
     /// Valid for the expected generation.
     Valid,
     /// Valid, but with an unsupported version.
@@ -21,7 +21,7 @@ pub(super) enum Header {
     Invalid,
 }
 
-pub(super) fn header(generation: u64) -> [u8; FILE_HEADER_LEN] {
+pub(super) fn encode_file_header(generation: u64) -> [u8; FILE_HEADER_LEN] {
     let mut header = [0; FILE_HEADER_LEN];
     header[..8].copy_from_slice(MAGIC);
     header[8..12].copy_from_slice(&VERSION.to_be_bytes());
@@ -32,24 +32,29 @@ pub(super) fn header(generation: u64) -> [u8; FILE_HEADER_LEN] {
 }
 
 /// Validates the file header.
-pub(super) fn read_header(file: &[u8], generation: u64) -> Header {
+pub(super) fn read_header(file: &[u8], generation: u64) -> HeaderStatus {
     let Some(header) = file.first_chunk::<FILE_HEADER_LEN>() else {
-        return Header::Invalid;
+        return HeaderStatus::Invalid;
     };
     let crc = crc32c::crc32c(&header[..20]);
     if header[..8] != *MAGIC || header[12..20] != generation.to_be_bytes() || header[20..] != crc.to_be_bytes() {
-        return Header::Invalid;
+        return HeaderStatus::Invalid;
     }
     match u32_at(header, 8) {
-        VERSION => Header::Valid,
-        other => Header::Version(other),
+        VERSION => HeaderStatus::Valid,
+        other => HeaderStatus::Version(other),
     }
 }
 
 /// Encodes the frame header for the records in `body`.
-pub(super) fn head(generation: u64, position: u64, synced_end: u64, body: &[u8]) -> [u8; HEAD_LEN] {
-    let mut head = [0; HEAD_LEN];
-    let length = u32::try_from(HEAD_LEN - PREFIX_LEN + body.len()).expect("the body is bounded");
+pub(super) fn encode_frame_header(
+    generation: u64,
+    position: u64,
+    synced_end: u64,
+    body: &[u8],
+) -> [u8; FRAME_HEADER_LEN] {
+    let mut head = [0; FRAME_HEADER_LEN];
+    let length = u32::try_from(FRAME_HEADER_LEN - PREFIX_LEN + body.len()).expect("the body is bounded");
     head[..4].copy_from_slice(&length.to_be_bytes());
     head[8..16].copy_from_slice(&position.to_be_bytes());
     head[16..].copy_from_slice(&synced_end.to_be_bytes());
@@ -72,13 +77,13 @@ pub(super) struct Frame<'a> {
 /// Returns the frame at byte `at`, if it is valid.
 pub(super) fn read(file: &[u8], at: usize, generation: u64) -> Option<Frame<'_>> {
     let bytes = file.get(at..)?;
-    let head = bytes.first_chunk::<HEAD_LEN>()?;
+    let head = bytes.first_chunk::<FRAME_HEADER_LEN>()?;
     let synced_end = u64_at(head, 16);
     if u64_at(head, 8) != at as u64 || synced_end > at as u64 {
         return None;
     }
     let length = u32_at(head, 0) as usize;
-    if !(HEAD_LEN - PREFIX_LEN..=HEAD_LEN - PREFIX_LEN + MAX_BODY).contains(&length) {
+    if !(FRAME_HEADER_LEN - PREFIX_LEN..=FRAME_HEADER_LEN - PREFIX_LEN + MAX_BODY).contains(&length) {
         return None;
     }
     let counted = bytes.get(PREFIX_LEN..PREFIX_LEN + length)?;
@@ -87,7 +92,7 @@ pub(super) fn read(file: &[u8], at: usize, generation: u64) -> Option<Frame<'_>>
     }
     Some(Frame {
         synced_end,
-        body: &counted[HEAD_LEN - PREFIX_LEN..],
+        body: &counted[FRAME_HEADER_LEN - PREFIX_LEN..],
         end: at + PREFIX_LEN + length,
     })
 }

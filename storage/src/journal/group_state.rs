@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::record::{
-    Anchor, Caching, Checkpoint, CleanedSegment, Decoded, EpochStart, GroupId, HardState, Home, NodeRecord, RaftEntry,
-    Record, SyncedMark, decode,
+    Anchor, Caching, Checkpoint, CleanedSegment, DecodedRecord, EpochStart, GroupId, HardState, Home, NodeRecord,
+    RaftEntry, Record, SyncedMark, decode,
 };
 
 /// A rewrite splits the live state into frames of about this size.
@@ -260,8 +260,8 @@ impl JournalImage {
     pub(super) fn apply_frame(&mut self, mut body: &[u8]) -> Result<(), &'static str> {
         while !body.is_empty() {
             match decode(&mut body)? {
-                Decoded::Group(group, record) => self.apply(group, &record),
-                Decoded::Node(record) => self.apply_node(&record),
+                DecodedRecord::Group(group, record) => self.apply(group, &record),
+                DecodedRecord::Node(record) => self.apply_node(&record),
             }
         }
         Ok(())

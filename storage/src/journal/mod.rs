@@ -78,7 +78,7 @@ use crate::disk::{Disk, DiskFile, is_full, write_all_at};
 use crate::planted::{Bug, is_planted};
 use group_state::JournalImage;
 use record::NodeRecord;
-use rewrite::CatchUp;
+use rewrite::BufferedAppends;
 
 /// Maximum encoded size of the records of one append.
 pub const MAX_APPEND: usize = 16 << 20;
@@ -127,7 +127,7 @@ struct State {
     /// Time of the oldest lazy append covered by the sync in progress.
     lazy_in_sync: Option<u64>,
     /// Present during a rewrite.
-    catch_up: Option<CatchUp>,
+    catch_up: Option<BufferedAppends>,
     /// The error of a failed sync, after which all writes are rejected.
     poisoned: Option<String>,
 }
@@ -169,7 +169,7 @@ struct SyncTarget {
 
 /// Whether an append needs a prompt sync.
 #[derive(Debug, Clone, Copy)]
-enum Urgency {
+enum SyncUrgency {
     Urgent,
     Lazy { now_ms: u64 },
 }
@@ -191,13 +191,13 @@ impl Journal {
     ///
     /// An error, including a full disk, leaves the journal unchanged and usable. Only a failed sync poisons it.
     pub fn append(&self, records: &[(GroupId, Record)]) -> Result<JournalPosition, JournalError> {
-        self.append_records(records, Urgency::Urgent)
+        self.append_records(records, SyncUrgency::Urgent)
     }
 
     /// Like [`Self::append`], but does not set [`Self::needs_sync`]. For synced marks and checkpoints, which nothing
     /// waits for. `now_ms` is monotonic time; see [`Self::lazy_since`].
     pub fn append_lazily(&self, records: &[(GroupId, Record)], now_ms: u64) -> Result<JournalPosition, JournalError> {
-        self.append_records(records, Urgency::Lazy { now_ms })
+        self.append_records(records, SyncUrgency::Lazy { now_ms })
     }
 
     /// Records a startup under `boot_id`. Call only after recovery, so that an interrupted recovery is repeated with
@@ -217,7 +217,7 @@ impl Journal {
     /// Syncs all earlier appends and returns the durable position. Does not block appends. A failure poisons the
     /// journal until restart.
     pub fn sync(&self) -> Result<JournalPosition, JournalError> {
-        let wanted = self.state.lock().check_poison()?.written();
+        let wanted = self.state.lock().check_poison()?.written_position();
         let position_file = self.sync_lock.lock();
         let mut state = self.state.lock();
         if state.check_poison()?.synced >= wanted {
@@ -244,7 +244,7 @@ impl Journal {
 
     /// How far the journal is written.
     pub fn written(&self) -> JournalPosition {
-        JournalPosition(self.state.lock().written())
+        JournalPosition(self.state.lock().written_position())
     }
 
     /// How far the journal is durable.
@@ -261,7 +261,7 @@ impl Journal {
     /// Promotes all lazy appends so far, so that they count for [`Self::needs_sync`].
     pub fn hurry(&self) {
         let mut state = self.state.lock();
-        state.urgent_end = state.written();
+        state.urgent_end = state.written_position();
     }
 
     /// The `now_ms` of the oldest unsynced lazy append. The journal's owner calls [`Self::hurry`] a second later.
@@ -307,13 +307,17 @@ impl Journal {
             .is_some_and(|state| state.replacing.is_some())
     }
 
-    fn append_records(&self, records: &[(GroupId, Record)], urgency: Urgency) -> Result<JournalPosition, JournalError> {
+    fn append_records(
+        &self,
+        records: &[(GroupId, Record)],
+        urgency: SyncUrgency,
+    ) -> Result<JournalPosition, JournalError> {
         if records.is_empty() {
             return Ok(self.written());
         }
         let mut body = Vec::with_capacity(records.iter().map(|(_, record)| record.size()).sum());
         for (group, record) in records {
-            record.check()?;
+            record.check_size()?;
             record.encode(*group, &mut body);
         }
         if body.len() > MAX_APPEND {
@@ -323,7 +327,7 @@ impl Journal {
             });
         }
         let mut state = self.state.lock();
-        let position = state.write(body, urgency)?;
+        let position = state.append_frame(body, urgency)?;
         for (group, record) in records {
             state.image.apply(*group, record);
         }
@@ -332,17 +336,17 @@ impl Journal {
 
     fn append_node_record(&self, record: NodeRecord) -> Result<JournalPosition, JournalError> {
         let mut body = Vec::new();
-        record.check()?;
+        record.check_size()?;
         record.encode(&mut body);
         let mut state = self.state.lock();
-        let position = state.write(body, Urgency::Urgent)?;
+        let position = state.append_frame(body, SyncUrgency::Urgent)?;
         state.image.apply_node(&record);
         Ok(position)
     }
 }
 
 impl State {
-    fn written(&self) -> u64 {
+    fn written_position(&self) -> u64 {
         self.file.base + self.file.len
     }
 
@@ -367,7 +371,7 @@ impl State {
             file: self.file.file.clone(),
             generation: self.file.generation,
             len: self.file.len,
-            written: self.written(),
+            written: self.written_position(),
         }
     }
 
@@ -387,36 +391,36 @@ impl State {
     }
 
     /// Appends one frame.
-    fn write(&mut self, body: Vec<u8>, urgency: Urgency) -> Result<JournalPosition, JournalError> {
+    fn append_frame(&mut self, body: Vec<u8>, urgency: SyncUrgency) -> Result<JournalPosition, JournalError> {
         self.check_poison()?;
-        self.roll_back()?;
-        let head = frame::head(self.file.generation, self.file.len, self.file.synced, &body);
+        self.roll_back_failed_write()?;
+        let head = frame::encode_frame_header(self.file.generation, self.file.len, self.file.synced, &body);
         if let Err(source) = write_all_at(&*self.file.file, &[&head, &body], self.file.len) {
             self.file.failed_write = Some(match is_full(&source) {
                 true => FailedWrite::Partial,
                 false => FailedWrite::MaybeComplete,
             });
-            if let Err(error) = self.roll_back() {
+            if let Err(error) = self.roll_back_failed_write() {
                 tracing::warn!(%error, "cannot roll back a failed journal write; will retry");
             }
             return Err(JournalError::io("write", &self.file.path, source));
         }
         self.file.len += (head.len() + body.len()) as u64;
         match urgency {
-            Urgency::Urgent => self.urgent_end = self.written(),
-            Urgency::Lazy { now_ms } => {
+            SyncUrgency::Urgent => self.urgent_end = self.written_position(),
+            SyncUrgency::Lazy { now_ms } => {
                 self.lazy_since.get_or_insert(now_ms);
             }
         }
         if let Some(catch_up) = &mut self.catch_up {
             catch_up.push(body);
         }
-        Ok(JournalPosition(self.written()))
+        Ok(JournalPosition(self.written_position()))
     }
 
     /// Truncates the remains of a failed write, if any. Must succeed before the next write. Can be retried unless its
     /// sync fails.
-    fn roll_back(&mut self) -> Result<(), JournalError> {
+    fn roll_back_failed_write(&mut self) -> Result<(), JournalError> {
         let Some(failed_write) = self.file.failed_write else {
             return Ok(());
         };

@@ -285,9 +285,9 @@ impl EpochStart {
 impl CleanedSegment {
     pub(super) const SIZE: usize = KEY_LEN + 28;
     /// Encoded size of [`Record::CleanedInPlace`].
-    pub(super) const IN_PLACE_SIZE: usize = KEY_LEN;
+    pub(super) const IN_PLACE_RECORD_SIZE: usize = KEY_LEN;
     /// Encoded size of [`Record::DirtyFrom`].
-    pub(super) const DIRTY_SIZE: usize = KEY_LEN + 8;
+    pub(super) const DIRTY_FROM_RECORD_SIZE: usize = KEY_LEN + 8;
 }
 
 impl Record {
@@ -307,10 +307,10 @@ impl Record {
             Record::SyncedMark(_) => SyncedMark::SIZE,
             Record::Cut { .. } | Record::AnchorsDropped { .. } => KEY_LEN + 8,
             Record::StartOffset { .. } => Record::START_OFFSET_SIZE,
-            Record::DirtyFrom { .. } => CleanedSegment::DIRTY_SIZE,
+            Record::DirtyFrom { .. } => CleanedSegment::DIRTY_FROM_RECORD_SIZE,
             Record::Epoch(_) => EpochStart::SIZE,
             Record::Cleaned(_) => CleanedSegment::SIZE,
-            Record::CleanedInPlace => CleanedSegment::IN_PLACE_SIZE,
+            Record::CleanedInPlace => CleanedSegment::IN_PLACE_RECORD_SIZE,
             Record::GroupRemoved => KEY_LEN,
             Record::Installed { .. } => Record::INSTALLED_SIZE,
             Record::Member(_) => Record::MEMBER_SIZE,
@@ -320,7 +320,7 @@ impl Record {
     }
 
     /// Checks the size limit.
-    pub(super) fn check(&self) -> Result<(), JournalError> {
+    pub(super) fn check_size(&self) -> Result<(), JournalError> {
         let len = match self {
             Record::Entry(entry) => entry.payload.len(),
             Record::Checkpoint(checkpoint) => checkpoint.membership.len(),
@@ -335,7 +335,7 @@ impl Record {
         Ok(())
     }
 
-    /// Appends the encoded record. [`Self::check`] must have passed.
+    /// Appends the encoded record. [`Self::check_size`] must have passed.
     pub(super) fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
         let mut key = |kind: u8| {
             out.push(kind);
@@ -345,11 +345,11 @@ impl Record {
         match self {
             Record::HardState(HardState { term, vote }) => {
                 key(1);
-                put(out, &[*term, *vote]);
+                put_u64s(out, &[*term, *vote]);
             }
             Record::Entry(entry) => {
                 key(2);
-                put(out, &[entry.index, entry.term, entry.next_offset as u64]);
+                put_u64s(out, &[entry.index, entry.term, entry.next_offset as u64]);
                 out.push(match entry.kind {
                     EntryKind::Empty => 0,
                     EntryKind::ConfChange => 1,
@@ -358,11 +358,11 @@ impl Record {
             }
             Record::Cut { from_index } => {
                 key(3);
-                put(out, &[*from_index]);
+                put_u64s(out, &[*from_index]);
             }
             Record::Checkpoint(checkpoint) => {
                 key(4);
-                put(
+                put_u64s(
                     out,
                     &[checkpoint.commit, checkpoint.applied, checkpoint.membership_index],
                 );
@@ -377,15 +377,15 @@ impl Record {
                     commit,
                     applied,
                 } = *anchor;
-                put(out, &[segment_base as u64, index, term_before, commit, applied]);
+                put_u64s(out, &[segment_base as u64, index, term_before, commit, applied]);
             }
             Record::AnchorsDropped { below } => {
                 key(6);
-                put(out, &[*below as u64]);
+                put_u64s(out, &[*below as u64]);
             }
             Record::SyncedMark(mark) => {
                 key(7);
-                put(
+                put_u64s(
                     out,
                     &[
                         mark.segment_base as u64,
@@ -398,11 +398,11 @@ impl Record {
             Record::GroupRemoved => key(8),
             Record::StartOffset { offset } => {
                 key(9);
-                put(out, &[*offset as u64]);
+                put_u64s(out, &[*offset as u64]);
             }
             Record::Cleaned(cleaned) => {
                 key(10);
-                put(
+                put_u64s(
                     out,
                     &[cleaned.base_offset as u64, cleaned.end_offset as u64, cleaned.size],
                 );
@@ -411,11 +411,11 @@ impl Record {
             Record::CleanedInPlace => key(11),
             Record::DirtyFrom { offset } => {
                 key(12);
-                put(out, &[*offset as u64]);
+                put_u64s(out, &[*offset as u64]);
             }
             Record::Epoch(epoch) => {
                 key(13);
-                put(out, &[epoch.term, epoch.start as u64]);
+                put_u64s(out, &[epoch.term, epoch.start as u64]);
             }
             Record::Installed { is_in_place } => {
                 key(14);
@@ -423,12 +423,12 @@ impl Record {
             }
             Record::Member(member) => {
                 key(15);
-                put(out, &[*member]);
+                put_u64s(out, &[*member]);
             }
             Record::Caching(caching) => {
                 key(19);
                 out.push(u8::from(caching.is_on));
-                put(out, &[caching.lost_in]);
+                put_u64s(out, &[caching.lost_in]);
             }
             Record::Home(Home { dir, moving }) => {
                 key(20);
@@ -447,7 +447,7 @@ impl Record {
 
 impl NodeRecord {
     /// Checks the size limit.
-    pub(super) fn check(&self) -> Result<(), JournalError> {
+    pub(super) fn check_size(&self) -> Result<(), JournalError> {
         match self {
             NodeRecord::Started { boot_id } if boot_id.len() > usize::from(u8::MAX) => Err(JournalError::TooLarge {
                 len: boot_id.len(),
@@ -457,7 +457,7 @@ impl NodeRecord {
         }
     }
 
-    /// Appends the encoded record. [`Self::check`] must have passed.
+    /// Appends the encoded record. [`Self::check_size`] must have passed.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             NodeRecord::Started { boot_id } => {
@@ -471,13 +471,13 @@ impl NodeRecord {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decoded {
+pub(super) enum DecodedRecord {
     Group(GroupId, Record),
     Node(NodeRecord),
 }
 
 /// Decodes and consumes the next record of a frame body.
-pub(super) fn decode(bytes: &mut &[u8]) -> Result<Decoded, &'static str> {
+pub(super) fn decode(bytes: &mut &[u8]) -> Result<DecodedRecord, &'static str> {
     let mut fields = FieldReader(bytes);
     let kind = fields.u8()?;
     let decoded = match kind {
@@ -486,14 +486,14 @@ pub(super) fn decode(bytes: &mut &[u8]) -> Result<Decoded, &'static str> {
             let boot_id = str::from_utf8(fields.bytes(len)?)
                 .map_err(|_| "the boot id is not UTF-8")?
                 .to_owned();
-            Decoded::Node(NodeRecord::Started { boot_id })
+            DecodedRecord::Node(NodeRecord::Started { boot_id })
         }
-        17 => Decoded::Node(NodeRecord::Stopped),
-        18 => Decoded::Node(NodeRecord::Complete),
+        17 => DecodedRecord::Node(NodeRecord::Stopped),
+        18 => DecodedRecord::Node(NodeRecord::Complete),
         _ => {
             let topic_id = Uuid::from_bytes(fields.array()?);
             let group = GroupId::new(topic_id, i32::from_be_bytes(fields.array()?));
-            Decoded::Group(group, decode_fields(kind, &mut fields)?)
+            DecodedRecord::Group(group, decode_fields(kind, &mut fields)?)
         }
     };
     *bytes = fields.0;
@@ -579,7 +579,7 @@ fn decode_fields(kind: u8, fields: &mut FieldReader<'_>) -> Result<Record, &'sta
     })
 }
 
-fn put(out: &mut Vec<u8>, words: &[u64]) {
+fn put_u64s(out: &mut Vec<u8>, words: &[u64]) {
     for word in words {
         out.extend_from_slice(&word.to_be_bytes());
     }

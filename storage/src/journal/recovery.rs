@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::error::JournalError;
-use super::frame::{self, FILE_HEADER_LEN, HEAD_LEN, Header};
+use super::frame::{self, FILE_HEADER_LEN, FRAME_HEADER_LEN, HeaderStatus};
 use super::group_state::JournalImage;
 use super::record::NodeRecord;
 use super::{Journal, OpenFile, RecoveredJournal, State};
@@ -16,7 +16,7 @@ const DIRECTORY: &str = "journal";
 const SUFFIX: &str = ".journal";
 const FIRST_GENERATION: u64 = 1;
 /// Size of a journal without appends: the header and a frame with `Complete`.
-const EMPTY_LEN: usize = FILE_HEADER_LEN + HEAD_LEN + 1;
+const EMPTY_JOURNAL_LEN: usize = FILE_HEADER_LEN + FRAME_HEADER_LEN + 1;
 const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// The file of a generation.
@@ -27,11 +27,11 @@ pub(super) fn file_path(dir: &Path, generation: u64) -> PathBuf {
 /// A read-only version of [`open`]. Returns `None` if no journal was ever in use.
 pub(super) fn inspect(disk: &dyn Disk, data_dir: &Path) -> Result<Option<RecoveredJournal>, JournalError> {
     let dir = data_dir.join(DIRECTORY);
-    let generations = match generations(disk, &dir) {
+    let generations = match list_generations(disk, &dir) {
         Err(JournalError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         found => found?,
     };
-    Ok(newest_complete(disk, &dir, &generations)?.map(|found| found.recovered()))
+    Ok(newest_complete_generation(disk, &dir, &generations)?.map(|found| found.recovered()))
 }
 
 pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, RecoveredJournal), JournalError> {
@@ -43,19 +43,19 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
     // The first startup may have been killed after creating the file but before syncing the directory.
     disk.sync_dir(&dir)
         .map_err(|error| JournalError::io("sync", &dir, error))?;
-    let generations = generations(&*disk, &dir)?;
+    let generations = list_generations(&*disk, &dir)?;
     let mut is_new = false;
-    let found = match newest_complete(&*disk, &dir, &generations)? {
+    let found = match newest_complete_generation(&*disk, &dir, &generations)? {
         Some(found) => found,
         None => {
             is_new = true;
-            remove(&*disk, &dir, &generations, None)?;
-            create_first(&*disk, &dir)?
+            remove_generations(&*disk, &dir, &generations, None)?;
+            create_first_generation(&*disk, &dir)?
         }
     };
     let recovered = found.recovered();
     let file = truncate_tail(found.file, found.len)?;
-    remove(&*disk, &dir, &generations, Some(file.generation))?;
+    remove_generations(&*disk, &dir, &generations, Some(file.generation))?;
     let recovered = RecoveredJournal { is_new, ..recovered };
     file.file.keep_open();
     let state = State {
@@ -101,15 +101,19 @@ impl ReplayedFile {
 }
 
 /// Returns the newest complete generation, or `None` if the first one was never completely created.
-fn newest_complete(disk: &dyn Disk, dir: &Path, generations: &[u64]) -> Result<Option<ReplayedFile>, JournalError> {
+fn newest_complete_generation(
+    disk: &dyn Disk,
+    dir: &Path,
+    generations: &[u64],
+) -> Result<Option<ReplayedFile>, JournalError> {
     let mut is_unused = true;
     for &generation in generations.iter().rev() {
-        let found = read(disk, dir, generation)?;
+        let found = replay_generation(disk, dir, generation)?;
         if found.image.complete {
             return Ok(Some(found));
         }
         // The first startup crashed while creating this file, before any append.
-        is_unused &= generation == FIRST_GENERATION && found.len <= EMPTY_LEN;
+        is_unused &= generation == FIRST_GENERATION && found.len <= EMPTY_JOURNAL_LEN;
     }
     match is_unused {
         true => Ok(None),
@@ -118,7 +122,7 @@ fn newest_complete(disk: &dyn Disk, dir: &Path, generations: &[u64]) -> Result<O
 }
 
 /// The generations that have a file, in order.
-fn generations(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, JournalError> {
+fn list_generations(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, JournalError> {
     let entries = disk.list(dir).map_err(|error| JournalError::io("list", dir, error))?;
     let number = |name: &str| {
         name.strip_suffix(SUFFIX)
@@ -133,7 +137,7 @@ fn generations(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, JournalError> {
 
 /// Syncs and replays a file, bypassing the page cache: after a failed sync, the cache may hold data that the disk
 /// lacks.
-fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<ReplayedFile, JournalError> {
+fn replay_generation(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<ReplayedFile, JournalError> {
     let path = file_path(dir, generation);
     let io = |operation| {
         let path = path.clone();
@@ -154,7 +158,7 @@ fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<ReplayedFile, Jo
             break;
         }
     }
-    let (image, end) = scan(&path, generation, &content)?;
+    let (image, end) = replay_frames(&path, generation, &content)?;
     let file = OpenFile {
         file,
         path,
@@ -173,20 +177,20 @@ fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<ReplayedFile, Jo
 
 /// Replays the valid frames, and returns the state and their end position. An invalid frame below the synced end of any
 /// valid frame is corruption.
-fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(JournalImage, usize), JournalError> {
+fn replay_frames(path: &Path, generation: u64, content: &[u8]) -> Result<(JournalImage, usize), JournalError> {
     let mut image = JournalImage::default();
     let mut end = 0;
     let mut synced_end = 0;
     match frame::read_header(content, generation) {
-        Header::Valid => end = FILE_HEADER_LEN,
-        Header::Version(found) => {
+        HeaderStatus::Valid => end = FILE_HEADER_LEN,
+        HeaderStatus::Version(found) => {
             return Err(JournalError::Version {
                 path: path.to_owned(),
                 found,
                 expected: frame::VERSION,
             });
         }
-        Header::Invalid => {}
+        HeaderStatus::Invalid => {}
     }
     while end > 0
         && let Some(write) = frame::read(content, end, generation)
@@ -222,10 +226,10 @@ fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(JournalImage, u
 }
 
 /// Creates the first generation.
-fn create_first(disk: &dyn Disk, dir: &Path) -> Result<ReplayedFile, JournalError> {
+fn create_first_generation(disk: &dyn Disk, dir: &Path) -> Result<ReplayedFile, JournalError> {
     let mut body = Vec::new();
     NodeRecord::Complete.encode(&mut body);
-    let file = create(disk, dir, FIRST_GENERATION, &[body])?;
+    let file = create_generation(disk, dir, FIRST_GENERATION, &[body])?;
     let mut image = JournalImage::default();
     image.apply_node(&NodeRecord::Complete);
     Ok(ReplayedFile {
@@ -236,7 +240,7 @@ fn create_first(disk: &dyn Disk, dir: &Path) -> Result<ReplayedFile, JournalErro
 }
 
 /// Creates a generation with the given frame bodies, and syncs the file and its directory.
-pub(super) fn create(
+pub(super) fn create_generation(
     disk: &dyn Disk,
     dir: &Path,
     generation: u64,
@@ -248,12 +252,12 @@ pub(super) fn create(
         move |error| JournalError::io(operation, &path, error)
     };
     let file: Arc<dyn DiskFile> = disk.create(&path).map_err(io("create"))?;
-    write_all_at(&*file, &[&frame::header(generation)], 0).map_err(io("write"))?;
+    write_all_at(&*file, &[&frame::encode_file_header(generation)], 0).map_err(io("write"))?;
     let mut len = FILE_HEADER_LEN as u64;
     for body in writes {
-        let head = frame::head(generation, len, 0, body);
+        let head = frame::encode_frame_header(generation, len, 0, body);
         write_all_at(&*file, &[&head, body], len).map_err(io("write"))?;
-        len += (HEAD_LEN + body.len()) as u64;
+        len += (FRAME_HEADER_LEN + body.len()) as u64;
     }
     file.sync_data().map_err(io("sync"))?;
     disk.sync_dir(dir)
@@ -284,7 +288,7 @@ fn truncate_tail(file: OpenFile, file_len: usize) -> Result<OpenFile, JournalErr
 }
 
 /// Removes all `generations` except `keep`.
-fn remove(disk: &dyn Disk, dir: &Path, generations: &[u64], keep: Option<u64>) -> Result<(), JournalError> {
+fn remove_generations(disk: &dyn Disk, dir: &Path, generations: &[u64], keep: Option<u64>) -> Result<(), JournalError> {
     let mut removed = false;
     for &generation in generations.iter().filter(|generation| Some(**generation) != keep) {
         let path = file_path(dir, generation);

@@ -7,9 +7,9 @@ use std::io;
 use std::path::PathBuf;
 
 use super::error::JournalError;
-use super::frame::{self, HEAD_LEN};
+use super::frame::{self, FRAME_HEADER_LEN};
 use super::record::NodeRecord;
-use super::recovery::{create, file_path};
+use super::recovery::{create_generation, file_path};
 use super::{Journal, OpenFile, State};
 use crate::disk::write_all_at;
 
@@ -18,11 +18,11 @@ const MIN_REWRITE_LEN: u64 = 1 << 20;
 /// The file is rewritten once it exceeds this multiple of its live state.
 const REWRITE_RATIO: u64 = 4;
 /// A rewrite is abandoned, to be retried later, if more than this many bytes are appended during it.
-const MAX_CATCH_UP: usize = 64 << 20;
+const MAX_BUFFERED_APPEND_BYTES: usize = 64 << 20;
 
 /// Appends buffered since the live state was encoded.
 #[derive(Debug, Default)]
-pub(super) struct CatchUp {
+pub(super) struct BufferedAppends {
     writes: Vec<Vec<u8>>,
     bytes: usize,
     overflowed: bool,
@@ -37,10 +37,10 @@ pub(super) struct Rewriting {
     live: Vec<Vec<u8>>,
 }
 
-impl CatchUp {
+impl BufferedAppends {
     pub(super) fn push(&mut self, body: Vec<u8>) {
         self.bytes += body.len();
-        self.overflowed |= self.bytes > MAX_CATCH_UP;
+        self.overflowed |= self.bytes > MAX_BUFFERED_APPEND_BYTES;
         if self.overflowed {
             self.writes = Vec::new();
         } else {
@@ -65,11 +65,11 @@ impl Journal {
         let Some(rewriting) = self.begin_rewriting()? else {
             return Ok(false);
         };
-        let new = self.build(&rewriting)?;
+        let new = self.write_new_generation(&rewriting)?;
         if !self.switch_to(new)? {
             return Ok(false);
         }
-        self.finish(&rewriting)?;
+        self.finish_rewrite(&rewriting)?;
         Ok(true)
     }
 
@@ -80,7 +80,7 @@ impl Journal {
         if state.catch_up.is_some() {
             return Ok(None);
         }
-        state.catch_up = Some(CatchUp::default());
+        state.catch_up = Some(BufferedAppends::default());
         let OpenFile { generation, path, .. } = &state.file;
         Ok(Some(Rewriting {
             generation: generation + 1,
@@ -90,12 +90,12 @@ impl Journal {
     }
 
     /// Creates the new file with the live state, and syncs it and its directory.
-    pub(super) fn build(&self, rewriting: &Rewriting) -> Result<OpenFile, JournalError> {
+    pub(super) fn write_new_generation(&self, rewriting: &Rewriting) -> Result<OpenFile, JournalError> {
         let Rewriting { generation, live, .. } = rewriting;
         // An earlier attempt may have left an incomplete file.
         let new = self
             .remove_generation(*generation)
-            .and_then(|()| create(&*self.disk, &self.dir, *generation, live));
+            .and_then(|()| create_generation(&*self.disk, &self.dir, *generation, live));
         if new.is_err() {
             let _ = self.remove_generation(*generation); // recovery ignores an incomplete file
             self.state.lock().catch_up = None;
@@ -108,8 +108,12 @@ impl Journal {
         let mut state = self.state.lock();
         let catch_up = state.catch_up.take().unwrap_or_default();
         // Roll back first, or after a crash a failed write in the old file could be replayed.
-        let result = match state.check_poison().map(drop).and_then(|()| state.roll_back()) {
-            Ok(_) if !catch_up.overflowed => complete(&mut new, &catch_up),
+        let result = match state
+            .check_poison()
+            .map(drop)
+            .and_then(|()| state.roll_back_failed_write())
+        {
+            Ok(_) if !catch_up.overflowed => complete_generation(&mut new, &catch_up),
             Ok(_) => Ok(false),
             Err(error) => Err(error),
         };
@@ -130,7 +134,7 @@ impl Journal {
     }
 
     /// Syncs the new file and removes the old one.
-    pub(super) fn finish(&self, rewriting: &Rewriting) -> Result<(), JournalError> {
+    pub(super) fn finish_rewrite(&self, rewriting: &Rewriting) -> Result<(), JournalError> {
         self.sync()?;
         let removed = self
             .disk
@@ -159,24 +163,24 @@ impl Journal {
 impl State {
     /// Switches to the new file, whose positions continue after all earlier ones.
     fn set_active_file(&mut self, mut new: OpenFile) {
-        new.base = self.written();
+        new.base = self.written_position();
         new.file.keep_open();
         let waiting = self.urgent_end > self.synced;
         self.file = new;
         if waiting {
-            self.urgent_end = self.written();
+            self.urgent_end = self.written_position();
         }
     }
 }
 
 /// Writes the buffered appends, followed by `Complete`, in a single write.
-fn complete(new: &mut OpenFile, catch_up: &CatchUp) -> Result<bool, JournalError> {
+fn complete_generation(new: &mut OpenFile, catch_up: &BufferedAppends) -> Result<bool, JournalError> {
     let mut last = Vec::new();
     NodeRecord::Complete.encode(&mut last);
-    let mut bytes = Vec::with_capacity(catch_up.bytes + HEAD_LEN * (catch_up.writes.len() + 1) + last.len());
+    let mut bytes = Vec::with_capacity(catch_up.bytes + FRAME_HEADER_LEN * (catch_up.writes.len() + 1) + last.len());
     for body in catch_up.writes.iter().chain([&last]) {
         let position = new.len + bytes.len() as u64;
-        bytes.extend_from_slice(&frame::head(new.generation, position, new.synced, body));
+        bytes.extend_from_slice(&frame::encode_frame_header(new.generation, position, new.synced, body));
         bytes.extend_from_slice(body);
     }
     write_all_at(&*new.file, &[&bytes], new.len).map_err(|error| JournalError::io("write", &new.path, error))?;

@@ -88,7 +88,9 @@ fn sync_of_old_generation_does_not_cover_new_one() {
         journal.append(&[(group(1), vote(term, 1))]).unwrap();
     }
     let target = journal.state.lock().begin_sync();
-    let new = journal.build(&journal.begin_rewriting().unwrap().unwrap()).unwrap();
+    let new = journal
+        .write_new_generation(&journal.begin_rewriting().unwrap().unwrap())
+        .unwrap();
     assert!(journal.switch_to(new).unwrap());
     let result = target.file.sync_data();
     let synced = journal.state.lock().end_sync(target, result).unwrap();

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::frame::{FILE_HEADER_LEN, HEAD_LEN};
+use super::frame::{FILE_HEADER_LEN, FRAME_HEADER_LEN};
 use super::*;
 use crate::disk::simulated::{CrashOptions, Fault, Keep, SimulatedDisk};
 use crate::disk::{read_file, write_all_at};
@@ -379,8 +379,8 @@ fn with_files(files: &[(u64, &[u8])]) -> SimulatedDisk {
 
 #[test]
 fn recreates_incomplete_journal_only_if_never_used() {
-    let mut whole = frame::header(1).to_vec();
-    whole.extend_from_slice(&frame::head(1, FILE_HEADER_LEN as u64, 0, &[18]));
+    let mut whole = frame::encode_file_header(1).to_vec();
+    whole.extend_from_slice(&frame::encode_frame_header(1, FILE_HEADER_LEN as u64, 0, &[18]));
     whole.push(18);
     for len in 0..=whole.len() {
         let (journal, _) = open(&with_files(&[(1, &whole[..len])])).unwrap();
@@ -403,7 +403,7 @@ fn recreates_incomplete_journal_only_if_never_used() {
 
 #[test]
 fn rejects_unknown_version_and_record_type() {
-    let mut header = frame::header(1);
+    let mut header = frame::encode_file_header(1);
     header[11] = 2;
     let crc = crc32c::crc32c(&header[..20]);
     header[20..].copy_from_slice(&crc.to_be_bytes());
@@ -411,9 +411,9 @@ fn rejects_unknown_version_and_record_type() {
         open(&with_files(&[(1, &header)])),
         Err(JournalError::Version { found: 2, .. })
     ));
-    let mut file = frame::header(1).to_vec();
+    let mut file = frame::encode_file_header(1).to_vec();
     let body = [99; 40];
-    file.extend_from_slice(&frame::head(1, FILE_HEADER_LEN as u64, 0, &body));
+    file.extend_from_slice(&frame::encode_frame_header(1, FILE_HEADER_LEN as u64, 0, &body));
     file.extend_from_slice(&body);
     assert!(matches!(
         open(&with_files(&[(1, &file)])),
@@ -544,8 +544,8 @@ proptest! {
     }
 
     #[test]
-    fn opening_arbitrary_file_does_not_panic(tail in prop::collection::vec(any::<u8>(), 0..HEAD_LEN * 4), headed: bool) {
-        let head = if headed { frame::header(1).to_vec() } else { Vec::new() };
+    fn opening_arbitrary_file_does_not_panic(tail in prop::collection::vec(any::<u8>(), 0..FRAME_HEADER_LEN * 4), headed: bool) {
+        let head = if headed { frame::encode_file_header(1).to_vec() } else { Vec::new() };
         let _ = open(&with_files(&[(1, &[&head[..], &tail[..]].concat())]));
     }
 }

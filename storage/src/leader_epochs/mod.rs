@@ -37,10 +37,10 @@ const VERSION: &str = "0";
 /// with the clock, by one per second: no group sustains elections at that rate.
 pub fn recovery_epoch(known: u64, wall_ms: i64) -> u64 {
     /// 2026-01-01, in seconds since 1970.
-    const ORIGIN: i64 = 1_767_225_600;
+    const CLOCK_ORIGIN_SECS: i64 = 1_767_225_600;
     /// About 31 years. A clock that is far ahead must not use up the epochs.
-    const MAX_SECONDS: i64 = 1_000_000_000;
-    let seconds = (wall_ms / 1_000 - ORIGIN).clamp(0, MAX_SECONDS);
+    const MAX_SECS_SINCE_ORIGIN: i64 = 1_000_000_000;
+    let seconds = (wall_ms / 1_000 - CLOCK_ORIGIN_SECS).clamp(0, MAX_SECS_SINCE_ORIGIN);
     (known + RECOVERY_GAP as u64).max(FIRST_RECOVERY_EPOCH as u64 + seconds as u64)
 }
 

@@ -118,7 +118,7 @@ impl Log {
         position: u64,
         now_ms: i64,
     ) {
-        segment.with_live(|index| index.add_batch(header, position, self.config.index_interval_bytes));
+        segment.with_live_index(|index| index.add_batch(header, position, self.config.index_interval_bytes));
         if self.active.first_timestamp.is_none() {
             self.active.first_timestamp = Some(header.max_timestamp);
         }
@@ -200,7 +200,7 @@ impl Log {
         let due = size + next.size() as u64 > self.config.segment_bytes
             || last_offset - self.active.segment.base_offset() > i64::from(i32::MAX)
             || self.index_is_full()
-            || self.age(next.max_timestamp, now_ms) > self.config.segment_ms;
+            || self.active_segment_age(next.max_timestamp, now_ms) > self.config.segment_ms;
         match due {
             true => self.roll(now_ms),
             false => Ok(()),
@@ -230,12 +230,12 @@ impl Log {
         let entries = self
             .active
             .segment
-            .with_live(|index| index.offsets.len().max(index.times.len()));
+            .with_live_index(|index| index.offsets.len().max(index.times.len()));
         entries.unwrap_or(0) as u64 >= self.config.segment_index_bytes / 12
     }
 
     /// Age of the active segment, as in Kafka: by record timestamps if present, otherwise by the wall clock.
-    fn age(&mut self, timestamp: i64, now_ms: i64) -> i64 {
+    fn active_segment_age(&mut self, timestamp: i64, now_ms: i64) -> i64 {
         // The clock may have been set back since.
         self.active.created_ms = self.active.created_ms.min(now_ms);
         match self.active.first_timestamp {
@@ -262,7 +262,7 @@ impl Log {
         // Write the indexes first, because a sealed segment reads them from the files.
         let write = |log: &mut Self| {
             log.repair_index()?;
-            old.with_live(LiveIndex::push_time_entry);
+            old.with_live_index(LiveIndex::push_time_entry);
             log.write_new_index_entries()
         };
         let indexes = write(self).map_err(|error| {

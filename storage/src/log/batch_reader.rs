@@ -90,23 +90,26 @@ impl BatchReader {
     /// end of the valid data.
     pub(crate) fn next(&mut self, reader: &LogReader) -> Result<NextBatch<'_>, LogError> {
         if self.position >= self.segment.size() {
-            return match self.cursor.check_end(&self.segment, self.end_offset) {
+            return match self.cursor.check_segment_end(&self.segment, self.end_offset) {
                 None => Ok(NextBatch::End),
-                Some(_) if self.restart_if_partial() => self.next(reader),
-                Some(reason) => Ok(self.corrupt(reader, None, reason)),
+                Some(_) if self.restart_partial_scan() => self.next(reader),
+                Some(reason) => Ok(self.corrupt_batch(reader, None, reason)),
             };
         }
         let position = self.position;
-        let (header, from) = match self.load(reader)? {
+        let (header, from) = match self.load_batch(reader)? {
             Ok(loaded) => loaded,
-            Err(_) if self.restart_if_partial() => return self.next(reader),
+            Err(_) if self.restart_partial_scan() => return self.next(reader),
             Err(reason) => return self.confirm_corruption(reader, reason),
         };
         let bytes = &self.chunk[from..from + header.size()];
         let checked = verify_crc(bytes, &header).map_err(|error| error.to_string());
-        let checked = checked.and_then(|()| self.cursor.next(&self.segment, reader, &header, bytes, self.end_offset));
+        let checked = checked.and_then(|()| {
+            self.cursor
+                .check_and_advance(&self.segment, reader, &header, bytes, self.end_offset)
+        });
         if let Err(reason) = checked {
-            return match self.restart_if_partial() {
+            return match self.restart_partial_scan() {
                 true => self.next(reader),
                 false => self.confirm_corruption(reader, reason),
             };
@@ -119,7 +122,7 @@ impl BatchReader {
     }
 
     /// Restarts a scan that began mid-segment from the beginning, and returns whether it did.
-    fn restart_if_partial(&mut self) -> bool {
+    fn restart_partial_scan(&mut self) -> bool {
         let is_partial = self.cursor.is_partial;
         if is_partial {
             *self = BatchReader::from_start(self.segment.clone(), self.end_offset, self.chunk.len());
@@ -128,7 +131,7 @@ impl BatchReader {
     }
 
     /// Loads the current batch into `chunk`, and returns its header and its index there.
-    fn load(&mut self, reader: &LogReader) -> Result<Result<(BatchHeader, usize), String>, LogError> {
+    fn load_batch(&mut self, reader: &LogReader) -> Result<Result<(BatchHeader, usize), String>, LogError> {
         let left = self.segment.size() - self.position;
         let mut wanted = HEADER_LEN;
         loop {
@@ -169,7 +172,7 @@ impl BatchReader {
         let is_valid = match reread {
             Ok(header) => self
                 .cursor
-                .check(&self.segment, reader, &header, self.end_offset)
+                .check_header(&self.segment, reader, &header, self.end_offset)
                 .is_ok(),
             Err(BatchFault::Torn(_) | BatchFault::Misplaced(_)) => false,
         };
@@ -177,13 +180,13 @@ impl BatchReader {
             let error = std::io::Error::other(format!("repeated reads return different data: {reason}"));
             return Err(LogError::io("read", path(), error));
         }
-        Ok(self.corrupt(reader, reread.ok(), reason))
+        Ok(self.corrupt_batch(reader, reread.ok(), reason))
     }
 
-    fn corrupt(&self, reader: &LogReader, bad_header: Option<BatchHeader>, reason: String) -> NextBatch<'static> {
+    fn corrupt_batch(&self, reader: &LogReader, bad_header: Option<BatchHeader>, reason: String) -> NextBatch<'static> {
         let path = reader.files().path(self.segment.base_offset(), LOG);
         let end = self.segment.position_at(self.cursor.offset, self.position);
-        let end = bad_header.map_or(end, |header| self.cursor.valid_end(&header, end));
+        let end = bad_header.map_or(end, |header| self.cursor.end_of_valid_batches(&header, end));
         let damage = Corruption::new(&path, end.position, end.offset, reason);
         NextBatch::Corrupt(damage, end)
     }
@@ -227,7 +230,7 @@ impl BatchCursor {
     }
 
     /// Checks that `header` has valid offsets and the right epoch for the next batch.
-    pub(super) fn check(
+    pub(super) fn check_header(
         &self,
         segment: &Segment,
         reader: &LogReader,
@@ -258,7 +261,7 @@ impl BatchCursor {
     }
 
     /// Checks a batch and advances past it.
-    pub(super) fn next(
+    pub(super) fn check_and_advance(
         &mut self,
         segment: &Segment,
         reader: &LogReader,
@@ -266,7 +269,7 @@ impl BatchCursor {
         bytes: &[u8],
         end_offset: i64,
     ) -> Result<(), String> {
-        self.check(segment, reader, header, end_offset)?;
+        self.check_header(segment, reader, header, end_offset)?;
         self.advance(header, bytes);
         Ok(())
     }
@@ -288,7 +291,7 @@ impl BatchCursor {
 
     /// The end of the valid batches if `header`, at `at`, failed the check. If it overlaps a previous batch that
     /// followed a gap, that batch is excluded too, since its offset may be the corrupt one.
-    pub(super) fn valid_end(&self, header: &BatchHeader, at: LogPosition) -> LogPosition {
+    pub(super) fn end_of_valid_batches(&self, header: &BatchHeader, at: LogPosition) -> LogPosition {
         let previous = self.after_gap.filter(|_| header.base_offset < self.offset);
         previous.map_or(at, |(offset, size)| LogPosition {
             offset,
@@ -298,7 +301,7 @@ impl BatchCursor {
     }
 
     /// Checks that the segment may end here, and returns the reason if not.
-    pub(super) fn check_end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
+    pub(super) fn check_segment_end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
         match segment.cleaned() {
             Some(cleaned) if !self.is_partial && !cleaned.accepts_stamps(self.stamps) => {
                 Some("its offsets or epochs differ from those that the cleaner wrote".to_string())
@@ -312,7 +315,7 @@ impl BatchCursor {
     }
 
     /// CRC32C of the offset, length and epoch of all batches so far.
-    pub(super) fn stamps(&self) -> u32 {
+    pub(super) fn prefix_checksum(&self) -> u32 {
         self.stamps
     }
 }

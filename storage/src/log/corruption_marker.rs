@@ -27,7 +27,7 @@ impl LogFiles {
     /// Returns the recorded corruption and the end of the valid batches, or `None` if the marker is missing or
     /// malformed.
     pub(super) fn read_corruption_marker(&self) -> Result<Option<(Corruption, LogPosition)>, LogError> {
-        let content = self.read_derived(&self.dir.join(DAMAGE))?;
+        let content = self.read_rebuildable_file(&self.dir.join(DAMAGE))?;
         Ok(content.and_then(|content| self.parse_marker(content)))
     }
 

@@ -30,7 +30,7 @@ impl Log {
             start <= self.reader.high_watermark().offset.max(self.reader.start_offset()),
             "the log start offset passed the high watermark"
         );
-        self.set_start(start);
+        self.store_start_offset(start);
         self.epochs_changed = true;
         start
     }
@@ -38,11 +38,11 @@ impl Log {
     /// Restores the journaled log start offset during recovery. It must not exceed the log end.
     pub(super) fn restore_start(&mut self, offset: i64) {
         self.journaled_start = offset;
-        self.set_start(offset.max(self.reader.start_offset()));
+        self.store_start_offset(offset.max(self.reader.start_offset()));
     }
 
     /// How many segments lie wholly below the log start offset; never the active one.
-    pub(super) fn count_below_start(&self) -> usize {
+    pub(super) fn count_segments_below_start(&self) -> usize {
         let segments = self.reader.segments.load();
         let start = self.reader.start_offset();
         let is_below = |pair: &&[std::sync::Arc<super::Segment>]| pair[1].base_offset() <= start;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::error::LogError;
-use super::segment::create_or_empty;
+use super::segment::create_or_truncate;
 use crate::disk::{Disk, DiskFile, is_lost, read_file, remove_if_there, write_all_at};
 
 /// Suffix of a segment's batches.
@@ -44,9 +44,9 @@ pub const GROUP_CHECKPOINT: &str = "group-checkpoint";
 /// Marker file for corruption found at run time.
 pub const DAMAGE: &str = "damage";
 /// File with the offset up to which segments adopted from Kafka have been verified.
-pub(super) const VERIFIED: &str = "verified-offset";
+pub(super) const VERIFIED_OFFSET_FILE: &str = "verified-offset";
 /// File with the plan of a repair in progress.
-pub(super) const REPAIR: &str = "repair";
+pub(super) const REPAIR_FILE: &str = "repair";
 
 /// One partition's directory.
 #[derive(Debug, Clone)]
@@ -90,7 +90,7 @@ impl LogFiles {
 
     /// Renames a segment file for delayed deletion, so that current readers can finish. The name is numbered if an
     /// earlier file with the same base offset still awaits removal. Returns `None` if the file does not exist.
-    pub(super) fn rename_deleted(&self, base_offset: i64, suffix: &str) -> Result<Option<PathBuf>, LogError> {
+    pub(super) fn rename_for_deletion(&self, base_offset: i64, suffix: &str) -> Result<Option<PathBuf>, LogError> {
         let path = self.path(base_offset, suffix);
         let mut pending_deletes = self.pending_deletes.lock();
         let names = (0..).map(|number| match number {
@@ -147,14 +147,14 @@ impl LogFiles {
     /// Writes `content`, unsynced, to a temporary file next to `path`, and returns its path and handle.
     pub(super) fn write_temporary(&self, path: &Path, content: &[u8]) -> io::Result<(PathBuf, Arc<dyn DiskFile>)> {
         let temporary = temporary_name(path);
-        let file = create_or_empty(&*self.disk, &temporary)?;
+        let file = create_or_truncate(&*self.disk, &temporary)?;
         write_all_at(&*file, &[content], 0)?;
         Ok((temporary, file))
     }
 
     /// Reads a small file that can be rebuilt. Returns `None` if it is missing or the device has lost it. Other errors
     /// may be transient and are returned.
-    pub(super) fn read_derived(&self, path: &Path) -> Result<Option<Vec<u8>>, LogError> {
+    pub(super) fn read_rebuildable_file(&self, path: &Path) -> Result<Option<Vec<u8>>, LogError> {
         let read = || read_file(&*self.disk, path);
         match read().or_else(|error| if is_lost(&error) { read() } else { Err(error) }) {
             Ok(content) => Ok(Some(content)),
@@ -183,7 +183,14 @@ pub(super) fn temporary_name(path: &Path) -> PathBuf {
 pub fn is_own_name(name: &str) -> bool {
     let name = name.strip_suffix(TMP_SUFFIX).unwrap_or(name);
     parse_name(name).is_some()
-        || [LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, DAMAGE, REPAIR, VERIFIED].contains(&name)
+        || [
+            LEADER_EPOCH_CHECKPOINT,
+            PARTITION_METADATA,
+            DAMAGE,
+            REPAIR_FILE,
+            VERIFIED_OFFSET_FILE,
+        ]
+        .contains(&name)
 }
 
 /// Like [`is_own_name`], but includes the group coordinator's checkpoint.

@@ -11,7 +11,7 @@ use super::error::LogError;
 use super::files::{INDEX, LEADER_EPOCH_CHECKPOINT, SNAPSHOT, TIME_INDEX, parse_name};
 use super::flush_state::FlushState;
 use super::reader::LogPosition;
-use super::segment::create_or_empty;
+use super::segment::create_or_truncate;
 use super::{Log, LogFiles};
 use crate::disk::{DiskFile, write_all_at};
 use crate::planted::{Bug, is_planted};
@@ -83,7 +83,7 @@ impl LogFlush {
     /// there are none or the log was truncated meanwhile. A failure only slows the next startup.
     pub fn begin_checkpoint(&self) -> Option<CheckpointFiles<'_>> {
         let dir_guard = self.files.hold()?;
-        let truncations = self.shared.truncations();
+        let truncations = self.shared.lock_truncation_count();
         if *truncations != self.truncations || self.checkpoint_files.is_empty() {
             return None;
         }
@@ -213,7 +213,7 @@ impl Log {
     /// Whether the log has not been truncated since `flush` was taken. Otherwise `flush.end` may include newer,
     /// unsynced batches.
     pub fn is_current(&self, flush: &LogFlush) -> bool {
-        *self.shared.truncations() == flush.truncations
+        *self.shared.lock_truncation_count() == flush.truncations
     }
 
     /// Takes all unsynced changes, if any. Also checkpoints the indexes and producer state if one is due or
@@ -237,7 +237,7 @@ impl Log {
             end: self.reader.end(),
             checkpoint_files,
             obsolete,
-            truncations: *self.shared.truncations(),
+            truncations: *self.shared.lock_truncation_count(),
             shared: self.shared.clone(),
         })
     }
@@ -322,7 +322,7 @@ impl Log {
             return Ok(());
         }
         let base = self.active.segment.base_offset();
-        let Some((offsets, times)) = self.active.segment.with_live(|index| index.encode()) else {
+        let Some((offsets, times)) = self.active.segment.with_live_index(|index| index.encode()) else {
             return Ok(());
         };
         for (suffix, content) in [(INDEX, &offsets), (TIME_INDEX, &times)] {
@@ -357,7 +357,7 @@ impl Log {
     pub(super) fn write_new_index_entries(&mut self) -> io::Result<Vec<Arc<dyn DiskFile>>> {
         let base = self.active.segment.base_offset();
         let (have_offsets, have_times) = self.active.indexed;
-        let Some((offsets, times)) = self.active.segment.with_live(|index| index.encode()) else {
+        let Some((offsets, times)) = self.active.segment.with_live_index(|index| index.encode()) else {
             return Ok(Vec::new());
         };
         let mut written = Vec::new();
@@ -367,7 +367,7 @@ impl Log {
         ] {
             let path = self.files.path(base, suffix);
             let file = match have {
-                0 => create_or_empty(&*self.files.disk, &path)?,
+                0 => create_or_truncate(&*self.files.disk, &path)?,
                 _ => self.files.disk.open(&path)?,
             };
             if file.len()? > have as u64 {

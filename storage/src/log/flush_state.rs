@@ -23,7 +23,7 @@ pub(super) struct FlushState {
 
 impl FlushState {
     /// Locks the truncation count, which blocks truncations and snapshot writes.
-    pub(super) fn truncations(&self) -> MutexGuard<'_, u64> {
+    pub(super) fn lock_truncation_count(&self) -> MutexGuard<'_, u64> {
         self.truncations.lock()
     }
 
@@ -50,7 +50,7 @@ impl FlushState {
     }
 
     /// Offset of the newest durable producer snapshot, or 0.
-    pub(super) fn durable_snapshot(&self) -> i64 {
+    pub(super) fn durable_snapshot_offset(&self) -> i64 {
         self.durable_snapshot.load(Ordering::Acquire)
     }
 

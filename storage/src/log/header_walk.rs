@@ -8,9 +8,9 @@ use crate::disk::{DiskFile, read_exact_at, read_into_cache};
 use crate::record_batch::{BatchHeader, HEADER_LEN};
 
 /// Default read size: one page, which holds several headers if batches are small.
-const CHUNK: usize = 4096;
+const READ_CHUNK_BYTES: usize = 4096;
 /// Read size when all headers of a range are needed.
-const LARGE_CHUNK: usize = 64 << 10;
+const FULL_SCAN_CHUNK_BYTES: usize = 64 << 10;
 /// Bytes of an uncached range that are loaded at once.
 const READ_AHEAD_BYTES: u64 = 1 << 20;
 
@@ -63,24 +63,24 @@ impl HeaderWalk {
             chunk_start: 0,
             is_sparse: false,
             cold_from: None,
-            chunk_len: CHUNK,
+            chunk_len: READ_CHUNK_BYTES,
         }
     }
 
     /// A walk for a caller that reads all headers of a range.
     pub(super) fn full_scan(file: Arc<dyn DiskFile>, bytes: Range<u64>) -> Self {
-        let is_long = bytes.end > bytes.start + LARGE_CHUNK as u64;
+        let is_long = bytes.end > bytes.start + FULL_SCAN_CHUNK_BYTES as u64;
         let is_cold = is_long && !file.is_resident(bytes.start.midpoint(bytes.end), 1).unwrap_or(false);
         HeaderWalk {
             is_sparse: true,
             cold_from: is_cold.then_some(bytes.start),
-            chunk_len: LARGE_CHUNK,
+            chunk_len: FULL_SCAN_CHUNK_BYTES,
             ..HeaderWalk::new(file, bytes.start, bytes.end)
         }
     }
 
     /// Changes the end of the walk.
-    pub(super) fn until(self, end: u64) -> Self {
+    pub(super) fn with_end(self, end: u64) -> Self {
         HeaderWalk { end, ..self }.with_data_end(end)
     }
 
@@ -90,8 +90,8 @@ impl HeaderWalk {
     }
 
     /// Sizes the first read for batches like this one, which precedes the range.
-    pub(super) fn after(self, header: &BatchHeader) -> Self {
-        let is_sparse = header.size() >= CHUNK;
+    pub(super) fn with_batch_size_hint(self, header: &BatchHeader) -> Self {
+        let is_sparse = header.size() >= READ_CHUNK_BYTES;
         HeaderWalk { is_sparse, ..self }
     }
 
@@ -147,7 +147,7 @@ impl HeaderWalk {
             return Ok(Step::End);
         }
         self.position += header.size() as u64;
-        self.is_sparse = header.size() >= CHUNK;
+        self.is_sparse = header.size() >= READ_CHUNK_BYTES;
         Ok(Step::Batch { position, header })
     }
 

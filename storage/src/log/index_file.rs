@@ -13,9 +13,9 @@ use crate::offset_index::{self, OffsetEntry, OffsetIndexView};
 use crate::time_index::{self, TimeEntry, TimeIndexView};
 
 /// About one page, and a multiple of both index entry sizes.
-const BLOCK: usize = 4080;
+const BLOCK_BYTES: usize = 4080;
 /// Indexes up to this size are held in memory.
-const MAX_IN_MEMORY: usize = 4 * BLOCK;
+const MAX_IN_MEMORY: usize = 4 * BLOCK_BYTES;
 
 /// The content of one index file.
 #[derive(Debug)]
@@ -41,12 +41,12 @@ impl IndexFile {
         IndexFile::Blocks {
             file,
             len: content.len(),
-            first_entries: content.chunks(BLOCK).flat_map(first).collect(),
+            first_entries: content.chunks(BLOCK_BYTES).flat_map(first).collect(),
         }
     }
 
     /// The in-memory entries, where a lookup starts: all of them, or the first of each block.
-    fn top_level(&self) -> &[u8] {
+    fn top_level_entries(&self) -> &[u8] {
         match self {
             IndexFile::InMemory(content) => content,
             IndexFile::Blocks { first_entries, .. } => first_entries,
@@ -54,12 +54,12 @@ impl IndexFile {
     }
 
     /// Reads block number `slot`. Returns `None` if the whole index is in memory.
-    fn block(&self, slot: usize) -> io::Result<Option<Vec<u8>>> {
+    fn read_block(&self, slot: usize) -> io::Result<Option<Vec<u8>>> {
         let IndexFile::Blocks { file, len, .. } = self else {
             return Ok(None);
         };
-        let from = slot * BLOCK;
-        let mut block = vec![0; BLOCK.min(len - from)];
+        let from = slot * BLOCK_BYTES;
+        let mut block = vec![0; BLOCK_BYTES.min(len - from)];
         read_exact_at(&**file, &mut block, from as u64)?;
         Ok(Some(block))
     }
@@ -67,7 +67,9 @@ impl IndexFile {
     fn is_resident(&self, slot: usize) -> bool {
         match self {
             IndexFile::InMemory(_) => true,
-            IndexFile::Blocks { file, .. } => file.is_resident((slot * BLOCK) as u64, BLOCK).unwrap_or(false),
+            IndexFile::Blocks { file, .. } => file
+                .is_resident((slot * BLOCK_BYTES) as u64, BLOCK_BYTES)
+                .unwrap_or(false),
         }
     }
 }
@@ -80,9 +82,9 @@ impl SealedIndex {
         base_offset: i64,
         select: impl Fn(OffsetIndexView<'_>) -> Option<OffsetEntry>,
     ) -> io::Result<Option<OffsetEntry>> {
-        let top = offset_view(base_offset, self.offsets.top_level());
+        let top = offset_view(base_offset, self.offsets.top_level_entries());
         let Some(entry) = select(top) else { return Ok(None) };
-        let block = self.offsets.block(top.slot_of(entry))?;
+        let block = self.offsets.read_block(top.slot_of(entry))?;
         Ok(block.map_or(Some(entry), |block| select(offset_view(base_offset, &block))))
     }
 
@@ -92,15 +94,15 @@ impl SealedIndex {
         base_offset: i64,
         select: impl Fn(TimeIndexView<'_>) -> Option<TimeEntry>,
     ) -> io::Result<Option<TimeEntry>> {
-        let top = time_view(base_offset, self.times.top_level());
+        let top = time_view(base_offset, self.times.top_level_entries());
         let Some(entry) = select(top) else { return Ok(None) };
-        let block = self.times.block(top.slot_of(entry))?;
+        let block = self.times.read_block(top.slot_of(entry))?;
         Ok(block.map_or(Some(entry), |block| select(time_view(base_offset, &block))))
     }
 
     /// The position from which to scan for `offset`, or `None` if the lookup would block on the disk.
     pub(super) fn position_in_memory(&self, base_offset: i64, offset: i64) -> Option<u64> {
-        let top = offset_view(base_offset, self.offsets.top_level());
+        let top = offset_view(base_offset, self.offsets.top_level_entries());
         let Some(entry) = top.entry_at_or_before(offset) else {
             return Some(0);
         };

@@ -61,7 +61,7 @@ impl LogReader {
     /// Wraps a segment file for code that sends its bytes, so that read errors are recorded for this log.
     pub fn watched(self: &Arc<Self>, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let reader = self.clone();
-        Arc::new(WatchedFile { file, reader })
+        Arc::new(ErrorTrackingFile { file, reader })
     }
 
     /// Whether the most recent write failed.
@@ -190,12 +190,12 @@ impl Log {
 
 /// See [`LogReader::watched`].
 #[derive(Debug)]
-struct WatchedFile {
+struct ErrorTrackingFile {
     file: Arc<dyn DiskFile>,
     reader: Arc<LogReader>,
 }
 
-impl DiskFile for WatchedFile {
+impl DiskFile for ErrorTrackingFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }

@@ -12,7 +12,7 @@ use crate::planted::{Bug, is_planted};
 
 /// Maximum number of ended transactions tracked individually. Recovery of a whole log can exceed it before the commit
 /// point is known; the oldest are then merged, and wait for a later marker.
-const MAX_ENDED: usize = 1 << 16;
+const MAX_ENDED_TXNS: usize = 1 << 16;
 
 /// A transaction's first offset, with its segment and byte position if that batch was seen since the log was opened.
 type TxnStart = (i64, Option<(i64, u64)>);
@@ -28,12 +28,12 @@ pub(super) struct UnstableTxns {
 
 impl UnstableTxns {
     /// Records that a transaction starts at `at`.
-    pub(super) fn begin(&mut self, at: LogPosition) {
+    pub(super) fn begin_txn(&mut self, at: LogPosition) {
         self.open.insert(at.offset, Some((at.segment_base, at.position)));
     }
 
     /// Records the marker offset of the transaction that started at `first`.
-    pub(super) fn end(&mut self, first: i64, marker: i64) {
+    pub(super) fn end_txn(&mut self, first: i64, marker: i64) {
         let location = self.open.remove(&first).flatten();
         if is_planted(Bug::StableBeforeMarkerCommitted) {
             return;
@@ -42,7 +42,7 @@ impl UnstableTxns {
             self.ended.pop_back();
         }
         self.ended.push_back((marker, (first, location)));
-        if self.ended.len() > MAX_ENDED
+        if self.ended.len() > MAX_ENDED_TXNS
             && let Some((_, oldest)) = self.ended.pop_front()
         {
             self.ended[0].1 = oldest;
@@ -63,7 +63,7 @@ impl UnstableTxns {
     }
 
     /// The (marker offset, first offset) of each ended transaction.
-    pub(super) fn ended(&self) -> Vec<(i64, i64)> {
+    pub(super) fn ended_txn_offsets(&self) -> Vec<(i64, i64)> {
         self.ended
             .iter()
             .map(|(marker, (first, _))| (*marker, *first))
@@ -88,7 +88,7 @@ impl UnstableTxns {
 
 impl Log {
     /// Publishes to readers whether any transaction is open.
-    pub(super) fn publish_open(&self) {
+    pub(super) fn publish_has_open_txn(&self) {
         let is_open = !self.unstable.open.is_empty();
         self.reader.is_in_transaction.store(is_open, Ordering::Release);
     }

@@ -15,18 +15,18 @@ use crate::offset_index::{OffsetEntry, OffsetIndexView};
 use crate::time_index::{TimeEntry, TimeIndexView};
 
 /// One lookup in the existing index and one after a rebuild. After that, the segment is scanned from its start.
-const ATTEMPTS: usize = 2;
+const INDEX_LOOKUP_ATTEMPTS: usize = 2;
 
 impl Segment {
     /// A walk to byte `end` that begins at or before the batch that holds `offset`.
     pub(super) fn walk_to(&self, files: &LogFiles, offset: i64, end: u64) -> Result<HeaderWalk, LogError> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..INDEX_LOOKUP_ATTEMPTS {
             let rebuilds = self.rebuilds.load(Ordering::Acquire);
             let Some(entry) = self.offset_entry(files, |offsets| offsets.entry_at_or_before(offset))? else {
                 break;
             };
             if let Some(walk) = self.walk_from(files, entry)? {
-                return Ok(walk.until(end));
+                return Ok(walk.with_end(end));
             }
             self.rebuild_invalid_index(files, rebuilds)?;
         }
@@ -36,7 +36,7 @@ impl Segment {
     /// The last indexed batch boundary at or before `position`; 0 without one.
     pub(super) fn boundary_at_or_before(&self, files: &LogFiles, position: u64) -> Result<u64, LogError> {
         let position = position.min(u64::from(u32::MAX)) as u32;
-        for _ in 0..ATTEMPTS {
+        for _ in 0..INDEX_LOOKUP_ATTEMPTS {
             let rebuilds = self.rebuilds.load(Ordering::Acquire);
             let Some(entry) = self.offset_entry(files, |offsets| offsets.boundary(position))? else {
                 break;
@@ -51,7 +51,7 @@ impl Segment {
 
     /// An offset at or before the first record whose timestamp is at least `timestamp`.
     pub(super) fn offset_before_time(&self, files: &LogFiles, timestamp: i64) -> Result<i64, LogError> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..INDEX_LOOKUP_ATTEMPTS {
             let rebuilds = self.rebuilds.load(Ordering::Acquire);
             let Some(entry) = self.time_entry(files, |times| times.entry_at_or_before(timestamp))? else {
                 break;
@@ -137,7 +137,7 @@ impl Segment {
         if let Ok(found) = lookup(&*self.sealed_index(files)?) {
             return Ok(found);
         }
-        self.reopen_sealed();
+        self.unload_sealed_index();
         self.lookup(files, &*self.sealed_index(files)?, lookup)
     }
 

@@ -103,7 +103,7 @@ pub struct Log {
     producers: ProducerStates,
     unstable: UnstableTxns,
     active: ActiveSegment,
-    dirty: Dirty,
+    dirty: UnsyncedChanges,
     /// A failed write may have left bytes after the log end that still have to be truncated.
     failed_write: Option<FailedWrite>,
     /// The last batch whose write failed, until another append succeeds.
@@ -164,7 +164,7 @@ enum FailedWrite {
 
 /// Changes that the next flush must sync.
 #[derive(Debug, Default)]
-struct Dirty {
+struct UnsyncedChanges {
     files: Vec<Arc<dyn DiskFile>>,
     /// The active segment's file is among `files`.
     active: bool,
@@ -200,11 +200,11 @@ impl Log {
             now_ms,
         );
         log.create_index_files(base_offset);
-        log.dirty = Dirty {
+        log.dirty = UnsyncedChanges {
             files: vec![file],
             active: true,
             directory: true,
-            ..Dirty::default()
+            ..UnsyncedChanges::default()
         };
         Ok(log)
     }
@@ -243,7 +243,7 @@ impl Log {
             config,
             reader,
             active: ActiveSegment::new(segment, now_ms, false),
-            dirty: Dirty::default(),
+            dirty: UnsyncedChanges::default(),
             failed_write: None,
             failed_append: None,
             since_checkpoint: (0, 0),
@@ -370,7 +370,7 @@ impl Log {
         self.reader.segments.store(Arc::new(segments));
     }
 
-    fn set_start(&mut self, start: i64) {
+    fn store_start_offset(&mut self, start: i64) {
         self.reader.start.store(start, Ordering::Release);
         self.publish_watermarks(self.reader.high_watermark());
         self.reader.epochs.write().truncate_from_start(start);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::files::{LogFiles, temporary_name};
-use super::segment::create_or_empty;
+use super::segment::create_or_truncate;
 use crate::disk::{DiskFile, write_all_at};
 
 /// A file being written under a temporary name. If it is neither renamed nor discarded, the next startup removes it.
@@ -24,7 +24,7 @@ impl NewFile {
         Ok(NewFile {
             files: files.clone(),
             path: path.to_owned(),
-            file: create_or_empty(&*files.disk, &temporary_name(path))?,
+            file: create_or_truncate(&*files.disk, &temporary_name(path))?,
             len: 0,
         })
     }

@@ -136,7 +136,7 @@ impl Log {
     /// Decodes a snapshot without charging the producer budget. The inner error means that it is invalid; the outer one
     /// is a possibly transient I/O error.
     pub(super) fn read_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
-        let Some(bytes) = self.files.read_derived(&self.files.path(offset, SNAPSHOT))? else {
+        let Some(bytes) = self.files.read_rebuildable_file(&self.files.path(offset, SNAPSHOT))? else {
             return Ok(Err("it is missing or unreadable".to_string()));
         };
         Ok(ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
@@ -146,11 +146,11 @@ impl Log {
     /// flush.
     pub(super) fn take_snapshot(&mut self) -> Vec<u8> {
         let mut appendix = Appendix {
-            ended: self.unstable.ended(),
+            ended: self.unstable.ended_txn_offsets(),
             aborted: Vec::new(),
         };
         if self.reader.has_aborts() {
-            self.save_aborts();
+            self.save_txn_indexes();
             let segments = self.reader.segments.load();
             let summaries = segments.iter().filter_map(|s| s.aborts.summary(s.base_offset()));
             appendix.aborted.extend(summaries);
@@ -159,10 +159,10 @@ impl Log {
     }
 
     /// Rewrites stale `.txnindex` files. The next flush syncs them for Kafka's tools; the log itself can rebuild them.
-    pub(super) fn save_aborts(&mut self) {
+    pub(super) fn save_txn_indexes(&mut self) {
         let files = self.files.clone();
         let Some(_guard) = files.hold() else { return };
-        for segment in self.reader.segments().iter().filter(|s| s.aborts.is_stale()) {
+        for segment in self.reader.segments().iter().filter(|s| s.aborts.is_file_stale()) {
             match segment.aborts.save(&files, segment.base_offset()) {
                 Ok(file) => self.dirty.files.extend(file),
                 Err(error) => {
@@ -183,10 +183,10 @@ impl Log {
         self.producers = producers;
         self.unstable = UnstableTxns::default();
         for &(marker, first) in &appendix.ended {
-            self.unstable.end(first, marker);
+            self.unstable.end_txn(first, marker);
         }
         self.unstable.reset(from, self.producers.open_transactions());
-        self.publish_open();
+        self.publish_has_open_txn();
         let segments = self.reader.segments();
         for (index, segment) in segments.iter().enumerate() {
             let base = segment.base_offset();
@@ -231,18 +231,19 @@ impl Log {
     ) {
         match self.producers.record_with(header, marker, now_ms) {
             Some(first) if header.attributes.is_control() => {
-                self.unstable.end(first, header.last_offset());
+                self.unstable.end_txn(first, header.last_offset());
                 if let Some(aborted) = Aborted::from_marker(header, marker, first, self.unstable.first_open()) {
                     self.reader.has_aborts.store(true, Ordering::Release);
                     segment.aborts.push(aborted);
                 }
             }
             None if header.attributes.is_transactional() && !header.attributes.is_control() => {
-                self.unstable.begin(segment.position_at(header.base_offset, position));
+                self.unstable
+                    .begin_txn(segment.position_at(header.base_offset, position));
             }
             _ => return,
         }
-        self.publish_open();
+        self.publish_has_open_txn();
     }
 
     /// Rebuilds producer state as of `end` after a truncation. Keeps each producer's last activity time, which is more
@@ -264,13 +265,13 @@ impl Log {
         if !is_planted(Bug::CutMarkerStillEnds) {
             self.unstable.reset(end, self.producers.open_transactions());
         }
-        self.publish_open();
+        self.publish_has_open_txn();
         Ok(())
     }
 
     /// Restores the transaction state of a log that is corrupt at `end`. If that fails, the whole log is treated as
     /// unstable.
-    pub(super) fn restore_below_corruption(&mut self, end: i64, now_ms: i64) {
+    pub(super) fn restore_txns_below_corruption(&mut self, end: i64, now_ms: i64) {
         let segments = self.reader.segments();
         if let Err(error) = self.replay_below(end, now_ms) {
             tracing::warn!(target: LOG_TARGET, %error, "cannot determine which records before the corruption are committed");

@@ -17,18 +17,18 @@ use super::reader::{Fetched, LogPosition, LogReader, Slice};
 use super::segment::Segment;
 use crate::record_batch::{BatchHeader, prefix, verify_crc};
 
-/// Two [`StampMark`]s are at least this many batches and bytes apart.
-const MARK_BATCHES: usize = if cfg!(test) { 2 } else { 16 };
-const MARK_BYTES: u64 = if cfg!(test) { 1 } else { 16 << 10 };
+/// Two [`ChecksumCheckpoint`]s are at least this many batches and bytes apart.
+const MIN_BATCHES_PER_CHECKPOINT: usize = if cfg!(test) { 2 } else { 16 };
+const MIN_BYTES_PER_CHECKPOINT: u64 = if cfg!(test) { 1 } else { 16 << 10 };
 
 /// A batch boundary in a compacted segment, and the checksum of the stamps before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct StampMark {
+pub(super) struct ChecksumCheckpoint {
     position: u64,
     checksum: u32,
 }
 
-impl StampMark {
+impl ChecksumCheckpoint {
     fn advance(&mut self, header: &BatchHeader) {
         let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
         self.checksum = crc32c::crc32c_append(self.checksum, &stamp);
@@ -38,7 +38,7 @@ impl StampMark {
 
 /// How much of the fetched batches is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Checks {
+pub(super) enum VerifyLevel {
     Nothing,
     /// Only that the first batch is the requested one. The caller verifies the rest.
     Start,
@@ -50,7 +50,7 @@ impl LogReader {
     /// As [`Self::fetch`], but verifies what the receiver cannot: the offsets and epochs, and that no batch was skipped.
     #[doc(hidden)]
     pub fn fetch_checked(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
-        self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, Checks::Stamps)
+        self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, VerifyLevel::Stamps)
     }
 
     /// As [`Self::fetch`], with a verified copy of the batches. `with_aborted` requires a stable `limit`.
@@ -63,7 +63,7 @@ impl LogReader {
         with_aborted: bool,
     ) -> Result<Option<(Fetched, Bytes)>, LogError> {
         let segments = self.segments();
-        let Some(mut fetched) = self.fetch_in_range(&segments, from, limit, max_bytes, Checks::Start)? else {
+        let Some(mut fetched) = self.fetch_in_range(&segments, from, limit, max_bytes, VerifyLevel::Start)? else {
             return Ok(None);
         };
         let segment = &segments[super::read_committed::segment_index(&segments, fetched.start.segment_base)];
@@ -84,7 +84,7 @@ impl LogReader {
             let corrupt = |reason| self.report_corruption(segment, position + at as u64, cursor.offset, reason);
             let header = BatchHeader::parse(&bytes[at..]).map_err(|error| corrupt(error.to_string()))?;
             verify_crc(&bytes[at..], &header).map_err(|error| corrupt(error.to_string()))?;
-            cursor.check(segment, self, &header, i64::MAX).map_err(corrupt)?;
+            cursor.check_header(segment, self, &header, i64::MAX).map_err(corrupt)?;
             (cursor.offset, at) = (header.next_offset(), at + header.size());
         }
         Ok(cursor.offset)
@@ -93,13 +93,13 @@ impl LogReader {
     /// If the segment is compacted, verifies the stamps of the batches that overlap a byte range.
     #[doc(hidden)]
     pub fn verify_stamps(&self, segment: &Segment, bytes: Range<u64>) -> Result<(), LogError> {
-        self.visit_stamps(segment, bytes, |_, _| Ok(()))
+        self.verify_and_visit_headers(segment, bytes, |_, _| Ok(()))
     }
 
     /// Verifies the offsets and epochs of an uncompacted segment, from `first` to the last batch that ends by byte
     /// `reach`, and returns the position and offset after it. Reads sequentially, because an index lookup of `reach`
     /// would defeat read-ahead.
-    pub(super) fn verify_sequence(
+    pub(super) fn verify_offset_sequence(
         &self,
         segment: &Segment,
         first: &BatchHeader,
@@ -109,7 +109,7 @@ impl LogReader {
         self.verify_header(segment, bytes.start, first.base_offset, first)?;
         let rest = bytes.start + first.size() as u64..reach.min(bytes.end);
         let mut walk = HeaderWalk::full_scan(segment.file().clone(), rest)
-            .after(first)
+            .with_batch_size_hint(first)
             .with_data_end(bytes.end);
         let mut next = first.next_offset();
         loop {
@@ -143,7 +143,7 @@ impl LogReader {
         offset: i64,
         header: &BatchHeader,
     ) -> Result<(), LogError> {
-        let checked = BatchCursor::at(offset).check(segment, self, header, i64::MAX);
+        let checked = BatchCursor::at(offset).check_header(segment, self, header, i64::MAX);
         checked.map_err(|reason| self.report_corruption(segment, position, offset, reason))
     }
 
@@ -154,11 +154,11 @@ impl LogReader {
             return Ok(());
         }
         self.check_damage(first)?;
-        let missing = || self.corrupt_segment(segment, first, format!("offset {first} is missing"));
+        let missing = || self.report_corrupt_segment(segment, first, format!("offset {first} is missing"));
         if segment.cleaned().is_none() {
             return Err(missing());
         }
-        self.visit_stamps(segment, position.saturating_sub(1)..position + 1, |at, header| {
+        self.verify_and_visit_headers(segment, position.saturating_sub(1)..position + 1, |at, header| {
             let len = header.size() as u64;
             if header.base_offset < offsets.end && header.next_offset() > first {
                 return Err(missing());
@@ -180,7 +180,7 @@ impl LogReader {
     }
 
     /// Like [`Self::verify_stamps`], and visits each header that is read, including some outside the range.
-    fn visit_stamps(
+    fn verify_and_visit_headers(
         &self,
         segment: &Segment,
         bytes: Range<u64>,
@@ -190,7 +190,7 @@ impl LogReader {
         if segment.cleaned().is_none() || self.corruption_in(segment).is_some() {
             return Ok(());
         }
-        let marks = self.stamp_marks(segment)?;
+        let marks = self.checksum_checkpoints(segment)?;
         let mut mark = marks[marks.partition_point(|mark| mark.position <= bytes.start) - 1];
         let end = marks[marks
             .partition_point(|mark| mark.position < bytes.end)
@@ -201,20 +201,22 @@ impl LogReader {
         })?;
         match mark == end {
             true => Ok(()),
-            false => Err(self.stamp_mismatch(segment)),
+            false => Err(self.report_checksum_mismatch(segment)),
         }
     }
 
     /// The marks of a compacted segment, including its start and end. The first call reads all its headers.
-    fn stamp_marks<'s>(&self, segment: &'s Segment) -> Result<&'s [StampMark], LogError> {
+    fn checksum_checkpoints<'s>(&self, segment: &'s Segment) -> Result<&'s [ChecksumCheckpoint], LogError> {
         let _guard = segment.stamp_marks.get().is_none().then(|| segment.verifying.lock());
         if let Some(marks) = segment.stamp_marks.get() {
             return Ok(marks);
         }
-        let mut mark = StampMark::default();
+        let mut mark = ChecksumCheckpoint::default();
         let (mut marks, mut batches) = (vec![mark], 0);
         self.visit_headers(segment, 0..segment.size(), |position, header| {
-            if batches >= MARK_BATCHES && position >= marks[marks.len() - 1].position + MARK_BYTES {
+            if batches >= MIN_BATCHES_PER_CHECKPOINT
+                && position >= marks[marks.len() - 1].position + MIN_BYTES_PER_CHECKPOINT
+            {
                 marks.push(mark);
                 batches = 0;
             }
@@ -223,7 +225,7 @@ impl LogReader {
             Ok(())
         })?;
         if !segment.cleaned().is_some_and(|c| c.accepts_stamps(mark.checksum)) {
-            return Err(self.stamp_mismatch(segment));
+            return Err(self.report_checksum_mismatch(segment));
         }
         marks.push(mark);
         Ok(segment.stamp_marks.get_or_init(|| marks.into()))
@@ -251,13 +253,13 @@ impl LogReader {
         }
     }
 
-    fn stamp_mismatch(&self, segment: &Segment) -> LogError {
+    fn report_checksum_mismatch(&self, segment: &Segment) -> LogError {
         let reason = "its offsets or epochs differ from those that the cleaner wrote";
-        self.corrupt_segment(segment, segment.base_offset(), reason.to_owned())
+        self.report_corrupt_segment(segment, segment.base_offset(), reason.to_owned())
     }
 
     /// Reports corruption at an unknown position, so that the whole segment is verified.
-    pub(super) fn corrupt_segment(&self, segment: &Segment, offset: i64, reason: String) -> LogError {
+    pub(super) fn report_corrupt_segment(&self, segment: &Segment, offset: i64, reason: String) -> LogError {
         self.report_corruption(segment, segment.size().saturating_sub(1), offset, reason)
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
 use super::files::TXN_INDEX;
-use super::read_checks::Checks;
+use super::read_checks::VerifyLevel;
 use super::reader::{Fetched, LogPosition, LogReader};
 use super::segment::Segment;
 use super::segment_txn_index::UnloadedAborts;
@@ -33,7 +33,11 @@ impl LogReader {
         verifies: bool,
     ) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments.load();
-        let checks = if verifies { Checks::Start } else { Checks::Stamps };
+        let checks = if verifies {
+            VerifyLevel::Start
+        } else {
+            VerifyLevel::Stamps
+        };
         let Some(mut fetched) = self.fetch_in_range(&segments, from, stable, max_bytes, checks)? else {
             return Ok(None);
         };
@@ -55,8 +59,12 @@ impl LogReader {
             return Ok(found);
         }
         let indexes = segment_index(segments, from)..segments.len();
-        for index in indexes.filter(|&index| segments[index].aborts.any_start_below(until)) {
-            while segments[index].aborts.collect(from, until, &mut found).is_err() {
+        for index in indexes.filter(|&index| segments[index].aborts.any_txn_starts_below(until)) {
+            while segments[index]
+                .aborts
+                .collect_overlapping(from, until, &mut found)
+                .is_err()
+            {
                 self.load_aborts(segments, index, i64::MAX)?;
             }
         }
@@ -72,8 +80,10 @@ impl LogReader {
         let first = segment_index(&segments, from);
         // A fetch returns batches from only one segment.
         let until = segments.get(first + 1).map_or(i64::MAX, |next| next.base_offset());
-        let mut relevant = segments[first..].iter().filter(|s| s.aborts.any_start_below(until));
-        relevant.any(|segment| segment.aborts.unloaded().is_some())
+        let mut relevant = segments[first..]
+            .iter()
+            .filter(|s| s.aborts.any_txn_starts_below(until));
+        relevant.any(|segment| segment.aborts.summary_if_unloaded().is_some())
     }
 
     /// Whether any segment has had an aborted transaction since the log was opened.
@@ -86,12 +96,12 @@ impl LogReader {
     pub(super) fn load_aborts(&self, segments: &[Arc<Segment>], index: usize, until: i64) -> Result<(), LogError> {
         let segment = &segments[index];
         let _guard = segment.aborts.loading.lock();
-        let Some(unloaded) = segment.aborts.unloaded() else {
+        let Some(unloaded) = segment.aborts.summary_if_unloaded() else {
             return Ok(());
         };
         let path = self.files.path(segment.base_offset(), TXN_INDEX);
         if let Some(tally) = unloaded.tally {
-            let content = self.files.read_derived(&path)?.unwrap_or_default();
+            let content = self.files.read_rebuildable_file(&path)?.unwrap_or_default();
             let entries = match is_planted(Bug::TxnIndexTrusted) {
                 true => Some(txn_index::decode(&content).filter(|s| s.last_offset < until).collect()),
                 false => tally.find_in(&content),
@@ -101,19 +111,19 @@ impl LogReader {
                 return Ok(());
             }
         }
-        let entries = self.find_aborts(&segments[..segments.len().min(index + 2)], index, unloaded, until)?;
+        let entries = self.scan_for_aborted_txns(&segments[..segments.len().min(index + 2)], index, unloaded, until)?;
         // An adopted segment has no index at first.
         if unloaded.tally.is_some() || !segment.was_adopted_unread() {
             tracing::warn!(target: LOG_TARGET, path = %path.display(), "rebuilt the aborted transactions of a segment from its batches");
         }
         let is_saved =
-            !entries.is_empty() && segment.replace_if_owned(&self.files, &path, &txn_index::encode(&entries));
+            !entries.is_empty() && segment.replace_file_if_owned(&self.files, &path, &txn_index::encode(&entries));
         segment.aborts.finish_load(unloaded, entries, is_saved);
         Ok(())
     }
 
     /// Rebuilds a segment's aborted transactions by scanning from the earliest offset at which one of them can start.
-    fn find_aborts(
+    fn scan_for_aborted_txns(
         &self,
         segments: &[Arc<Segment>],
         index: usize,

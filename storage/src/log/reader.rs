@@ -18,7 +18,7 @@ use super::error::{Corruption, LogError};
 use super::files::{LOG, LogFiles};
 use super::header_walk::{HeaderWalk, Step};
 use super::io_failures::IoFailures;
-use super::read_checks::Checks;
+use super::read_checks::VerifyLevel;
 use super::segment::Segment;
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::{EpochStart, SyncedMark};
@@ -326,19 +326,19 @@ impl LogReader {
     /// exists, because a lagging follower needs a contiguous log.
     pub fn read_for_replica(&self, offset: i64) -> Result<Option<Slice>, LogError> {
         self.check_available()?;
-        let fetched = self.fetch_in(&self.segments.load(), offset, self.end(), 1, Checks::Nothing)?;
+        let fetched = self.fetch_from_segments(&self.segments.load(), offset, self.end(), 1, VerifyLevel::Nothing)?;
         Ok(fetched.map(|fetched| fetched.slice))
     }
 
     /// Like [`Self::read`], but also reports how much more data is available.
     pub fn fetch(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
-        self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, Checks::Nothing)
+        self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, VerifyLevel::Nothing)
     }
 
     /// As [`Self::fetch`], but each batch is read and verified first: see [`Self::suspected`].
     pub fn fetch_verified(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments();
-        let fetched = self.fetch_in_range(&segments, from, limit, max_bytes, Checks::Start)?;
+        let fetched = self.fetch_in_range(&segments, from, limit, max_bytes, VerifyLevel::Start)?;
         if let Some(fetched) = &fetched {
             self.verify_slice(&segments, &fetched.slice, from)?;
         }
@@ -374,7 +374,7 @@ impl LogReader {
         from: i64,
         limit: LogPosition,
         max_bytes: u64,
-        checks: Checks,
+        checks: VerifyLevel,
     ) -> Result<Option<Fetched>, LogError> {
         self.check_available()?;
         let start = self.start_offset();
@@ -388,16 +388,16 @@ impl LogReader {
                 end: limit.offset.max(self.end_offset()),
             });
         }
-        self.fetch_in(segments, from, limit, max_bytes, checks)
+        self.fetch_from_segments(segments, from, limit, max_bytes, checks)
     }
 
-    fn fetch_in(
+    fn fetch_from_segments(
         &self,
         segments: &[Arc<Segment>],
         from: i64,
         limit: LogPosition,
         max_bytes: u64,
-        checks: Checks,
+        checks: VerifyLevel,
     ) -> Result<Option<Fetched>, LogError> {
         if from >= limit.offset {
             return Ok(None);
@@ -417,10 +417,10 @@ impl LogReader {
                 is_corrupt = true;
             }
             let mut walk = self.walk_to(segment, from, end)?;
-            let (position, header) = match self.find(segment, from, &mut walk)? {
+            let (position, header) = match self.find_batch(segment, from, &mut walk)? {
                 Some(found) => found,
                 None if is_corrupt => break,
-                None if checks == Checks::Nothing => continue,
+                None if checks == VerifyLevel::Nothing => continue,
                 None => {
                     self.verify_gap(segment, end, from..limit.offset)?;
                     continue;
@@ -429,18 +429,18 @@ impl LogReader {
             let first_end = position + header.size() as u64;
             let reach = position.saturating_add(max_bytes);
             let is_limit = end == limit.position && segment.base_offset() == limit.segment_base;
-            let (to, next) = if checks == Checks::Stamps && segment.cleaned().is_none() {
-                let (to, next) = self.verify_sequence(segment, &header, position..end, reach)?;
+            let (to, next) = if checks == VerifyLevel::Stamps && segment.cleaned().is_none() {
+                let (to, next) = self.verify_offset_sequence(segment, &header, position..end, reach)?;
                 (to, Some(next))
             } else if reach >= end {
                 (end, is_limit.then_some(limit.offset))
             } else if reach > first_end {
-                self.last_boundary(segment, walk, header.next_offset(), reach)?
+                self.last_batch_boundary(segment, walk, header.next_offset(), reach)?
             } else {
                 (first_end, Some(header.next_offset()))
             };
             debug_assert!(to <= end, "a reader that may see up to byte {end} would see up to {to}");
-            if checks != Checks::Nothing {
+            if checks != VerifyLevel::Nothing {
                 self.verify_gap(segment, position, from..header.base_offset)?;
                 self.verify_stamps(segment, position..to)?;
             }
@@ -469,7 +469,7 @@ impl LogReader {
 
     /// Finds the last batch boundary at or before byte `reach`, and its offset if known. `walk` is at a boundary with
     /// offset `next`.
-    fn last_boundary(
+    fn last_batch_boundary(
         &self,
         segment: &Segment,
         mut walk: HeaderWalk,
@@ -485,7 +485,7 @@ impl LogReader {
                 next = None;
             }
         }
-        let mut walk = walk.until(segment.size());
+        let mut walk = walk.with_end(segment.size());
         let from = walk.position();
         // Return a little less data rather than block on the disk.
         let ahead = (reach.saturating_sub(from) as usize).min(MAX_BOUNDARY_SCAN);
@@ -520,7 +520,7 @@ impl LogReader {
 
     /// Advances `walk` to the first batch whose last offset is at least `offset`. In uncompacted segments, also checks
     /// that offsets are contiguous, since the CRC does not cover the base offset.
-    fn find(
+    fn find_batch(
         &self,
         segment: &Segment,
         offset: i64,
@@ -637,7 +637,7 @@ impl LogReader {
         let segments = self.segments();
         let after = segments.partition_point(|segment| segment.base_offset() <= offset);
         if let Some(segment) = after.checked_sub(1).map(|index| &segments[index]) {
-            self.corrupt_segment(segment, offset, reason.to_owned());
+            self.report_corrupt_segment(segment, offset, reason.to_owned());
         }
     }
 

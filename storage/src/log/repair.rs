@@ -21,19 +21,20 @@ use bytes::Bytes;
 use super::batch_reader::BatchCursor;
 use super::error::{Corruption, LogError};
 use super::files::{
-    CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_name,
+    CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR_FILE, SNAPSHOT, TIME_INDEX, TXN_INDEX,
+    parse_name,
 };
 use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogPosition;
-use super::recovery::{has_synced, is_trimmed, log_start, raft_start, synced_mark, term_at};
-use super::segment::create_or_empty;
-use super::verify::{Expected, check, check_mark, offsets_of};
+use super::recovery::{has_synced_data, is_raft_log_trimmed, log_start, raft_start, synced_mark, term_at};
+use super::segment::create_or_truncate;
+use super::verify::{ExpectedOffsets, check_synced_mark, file_offsets_with_suffix, verify_batch};
 use crate::disk::{read_exact_at, read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::Defect;
 use crate::ring::RingBatches;
-use records::{LastEntry, records, reset_records};
+use records::{LastEntry, reset_records, truncation_records};
 
 /// The changes that a repair will make.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,10 +81,10 @@ pub fn plan_with(
     ring: &RingBatches,
 ) -> Result<Option<RepairPlan>, LogError> {
     check_no_pending_swap(files, group)?;
-    let mut segments = segments(files)?;
+    let mut segments = list_segment_sizes(files)?;
     // Ignore expired segments, which the next startup removes.
     let begin = log_start(group);
-    if is_trimmed(group) && segments.iter().any(|&(base, _)| base == begin) {
+    if is_raft_log_trimmed(group) && segments.iter().any(|&(base, _)| base == begin) {
         segments.retain(|&(base, _)| base >= begin);
     }
     let limit = found.map_or(i64::MAX, |damage| damage.offset);
@@ -120,16 +121,16 @@ pub fn plan_with(
     }
     let keeps_raft_log = !is_all_lost && cut.is_none() && from.segment_base >= raft_start(group);
     let last = match keeps_raft_log {
-        true => records::last_before(files, &segments, group, from)?,
+        true => records::last_entry_before(files, &segments, group, from)?,
         false => LastEntry::highest_known(group),
     };
     let (end, filler) = match is_all_lost {
         true => (LogPosition::segment_start(unused.next_offset), Vec::new()),
-        false => filler::fill(from, unused.next_offset, last.term, &open),
+        false => filler::build_filler_batches(from, unused.next_offset, last.term, &open),
     };
     let end_index = last.index + filler.len() as u64;
     let records = match keeps_raft_log {
-        true => records(group, last, end, end_index),
+        true => truncation_records(group, last, end, end_index),
         false => reset_records(group, from, cut, last, end, end_index),
     };
     Ok(Some(RepairPlan {
@@ -194,14 +195,14 @@ impl RepairPlan {
         let filler = self.filler.concat();
         let position = self.end.position - filler.len() as u64;
         let file = match position {
-            0 => create_or_empty(&*files.disk, &path).map_err(io("create", &path))?,
+            0 => create_or_truncate(&*files.disk, &path).map_err(io("create", &path))?,
             _ => files.disk.open(&path).map_err(io("open", &path))?,
         };
         file.set_len(position).map_err(io("truncate", &path))?;
         write_all_at(&*file, &[&filler], position).map_err(io("write", &path))?;
         file.sync_data().map_err(io("sync", &path))?;
         files.sync_dirs()?;
-        for marker in [DAMAGE, REPAIR] {
+        for marker in [DAMAGE, REPAIR_FILE] {
             files.remove(&files.dir.join(marker))?;
         }
         files.sync_dirs()
@@ -238,13 +239,13 @@ fn check_no_pending_swap(files: &LogFiles, group: &GroupState) -> Result<(), Log
 }
 
 /// The segments' base offsets and sizes.
-fn segments(files: &LogFiles) -> Result<Vec<(i64, u64)>, LogError> {
+fn list_segment_sizes(files: &LogFiles) -> Result<Vec<(i64, u64)>, LogError> {
     let entries = match files.disk.list(&files.dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         listed => listed.map_err(|error| LogError::io("list", &files.dir, error))?,
     };
     let mut segments = Vec::new();
-    for base in offsets_of(&entries, LOG) {
+    for base in file_offsets_with_suffix(&entries, LOG) {
         let path = files.path(base, LOG);
         let size = files.disk.open(&path).and_then(|file| file.len());
         segments.push((base, size.map_err(|error| LogError::io("measure", &path, error))?));
@@ -255,7 +256,7 @@ fn segments(files: &LogFiles) -> Result<Vec<(i64, u64)>, LogError> {
 /// If the first segments are missing, plans to start the log at the first remaining one, as after retention.
 fn plan_missing_start(segments: &[(i64, u64)], group: &GroupState, end: LogPosition) -> Option<RepairPlan> {
     let &(first, _) = segments.first()?;
-    if !has_synced(group) || first <= log_start(group) {
+    if !has_synced_data(group) || first <= log_start(group) {
         return None;
     }
     let kept = &segments[..segments.len() - 1];
@@ -298,7 +299,7 @@ fn first_corruption(
 ) -> Result<(LogPosition, Option<String>), LogError> {
     let mark = synced_mark(group);
     let Some(&(first, _)) = segments.first() else {
-        let reason = (mark.is_some() && has_synced(group)).then(|| "no segment is left".to_string());
+        let reason = (mark.is_some() && has_synced_data(group)).then(|| "no segment is left".to_string());
         return Ok((LogPosition::segment_start(log_start(group)), reason));
     };
     let mut end = LogPosition::segment_start(first);
@@ -331,12 +332,12 @@ fn first_corruption(
             };
             bytes.resize(header.size(), 0);
             read_exact_at(&*file, &mut bytes, position).map_err(io)?;
-            let expected = Expected {
+            let expected = ExpectedOffsets {
                 offset: end.offset,
                 gap_until: cleaned.map(|cleaned| cleaned.end_offset),
             };
-            if let Err(reason) = check(&bytes, &header, expected, epoch) {
-                return Ok((stamps.valid_end(&header, end), Some(reason)));
+            if let Err(reason) = verify_batch(&bytes, &header, expected, epoch) {
+                return Ok((stamps.end_of_valid_batches(&header, end), Some(reason)));
             }
             let term = term_at(group, header.base_offset).filter(|&term| i64::from(header.leader_epoch) != term as i64);
             if let Some(term) = term {
@@ -344,7 +345,7 @@ fn first_corruption(
                 return Ok((end, Some(reason)));
             }
             let batch_end = position + header.size() as u64;
-            if let Some(Err(reason)) = mark.map(|mark| check_mark(&mark, &header, base, position, batch_end)) {
+            if let Some(Err(reason)) = mark.map(|mark| check_synced_mark(&mark, &header, base, position, batch_end)) {
                 return Ok((end, Some(reason)));
             }
             if header.next_offset() > limit {
@@ -356,7 +357,7 @@ fn first_corruption(
             stamps.advance_header(&header);
         }
         if let Some(cleaned) = cleaned {
-            if size != cleaned.size || !cleaned.accepts_stamps(stamps.stamps()) {
+            if size != cleaned.size || !cleaned.accepts_stamps(stamps.prefix_checksum()) {
                 // The checksum does not show which batch is corrupt.
                 let reason = "it differs from what the cleaner wrote";
                 return Ok((LogPosition::segment_start(base), Some(reason.to_string())));
@@ -369,7 +370,7 @@ fn first_corruption(
             end.offset < mark.next_offset || end.segment_base == mark.segment_base && end.position < mark.position
         })
     };
-    let missing = has_synced(group) && (is_missing || is_short(end));
+    let missing = has_synced_data(group) && (is_missing || is_short(end));
     let is_bad = missing || end.offset > limit;
     Ok((end, is_bad.then(|| "synced data after it is missing".to_string())))
 }
@@ -394,7 +395,7 @@ fn truncate_cleaned(
     let cut = CleanedSegment {
         end_offset: end.offset,
         size: end.position,
-        stamps: stamps.stamps(),
+        stamps: stamps.prefix_checksum(),
         ..*cleaned
     };
     Ok((LogPosition::segment_start(end.offset), Some(cut)))

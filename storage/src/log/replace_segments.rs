@@ -19,7 +19,7 @@ use super::batch_reader::BatchCursor;
 use super::error::LogError;
 use super::files::{CLEANED, INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX, TXN_INDEX};
 use super::reader::LogPosition;
-use super::segment::{LiveIndex, Segment, create_or_empty};
+use super::segment::{LiveIndex, Segment, create_or_truncate};
 use super::segment_txn_index::Aborts;
 use crate::compaction::CleanError;
 use crate::disk::{DiskFile, write_all_at};
@@ -33,11 +33,11 @@ const LOG_TARGET: &str = "storage::log::replace";
 
 /// The order in which a cleaned segment's files are renamed. The `.log` completes the swap. Most segments have no
 /// `.txnindex`.
-pub(super) const SWAP_ORDER: [&str; 4] = [TXN_INDEX, INDEX, TIME_INDEX, LOG];
+pub(super) const RENAME_ORDER: [&str; 4] = [TXN_INDEX, INDEX, TIME_INDEX, LOG];
 
-/// The suffixes in [`SWAP_ORDER`] for which the segment has a file.
-fn swap_suffixes(segment: &Segment) -> &'static [&'static str] {
-    &SWAP_ORDER[usize::from(!segment.aborts.has_file())..]
+/// The suffixes in [`RENAME_ORDER`] for which the segment has a file.
+fn suffixes_to_rename(segment: &Segment) -> &'static [&'static str] {
+    &RENAME_ORDER[usize::from(!segment.aborts.has_file())..]
 }
 
 /// A segment that is being written by the cleaner.
@@ -71,7 +71,7 @@ impl CleanedWriter {
     ) -> Result<Option<Self>, LogError> {
         let path = files.path(base_offset, &format!("{LOG}.{CLEANED}"));
         let Some(_guard) = files.hold() else { return Ok(None) };
-        let file = create_or_empty(&*files.disk, &path).map_err(|error| LogError::io("create", &path, error))?;
+        let file = create_or_truncate(&*files.disk, &path).map_err(|error| LogError::io("create", &path, error))?;
         Ok(Some(CleanedWriter {
             files: files.clone(),
             base_offset,
@@ -140,10 +140,10 @@ impl CleanedWriter {
             base_offset: self.base_offset,
             end_offset,
             size: self.written,
-            stamps: self.cursor.stamps(),
+            stamps: self.cursor.prefix_checksum(),
         };
         let mut segment = Segment::sealed(self.base_offset, self.file.clone(), self.written, Some(cleaned));
-        segment.aborts = Aborts::for_cleaned(std::mem::take(&mut self.aborted));
+        segment.aborts = Aborts::for_cleaned_segment(std::mem::take(&mut self.aborted));
         let replacement = Replacement {
             files: self.files.clone(),
             segment: Arc::new(segment),
@@ -167,7 +167,7 @@ impl CleanedWriter {
         let aborted = (!aborted.is_empty()).then_some((TXN_INDEX, &aborted));
         for (suffix, content) in [(INDEX, &offsets), (TIME_INDEX, &times)].into_iter().chain(aborted) {
             let path = self.files.path(self.base_offset, &format!("{suffix}.{CLEANED}"));
-            let written = create_or_empty(&*self.files.disk, &path).and_then(|file| {
+            let written = create_or_truncate(&*self.files.disk, &path).and_then(|file| {
                 write_all_at(&*file, &[content], 0)?;
                 file.sync_data()
             });
@@ -178,14 +178,14 @@ impl CleanedWriter {
 
     /// Removes the `.cleaned` files.
     pub(crate) fn discard(&self) {
-        discard(&self.files, self.base_offset);
+        remove_cleaned_files(&self.files, self.base_offset);
     }
 }
 
 /// Removes a segment's `.cleaned` files. The next startup removes any that remain.
-fn discard(files: &LogFiles, base_offset: i64) {
+fn remove_cleaned_files(files: &LogFiles, base_offset: i64) {
     let Some(_guard) = files.hold() else { return };
-    for suffix in SWAP_ORDER {
+    for suffix in RENAME_ORDER {
         let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
         if let Err(error) = files.remove(&path) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot remove the cleaner's unfinished files");
@@ -220,7 +220,7 @@ impl Replacement {
 
     /// Removes the new files. Allowed only before the replacement is journaled.
     pub fn discard(&self) {
-        discard(&self.files, self.cleaned.base_offset);
+        remove_cleaned_files(&self.files, self.cleaned.base_offset);
     }
 
     /// Bytes freed by the replacement.
@@ -265,12 +265,12 @@ impl Log {
         );
         let mut to_delete = Vec::new();
         for old in &replacement.old {
-            old.retire();
-            for suffix in swap_suffixes(old) {
-                to_delete.extend(files.rename_deleted(old.base_offset(), suffix)?);
+            old.disown_index_files();
+            for suffix in suffixes_to_rename(old) {
+                to_delete.extend(files.rename_for_deletion(old.base_offset(), suffix)?);
             }
         }
-        for suffix in swap_suffixes(&replacement.segment) {
+        for suffix in suffixes_to_rename(&replacement.segment) {
             let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
             let to = files.path(base_offset, suffix);
             files

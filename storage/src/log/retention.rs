@@ -49,10 +49,10 @@ impl Log {
         }
         let expired = match local {
             Some(local) => self.count_expired_locally(now_ms, local)?,
-            None if self.config.delete => self.count_expired(now_ms)?,
+            None if self.config.delete => self.count_expired_segments(now_ms)?,
             None => 0,
         };
-        let expired = expired.max(self.count_below_start());
+        let expired = expired.max(self.count_segments_below_start());
         let segments = self.reader.segments.load_full();
         if expired == segments.len() {
             self.roll(now_ms)?;
@@ -64,7 +64,7 @@ impl Log {
         Ok((expired > 0).then(|| segments[expired].base_offset()))
     }
 
-    fn count_expired(&self, now_ms: i64) -> Result<usize, LogError> {
+    fn count_expired_segments(&self, now_ms: i64) -> Result<usize, LogError> {
         let segments = self.reader.segments.load_full();
         let mark = self.reader.high_watermark().offset;
         let mut excess = match self.config.retention_bytes {
@@ -109,7 +109,9 @@ impl Log {
                 || (Defect::RemoteRemovalByBaseOffset.is_planted() && segment.base_offset() < local.uploaded_end);
             let is_too_old = || -> Result<bool, LogError> {
                 // A timestamp in the future would keep the segment, and all after it, on the disk.
-                let newest = self.newest_ms(segment)?.min(segment.closed_ms.load(Ordering::Relaxed));
+                let newest = self
+                    .retention_timestamp(segment)?
+                    .min(segment.closed_ms.load(Ordering::Relaxed));
                 Ok(now_ms.saturating_sub(newest) > local.ms)
             };
             let is_too_large = local.bytes >= 0 && bytes_after >= local.bytes as u64;
@@ -133,10 +135,10 @@ impl Log {
             .unwrap_or(active.created_ms);
         Ok(segment.size() > 0
             && (waited_ms(first_ms, now_ms) > self.config.segment_ms
-                || (max_idle_ms >= 0 && waited_ms(self.newest_ms(segment)?, now_ms) > max_idle_ms)))
+                || (max_idle_ms >= 0 && waited_ms(self.retention_timestamp(segment)?, now_ms) > max_idle_ms)))
     }
 
-    fn newest_ms(&self, segment: &Segment) -> Result<i64, LogError> {
+    fn retention_timestamp(&self, segment: &Segment) -> Result<i64, LogError> {
         let newest = segment.newest(&self.files)?.map_or(-1, |(timestamp, _)| timestamp);
         Ok(if newest >= 0 { newest } else { self.active.created_ms })
     }
@@ -145,7 +147,7 @@ impl Log {
         if self.config.retention_ms < 0 {
             return Ok(false);
         }
-        Ok(now_ms - self.newest_ms(segment)? > self.config.retention_ms)
+        Ok(now_ms - self.retention_timestamp(segment)? > self.config.retention_ms)
     }
 
     /// Whether producer state would survive a crash without the segments below `base`, which requires a valid, durable
@@ -161,7 +163,7 @@ impl Log {
     }
 
     fn has_snapshot(&mut self, base: i64, synced: i64, none_open_below: i64) -> bool {
-        let mut synced = synced.min(self.shared.durable_snapshot());
+        let mut synced = synced.min(self.shared.durable_snapshot_offset());
         if !self.unstable.is_empty() {
             // An uncommitted snapshot can be removed by truncation, which may reopen a transaction whose batches are
             // deleted.
@@ -193,7 +195,7 @@ impl Log {
             kept.first().is_some_and(|first| first.base_offset() == base),
             "{base} is no segment's base"
         );
-        self.set_start(base.max(self.reader.start_offset()));
+        self.store_start_offset(base.max(self.reader.start_offset()));
         if kept.len() == 1 {
             // The log now starts at this segment's journaled anchor, which the next append must not replace.
             self.active.is_new = false;
@@ -202,9 +204,9 @@ impl Log {
         self.swap_segments(kept);
         let mut to_delete = Vec::new();
         for segment in old {
-            segment.retire();
-            for suffix in segment.suffixes() {
-                match files.rename_deleted(segment.base_offset(), suffix) {
+            segment.disown_index_files();
+            for suffix in segment.file_suffixes() {
+                match files.rename_for_deletion(segment.base_offset(), suffix) {
                     Ok(path) => to_delete.extend(path),
                     Err(error) => {
                         // The log start has already advanced. The file is deleted later, or at the next startup.

@@ -77,10 +77,14 @@ impl Scrub {
                 // Reread an invalid batch, to rule out a transient misread.
                 let header = read().and_then(|header| if header.is_ok() { Ok(header) } else { read() });
                 let header = header.map_err(|error| LogError::io("read", path(), error))?;
-                let valid_end = header.as_ref().map_or(self.next, |h| cursor.valid_end(h, self.next));
+                let valid_end = header
+                    .as_ref()
+                    .map_or(self.next, |h| cursor.end_of_valid_batches(h, self.next));
                 let checked = match header {
                     Err(BatchFault::Torn(reason) | BatchFault::Misplaced(reason)) => Err(reason),
-                    Ok(header) => cursor.check(segment, reader, &header, end_offset).map(|()| header),
+                    Ok(header) => cursor
+                        .check_header(segment, reader, &header, end_offset)
+                        .map(|()| header),
                 };
                 match checked {
                     Ok(header) => {
@@ -99,7 +103,7 @@ impl Scrub {
             let (Some(following), Some(cursor)) = (following, cursor) else {
                 return Ok(Scrubbed::End(bytes));
             };
-            if let Some(reason) = cursor.check_end(segment, following) {
+            if let Some(reason) = cursor.check_segment_end(segment, following) {
                 let (base, is_cleaned) = (segment.base_offset(), segment.cleaned().is_some());
                 let (path, at) = match is_cleaned {
                     // The checksum does not show which batch is corrupt.

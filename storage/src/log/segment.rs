@@ -15,7 +15,7 @@ use super::error::LogError;
 use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::header_walk::{HeaderWalk, Step};
 use super::index_file::IndexFile;
-use super::read_checks::StampMark;
+use super::read_checks::ChecksumCheckpoint;
 use super::read_positions::ReadPositions;
 use super::reader::LogPosition;
 use super::segment_txn_index::Aborts;
@@ -56,7 +56,7 @@ pub struct Segment {
     /// Held while an adopted segment is verified or `stamp_marks` is computed.
     pub(super) verifying: Mutex<()>,
     /// Set by the first read of a compacted segment.
-    pub(super) stamp_marks: OnceLock<Box<[StampMark]>>,
+    pub(super) stamp_marks: OnceLock<Box<[ChecksumCheckpoint]>>,
     /// Wall-clock time at which local retention first saw the segment sealed.
     pub(super) closed_ms: AtomicI64,
     pub(super) read_positions: ReadPositions,
@@ -123,7 +123,7 @@ impl LiveIndex {
         }
     }
 
-    /// Drops entries at or after `offset`. The caller re-adds the batches from [`Self::resume_at`] on.
+    /// Drops entries at or after `offset`. The caller re-adds the batches from [`Self::replay_position`] on.
     pub(super) fn truncate_to(&mut self, offset: i64) {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);
@@ -133,7 +133,7 @@ impl LiveIndex {
 
     /// The byte position from which batches must be replayed to restore `newest`. It follows the last time entry,
     /// because the offset index may reach further if only one of the files was written.
-    pub(super) fn resume_at(&self) -> u64 {
+    pub(super) fn replay_position(&self) -> u64 {
         let covered = self.times.last().map(|last| self.offsets.lookup(last.offset));
         covered.map_or(0, u64::from)
     }
@@ -219,7 +219,7 @@ impl Segment {
         }
     }
 
-    pub(super) fn with_live<T>(&self, f: impl FnOnce(&mut LiveIndex) -> T) -> Option<T> {
+    pub(super) fn with_live_index<T>(&self, f: impl FnOnce(&mut LiveIndex) -> T) -> Option<T> {
         self.live.write().as_mut().map(f)
     }
 
@@ -241,7 +241,9 @@ impl Segment {
         self.aborts.pin(false);
         let live = self.live.write().take();
         let is_trusted = !self.live_is_invalid.load(Ordering::Acquire);
-        *self.sealed_newest.lock() = live.filter(|_| is_trusted).map(|live| if_timestamped(live.newest));
+        *self.sealed_newest.lock() = live
+            .filter(|_| is_trusted)
+            .map(|live| discard_negative_timestamp(live.newest));
         *self.owns_files.lock() = true;
         self.live_is_invalid.store(false, Ordering::Release);
         self.sealed.store(None);
@@ -250,7 +252,7 @@ impl Segment {
     /// Makes the segment active again, as after a truncation.
     pub(super) fn unseal(&self, index: LiveIndex) {
         // Only the writer may modify the index files now.
-        self.retire();
+        self.disown_index_files();
         self.aborts.pin(true);
         *self.sealed_newest.lock() = None;
         *self.live.write() = Some(index);
@@ -260,7 +262,7 @@ impl Segment {
 
     /// Stops readers from writing this segment's index files, whose names pass to the writer or another segment. Waits
     /// for a write in progress.
-    pub(super) fn retire(&self) {
+    pub(super) fn disown_index_files(&self) {
         *self.owns_files.lock() = false;
     }
 
@@ -292,7 +294,7 @@ impl Segment {
 
     /// Unloads the indexes unless they were used since the last call.
     pub(super) fn release_idle_indexes(&self) {
-        self.aborts.release_idle();
+        self.aborts.unload_entries_if_idle();
         if !self.used.swap(false, Ordering::Relaxed) {
             self.sealed.store(None);
         }
@@ -358,7 +360,7 @@ impl Segment {
     }
 
     /// Drops the loaded indexes after a read error, so that the files are reopened.
-    pub(super) fn reopen_sealed(&self) {
+    pub(super) fn unload_sealed_index(&self) {
         self.sealed.store(None);
     }
 
@@ -414,9 +416,10 @@ impl Segment {
                 let mut walk = HeaderWalk::new(self.file.clone(), u64::from(from), segment_size);
                 // A file that was truncated between two entries ends with a valid one, so the last batches are compared too.
                 let tail = offset_view.last().map_or(0, |last| u64::from(last.position));
-                self.matches_time_entry(&mut walk, files, newest)? && !has_newer(walk.skip_to(tail), newest.timestamp)
+                self.matches_time_entry(&mut walk, files, newest)?
+                    && !has_newer_batch(walk.skip_to(tail), newest.timestamp)
             }
-            None => self.begins_without_time(files, segment_size)?,
+            None => self.first_batch_lacks_timestamp(files, segment_size)?,
         };
         if !is_valid {
             return Ok(None);
@@ -431,7 +434,7 @@ impl Segment {
     }
 
     /// Whether the first batch has no timestamp. Otherwise an empty time index is one that was never written.
-    fn begins_without_time(&self, files: &LogFiles, segment_size: u64) -> Result<bool, LogError> {
+    fn first_batch_lacks_timestamp(&self, files: &LogFiles, segment_size: u64) -> Result<bool, LogError> {
         let step = HeaderWalk::new(self.file.clone(), 0, segment_size).step();
         let step = step.map_err(|error| LogError::io("read", files.path(self.base_offset, LOG), error))?;
         Ok(!matches!(step, Step::Batch { header, .. } if header.max_timestamp >= 0))
@@ -440,7 +443,7 @@ impl Segment {
     /// Loads the index entries below `offset` and byte `end` for further appends. Returns `None` if a file is missing
     /// or invalid. The files must be known to be complete below `offset`.
     pub(super) fn load_index(&self, files: &LogFiles, offset: i64, end: u64) -> Result<Option<LiveIndex>, LogError> {
-        let read = |suffix| files.read_derived(&files.path(self.base_offset, suffix));
+        let read = |suffix| files.read_rebuildable_file(&files.path(self.base_offset, suffix));
         let (Some(offsets), Some(times)) = (read(INDEX)?, read(TIME_INDEX)?) else {
             return Ok(None);
         };
@@ -491,7 +494,7 @@ impl Segment {
     fn rebuild_index(&self, files: &LogFiles, segment_size: u64) -> Result<SealedIndex, LogError> {
         let path = files.path(self.base_offset, LOG);
         let (mut index, end) = self
-            .index_from_headers(segment_size, REBUILD_INTERVAL)
+            .index_from_headers(segment_size, REBUILD_INDEX_INTERVAL_BYTES)
             .map_err(|error| LogError::io("read", &path, error))?;
         index.push_time_entry();
         let (offsets, times) = index.encode();
@@ -501,7 +504,7 @@ impl Segment {
         Ok(SealedIndex {
             segment_size,
             next_offset: end.1,
-            newest: if_timestamped(index.newest),
+            newest: discard_negative_timestamp(index.newest),
             offsets: IndexFile::InMemory(offsets),
             times: IndexFile::InMemory(times),
         })
@@ -527,13 +530,13 @@ impl Segment {
     }
 
     /// Replaces one of the segment's files, unless it is active or retired. Returns whether it did.
-    pub(super) fn replace_if_owned(&self, files: &LogFiles, path: &Path, content: &[u8]) -> bool {
+    pub(super) fn replace_file_if_owned(&self, files: &LogFiles, path: &Path, content: &[u8]) -> bool {
         let owns_files = self.owns_files.lock();
         *owns_files && files.put_in_place(path, content).is_ok()
     }
 
     /// Suffixes of the segment's files, `.log` first.
-    pub(super) fn suffixes(&self) -> impl Iterator<Item = &'static str> + use<> {
+    pub(super) fn file_suffixes(&self) -> impl Iterator<Item = &'static str> + use<> {
         [LOG, INDEX, TIME_INDEX]
             .into_iter()
             .chain(self.aborts.has_file().then_some(TXN_INDEX))
@@ -556,7 +559,7 @@ impl Segment {
 }
 
 /// Whether a batch has a larger timestamp. Errors end the search: an unreadable tail must not prevent reads before it.
-fn has_newer(mut walk: HeaderWalk, timestamp: i64) -> bool {
+fn has_newer_batch(mut walk: HeaderWalk, timestamp: i64) -> bool {
     while let Ok(Step::Batch { header, .. }) = walk.step() {
         if header.max_timestamp > timestamp {
             return true;
@@ -566,7 +569,7 @@ fn has_newer(mut walk: HeaderWalk, timestamp: i64) -> bool {
 }
 
 /// Treats a negative timestamp as none.
-fn if_timestamped(newest: MaxTimestamp) -> MaxTimestamp {
+fn discard_negative_timestamp(newest: MaxTimestamp) -> MaxTimestamp {
     newest.filter(|&(timestamp, _)| timestamp >= 0)
 }
 
@@ -576,10 +579,10 @@ fn whole_entries(bytes: &[u8], entry: usize) -> &[u8] {
 }
 
 /// Kafka's default `index.interval.bytes`.
-const REBUILD_INTERVAL: u64 = 4096;
+const REBUILD_INDEX_INTERVAL_BYTES: u64 = 4096;
 
 /// An empty file of this name: a new one, or what a failed attempt left.
-pub(super) fn create_or_empty(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+pub(super) fn create_or_truncate(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
     match disk.create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let file = disk.open(path)?;

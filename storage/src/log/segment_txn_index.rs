@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use parking_lot::Mutex;
 
 use super::files::{LogFiles, TXN_INDEX};
-use super::segment::create_or_empty;
+use super::segment::create_or_truncate;
 use crate::disk::{DiskFile, write_all_at};
 use crate::txn_index::{self, Aborted, ENTRY_SIZE, Tally, Witness};
 
@@ -42,7 +42,7 @@ struct State {
     has_file: bool,
     /// The segment is active, so the entries must stay loaded.
     is_pinned: bool,
-    /// The entries were read since the last [`Aborts::release_idle`].
+    /// The entries were read since the last [`Aborts::unload_entries_if_idle`].
     is_used: bool,
     /// Incremented by each change, to detect a race with loading.
     version: u64,
@@ -72,12 +72,17 @@ impl Default for Aborts {
 
 impl Aborts {
     /// Whether any aborted transaction may start below `offset`.
-    pub(super) fn any_start_below(&self, offset: i64) -> bool {
+    pub(super) fn any_txn_starts_below(&self, offset: i64) -> bool {
         self.lowest_first.load(Ordering::Acquire) < offset
     }
 
     /// Adds to `found` the entries that start below `until` and end at or after `from`. Fails if they are not loaded.
-    pub(super) fn collect(&self, from: i64, until: i64, found: &mut Vec<Aborted>) -> Result<(), UnloadedAborts> {
+    pub(super) fn collect_overlapping(
+        &self,
+        from: i64,
+        until: i64,
+        found: &mut Vec<Aborted>,
+    ) -> Result<(), UnloadedAborts> {
         let state = &mut *self.state.lock();
         state.is_used = true;
         let Some(entries) = &state.entries else {
@@ -92,7 +97,7 @@ impl Aborts {
     }
 
     /// Returns the summary if the entries need loading.
-    pub(super) fn unloaded(&self) -> Option<UnloadedAborts> {
+    pub(super) fn summary_if_unloaded(&self) -> Option<UnloadedAborts> {
         let state = self.state.lock();
         state.entries.is_none().then(|| self.to_unloaded(&state))
     }
@@ -108,7 +113,7 @@ impl Aborts {
     }
 
     /// For a cleaned segment, whose `.txnindex` is already written.
-    pub(super) fn for_cleaned(entries: Vec<Aborted>) -> Self {
+    pub(super) fn for_cleaned_segment(entries: Vec<Aborted>) -> Self {
         let aborts = Aborts::default();
         let mut state = aborts.state.lock();
         state.has_file = !entries.is_empty();
@@ -175,7 +180,7 @@ impl Aborts {
         let path = files.path(base, TXN_INDEX);
         let written = match kept {
             0 if bytes.is_empty() => files.remove(&path).map(|()| None).map_err(io::Error::other),
-            0 => create_or_empty(&*files.disk, &path).map(Some),
+            0 => create_or_truncate(&*files.disk, &path).map(Some),
             _ => files.disk.open(&path).map(Some),
         };
         let written = written.and_then(|file| {
@@ -194,7 +199,7 @@ impl Aborts {
     /// The summary to store in a producer snapshot.
     pub(super) fn summary(&self, segment_base: i64) -> Option<Witness> {
         let state = self.state.lock();
-        self.any_start_below(NO_ABORTS).then(|| Witness {
+        self.any_txn_starts_below(NO_ABORTS).then(|| Witness {
             segment_base,
             lowest_first: self.lowest_first.load(Ordering::Acquire),
             tally: state.tally,
@@ -212,7 +217,7 @@ impl Aborts {
     }
 
     /// Whether the file needs to be saved.
-    pub(super) fn is_stale(&self) -> bool {
+    pub(super) fn is_file_stale(&self) -> bool {
         self.state.lock().stale_from.is_some()
     }
 
@@ -222,8 +227,8 @@ impl Aborts {
     }
 
     /// Unloads the entries if they are saved and have not been used since the last call.
-    pub(super) fn release_idle(&self) {
-        if !self.any_start_below(NO_ABORTS) {
+    pub(super) fn unload_entries_if_idle(&self) {
+        if !self.any_txn_starts_below(NO_ABORTS) {
             return;
         }
         let state = &mut *self.state.lock();

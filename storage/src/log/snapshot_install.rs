@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::batch_reader::BatchCursor;
 use super::error::LogError;
 use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TXN_INDEX, parse_name};
-use super::segment::create_or_empty;
+use super::segment::create_or_truncate;
 use super::sibling_dirs::name_beside;
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::journal::{CleanedSegment, EpochStart};
@@ -144,7 +144,7 @@ impl IncomingLog {
             }
         }
         let dir = install_dir(&files.dir);
-        clear(&*files.disk, &dir, kept).map_err(|error| LogError::io("clear", &dir, error))?;
+        reset_staging_dir(&*files.disk, &dir, kept).map_err(|error| LogError::io("clear", &dir, error))?;
         Ok(IncomingLog {
             files: LogFiles::new(files.disk.clone(), dir),
             segments: Vec::new(),
@@ -193,7 +193,7 @@ impl IncomingLog {
         }
         let path = self.files.path(outline.base_offset, LOG);
         let file = match kept {
-            0 if !preexisting => create_or_empty(&*self.files.disk, &path),
+            0 if !preexisting => create_or_truncate(&*self.files.disk, &path),
             _ => self.files.disk.open(&path),
         };
         let file = file.map_err(|error| LogError::io("create", &path, error))?;
@@ -252,7 +252,7 @@ impl IncomingLog {
         if offsets.end == self.producers_from {
             let producers = self.producers.iter();
             let open = producers.filter_map(|(id, entry)| Some((id, entry.transaction_first_offset()?)));
-            self.finder = Finder::with_open(open.collect());
+            self.finder = Finder::with_open_txns(open.collect());
         }
         Ok(())
     }
@@ -265,7 +265,7 @@ impl IncomingLog {
         let current = current.ok_or_else(|| invalid("a segment with an unexpected end"))?;
         current.outline.end_offset = end_offset;
         current.outline.size = current.checked;
-        current.outline.stamps = Some(current.cursor.stamps());
+        current.outline.stamps = Some(current.cursor.prefix_checksum());
         self.end_segment()
     }
 
@@ -283,7 +283,7 @@ impl IncomingLog {
             return Err(invalid("more bytes than announced"));
         }
         let mut verified = 0;
-        while let Some(header) = current.check(&buffer[verified..], &self.epochs)? {
+        while let Some(header) = current.verify_next_batch(&buffer[verified..], &self.epochs)? {
             let marker = Marker::read(&header, &buffer[verified..]);
             current.aborted.extend(self.finder.see(&header, marker));
             if header.base_offset >= self.producers_from {
@@ -305,7 +305,7 @@ impl IncomingLog {
             .current
             .take()
             .ok_or_else(|| invalid("an end marker outside a segment"))?;
-        let (outline, stamps) = (current.outline, current.cursor.stamps());
+        let (outline, stamps) = (current.outline, current.cursor.prefix_checksum());
         let is_complete = match outline.stamps {
             Some(announced) => announced == stamps || announced == CleanedSegment::UNKNOWN_STAMPS,
             None => current.cursor.offset == outline.end_offset,
@@ -361,7 +361,7 @@ impl IncomingLog {
 
     /// Writes a small file, and syncs it.
     fn write_synced(&self, path: &Path, content: &[u8]) -> Result<(), LogError> {
-        let written = create_or_empty(&*self.files.disk, path).and_then(|file| {
+        let written = create_or_truncate(&*self.files.disk, path).and_then(|file| {
             write_all_at(&*file, &[content], 0)?;
             sync(&*file)
         });
@@ -371,7 +371,7 @@ impl IncomingLog {
 
 impl IncomingSegment {
     /// Verifies and consumes the batch at the start of `bytes`. Returns `None` if it is incomplete.
-    fn check(&mut self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<Option<BatchHeader>, IncomingError> {
+    fn verify_next_batch(&mut self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<Option<BatchHeader>, IncomingError> {
         if bytes.len() < HEADER_LEN {
             return Ok(None);
         }
@@ -437,7 +437,7 @@ fn sync(file: &dyn DiskFile) -> io::Result<()> {
 }
 
 /// Creates the staging directory, and removes all files but those of the `kept` segments.
-fn clear(disk: &dyn Disk, dir: &Path, kept: &[Outline]) -> io::Result<()> {
+fn reset_staging_dir(disk: &dyn Disk, dir: &Path, kept: &[Outline]) -> io::Result<()> {
     if kept.is_empty() {
         disk.remove_dir_all(dir)?;
     }

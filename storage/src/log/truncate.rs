@@ -19,7 +19,7 @@ impl Log {
     pub fn truncate_to(&mut self, to: LogPosition) -> Result<(), LogError> {
         if to == self.reader.end() {
             // Only journal entries are truncated, but a flush in progress covers them and must be invalidated.
-            *self.shared.truncations() += 1;
+            *self.shared.lock_truncation_count() += 1;
             return Ok(());
         }
         self.check_poison()?;
@@ -33,7 +33,7 @@ impl Log {
 
     fn truncate_suffix(&mut self, to: LogPosition) -> Result<(), LogError> {
         let shared = self.shared.clone();
-        let mut truncations = shared.truncations();
+        let mut truncations = shared.lock_truncation_count();
         *truncations += 1;
         let segments = self.reader.segments.load_full();
         let mut keep = segments.partition_point(|segment| segment.base_offset() <= to.segment_base);
@@ -49,8 +49,8 @@ impl Log {
         *self.reader.end.write() = to;
         let resume = self.reopen_index(&segment, was_active, to)?;
         segment.set_size(to.position);
-        self.walk(&segment, resume, to.position, |header, position| {
-            segment.with_live(|index| index.add_batch(header, position, self.config.index_interval_bytes));
+        self.visit_headers(&segment, resume, to.position, |header, position| {
+            segment.with_live_index(|index| index.add_batch(header, position, self.config.index_interval_bytes));
         })?;
         self.swap_segments(segments[..keep].to_vec());
         if self.reader.high_watermark().segment_base > to.segment_base {
@@ -71,7 +71,7 @@ impl Log {
         self.reader.epochs.write().truncate_from_end(to.offset + 1);
         self.epochs_changed = true;
         if self.reader.has_aborts() {
-            self.save_aborts();
+            self.save_txn_indexes();
         }
         self.rebuild_producers(to.offset)
     }
@@ -81,15 +81,15 @@ impl Log {
     fn reopen_index(&mut self, segment: &Segment, was_active: bool, to: LogPosition) -> Result<u64, LogError> {
         if was_active {
             let indexed = self.active.indexed;
-            let kept = segment.with_live(|index| {
+            let kept = segment.with_live_index(|index| {
                 index.truncate_to(to.offset);
-                (index.offsets.len(), index.times.len(), index.resume_at())
+                (index.offsets.len(), index.times.len(), index.replay_position())
             });
             let (offsets, times, resume) = kept.unwrap_or_default();
             self.active.indexed = (indexed.0.min(offsets), indexed.1.min(times));
             return Ok(resume);
         }
-        segment.retire();
+        segment.disown_index_files();
         let loaded = segment.load_index(&self.files, to.offset, to.position);
         let index = match loaded.unwrap_or_default() {
             Some(index) => index,
@@ -99,7 +99,7 @@ impl Log {
             }
         };
         self.active.indexed = (index.offsets.len(), index.times.len());
-        let resume = index.resume_at();
+        let resume = index.replay_position();
         segment.unseal(index);
         Ok(resume)
     }
@@ -107,8 +107,8 @@ impl Log {
     /// Removes segments, the newest first. The caller syncs the directory.
     pub(super) fn drop_segments(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         for segment in segments.iter().rev() {
-            segment.retire();
-            for suffix in segment.suffixes() {
+            segment.disown_index_files();
+            for suffix in segment.file_suffixes() {
                 self.files.remove(&self.files.path(segment.base_offset(), suffix))?;
             }
         }
@@ -155,7 +155,7 @@ impl Log {
         }
     }
 
-    pub(super) fn walk(
+    pub(super) fn visit_headers(
         &self,
         segment: &Segment,
         from: u64,

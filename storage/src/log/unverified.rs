@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
-use super::files::{LOG, VERIFIED, display_name};
+use super::files::{LOG, VERIFIED_OFFSET_FILE, display_name};
 use super::reader::LogReader;
 use super::segment::Segment;
 use crate::journal::CleanedSegment;
@@ -35,14 +35,14 @@ impl LogReader {
         let segments = self.segments();
         let first = || segments.iter().find(|s| s.is_unverified()).map(|s| s.base_offset());
         first()?;
-        self.load_verified(&mut self.verified_below.lock());
+        self.load_verified_offset(&mut self.verified_below.lock());
         first()
     }
 
     /// Verifies an adopted segment, unless it already is. Corruption is reported as [suspected](Self::suspected).
     pub(super) fn verify_adopted(&self, segment: &Arc<Segment>) -> Result<(), LogError> {
         let _guard = segment.verifying.lock();
-        self.load_verified(&mut self.verified_below.lock());
+        self.load_verified_offset(&mut self.verified_below.lock());
         let Some(cleaned) = segment.cleaned().filter(|_| segment.is_unverified()) else {
             return Ok(());
         };
@@ -69,13 +69,13 @@ impl LogReader {
     pub(super) fn mark_verified(&self, segment: &Segment) {
         segment.unverified.store(false, Ordering::Release);
         let mut stored = self.verified_below.lock();
-        let before = self.load_verified(&mut stored);
+        let before = self.load_verified_offset(&mut stored);
         let segments = self.segments();
         let first = segments.iter().find(|s| s.is_unverified() || s.cleaned().is_none());
         let Some(below) = first.map(|s| s.base_offset()).filter(|below| *below > before) else {
             return;
         };
-        let path = self.files.dir.join(VERIFIED);
+        let path = self.files.dir.join(VERIFIED_OFFSET_FILE);
         match self.files.put_in_place(&path, format!("{below}\n").as_bytes()) {
             Ok(()) => *stored = Some(below),
             Err(error) => tracing::debug!(path = %path.display(), %error, "cannot record which segments are verified"),
@@ -84,9 +84,13 @@ impl LogReader {
 
     /// Returns the value of `verified-offset`. The first call reads the file and marks the segments below it as
     /// verified.
-    fn load_verified(&self, stored: &mut Option<i64>) -> i64 {
+    fn load_verified_offset(&self, stored: &mut Option<i64>) -> i64 {
         *stored.get_or_insert_with(|| {
-            let content = self.files.read_derived(&self.files.dir.join(VERIFIED)).ok().flatten();
+            let content = self
+                .files
+                .read_rebuildable_file(&self.files.dir.join(VERIFIED_OFFSET_FILE))
+                .ok()
+                .flatten();
             let parse = |content: Vec<u8>| String::from_utf8(content).ok()?.strip_suffix('\n')?.parse().ok();
             let below: i64 = content.and_then(parse).unwrap_or(0);
             for segment in self.segments().iter().filter(|s| s.base_offset() < below) {

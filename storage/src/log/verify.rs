@@ -22,8 +22,8 @@ use crate::producer_state::ProducerStates;
 use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 use aborted::TxnIndexChecker;
 use indexes::IndexChecker;
-use journaled::Journaled;
-pub(super) use journaled::check_mark;
+use journaled::JournaledState;
+pub(super) use journaled::check_synced_mark;
 
 const MAX_FINDINGS: usize = 100;
 
@@ -66,7 +66,7 @@ pub fn verify(files: &LogFiles) -> Result<Verified, LogError> {
 /// Like [`verify`], and also checks the log start, the synced mark and each batch's term against the journal. `stop`
 /// determines which invalid data above the mark is a torn tail rather than corruption.
 pub fn verify_journaled(files: &LogFiles, group: &GroupState, stop: StopKind) -> Result<Verified, LogError> {
-    let mut report = run(files, Some(Journaled { group, stop }))?;
+    let mut report = run(files, Some(JournaledState { group, stop }))?;
     if report.damage.is_none() {
         // The broker may have found corruption on the device that the page cache hides from this scan.
         report.damage = still_damaged(files, group)?;
@@ -74,17 +74,20 @@ pub fn verify_journaled(files: &LogFiles, group: &GroupState, stop: StopKind) ->
     Ok(report)
 }
 
-fn run(files: &LogFiles, journaled: Option<Journaled<'_>>) -> Result<Verified, LogError> {
+fn run(files: &LogFiles, journaled: Option<JournaledState<'_>>) -> Result<Verified, LogError> {
     let entries = match files.disk.list(&files.dir) {
         Err(error) if error.kind() == ErrorKind::NotFound && journaled.is_some() => Vec::new(),
         listed => listed.map_err(|error| LogError::io("list", &files.dir, error))?,
     };
-    let (mut bases, snapshots) = (offsets_of(&entries, LOG), offsets_of(&entries, SNAPSHOT));
+    let (mut bases, snapshots) = (
+        file_offsets_with_suffix(&entries, LOG),
+        file_offsets_with_suffix(&entries, SNAPSHOT),
+    );
     let waiting = journaled.and_then(|j| j.apply_pending_swap(&entries, &mut bases));
     let mut start = bases.first().copied().unwrap_or(0);
     if let Some(journaled) = &journaled {
-        journaled.drop_expired(&mut bases);
-        start = journaled.start().or(bases.first().copied()).unwrap_or(0);
+        journaled.drop_expired_segments(&mut bases);
+        start = journaled.expected_log_start().or(bases.first().copied()).unwrap_or(0);
     }
     let mut walk = Verifier {
         files,
@@ -121,13 +124,13 @@ fn run(files: &LogFiles, journaled: Option<Journaled<'_>>) -> Result<Verified, L
         };
         let mut indexes = IndexChecker::read(files, base, size, trusted_end, &staged, &mut walk.report);
         walk.aborted
-            .begin(files, base, snapshots.last().copied().unwrap_or(0), &staged);
+            .begin_segment(files, base, snapshots.last().copied().unwrap_or(0), &staged);
         walk.verify_segment(&segment, &path, is_last, &mut indexes)?;
         if walk.report.damage.is_some() || walk.report.torn_tail.is_some() {
             return Ok(walk.report);
         }
-        indexes.end(files, base, !is_last, &mut walk.report);
-        walk.aborted.end(&mut walk.report);
+        indexes.finish_segment(files, base, !is_last, &mut walk.report);
+        walk.aborted.finish_segment(&mut walk.report);
         end = (path, size);
     }
     let missing = walk
@@ -141,7 +144,7 @@ fn run(files: &LogFiles, journaled: Option<Journaled<'_>>) -> Result<Verified, L
 }
 
 /// The sorted offsets in the names of the files with suffix `wanted`.
-pub(super) fn offsets_of(entries: &[Entry], wanted: &str) -> Vec<i64> {
+pub(super) fn file_offsets_with_suffix(entries: &[Entry], wanted: &str) -> Vec<i64> {
     let named = entries.iter().filter_map(|entry| parse_name(&entry.name));
     let mut offsets: Vec<i64> = named
         .filter_map(|(at, suffix)| (suffix == wanted).then_some(at))
@@ -153,7 +156,7 @@ pub(super) fn offsets_of(entries: &[Entry], wanted: &str) -> Vec<i64> {
 /// The state of a verification in progress.
 struct Verifier<'a> {
     files: &'a LogFiles,
-    journaled: Option<Journaled<'a>>,
+    journaled: Option<JournaledState<'a>>,
     epoch: i32,
     aborted: TxnIndexChecker,
     report: Verified,
@@ -176,7 +179,7 @@ impl Verifier<'_> {
             let (position, header) = match walk.step().map_err(io)? {
                 Step::End => {
                     if let Some(cleaned) = segment.cleaned() {
-                        self.end_cleaned(path, &cleaned, segment.size(), &cursor);
+                        self.finish_cleaned_segment(path, &cleaned, segment.size(), &cursor);
                     }
                     return Ok(());
                 }
@@ -190,14 +193,14 @@ impl Verifier<'_> {
             bytes.resize(header.size(), 0);
             read_exact_at(&**segment.file(), &mut bytes, position).map_err(io)?;
             let end = position + header.size() as u64;
-            let expected = Expected {
+            let expected = ExpectedOffsets {
                 offset: self.report.next_offset,
                 gap_until: segment.cleaned().map(|cleaned| cleaned.end_offset),
             };
-            let checked = check(&bytes, &header, expected, self.epoch);
+            let checked = verify_batch(&bytes, &header, expected, self.epoch);
             let checked = checked.and_then(|()| {
                 let journaled = self.journaled.as_ref();
-                journaled.map_or(Ok(()), |j| j.check(&header, base, position, end))
+                journaled.map_or(Ok(()), |j| j.check_batch(&header, base, position, end))
             });
             if let Err(reason) = checked {
                 self.report_invalid(path, position, reason, false);
@@ -214,10 +217,10 @@ impl Verifier<'_> {
     }
 
     /// Checks a compacted segment's size and checksum against the journal, and advances to its recorded end offset.
-    fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, cursor: &BatchCursor) {
+    fn finish_cleaned_segment(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, cursor: &BatchCursor) {
         let reason = if size != cleaned.size {
             format!("found {size} bytes, but the cleaner wrote {}", cleaned.size)
-        } else if !cleaned.accepts_stamps(cursor.stamps()) {
+        } else if !cleaned.accepts_stamps(cursor.prefix_checksum()) {
             "its offsets or epochs differ from those that the cleaner wrote".to_string()
         } else {
             self.report.next_offset = cleaned.end_offset;
@@ -263,7 +266,7 @@ fn ends_mid_batch(segment: &Segment, position: u64) -> std::io::Result<bool> {
 
 /// The offsets allowed for the next batch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Expected {
+pub(super) struct ExpectedOffsets {
     /// The offset after the previous batch.
     pub(super) offset: i64,
     /// Set to the end offset of a compacted segment, in which gaps are allowed.
@@ -271,7 +274,12 @@ pub(super) struct Expected {
 }
 
 /// Verifies a batch's CRC, and checks its offset and epoch, which the CRC does not cover, against the previous batch.
-pub(super) fn check(bytes: &[u8], header: &BatchHeader, expected: Expected, epoch: i32) -> Result<(), String> {
+pub(super) fn verify_batch(
+    bytes: &[u8],
+    header: &BatchHeader,
+    expected: ExpectedOffsets,
+    epoch: i32,
+) -> Result<(), String> {
     verify_crc(bytes, header).map_err(|error| error.to_string())?;
     let (found, next_offset) = (header.base_offset, expected.offset);
     let is_in_order = match expected.gap_until {

@@ -15,7 +15,7 @@ pub fn process_limit() -> usize {
     let read = |path| host::IS_LINUX.then(|| fs::read_to_string(path).ok()).flatten();
     // The file comes first because LXC reports a container's share there.
     let machine = read("/proc/meminfo")
-        .and_then(|text| total(&text))
+        .and_then(|text| parse_mem_total(&text))
         .or_else(host::memory_bytes);
     let group = read("/proc/self/cgroup").and_then(|groups| cgroup_limit(&groups, Path::new("/sys/fs/cgroup")));
     let [data, address_space] = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
@@ -24,7 +24,7 @@ pub fn process_limit() -> usize {
 }
 
 /// The machine's memory in bytes, from `/proc/meminfo`.
-fn total(meminfo: &str) -> Option<u64> {
+fn parse_mem_total(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
@@ -60,7 +60,10 @@ mod tests {
 
     #[test]
     fn uses_lowest_limit_of_cgroup_and_ancestors() {
-        assert_eq!(total("MemFree: 1 kB\nMemTotal:       16 kB\n"), Some(16 << 10));
+        assert_eq!(
+            parse_mem_total("MemFree: 1 kB\nMemTotal:       16 kB\n"),
+            Some(16 << 10)
+        );
         let root = tempfile::tempdir().unwrap();
         let write = |file: &str, text: &str| {
             let file = root.path().join(file);

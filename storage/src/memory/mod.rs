@@ -12,21 +12,21 @@ pub use limit::process_limit;
 
 const MIB: usize = 1 << 20;
 /// Below this total in MiB only the tables' budget shrinks further: the others must hold a single request or batch.
-const SMALL_MIB: usize = 512;
+const MIN_SCALING_TOTAL_MIB: usize = 512;
 /// From this total in MiB on, every budget has its maximum.
-const LARGE_MIB: usize = 15 << 10;
+const MAX_SCALING_TOTAL_MIB: usize = 15 << 10;
 
 /// The process's total memory budget in bytes, or 0 if unset.
-static TOTAL: AtomicUsize = AtomicUsize::new(0);
+static TOTAL_BUDGET_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// Sets the total of this process. To be called before anything that has a budget is created.
 pub fn set_total(bytes: usize) {
-    TOTAL.store(bytes, Relaxed);
+    TOTAL_BUDGET_BYTES.store(bytes, Relaxed);
 }
 
 /// The total of this process, if it was set.
 pub fn total() -> Option<usize> {
-    Some(TOTAL.load(Relaxed)).filter(|bytes| *bytes > 0)
+    Some(TOTAL_BUDGET_BYTES.load(Relaxed)).filter(|bytes| *bytes > 0)
 }
 
 macro_rules! budgets {
@@ -112,7 +112,7 @@ impl Budget {
         let (share, max, _) = self.definition();
         match total.map(|bytes| bytes / MIB) {
             _ if self == Budget::Tables => total.unwrap_or_else(process_limit) / 1024 * share,
-            Some(mib @ ..LARGE_MIB) => (mib.max(SMALL_MIB) * share / 1024).min(max) * MIB,
+            Some(mib @ ..MAX_SCALING_TOTAL_MIB) => (mib.max(MIN_SCALING_TOTAL_MIB) * share / 1024).min(max) * MIB,
             _ => max * MIB,
         }
     }

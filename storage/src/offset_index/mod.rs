@@ -82,7 +82,7 @@ impl OffsetIndexBuilder {
             offset: last_offset,
             position,
         };
-        let Some(relative) = relative(base_offset, last_offset) else {
+        let Some(relative) = to_relative_offset(base_offset, last_offset) else {
             return Err(too_far);
         };
         if position > i32::MAX as u32 {
@@ -244,7 +244,7 @@ impl<'a> OffsetIndexView<'a> {
 }
 
 /// The offset relative to `base_offset`, or `None` if it is negative or exceeds 31 bits.
-pub(crate) fn relative(base_offset: i64, offset: i64) -> Option<i32> {
+pub(crate) fn to_relative_offset(base_offset: i64, offset: i64) -> Option<i32> {
     i32::try_from(offset.checked_sub(base_offset)?)
         .ok()
         .filter(|relative| *relative >= 0)

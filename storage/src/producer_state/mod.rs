@@ -133,7 +133,7 @@ impl BatchMetadata {
 }
 
 /// The forward distance between two sequence numbers, modulo 2³¹.
-fn distance(from: i32, to: i32) -> i32 {
+fn sequence_distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
 }
 
@@ -192,7 +192,7 @@ impl ProducerEntry {
     }
 
     /// The offset after the producer's last marker, if that was appended since the log was opened.
-    pub(crate) fn markers_below(&self) -> i64 {
+    pub(crate) fn offset_after_last_marker(&self) -> i64 {
         self.markers_below
     }
 
@@ -209,7 +209,7 @@ impl ProducerEntry {
     fn push(&mut self, batch: BatchMetadata) {
         if self.cached == BATCHES_KEPT {
             let [oldest, next, ..] = self.batches;
-            self.evicted = match distance(oldest.last_sequence, next.first_sequence()) {
+            self.evicted = match sequence_distance(oldest.last_sequence, next.first_sequence()) {
                 1 => (self.evicted.saturating_add(oldest.offset_delta).saturating_add(1)).min(MAX_EVICTED_SEQUENCES),
                 _ => 0,
             };
@@ -231,7 +231,7 @@ pub struct ProducerStates {
     oldest_timestamp: i64,
     /// Like `oldest_timestamp`, for producers whose transaction has ended.
     oldest_ended: i64,
-    /// The value of [`ProducerEntry::markers_below`] for producers without an entry.
+    /// The value of [`ProducerEntry::offset_after_last_marker`] for producers without an entry.
     markers_below: i64,
 }
 
@@ -349,7 +349,7 @@ impl ProducerStates {
     pub fn forgotten_repeat(&self, header: &BatchHeader) -> Option<i64> {
         let known = self.producers.get(&header.producer_id)?;
         let oldest = known.batches().first()?;
-        let before = distance(header.base_sequence, oldest.first_sequence());
+        let before = sequence_distance(header.base_sequence, oldest.first_sequence());
         let is_written = header.last_offset_delta < before && before <= known.evicted;
         (known.epoch == header.producer_epoch && header.base_sequence >= 0 && is_written).then_some(oldest.last_offset)
     }

@@ -29,15 +29,15 @@
 use crate::txn_index::{Tally, Witness};
 
 use super::{BATCHES_KEPT, BatchMetadata, NO_SEQUENCE, ProducerEntry, ProducerStates};
-use crate::record_batch::Fields;
+use crate::record_batch::FieldReader;
 
 const VERSION: i16 = 1;
 const CRC_START: usize = 6;
 const HEADER_LEN: usize = 10;
 const ENTRY_SIZE: usize = 46;
 const APPENDIX_MAGIC: &[u8; 4] = b"WTX1";
-const ENDED_SIZE: usize = 16;
-const SUMMARY_SIZE: usize = 24;
+const ENDED_TXN_SIZE: usize = 16;
+const ABORT_SUMMARY_SIZE: usize = 24;
 
 /// Weir's extension to a snapshot, describing the transactions that ended before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -77,10 +77,11 @@ impl Appendix {
             return Some(Appendix::default());
         }
         let (count, rest) = bytes.strip_prefix(APPENDIX_MAGIC)?.split_first_chunk()?;
-        let (ended, aborted) = rest.split_at_checked(u32::from_be_bytes(*count) as usize * ENDED_SIZE)?;
-        let pair = |fields: &mut Fields<'_>| (i64::from_be_bytes(fields.take()), i64::from_be_bytes(fields.take()));
+        let (ended, aborted) = rest.split_at_checked(u32::from_be_bytes(*count) as usize * ENDED_TXN_SIZE)?;
+        let pair =
+            |fields: &mut FieldReader<'_>| (i64::from_be_bytes(fields.take()), i64::from_be_bytes(fields.take()));
         let summary = |bytes| {
-            let mut fields = Fields(bytes);
+            let mut fields = FieldReader(bytes);
             let (segment_base, lowest_first) = pair(&mut fields);
             let (count, crc) = (u32::from_be_bytes(fields.take()), u32::from_be_bytes(fields.take()));
             Witness {
@@ -89,9 +90,12 @@ impl Appendix {
                 tally: (count > 0).then_some(Tally { count, crc }),
             }
         };
-        aborted.len().is_multiple_of(SUMMARY_SIZE).then(|| Appendix {
-            ended: ended.chunks_exact(ENDED_SIZE).map(|b| pair(&mut Fields(b))).collect(),
-            aborted: aborted.chunks_exact(SUMMARY_SIZE).map(summary).collect(),
+        aborted.len().is_multiple_of(ABORT_SUMMARY_SIZE).then(|| Appendix {
+            ended: ended
+                .chunks_exact(ENDED_TXN_SIZE)
+                .map(|b| pair(&mut FieldReader(b)))
+                .collect(),
+            aborted: aborted.chunks_exact(ABORT_SUMMARY_SIZE).map(summary).collect(),
         })
     }
 }
@@ -170,7 +174,7 @@ impl ProducerStates {
                 count: -1,
             });
         };
-        let mut head = Fields(head);
+        let mut head = FieldReader(head);
         let version = i16::from_be_bytes(head.take());
         if version != VERSION {
             return Err(SnapshotError::Version { found: version });
@@ -240,7 +244,7 @@ fn encode_entry(bytes: &mut Vec<u8>, producer_id: i64, entry: &ProducerEntry, ba
 
 /// Returns the producer id, the entry, and whether its values are valid.
 fn decode_entry(bytes: &[u8]) -> (i64, ProducerEntry, bool) {
-    let mut fields = Fields(bytes);
+    let mut fields = FieldReader(bytes);
     let producer_id = i64::from_be_bytes(fields.take());
     let mut entry = ProducerEntry::new(i16::from_be_bytes(fields.take()));
     let last_sequence = i32::from_be_bytes(fields.take());

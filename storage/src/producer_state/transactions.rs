@@ -25,7 +25,7 @@ impl ProducerStates {
                 found: epoch,
                 last: known.epoch,
             }),
-            _ if self.is_open(producer_id, epoch) => Ok(Admission::Open),
+            _ if self.has_open_txn(producer_id, epoch) => Ok(Admission::Open),
             _ => Ok(Admission::ToVerify(Guard {
                 leader_epoch,
                 log_end,
@@ -79,7 +79,7 @@ impl ProducerStates {
         was_open.flatten()
     }
 
-    fn is_open(&self, producer_id: i64, epoch: i16) -> bool {
+    fn has_open_txn(&self, producer_id: i64, epoch: i16) -> bool {
         let known = self.get(producer_id);
         known.is_some_and(|known| known.epoch == epoch && known.transaction_first_offset.is_some())
     }
@@ -91,7 +91,7 @@ impl ProducerStates {
         leader_epoch: i32,
     ) -> Result<(), SequenceError> {
         let producer_id = header.producer_id;
-        if admitted == Admitted::Unchecked || self.is_open(producer_id, header.producer_epoch) {
+        if admitted == Admitted::Unchecked || self.has_open_txn(producer_id, header.producer_epoch) {
             return Ok(());
         }
         let Admitted::Verified(guard) = admitted else {
@@ -135,7 +135,7 @@ impl ProducerStates {
         };
         // Reject a late duplicate of the previous transaction's marker. The maximum epoch is exempt, since it cannot be
         // bumped.
-        let is_late = bumps_epoch && self.is_open(producer_id, marker.producer_epoch) && known.epoch < i16::MAX;
+        let is_late = bumps_epoch && self.has_open_txn(producer_id, marker.producer_epoch) && known.epoch < i16::MAX;
         if is_late {
             return Err(SequenceError::InvalidProducerEpoch {
                 producer_id,

@@ -192,7 +192,7 @@ pub fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) ->
 }
 
 /// The base sequence that marks a batch of [`skipping`]. Readers ignore the sequence of a batch without a producer.
-const SKIP_MARK: i32 = -2;
+const SKIP_BATCH_SEQUENCE: i32 = -2;
 
 /// A batch that uses up `count` offsets. Unlike those of [`without_records`], they never had records.
 pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
@@ -201,7 +201,7 @@ pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
         last_offset_delta: count - 1,
         base_timestamp: now_ms,
         max_timestamp: now_ms,
-        base_sequence: SKIP_MARK,
+        base_sequence: SKIP_BATCH_SEQUENCE,
         ..BatchBuilder::new(Codec::None).header
     };
     header.with_records(&[]).expect("a header has a size")
@@ -210,6 +210,6 @@ pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
 impl BatchHeader {
     /// Whether [`skipping`] created this batch, as opposed to compaction or repair emptying it.
     pub fn is_skipping(&self) -> bool {
-        self.record_count == 0 && self.producer_id < 0 && self.base_sequence == SKIP_MARK
+        self.record_count == 0 && self.producer_id < 0 && self.base_sequence == SKIP_BATCH_SEQUENCE
     }
 }

@@ -56,7 +56,7 @@ impl BatchHeader {
                 found: bytes.len(),
             });
         };
-        let mut fields = Fields(header);
+        let mut fields = FieldReader(header);
         let header = Self {
             base_offset: i64::from_be_bytes(fields.take()),
             batch_length: i32::from_be_bytes(fields.take()),
@@ -166,9 +166,9 @@ impl BatchHeader {
 }
 
 /// Takes big-endian fields off the front of a slice whose length was checked.
-pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+pub(crate) struct FieldReader<'a>(pub(crate) &'a [u8]);
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     pub(crate) fn take<const N: usize>(&mut self) -> [u8; N] {
         let (field, rest) = self.0.split_first_chunk().expect("the length was checked");
         self.0 = rest;

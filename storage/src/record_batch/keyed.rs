@@ -1,6 +1,6 @@
 //! Zero-copy iteration over record keys that skips parsing headers, for scans of a whole log.
 
-use super::record::{MALFORMED_LENGTH, nullable};
+use super::record::{MALFORMED_LENGTH, read_nullable};
 use super::records::{record_error, timestamp};
 use super::source::{ReadError, SliceSource, Source};
 use super::{BatchError, BatchHeader};
@@ -39,7 +39,7 @@ impl<'a> KeyedRecord<'a> {
     pub fn header(&self, name: &str) -> Option<&'a [u8]> {
         let (mut source, mut found) = (SliceSource::new(self.headers, 0), None);
         for _ in 0..source.varint().ok()? {
-            let (key, value) = (nullable(&mut source).ok()??, nullable(&mut source).ok()?);
+            let (key, value) = (read_nullable(&mut source).ok()??, read_nullable(&mut source).ok()?);
             if key == name.as_bytes() {
                 found = value;
             }

@@ -25,16 +25,16 @@ pub(super) fn read_record<S: Source>(
     source.byte()?; // attributes (unused)
     let timestamp_delta = source.varlong()?;
     let offset_delta = source.varint()?;
-    let key = nullable(source)?;
-    let value = nullable(source)?;
+    let key = read_nullable(source)?;
+    let value = read_nullable(source)?;
     let headers = source.varint()?;
     if headers < 0 {
         return Err(ReadError::Malformed("its header count is negative"));
     }
     // The count is untrusted, but each iteration consumes at least two bytes of input.
     for _ in 0..headers {
-        let key = nullable(source)?.ok_or(ReadError::Malformed("a header key is null"))?;
-        on_header(key, nullable(source)?);
+        let key = read_nullable(source)?.ok_or(ReadError::Malformed("a header key is null"))?;
+        on_header(key, read_nullable(source)?);
     }
     if source.position() - start != length {
         return Err(ReadError::Malformed("its declared length does not match its content"));
@@ -50,7 +50,7 @@ pub(super) fn read_record<S: Source>(
 
 /// A length and that many bytes; any negative length is null, as Java reads it.
 #[inline(always)]
-pub(super) fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Field>, ReadError> {
+pub(super) fn read_nullable<S: Source>(source: &mut S) -> Result<Option<S::Field>, ReadError> {
     match usize::try_from(source.varint()?) {
         Ok(len) => source.take(len).map(Some),
         Err(_) => Ok(None),

@@ -10,7 +10,7 @@ use super::{BatchError, BatchHeader, ProduceRules, RecordRejection, TimestampTyp
 /// Maximum number of rejected records listed in an error. The rest are only counted.
 pub const MAX_REJECTIONS: usize = 1000;
 /// The state of a validation pass over one batch.
-pub(super) struct Scan<'a> {
+pub(super) struct RecordValidator<'a> {
     header: &'a BatchHeader,
     rules: &'a ProduceRules,
     now_ms: i64,
@@ -23,7 +23,7 @@ pub(super) struct Scan<'a> {
     rejections: Vec<RecordRejection>,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> RecordValidator<'a> {
     pub(super) fn new(header: &'a BatchHeader, rules: &'a ProduceRules, now_ms: i64) -> Self {
         Self {
             header,
@@ -64,7 +64,7 @@ impl<'a> Scan<'a> {
                 "Compacted topic cannot accept message without key: give each record one".to_owned()
             });
         } else if self.rules.timestamp_type == TimestampType::CreateTime && timestamp != -1 {
-            if self.out_of_bounds(timestamp) {
+            if self.is_timestamp_out_of_range(timestamp) {
                 let (now_ms, rules) = (self.now_ms, self.rules);
                 let from = now_ms.saturating_sub(rules.before_max_ms);
                 let to = now_ms.saturating_add(rules.after_max_ms);
@@ -82,7 +82,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Uses Java's wrapping arithmetic, so that extreme timestamps behave as in Kafka.
-    fn out_of_bounds(&self, timestamp: i64) -> bool {
+    fn is_timestamp_out_of_range(&self, timestamp: i64) -> bool {
         let age = self.now_ms.wrapping_sub(timestamp);
         age > self.rules.before_max_ms || age.wrapping_neg() > self.rules.after_max_ms
     }

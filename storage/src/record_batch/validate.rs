@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::header::{ATTRIBUTES_AT, MAGIC_AT, MAX_TIMESTAMP_AT, MIN_BATCH_LENGTH, check_magic, stamp_crc};
 use super::record::read_record;
 use super::records::{record_error, timestamp};
-use super::scan::Scan;
+use super::scan::RecordValidator;
 use super::source::{SliceSource, StreamSource};
 use super::{
     Admitted, Attributes, BatchBuilder, BatchError, BatchHeader, HEADER_LEN, LOG_OVERHEAD, TimestampType, verify_crc,
@@ -134,7 +134,7 @@ pub fn validate_produced_within(
     } else {
         max_record_bytes
     };
-    let mut scan = Scan::new(&header, rules, now_ms);
+    let mut scan = RecordValidator::new(&header, rules, now_ms);
     match &plain {
         Some(records) => scan.read(SliceSource::new(records, 0), max_record_bytes)?,
         None => scan.read(
@@ -142,7 +142,7 @@ pub fn validate_produced_within(
             max_record_bytes,
         )?,
     }
-    let Scan {
+    let RecordValidator {
         max_timestamp,
         sequential,
         ..
@@ -169,7 +169,7 @@ pub fn validate_produced_within(
             None => decompress(source, compressed, limit)?.into(),
         };
         let (header, records) = if rewrite {
-            renumbered(&header, &records)?
+            renumber_offsets(&header, &records)?
         } else {
             (header, records)
         };
@@ -182,26 +182,26 @@ pub fn validate_produced_within(
 /// Checks the length and magic byte of the first batch. Kafka checks these first, for all partitions, and rejects the
 /// whole request on failure.
 pub fn check_front(bytes: &[u8]) -> Result<(), BatchError> {
-    first_batch(bytes).map(|_| ())
+    first_batch_size(bytes).map(|_| ())
 }
 
 /// Returns the single batch in `bytes`, ignoring a trailing partial batch as Kafka does. Errors do not depend on the
 /// topic ([`BatchError::is_of_request`]).
 pub fn only_batch(bytes: &Bytes, zstd_allowed: bool) -> Result<Bytes, BatchError> {
-    let size = first_batch(bytes)?.ok_or(BatchError::NoBatch { found: bytes.len() })?;
+    let size = first_batch_size(bytes)?.ok_or(BatchError::NoBatch { found: bytes.len() })?;
     let attributes = [bytes[ATTRIBUTES_AT], bytes[ATTRIBUTES_AT + 1]];
     check_magic(bytes[MAGIC_AT] as i8)?;
     if !zstd_allowed && matches!(Attributes(i16::from_be_bytes(attributes)).codec(), Ok(Codec::Zstd)) {
         return Err(BatchError::ZstdNotAllowed);
     }
-    if first_batch(&bytes[size..])?.is_some() {
+    if first_batch_size(&bytes[size..])?.is_some() {
         return Err(BatchError::SeveralBatches);
     }
     Ok(bytes.slice(..size))
 }
 
 /// Size of the first batch, or `None` if it is incomplete. A complete batch always includes the attributes field.
-fn first_batch(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
+fn first_batch_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk()) else {
         return Ok(None);
     };
@@ -326,7 +326,7 @@ impl HeaderUpdate {
 
 /// Re-encodes the records with consecutive offsets and their effective timestamps, and returns them with the updated
 /// header.
-fn renumbered(header: &BatchHeader, records: &Bytes) -> Result<(BatchHeader, Bytes), BatchError> {
+fn renumber_offsets(header: &BatchHeader, records: &Bytes) -> Result<(BatchHeader, Bytes), BatchError> {
     let mut builder = BatchBuilder::new(Codec::None);
     let mut source = SliceSource::new(records, 0);
     for index in 0..header.record_count {

@@ -103,7 +103,7 @@ impl RingContents {
     pub fn read(disk: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Self> {
         let file = disk.open(&name.path(dir))?;
         let (mut frames, mut tail, mut size) = (Vec::new(), 0, None);
-        let len = scan(&*file, name, |frame| {
+        let len = scan_frames(&*file, name, |frame| {
             let is_new_tail = frame.at.tail > tail;
             tail = tail.max(frame.at.tail);
             size.get_or_insert(frame.at.ring_size);
@@ -121,7 +121,7 @@ impl RingContents {
                 None if name.is_salvaged && len == 0 => None,
                 None => Some(0),
                 Some(size) if size != len => Some(size.min(len)),
-                Some(size) => first_gap(&frames, tail).map(|position| position % size),
+                Some(size) => first_missing_frame(&frames, tail).map(|position| position % size),
             },
         };
         for frame in frames {
@@ -138,12 +138,12 @@ impl RingContents {
 /// Returns a ring's content with its frames decrypted with `from`'s keys and encrypted with `to`'s, if any. Bytes
 /// outside frames become zeroes.
 #[cfg(feature = "encryption")]
-pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
+pub(crate) fn reencrypt_ring(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
     if Defect::RingNotConverted.is_planted() {
         return crate::disk::read_file(from, &name.path(dir));
     }
     let mut frames = Vec::new();
-    let len = scan(&*from.open(&name.path(dir))?, name, |frame| frames.push(frame))?;
+    let len = scan_frames(&*from.open(&name.path(dir))?, name, |frame| frames.push(frame))?;
     let cipher = to.stream_cipher(None, name.id.as_bytes())?;
     let mut recoded = vec![0; len as usize];
     for frame in frames {
@@ -158,7 +158,7 @@ pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName)
 }
 
 /// Visits the intact frames of all laps, in the order of the file. Returns its length.
-fn scan(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(StoredFrame)) -> io::Result<u64> {
+fn scan_frames(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(StoredFrame)) -> io::Result<u64> {
     let (len, mut window) = (file.len()?, Vec::new());
     for start in (0..len).step_by(SCAN_BYTES) {
         // The window reaches to the end of the last frame that begins in it.
@@ -174,7 +174,7 @@ fn scan(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(StoredFrame))
 }
 
 /// The first position from `tail` on that has no frame, although a later frame says that it was durable.
-fn first_gap(frames: &[StoredFrame], tail: u64) -> Option<u64> {
+fn first_missing_frame(frames: &[StoredFrame], tail: u64) -> Option<u64> {
     let durable_end = |frame: &StoredFrame| match Defect::RingTornWriteTakenForCorruption.is_planted() {
         true => frame.at.previous,
         false => frame.at.durable,

@@ -17,7 +17,7 @@ pub const BLOCK: usize = 4096;
 pub const ENTRY_HEADER_LEN: usize = 40;
 const HEADER_LEN: usize = 72;
 /// Bytes of the id and the checksum.
-const UNCHECKED_LEN: usize = 20;
+const ID_AND_CRC_LEN: usize = 20;
 const NO_KEY_ID: [u8; 8] = [0; 8];
 
 /// Bytes of a frame with this many bytes of entries.
@@ -91,15 +91,15 @@ impl<'a> Frame<'a> {
         if let Some(cipher) = cipher {
             cipher.apply(at.start, &mut blocks[HEADER_LEN..end])?;
         }
-        let mut out = &mut blocks[UNCHECKED_LEN..HEADER_LEN];
+        let mut out = &mut blocks[ID_AND_CRC_LEN..HEADER_LEN];
         out.put_u32((end - HEADER_LEN) as u32);
         for position in [at.start, at.previous, at.tail, at.durable, at.ring_size] {
             out.put_u64(position);
         }
         out.put_slice(&cipher.map_or(NO_KEY_ID, StreamCipher::key_id));
-        let crc = crc32c(&blocks[UNCHECKED_LEN..end]);
+        let crc = crc32c(&blocks[ID_AND_CRC_LEN..end]);
         blocks[..16].copy_from_slice(id.as_bytes());
-        blocks[16..UNCHECKED_LEN].copy_from_slice(&crc.to_be_bytes());
+        blocks[16..ID_AND_CRC_LEN].copy_from_slice(&crc.to_be_bytes());
         Ok(blocks)
     }
 }
@@ -117,7 +117,7 @@ impl StoredFrame {
     pub(super) fn parse(bytes: &[u8], file_pos: u64, id: Uuid) -> Option<Self> {
         let mut header = bytes.get(..HEADER_LEN)?.strip_prefix(id.as_bytes())?;
         let (crc, len) = (header.get_u32(), header.get_u32() as usize);
-        let checked = bytes.get(UNCHECKED_LEN..HEADER_LEN + len)?;
+        let checked = bytes.get(ID_AND_CRC_LEN..HEADER_LEN + len)?;
         let [start, previous, tail, durable, ring_size] = [(); 5].map(|()| header.get_u64());
         let is_ordered = tail <= durable && durable <= previous && previous <= start;
         let is_intact = || crc32c(checked) == crc || Defect::RingChecksumIgnored.is_planted();
@@ -134,7 +134,7 @@ impl StoredFrame {
                 ring_size,
             },
             key_id: *header.first_chunk()?,
-            stored: checked[HEADER_LEN - UNCHECKED_LEN..].to_vec(),
+            stored: checked[HEADER_LEN - ID_AND_CRC_LEN..].to_vec(),
         })
     }
 

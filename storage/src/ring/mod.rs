@@ -54,19 +54,19 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 #[cfg(feature = "encryption")]
-pub(crate) use contents::recode;
+pub(crate) use contents::reencrypt_ring;
 pub use contents::{RingBatches, RingContents};
 pub use frame::{BLOCK, ENTRY_HEADER_LEN, EntryHeader, Frame};
 pub use space::Reservation;
 
 use crate::disk::{Disk, DiskFile, StreamCipher};
 use buffer::{BUFFER_LEN, Buffer};
-use space::Space;
+use space::SpaceAllocator;
 
 const SUFFIX: &str = ".ring";
 const SALVAGED_SUFFIX: &str = ".salvaged.ring";
 /// Write size for zero-filling a new ring.
-const FILL_BYTES: u64 = 1 << 20;
+const ZERO_FILL_CHUNK_BYTES: u64 = 1 << 20;
 /// The smallest ring, in bytes.
 pub const MIN_BYTES: u64 = 8 * BLOCK as u64;
 
@@ -102,7 +102,7 @@ pub struct Ring {
     size: u64,
     file: Arc<dyn DiskFile>,
     cipher: Option<Box<dyn StreamCipher>>,
-    space: Mutex<Space>,
+    space: Mutex<SpaceAllocator>,
     buffers: Mutex<Vec<Buffer>>,
 }
 
@@ -125,10 +125,10 @@ impl Ring {
             size,
             file,
             cipher,
-            space: Mutex::new(Space::new(size)),
+            space: Mutex::new(SpaceAllocator::new(size)),
             buffers: Mutex::default(),
         };
-        let created = fill(&*ring.file, size, is_cancelled)
+        let created = zero_fill(&*ring.file, size, is_cancelled)
             .and_then(|()| ring.write(ring.reserve(0).expect("a new ring has room"), |_| {}))
             .and_then(|()| disk.sync_dir(dir));
         created
@@ -173,7 +173,7 @@ impl Ring {
             self.buffers.lock().push(buffer);
             Ok(())
         });
-        self.space.lock().finish(&reservation, written.is_ok());
+        self.space.lock().complete_write(&reservation, written.is_ok());
         written
     }
 
@@ -191,14 +191,14 @@ impl Ring {
 }
 
 /// Writes every block once. `fallocate` would not do: the first write to such a block changes metadata.
-fn fill(file: &dyn DiskFile, size: u64, is_cancelled: impl Fn() -> bool) -> io::Result<()> {
+fn zero_fill(file: &dyn DiskFile, size: u64, is_cancelled: impl Fn() -> bool) -> io::Result<()> {
     let mut buffer = Buffer::new()?;
-    let zeroes = buffer.aligned(FILL_BYTES.min(size) as usize);
-    for position in (0..size).step_by(FILL_BYTES as usize) {
+    let zeroes = buffer.aligned(ZERO_FILL_CHUNK_BYTES.min(size) as usize);
+    for position in (0..size).step_by(ZERO_FILL_CHUNK_BYTES as usize) {
         if is_cancelled() {
             return Err(io::ErrorKind::Interrupted.into());
         }
-        file.overwrite_durably(&zeroes[..FILL_BYTES.min(size - position) as usize], position)?;
+        file.overwrite_durably(&zeroes[..ZERO_FILL_CHUNK_BYTES.min(size - position) as usize], position)?;
     }
     Ok(())
 }

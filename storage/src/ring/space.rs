@@ -33,7 +33,7 @@ impl Reservation {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Space {
+pub(super) struct SpaceAllocator {
     size: u64,
     head: u64,
     /// Frames below this position are no longer needed.
@@ -45,11 +45,11 @@ pub(super) struct Space {
     has_failed: bool,
 }
 
-impl Space {
+impl SpaceAllocator {
     pub(super) fn new(size: u64) -> Self {
-        Space {
+        SpaceAllocator {
             size,
-            ..Space::default()
+            ..SpaceAllocator::default()
         }
     }
 
@@ -66,20 +66,20 @@ impl Space {
     }
 
     pub(super) fn reserve(&mut self, len: u64) -> Option<Reservation> {
-        self.reserve_leaving(len, BLOCK as u64)
+        self.reserve_with_headroom(len, BLOCK as u64)
     }
 
     /// Moves the tail, and reserves the empty frame that records it. `None` if it is recorded already.
     pub(super) fn advance_tail(&mut self, position: u64) -> Option<Reservation> {
-        self.tail = self.tail.max(position.min(self.durable()));
+        self.tail = self.tail.max(position.min(self.durable_position()));
         if Defect::RingReusedBeforeTailIsDurable.is_planted() {
             self.reusable = self.tail;
         }
-        (self.tail > self.reusable).then(|| self.reserve_leaving(BLOCK as u64, 0))?
+        (self.tail > self.reusable).then(|| self.reserve_with_headroom(BLOCK as u64, 0))?
     }
 
     /// Completes a write. A failed frame stays in flight, so that later frames never report it as durable.
-    pub(super) fn finish(&mut self, reservation: &Reservation, is_durable: bool) {
+    pub(super) fn complete_write(&mut self, reservation: &Reservation, is_durable: bool) {
         if is_durable {
             assert!(self.in_flight.remove(&reservation.previous), "a frame of another ring");
             self.reusable = self.reusable.max(reservation.tail);
@@ -88,11 +88,11 @@ impl Space {
         }
     }
 
-    fn durable(&self) -> u64 {
+    fn durable_position(&self) -> u64 {
         self.in_flight.first().copied().unwrap_or(self.head)
     }
 
-    fn reserve_leaving(&mut self, len: u64, spare: u64) -> Option<Reservation> {
+    fn reserve_with_headroom(&mut self, len: u64, spare: u64) -> Option<Reservation> {
         let start = match self.head % self.size + len > self.size {
             true => self.head.next_multiple_of(self.size),
             false => self.head,
@@ -105,7 +105,7 @@ impl Space {
             start,
             end: start + len,
             tail: self.tail,
-            durable: self.durable(),
+            durable: self.durable_position(),
             ring_size: self.size,
         };
         self.in_flight.insert(self.head);

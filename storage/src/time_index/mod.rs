@@ -20,7 +20,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::offset_index::{partition_point, relative};
+use crate::offset_index::{partition_point, to_relative_offset};
 
 /// Bytes of one entry.
 pub const ENTRY_SIZE: usize = 12;
@@ -74,7 +74,7 @@ impl TimeIndexBuilder {
     /// timestamp is negative or not above the last one. An error leaves the index unchanged.
     pub fn push(&mut self, timestamp: i64, offset: i64) -> Result<bool, TimeIndexError> {
         let base_offset = self.base_offset;
-        let relative = relative(base_offset, offset).ok_or(TimeIndexError::TooFar { base_offset, offset })?;
+        let relative = to_relative_offset(base_offset, offset).ok_or(TimeIndexError::TooFar { base_offset, offset })?;
         let last = self.last();
         if timestamp <= last.map_or(-1, |last| last.timestamp) {
             return Ok(false);

@@ -166,7 +166,7 @@ pub struct Finder {
 
 impl Finder {
     /// Starts with these open transactions, given as first offset by producer id.
-    pub(crate) fn with_open(open: HashMap<i64, i64>) -> Self {
+    pub(crate) fn with_open_txns(open: HashMap<i64, i64>) -> Self {
         let firsts = open.values().copied().collect();
         Finder { open, firsts }
     }

@@ -9,11 +9,11 @@ use super::*;
 fn batch(records: i32, bytes: usize) -> Vec<u8> {
     let mut batch = vec![0xab; bytes];
     batch[..8].copy_from_slice(&77_i64.to_be_bytes());
-    batch[8..12].copy_from_slice(&i32::try_from(bytes - LENGTH_END).unwrap().to_be_bytes());
-    batch[MAGIC] = 2;
-    batch[LAST_OFFSET_DELTA..LAST_OFFSET_DELTA + 4].copy_from_slice(&(records - 1).to_be_bytes());
-    let crc = crc32c::crc32c(&batch[CRC + 4..]);
-    batch[CRC..CRC + 4].copy_from_slice(&crc.to_be_bytes());
+    batch[8..12].copy_from_slice(&i32::try_from(bytes - LOG_OVERHEAD).unwrap().to_be_bytes());
+    batch[MAGIC_POS] = 2;
+    batch[LAST_OFFSET_DELTA_POS..LAST_OFFSET_DELTA_POS + 4].copy_from_slice(&(records - 1).to_be_bytes());
+    let crc = crc32c::crc32c(&batch[CRC_POS + 4..]);
+    batch[CRC_POS..CRC_POS + 4].copy_from_slice(&crc.to_be_bytes());
     batch
 }
 
@@ -62,7 +62,7 @@ fn fetch_returns_only_whole_batches() {
         partition.append(&mut batch(10, 100)).unwrap();
     }
     let found = |offset, limit, at_least_one| {
-        let LogSlice { position, length, .. } = partition.find(offset, limit, at_least_one);
+        let LogSlice { position, length, .. } = partition.find_batches(offset, limit, at_least_one);
         (position, length)
     };
     assert_eq!(found(0, 1000, true), (0, 300));
@@ -78,9 +78,9 @@ fn fetch_returns_only_whole_batches() {
     assert_eq!(found(0, 99, false), (0, 0));
     assert_eq!(found(20, 99, true), (200, 100));
     assert_eq!(found(30, 99, true).1, 0, "the end");
-    assert!(partition.find(30, 99, true).in_range);
-    assert!(!partition.find(31, 99, true).in_range);
-    assert!(!partition.find(-1, 99, true).in_range);
+    assert!(partition.find_batches(30, 99, true).in_range);
+    assert!(!partition.find_batches(31, 99, true).in_range);
+    assert!(!partition.find_batches(-1, 99, true).in_range);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn corrupt_batches_change_nothing() {
     let mut all = vec![Vec::new(), good[..99].to_vec(), good[..60].to_vec()];
     all.extend([
         spoiled(99, 0),
-        spoiled(MAGIC, 1),
+        spoiled(MAGIC_POS, 1),
         spoiled(8, 0xff),
         spoiled(11, 10),
         spoiled(23, 0xff),

@@ -9,12 +9,12 @@ use rustix::io::Result;
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
 
 use super::connection::Connection;
-use super::engine::{POLL_TIMEOUT, Ready, timespec};
+use super::engine::{POLL_TIMEOUT, ReadyConnection, timespec};
 
 /// Maximum events per `epoll_wait`.
-const EVENTS: usize = 256;
+const MAX_EPOLL_EVENTS: usize = 256;
 /// The timer's token. A connection's is its index.
-const TIMER: u64 = u64::MAX;
+const TIMER_TOKEN: u64 = u64::MAX;
 
 pub(super) struct Poller {
     epoll: OwnedFd,
@@ -35,8 +35,8 @@ impl Poller {
             TimerfdClockId::Monotonic,
             TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK,
         )?;
-        epoll::add(&epoll, &timer, EventData::new_u64(TIMER), EventFlags::IN)?;
-        let events = Vec::with_capacity(EVENTS);
+        epoll::add(&epoll, &timer, EventData::new_u64(TIMER_TOKEN), EventFlags::IN)?;
+        let events = Vec::with_capacity(MAX_EPOLL_EVENTS);
         Ok(Poller { epoll, timer, events })
     }
 
@@ -49,7 +49,12 @@ impl Poller {
     }
 
     /// Waits until a connection is ready or a request is `due`, at most for [`POLL_TIMEOUT`].
-    pub(super) fn wait(&mut self, _: &[Connection], due: Option<Instant>, ready: &mut Vec<Ready>) -> Result<()> {
+    pub(super) fn wait(
+        &mut self,
+        _: &[Connection],
+        due: Option<Instant>,
+        ready: &mut Vec<ReadyConnection>,
+    ) -> Result<()> {
         if let Some(due) = due {
             let left = due.saturating_duration_since(Instant::now());
             let once = Itimerspec {
@@ -65,8 +70,8 @@ impl Poller {
             spare_capacity(&mut self.events),
             Some(&timespec(POLL_TIMEOUT)),
         )?;
-        let sockets = self.events.drain(..).filter(|event| event.data.u64() != TIMER);
-        ready.extend(sockets.map(|Event { flags, data, .. }| Ready {
+        let sockets = self.events.drain(..).filter(|event| event.data.u64() != TIMER_TOKEN);
+        ready.extend(sockets.map(|Event { flags, data, .. }| ReadyConnection {
             index: data.u64() as usize,
             is_readable: flags.contains(EventFlags::IN),
             is_broken: flags.intersects(EventFlags::ERR | EventFlags::HUP),

@@ -8,7 +8,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Result;
 
 use super::connection::Connection;
-use super::engine::{POLL_TIMEOUT, Ready, timespec};
+use super::engine::{POLL_TIMEOUT, ReadyConnection, timespec};
 
 /// Has no state: every wait passes all sockets to the kernel.
 pub(super) struct Poller;
@@ -27,7 +27,7 @@ impl Poller {
         &mut self,
         connections: &[Connection],
         due: Option<Instant>,
-        ready: &mut Vec<Ready>,
+        ready: &mut Vec<ReadyConnection>,
     ) -> Result<()> {
         let mut sockets: Vec<_> = connections.iter().map(interest).collect();
         let left = due.map_or(POLL_TIMEOUT, |due| {
@@ -39,7 +39,7 @@ impl Poller {
         }
         let events = sockets.iter().map(PollFd::revents).enumerate();
         let events = events.filter(|(_, flags)| !flags.is_empty());
-        ready.extend(events.map(|(index, flags)| Ready {
+        ready.extend(events.map(|(index, flags)| ReadyConnection {
             index,
             is_readable: flags.contains(PollFlags::IN),
             is_broken: flags.intersects(PollFlags::ERR | PollFlags::HUP | PollFlags::NVAL),

@@ -40,18 +40,22 @@ impl<'a> BatchReader<'a> {
 
     /// Reads the next batch and verifies its CRC.
     pub(crate) fn next(&mut self) -> Result<Option<(BatchHeader, &[u8])>> {
-        let Some(header) = self.header()? else { return Ok(None) };
+        let Some(header) = self.read_header()? else {
+            return Ok(None);
+        };
         self.batch.resize(header.size(), 0);
         let read = self.file.read_exact(&mut self.batch[HEADER_LEN..]);
         read.map_err(read_error(self.path))?;
-        verify_crc(&self.batch, &header).map_err(|error| self.corrupt(error))?;
+        verify_crc(&self.batch, &header).map_err(|error| self.corruption_error(error))?;
         self.advance(&header);
         Ok(Some((header, &self.batch)))
     }
 
     /// Reads the next batch's header and skips its records.
     pub(crate) fn skip(&mut self) -> Result<Option<BatchHeader>> {
-        let Some(header) = self.header()? else { return Ok(None) };
+        let Some(header) = self.read_header()? else {
+            return Ok(None);
+        };
         let skipped = self.file.seek_relative((header.size() - HEADER_LEN) as i64);
         skipped.map_err(read_error(self.path))?;
         self.advance(&header);
@@ -61,10 +65,10 @@ impl<'a> BatchReader<'a> {
     /// Reads only the first header, without read-ahead.
     pub(crate) fn first_header(mut self) -> Result<Option<BatchHeader>> {
         self.file = BufReader::with_capacity(0, self.file.into_inner());
-        self.header()
+        self.read_header()
     }
 
-    fn header(&mut self) -> Result<Option<BatchHeader>> {
+    fn read_header(&mut self) -> Result<Option<BatchHeader>> {
         let left = self.size - self.position;
         if left == 0 {
             return Ok(None);
@@ -76,14 +80,14 @@ impl<'a> BatchReader<'a> {
                 the topic to a new one";
             return Err(unusable(self.path, advice));
         }
-        let header = BatchHeader::parse(&self.batch).map_err(|error| self.corrupt(error))?;
+        let header = BatchHeader::parse(&self.batch).map_err(|error| self.corruption_error(error))?;
         if header.size() as u64 > left {
-            return Err(self.corrupt("the file ends in the middle of a batch"));
+            return Err(self.corruption_error("the file ends in the middle of a batch"));
         }
         let (first, last) = (header.base_offset, header.last_offset());
         match first <= last && self.offsets.contains(&first) && self.offsets.contains(&last) {
             true => Ok(Some(header)),
-            false => Err(self.corrupt(format!("offsets {first} to {last} are outside the segment's range"))),
+            false => Err(self.corruption_error(format!("offsets {first} to {last} are outside the segment's range"))),
         }
     }
 
@@ -92,7 +96,7 @@ impl<'a> BatchReader<'a> {
         self.offsets.start = header.next_offset();
     }
 
-    pub(crate) fn corrupt(&self, reason: impl ToString) -> Error {
+    pub(crate) fn corruption_error(&self, reason: impl ToString) -> Error {
         Error::Damaged {
             path: self.path.to_owned(),
             position: self.position,

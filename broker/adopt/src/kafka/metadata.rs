@@ -22,13 +22,13 @@ use crate::leader_replica::PartitionState;
 /// The record types for node registration, fencing and registration changes, which are ignored.
 const NODE_RECORD_TYPES: [u8; 7] = [0, 1, 7, 8, 17, 27, 29];
 /// ZkMigrationStateRecord. Its state is 0 without a migration, 3 after one, and any other value during one.
-const MIGRATION_STATE: u8 = 21;
+const ZK_MIGRATION_STATE_RECORD: u8 = 21;
 const BEGIN_TRANSACTION: u8 = 23;
 const END_TRANSACTION: u8 = 24;
 const ABORT_TRANSACTION: u8 = 25;
 /// ClearElrRecord, written when `min.insync.replicas` changes. It is safe to ignore: a replica that it would clear is
 /// only chosen if no other is ahead of it.
-const CLEAR_ELIGIBLE: u8 = 28;
+const CLEAR_ELR_RECORD: u8 = 28;
 const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
 /// One node's copy of the metadata.
@@ -139,7 +139,7 @@ impl Replay {
             }
             let records = Records::new(&Bytes::copy_from_slice(batch), MAX_DECOMPRESSED_BYTES);
             let records: Result<Vec<_>, _> = records.and_then(Iterator::collect);
-            let records = records.map_err(|error| batches.corrupt(error))?;
+            let records = records.map_err(|error| batches.corruption_error(error))?;
             for record in records.into_iter().filter(|record| record.offset >= from) {
                 self.replay_record(record.value.unwrap_or_default()).map_err(|error| {
                     let offset = record.offset;
@@ -155,7 +155,7 @@ impl Replay {
 
     fn replay_record(&mut self, bytes: Bytes) -> Result<(), String> {
         match (bytes.get(1).copied(), &mut self.pending) {
-            (Some(kind), _) if NODE_RECORD_TYPES.contains(&kind) || kind == CLEAR_ELIGIBLE => {}
+            (Some(kind), _) if NODE_RECORD_TYPES.contains(&kind) || kind == CLEAR_ELR_RECORD => {}
             (Some(BEGIN_TRANSACTION), _) => self.pending = Some(Vec::new()),
             (Some(ABORT_TRANSACTION), _) => self.pending = None,
             (Some(END_TRANSACTION), _) => {
@@ -170,7 +170,7 @@ impl Replay {
     }
 
     fn apply(&mut self, bytes: &[u8]) -> Result<(), String> {
-        if let [_, MIGRATION_STATE, _, state, ..] = bytes {
+        if let [_, ZK_MIGRATION_STATE_RECORD, _, state, ..] = bytes {
             self.is_migrating = !matches!(state, 0 | 3);
             return Ok(());
         }

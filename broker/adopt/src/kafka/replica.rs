@@ -107,15 +107,15 @@ impl Replica {
             torn_bytes: 0,
             snapshots,
         };
-        replica.find_end(is_clean)?;
+        replica.find_log_end(is_clean)?;
         replica.end = replica.end.max(checkpoints.start);
-        let (start, end) = (replica.start(), replica.end);
+        let (start, end) = (replica.log_start_offset(), replica.end);
         replica.segments.retain(|it| it.base < end && it.end > start);
         Ok(replica)
     }
 
     /// The log start offset.
-    pub(crate) fn start(&self) -> i64 {
+    pub(crate) fn log_start_offset(&self) -> i64 {
         let first = self.segments.first().map_or(self.end, |first| first.base);
         first.max(self.checkpoints.start)
     }
@@ -127,10 +127,10 @@ impl Replica {
 
     /// Returns the newest intact producer snapshot within the log and its offset, or else an empty snapshot at the
     /// first segment.
-    pub(crate) fn producers(&self) -> Result<(Vec<u8>, i64)> {
+    pub(crate) fn latest_producer_snapshot(&self) -> Result<(Vec<u8>, i64)> {
         let first = self.segments.first().map_or(self.end, |first| first.base);
         for &offset in self.snapshots.iter().rev().filter(|it| (first..=self.end).contains(it)) {
-            if let Some(snapshot) = self.producers_at(offset)? {
+            if let Some(snapshot) = self.producer_snapshot_at(offset)? {
                 return Ok((snapshot, offset));
             }
         }
@@ -138,7 +138,7 @@ impl Replica {
     }
 
     /// Returns the producer snapshot at this offset, if it exists and is intact.
-    pub(crate) fn producers_at(&self, offset: i64) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn producer_snapshot_at(&self, offset: i64) -> Result<Option<Vec<u8>>> {
         if self.snapshots.binary_search(&offset).is_err() {
             return Ok(None);
         }
@@ -149,7 +149,7 @@ impl Replica {
 
     /// Finds the log end by scanning the last non-empty segment. After a crash, also verifies all segments after the
     /// recovery point.
-    fn find_end(&mut self, is_clean: bool) -> Result<()> {
+    fn find_log_end(&mut self, is_clean: bool) -> Result<()> {
         let last = self.segments.iter().rposition(|it| it.size > 0).unwrap_or(0);
         let unsynced = self.segments.partition_point(|it| it.end <= self.checkpoints.synced);
         let first = if is_clean { last } else { last.min(unsynced) };

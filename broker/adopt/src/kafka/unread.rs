@@ -31,7 +31,7 @@ impl UnreadPrefix {
         };
         let mut aborted_from = Vec::new();
         for segment in replica.segments.iter().take_while(|it| it.is_immutable) {
-            let fits = matches_epoch_checkpoint(segment, &epochs, replica.start())?;
+            let fits = matches_epoch_checkpoint(segment, &epochs, replica.log_start_offset())?;
             let Some(aborted) = read_txn_index(segment)?.filter(|_| fits) else {
                 break;
             };
@@ -39,7 +39,7 @@ impl UnreadPrefix {
         }
         while let Some(last) = aborted_from.len().checked_sub(1) {
             let end = replica.segments[last].end;
-            if let Some(producers) = replica.producers_at(end)? {
+            if let Some(producers) = replica.producer_snapshot_at(end)? {
                 return Ok(Some(UnreadPrefix {
                     aborted_from,
                     end,

@@ -153,7 +153,7 @@ impl Plan {
                 }));
             }
         }
-        let layout = nodes.map(|nodes| share::layout(nodes, &cluster, &mut notes));
+        let layout = nodes.map(|nodes| share::assign_partitions(nodes, &cluster, &mut notes));
         match &layout {
             Some(layout) => wanted.retain(|(_, group, _)| layout.source(*group) == node_id),
             None => warn_missing_nodes(|node| dirs.iter().any(|dir| dir.node == node), &cluster, &mut notes),
@@ -161,10 +161,10 @@ impl Plan {
         let replicas = workers::parallel_map(&wanted, |(topic, group, state)| {
             open_replicas(&dirs, topic, *group, state)
         })?;
-        warn_share_states(image, &mut notes);
+        warn_share_state_growth(image, &mut notes);
         warn_unclean_shutdown(&dirs, &mut notes);
         match layout {
-            Some(_) => share::warn_crashed(wanted.iter().zip(&replicas), &mut notes),
+            Some(_) => share::warn_crashed_replicas(wanted.iter().zip(&replicas), &mut notes),
             None => warn_stray_replicas(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes),
         }
         let partitions = wanted
@@ -178,7 +178,7 @@ impl Plan {
             });
         let partitions: Vec<_> = partitions.collect();
         let adopted = || partitions.iter().filter_map(|it| it.replica.as_ref());
-        workers::parallel_map(&adopted().collect::<Vec<_>>(), |replica| check_formats(replica))?;
+        workers::parallel_map(&adopted().collect::<Vec<_>>(), |replica| check_message_formats(replica))?;
         let cluster_id = usable_cluster_id(&dirs[0].cluster_id, &mut notes);
         let users = image.credentials().iter().map(|credential| &credential.name);
         let (notes, losses) = notes.into_lines();
@@ -313,7 +313,7 @@ fn choose_replica(
         epoch: replica.epoch,
         end: replica.end,
     };
-    let Some(choice) = state.choose(&replicas.iter().map(log_end).collect::<Vec<_>>()) else {
+    let Some(choice) = state.choose_replica(&replicas.iter().map(log_end).collect::<Vec<_>>()) else {
         notes.add_loss("not found in any directory, so it would be empty", name);
         return None;
     };
@@ -352,7 +352,7 @@ fn choose_replica(
 
 /// Kafka prunes `__share_group_state` itself, whereas Weir compacts it. Compaction would drop Kafka's incremental
 /// updates, which are all needed until Weir has rewritten each state.
-fn warn_share_states(image: &Image, notes: &mut Notes) {
+fn warn_share_state_growth(image: &Image, notes: &mut Notes) {
     if image.topic(SHARE_GROUP_STATE_TOPIC).is_some() {
         notes.warn(
             "this topic grows without bound; set cleanup.policy=compact on it after every share group has consumed from Weir",
@@ -393,7 +393,7 @@ fn warn_stray_replicas<'a>(dirs: &[LogDir], replicas: impl Iterator<Item = &'a R
 }
 
 /// Checking each segment's first header is enough, because legacy messages come first.
-fn check_formats(replica: &Replica) -> Result<()> {
+fn check_message_formats(replica: &Replica) -> Result<()> {
     replica
         .segments
         .iter()

@@ -28,11 +28,14 @@ impl Notes {
 
     /// Formats the warnings and the losses. Only the warnings' subject lists are abbreviated.
     pub(super) fn into_lines(self) -> (Vec<String>, Vec<String>) {
-        (lines(self.notes, MAX_LISTED), lines(self.losses, usize::MAX))
+        (
+            format_notes(self.notes, MAX_LISTED),
+            format_notes(self.losses, usize::MAX),
+        )
     }
 }
 
-fn lines(cases: SubjectsByMessage, limit: usize) -> Vec<String> {
+fn format_notes(cases: SubjectsByMessage, limit: usize) -> Vec<String> {
     let line = |(message, mut all): (String, Vec<String>)| {
         if all.len() > limit {
             let more = all.split_off(limit).len();

@@ -65,7 +65,7 @@ fn newest_log_end(dirs: &[LogDir]) -> Result<Option<(i32, i64)>> {
 }
 
 /// Assigns partitions to nodes. Depends only on the nodes and the metadata, so all nodes agree.
-pub(super) fn layout(nodes: SeedNodes, cluster: &Cluster, notes: &mut Notes) -> SeedLayout {
+pub(super) fn assign_partitions(nodes: SeedNodes, cluster: &Cluster, notes: &mut Notes) -> SeedLayout {
     let brokers = nodes.brokers.clone();
     warn_missing_nodes(|node| brokers.contains(&node), cluster, notes);
     let first = *brokers.first().expect("there is a broker");
@@ -81,7 +81,7 @@ pub(super) fn layout(nodes: SeedNodes, cluster: &Cluster, notes: &mut Notes) -> 
 }
 
 /// A machine crash loses unsynced records. Other replicas may have them, but this node cannot check that.
-pub(super) fn warn_crashed<'a>(
+pub(super) fn warn_crashed_replicas<'a>(
     partitions: impl Iterator<Item = (&'a (&'a str, GroupId, &'a PartitionState), &'a Vec<(i32, Replica)>)>,
     notes: &mut Notes,
 ) {

@@ -48,7 +48,7 @@ proptest! {
         let (before, data) = (files(kafka.path()), home.path().join("data"));
         let plan = plan(&[kafka.path()]).unwrap();
         let replica = plan.partitions[0].replica.as_ref().unwrap();
-        prop_assert_eq!((replica.start(), replica.end), (start.max(first), end));
+        prop_assert_eq!((replica.log_start_offset(), replica.end), (start.max(first), end));
         prop_assert!(plan.found.losses.is_empty());
         adopt(plan, &data, copies).unwrap();
         let kept = written.iter().filter(|(_, end, is_last, _)| *end > start || *is_last);

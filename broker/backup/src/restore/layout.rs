@@ -15,13 +15,13 @@ use uuid::Uuid;
 use super::plan::Plan;
 
 /// The broker that restores the coordinators' topics.
-pub(super) fn coordinator(nodes: &SeedNodes) -> i32 {
+pub(super) fn coordinator_broker(nodes: &SeedNodes) -> i32 {
     *nodes.brokers.first().expect("there is a broker")
 }
 
 /// `share_states` is the topic id of `__share_group_state`. The controller adds that topic's replicas later.
 pub(super) fn compute(plan: &Plan, nodes: &SeedNodes, share_states: Uuid) -> SeedLayout {
-    let (brokers, coordinator) = (Vec::from_iter(nodes.brokers.iter().copied()), coordinator(nodes));
+    let (brokers, coordinator) = (Vec::from_iter(nodes.brokers.iter().copied()), coordinator_broker(nodes));
     let mut layout = SeedLayout::new(nodes.clone());
     layout.require(&format!("backups {} as of {}", plan.backups.join(" "), plan.as_of_ms));
     let fits = |replicas: &[i32]| {

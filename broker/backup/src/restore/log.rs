@@ -75,7 +75,7 @@ pub(super) async fn write(
         }
         let sum = |of: fn(&Batch) -> u64| current.iter().map(of).sum::<u64>();
         let (records, bytes) = (sum(|it| it.header.record_count as u64), sum(|it| it.bytes.len() as u64));
-        let writing = blocking(move || current.iter().try_for_each(|batch| writer.add(batch)).map(|()| writer));
+        let writing = run_blocking(move || current.iter().try_for_each(|batch| writer.add(batch)).map(|()| writer));
         let (written, read) = tokio::join!(writing, reader.next());
         (writer, batches) = (written?, read?);
         progress(records, bytes);
@@ -83,10 +83,10 @@ pub(super) async fn write(
     let pending = range.pending_rows.iter().map(|rows| Batch::parse(rows.clone()));
     let pending: Result<Vec<_>, _> = pending.collect();
     let pending = pending.map_err(|reason| range.corrupt_at(range.end, reason))?;
-    Ok(Some(blocking(move || writer.finish(&pending)).await?))
+    Ok(Some(run_blocking(move || writer.finish(&pending)).await?))
 }
 
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
@@ -96,7 +96,7 @@ impl Writer {
         let header = batch.header;
         self.written.bytes += batch.bytes.len() as u64;
         if header.base_offset > self.log.end().max(self.earlier_end) {
-            self.abort_inherited(header.base_offset)?;
+            self.abort_inherited_transactions(header.base_offset)?;
         }
         if header.attributes.is_control() {
             return self.add_marker(batch);
@@ -114,21 +114,26 @@ impl Writer {
 
     fn add_marker(&mut self, batch: &Batch) -> Result<(), SeedError> {
         let header = batch.header;
-        let (marker, ended) = (self.undone.marker(batch), self.open.remove(&header.producer_id));
+        let (marker, ended) = (
+            self.undone.restored_marker(batch),
+            self.open.remove(&header.producer_id),
+        );
         // The cleaner leaves the last marker of a producer as an empty batch.
         let is_emptied = marker.is_none() && header.base_offset >= self.earlier_end;
         if ended.is_some_and(|it| it.must_abort || it.is_inherited && is_emptied) {
             self.written.has_unknown_outcome = true;
-            return self.abort(abort_marker(&header), header);
+            return self.write_abort_marker(abort_marker(&header), header);
         }
         match marker {
-            Some(marker) if Some(marker) != Marker::read(&header, &batch.bytes) => self.abort(marker, header),
+            Some(marker) if Some(marker) != Marker::read(&header, &batch.bytes) => {
+                self.write_abort_marker(marker, header)
+            }
             _ => self.log.append(&header, &batch.bytes),
         }
     }
 
     /// Aborts the earlier backup's open transactions, placing the markers in the gap before `gap_end`.
-    fn abort_inherited(&mut self, gap_end: i64) -> Result<(), SeedError> {
+    fn abort_inherited_transactions(&mut self, gap_end: i64) -> Result<(), SeedError> {
         for (producer, mut open) in std::mem::take(&mut self.open) {
             self.written.has_unknown_outcome |= open.is_inherited;
             if open.is_inherited && self.log.end() < gap_end {
@@ -144,11 +149,11 @@ impl Writer {
     /// Appends an abort marker for the transaction of `last`.
     fn abort_at_end(&mut self, last: BatchHeader) -> Result<(), SeedError> {
         let base_offset = self.log.end();
-        self.abort(abort_marker(&last), BatchHeader { base_offset, ..last })
+        self.write_abort_marker(abort_marker(&last), BatchHeader { base_offset, ..last })
     }
 
     /// Writes a marker with the offset and timestamp of `template`.
-    fn abort(&mut self, marker: Marker, template: BatchHeader) -> Result<(), SeedError> {
+    fn write_abort_marker(&mut self, marker: Marker, template: BatchHeader) -> Result<(), SeedError> {
         let batch = marker.batch(template.max_timestamp);
         let header = BatchHeader {
             base_offset: template.base_offset,

@@ -36,9 +36,9 @@ use storage::disk::Disk;
 use uuid::Uuid;
 
 use crate::manifest::SEALED_USERS_NOTE;
-use crate::{CONCURRENCY, Error, Progress, Store, abbreviate};
+use crate::{Error, MAX_CONCURRENT_PARTITIONS, Progress, Store, abbreviate_list};
 use offsets::LogEnds;
-use origin::Origin;
+use origin::RestoreSource;
 use plan::{ONE_REPLICA_NOTE, Plan};
 use range::RestoreRange;
 use share_groups::ShareRecords;
@@ -111,16 +111,16 @@ pub struct Restored {
 
 /// Restores into a new data directory. On error, the directory is left unchanged.
 pub async fn restore(store: &Store, restore: Restore<'_>) -> Result<Restored, Error> {
-    check_target(&restore)?;
+    check_restore_target(&restore)?;
     let mut plan = Plan::build(store, &restore.wanted).await?;
     let users = user_records(&mut plan, &restore)?;
     let directory = NewDir::begin(restore.data_dir)?;
-    let restored = write(store, begin_seed(&directory, &restore)?, plan, users, &restore).await?;
+    let restored = write_logs_and_metadata(store, init_data_dir(&directory, &restore)?, plan, users, &restore).await?;
     directory.finish()?;
     Ok(restored)
 }
 
-fn check_target(restore: &Restore<'_>) -> Result<(), Error> {
+fn check_restore_target(restore: &Restore<'_>) -> Result<(), Error> {
     NewDir::check_empty(restore.data_dir)?;
     match restore.nodes.as_ref().is_none_or(|it| it.contains(restore.node_id)) {
         true => Ok(()),
@@ -149,7 +149,7 @@ fn user_records(plan: &mut Plan, restore: &Restore<'_>) -> Result<Vec<Record>, E
     unseal(&sealed).map_err(Error::Users)
 }
 
-fn begin_seed(directory: &NewDir, restore: &Restore<'_>) -> Result<Seed, Error> {
+fn init_data_dir(directory: &NewDir, restore: &Restore<'_>) -> Result<Seed, Error> {
     let inner = directory.inner();
     let disk = (restore.disk)(&inner).map_err(|source| Error::Directory {
         path: restore.data_dir.to_owned(),
@@ -164,27 +164,27 @@ fn begin_seed(directory: &NewDir, restore: &Restore<'_>) -> Result<Seed, Error> 
 }
 
 /// All nodes of a cluster need the same id for `__share_group_state`, which is not in the backup.
-fn share_states_id(plan: &Plan) -> Uuid {
+fn share_state_topic_id(plan: &Plan) -> Uuid {
     let offsets_topic = plan.topics.iter().find(|topic| topic.name == CONSUMER_OFFSETS_TOPIC);
     Uuid::from_u128(!offsets_topic.map_or(1, |topic| topic.id.as_u128()))
 }
 
 /// Computes the layout if a cluster is restored broker by broker, and removes the plan's obsolete single-replica note.
 fn compute_layout(plan: &mut Plan, restore: &Restore<'_>) -> Option<SeedLayout> {
-    let layout = layout::compute(plan, restore.nodes.as_ref()?, share_states_id(plan));
+    let layout = layout::compute(plan, restore.nodes.as_ref()?, share_state_topic_id(plan));
     plan.notes.retain(|note| !note.ends_with(ONE_REPLICA_NOTE));
     Some(layout)
 }
 
 /// Writes the logs and the metadata. `more_records` are additional metadata records, such as the users.
-async fn write<O: Origin>(
+async fn write_logs_and_metadata<O: RestoreSource>(
     origin: &O,
     seed: Seed,
     mut plan: Plan,
     more_records: Vec<Record>,
     restore: &Restore<'_>,
 ) -> Result<Restored, O::Error> {
-    let (layout, share_states) = (compute_layout(&mut plan, restore), share_states_id(&plan));
+    let (layout, share_states) = (compute_layout(&mut plan, restore), share_state_topic_id(&plan));
     let mut restored = plan.summary(&more_records, layout.as_ref());
     let is_local =
         |it: &&RestoreRange| (layout.as_ref()).is_none_or(|layout| layout.source(it.group) == restore.node_id);
@@ -202,7 +202,7 @@ async fn write<O: Origin>(
                 origin.write_log(&seed, range, restore.progress, should_stop).await,
             )
         })
-        .buffer_unordered(CONCURRENCY);
+        .buffer_unordered(MAX_CONCURRENT_PARTITIONS);
     while let Some((range, written)) = writing.next().await {
         match written {
             Ok(Some(written)) => {
@@ -224,7 +224,7 @@ async fn write<O: Origin>(
     }
     let group_ranges = plan.topics.iter().find(is_offsets).map_or(&[][..], |it| &it.ranges);
     restored.partitions = ends.len();
-    let has_groups = (restore.nodes.as_ref()).is_none_or(|nodes| layout::coordinator(nodes) == restore.node_id);
+    let has_groups = (restore.nodes.as_ref()).is_none_or(|nodes| layout::coordinator_broker(nodes) == restore.node_id);
     ends.extend(end_offsets(origin, elsewhere, has_groups && !group_ranges.is_empty()).await?);
     let mut shares = ShareRecords::new(&plan.state.shares, &ends, group_ranges.len() as i32);
     if has_groups {
@@ -253,23 +253,27 @@ async fn write<O: Origin>(
         records.push(finalize());
     }
     records.extend(more_records);
-    let topics: Vec<_> = topics.chain(shares.states_topic(share_states)).collect();
+    let topics: Vec<_> = topics.chain(shares.share_state_topic(share_states)).collect();
     match &layout {
         Some(layout) => seed.finish_share(&topics, records, layout)?,
         None => seed.finish(&topics, records)?,
     }
     in_doubt.sort_unstable();
-    let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_OUTCOME_NOTE}", abbreviate(&in_doubt)));
+    let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_OUTCOME_NOTE}", abbreviate_list(&in_doubt)));
     restored.notes.extend(in_doubt);
     Ok(restored)
 }
 
 /// The end offsets of partitions that other brokers restore. Reads their files only if `are_exact`.
-async fn end_offsets<O: Origin>(origin: &O, ranges: Vec<&RestoreRange>, are_exact: bool) -> Result<LogEnds, O::Error> {
+async fn end_offsets<O: RestoreSource>(
+    origin: &O,
+    ranges: Vec<&RestoreRange>,
+    are_exact: bool,
+) -> Result<LogEnds, O::Error> {
     let ends = stream::iter(ranges).map(|range| async move {
         let end = origin.end_offset(range, are_exact).await?;
         let group = range.group;
         Ok::<_, O::Error>(((range.topic.clone(), group.partition), (group.topic_id, end)))
     });
-    ends.buffer_unordered(CONCURRENCY).try_collect().await
+    ends.buffer_unordered(MAX_CONCURRENT_PARTITIONS).try_collect().await
 }

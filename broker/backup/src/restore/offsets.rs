@@ -82,7 +82,10 @@ async fn latest_commits(store: &Store, range: &RestoreRange) -> Result<LatestByK
         for batch in batches {
             let header = batch.header;
             if header.attributes.is_control() {
-                let commits = range.undone.marker(&batch).is_some_and(|marker| marker.commits);
+                let commits = range
+                    .undone
+                    .restored_marker(&batch)
+                    .is_some_and(|marker| marker.commits);
                 let ended = pending.remove(&header.producer_id).filter(|_| commits);
                 for (key, record) in ended.into_iter().flatten() {
                     if latest.get(&key).is_none_or(|known| known.offset < record.offset) {

@@ -9,7 +9,7 @@ use super::range::RestoreRange;
 use crate::{Error, Progress, Store};
 
 /// The source of the logs in a plan.
-pub(super) trait Origin {
+pub(super) trait RestoreSource {
     type Error: From<Error> + From<SeedError>;
 
     /// Writes the log of a partition. Returns `None` if `should_stop` interrupts it.
@@ -34,7 +34,7 @@ pub(super) trait Origin {
     ) -> Result<usize, Self::Error>;
 }
 
-impl Origin for Store {
+impl RestoreSource for Store {
     type Error = Error;
 
     async fn write_log(

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::range::RestoreRange;
 use super::{Restored, Wanted, retention, table_transactions, unique};
 use crate::manifest::{self, ClusterState, PartitionBackup, Settings, began_after};
-use crate::{CONCURRENCY, Error, Manifest, REGISTRY_TOPIC, Store, TIERING_SETTING, abbreviate};
+use crate::{Error, MAX_CONCURRENT_PARTITIONS, Manifest, REGISTRY_TOPIC, Store, TIERING_SETTING, abbreviate_list};
 
 const MISSING_RECORDS_NOTE: &str =
     "records from before that time may be missing: they were deleted before they were backed up";
@@ -84,7 +84,10 @@ impl Plan {
         }
         let requested: BTreeSet<&str> = wanted.topics.iter().map(String::as_str).collect();
         let selected = requested.iter().filter_map(|name| named.get(*name));
-        let needs_registry = selected.flatten().flatten().any(|topic| has_schemas(&topic.settings));
+        let needs_registry = selected
+            .flatten()
+            .flatten()
+            .any(|topic| needs_schema_registry(&topic.settings));
         let is_implied = |name: &str| is_internal_topic(name) || (needs_registry && name == REGISTRY_TOPIC);
         named.retain(|name, _| requested.is_empty() || requested.contains(name) || is_implied(name));
         let (mut topics, mut notes) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
@@ -112,7 +115,7 @@ impl Plan {
         }
         if let Some(partitions) = notes.get(ENDS_EARLY_NOTE).filter(|_| !wanted.accepts_loss) {
             return Err(Error::Compacted {
-                partitions: abbreviate(partitions),
+                partitions: abbreviate_list(partitions),
                 id: first.id.clone(),
             });
         }
@@ -144,7 +147,7 @@ impl Plan {
         check_files(store, &topics).await?;
         let notes = notes
             .iter()
-            .map(|(note, names)| format!("{}: {note}", abbreviate(names)));
+            .map(|(note, names)| format!("{}: {note}", abbreviate_list(names)));
         let mut notes: Vec<String> = notes.collect();
         match (&around.earlier, &around.later) {
             (_, None) if wanted.until_ms.is_some() => {
@@ -293,7 +296,7 @@ impl AdjacentBackups {
             };
             Ok::<_, Error>(note.map(|note| (note, range.name())))
         });
-        let notes: Vec<_> = extended.buffered(CONCURRENCY).try_collect().await?;
+        let notes: Vec<_> = extended.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
         topic.notes.extend(notes.into_iter().flatten());
         Ok(topic)
     }
@@ -335,17 +338,17 @@ impl Topic {
 
 /// Checks file presence and sizes with one listing, to fail before hours of writing.
 async fn check_files(store: &Store, topics: &[Topic]) -> Result<(), Error> {
-    let sizes = store.sizes().await?;
+    let sizes = store.list_segment_sizes().await?;
     for range in topics.iter().flat_map(|topic| &topic.ranges) {
         for segment in range.segments.iter().filter(|segment| segment.base < range.end) {
             let path = range.path(segment);
-            store.check_size(&path, segment, sizes.of(&path))?;
+            store.check_size(&path, segment, sizes.get(&path))?;
         }
     }
     Ok(())
 }
 
 /// Whether a table's rows need the schema registry. An empty registry would also reassign their schema ids.
-fn has_schemas(settings: &Settings) -> bool {
+fn needs_schema_registry(settings: &Settings) -> bool {
     settings.get("kv.value").is_some_and(|values| values.trim() == "schema")
 }

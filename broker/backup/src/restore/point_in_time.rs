@@ -4,7 +4,7 @@
 //! deleted since. The later backup contributes the batches before the first one with a later timestamp. The range is
 //! then extended to the last marker of a transaction that was decided by the target time.
 
-use super::range::{LaterMarkers, RestoreRange, UndoneCommits};
+use super::range::{MarkersAfterCutoff, RestoreRange, UndoneCommits};
 use crate::manifest::PartitionBackup;
 use crate::{Error, Store};
 
@@ -25,12 +25,12 @@ impl RestoreRange {
         self.leader_epoch = self.leader_epoch.max(later.leader_epoch);
         let below = std::mem::take(&mut self.undone.offsets);
         self.undone = UndoneCommits {
-            later: Some(LaterMarkers { until_ms, from, below }),
+            later: Some(MarkersAfterCutoff { until_ms, from, below }),
             offsets: later.undone.clone(),
         };
         let end = self.first_offset_after(store, from, until_ms).await?;
-        self.end = self.end_with_markers(store, end, until_ms).await?;
-        self.first_hole(store, from).await
+        self.end = self.end_including_markers(store, end, until_ms).await?;
+        self.first_missing_offset(store, from).await
     }
 
     async fn first_offset_after(&self, store: &Store, from: i64, until_ms: i64) -> Result<i64, Error> {
@@ -39,7 +39,7 @@ impl RestoreRange {
             .iter()
             .filter(|it| it.end > from && it.newest_ms > until_ms)
         {
-            let batches = store.batches(&self.path(segment), segment).await?;
+            let batches = store.read_batches(&self.path(segment), segment).await?;
             let mut headers = batches.iter().map(|batch| batch.header);
             if let Some(later) = headers.find(|it| it.next_offset() > from && it.max_timestamp > until_ms) {
                 return Ok(later.base_offset.max(from));
@@ -48,18 +48,18 @@ impl RestoreRange {
         Ok(self.max_end)
     }
 
-    async fn end_with_markers(&self, store: &Store, end: i64, until_ms: i64) -> Result<i64, Error> {
+    async fn end_including_markers(&self, store: &Store, end: i64, until_ms: i64) -> Result<i64, Error> {
         let mut later = self.segments.iter().filter(|segment| segment.end > end);
         let Some(segment) = later.rfind(|segment| segment.marker_ms.is_some_and(|ms| ms <= until_ms)) else {
             return Ok(end);
         };
-        let batches = store.batches(&self.path(segment), segment).await?;
+        let batches = store.read_batches(&self.path(segment), segment).await?;
         let mut headers = batches.iter().map(|batch| batch.header);
         let last = headers.rfind(|it| it.attributes.is_control() && it.max_timestamp <= until_ms);
         Ok(last.map_or(end, |marker| marker.next_offset().max(end)))
     }
 
-    async fn first_hole(&self, store: &Store, mut position: i64) -> Result<Option<i64>, Error> {
+    async fn first_missing_offset(&self, store: &Store, mut position: i64) -> Result<Option<i64>, Error> {
         for segment in &self.segments {
             if position >= self.end || segment.end <= position {
                 continue;
@@ -67,12 +67,12 @@ impl RestoreRange {
             if segment.base > position {
                 break;
             }
-            if !segment.is_dense() {
-                for batch in store.batches(&self.path(segment), segment).await? {
+            if !segment.has_no_offset_gaps() {
+                for batch in store.read_batches(&self.path(segment), segment).await? {
                     if batch.header.next_offset() <= position {
                         continue;
                     }
-                    if batch.has_hole_from(position) {
+                    if batch.has_offset_gap_from(position) {
                         return Ok(Some(position).filter(|hole| *hole < self.end));
                     }
                     position = batch.header.next_offset();

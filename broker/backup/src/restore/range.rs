@@ -35,12 +35,12 @@ pub(super) struct RestoreRange {
 pub(super) struct UndoneCommits {
     /// The markers' offsets, sorted.
     pub(super) offsets: Vec<i64>,
-    pub(super) later: Option<LaterMarkers>,
+    pub(super) later: Option<MarkersAfterCutoff>,
 }
 
 /// Selects the markers newer than `until_ms`, except those that the earlier backup restores as commits.
 #[derive(Debug, Clone)]
-pub(super) struct LaterMarkers {
+pub(super) struct MarkersAfterCutoff {
     pub(super) until_ms: i64,
     /// The end offset of the earlier backup.
     pub(super) from: i64,
@@ -128,7 +128,7 @@ impl Reader<'_> {
         let Some(segment) = segment.filter(|segment| segment.base.max(position) < end) else {
             return Ok(None);
         };
-        let mut batches = self.store.batches(&self.range.path(segment), segment).await?;
+        let mut batches = self.store.read_batches(&self.range.path(segment), segment).await?;
         batches.retain(|batch| batch.header.next_offset() > position && batch.header.base_offset < end);
         self.position = segment.end;
         Ok(Some(batches))
@@ -137,7 +137,7 @@ impl Reader<'_> {
 
 impl UndoneCommits {
     /// Decodes a transaction marker, turning an undone commit into an abort.
-    pub(super) fn marker(&self, batch: &Batch) -> Option<Marker> {
+    pub(super) fn restored_marker(&self, batch: &Batch) -> Option<Marker> {
         let marker = Marker::read(&batch.header, &batch.bytes)?;
         let commits = marker.commits && !self.contains(&batch.header);
         Some(Marker { commits, ..marker })
@@ -145,7 +145,7 @@ impl UndoneCommits {
 
     fn contains(&self, marker: &BatchHeader) -> bool {
         let offset = marker.base_offset;
-        let is_later = |LaterMarkers { until_ms, from, below }: &LaterMarkers| {
+        let is_later = |MarkersAfterCutoff { until_ms, from, below }: &MarkersAfterCutoff| {
             marker.max_timestamp > *until_ms && (offset >= *from || below.binary_search(&offset).is_ok())
         };
         self.offsets.binary_search(&offset).is_ok() || self.later.as_ref().is_some_and(is_later)

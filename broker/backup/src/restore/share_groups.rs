@@ -15,28 +15,28 @@ use weir_coordinator::group::ShareGroupSeed;
 
 use super::offsets::{LogEnds, write_records};
 use crate::Error;
-use crate::manifest::Shares;
+use crate::manifest::ShareGroupOffsets;
 
 /// The default of `share.coordinator.state.topic.segment.bytes`.
 const SEGMENT_BYTES: &str = "104857600";
 
 /// Record keys and values, by target partition.
-type Records = BTreeMap<i32, Vec<(Bytes, Bytes)>>;
+type RecordsByPartition = BTreeMap<i32, Vec<(Bytes, Bytes)>>;
 
 /// The records of the restored share groups.
 #[derive(Debug, Default)]
 pub(super) struct ShareRecords {
     pub(super) groups: usize,
     /// Records for `__consumer_offsets`.
-    pub(super) group_records: Records,
+    pub(super) group_records: RecordsByPartition,
     /// Records for `__share_group_state`.
-    state_records: Records,
+    state_records: RecordsByPartition,
     state_partitions: i32,
 }
 
 impl ShareRecords {
     /// `group_partitions` is the number of partitions of `__consumer_offsets`.
-    pub(super) fn new(shares: &Shares, ends: &LogEnds, group_partitions: i32) -> Self {
+    pub(super) fn new(shares: &ShareGroupOffsets, ends: &LogEnds, group_partitions: i32) -> Self {
         let (state_partitions, now_ms) = (shares.state_partitions, Timestamp::now().as_millisecond());
         let mut records = ShareRecords {
             state_partitions,
@@ -80,7 +80,7 @@ impl ShareRecords {
     }
 
     /// The definition of `__share_group_state`, or `None` if there are no share groups.
-    pub(super) fn states_topic(&self, topic_id: Uuid) -> Option<SeedTopic> {
+    pub(super) fn share_state_topic(&self, topic_id: Uuid) -> Option<SeedTopic> {
         let settings = [
             ("cleanup.policy", "compact"),
             ("compression.type", "producer"),

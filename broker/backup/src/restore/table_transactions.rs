@@ -109,13 +109,13 @@ pub(super) async fn apply_decisions(
     }
     for (group, decisions) in decisions {
         if let Some(range) = ranges.get_mut(&group) {
-            adjust_range(store, range, decisions).await?;
+            align_range_with_decisions(store, range, decisions).await?;
         }
     }
     Ok(())
 }
 
-async fn adjust_range(
+async fn align_range_with_decisions(
     store: &Store,
     range: &mut RestoreRange,
     PartitionDecisions { included, excluded }: PartitionDecisions,
@@ -131,7 +131,9 @@ async fn adjust_range(
     {
         for batch in batches {
             position = batch.header.next_offset();
-            let Some(mark) = commit_mark(&batch) else { continue };
+            let Some(mark) = read_commit_header(&batch) else {
+                continue;
+            };
             written.remove(&mark);
             if excluded.contains_key(&mark) {
                 end = end.min(batch.header.base_offset);
@@ -155,7 +157,7 @@ async fn adjust_range(
 }
 
 /// Reads the commit header that links a batch to its decision.
-fn commit_mark(batch: &Batch) -> Option<u64> {
+fn read_commit_header(batch: &Batch) -> Option<u64> {
     let first = Records::new(&batch.bytes, MAX_DECOMPRESSED_BYTES).ok()?.next()?.ok()?;
     let mark = first.headers.iter().find(|header| header.key == COMMIT_HEADER)?;
     u64::from_str_radix(str::from_utf8(mark.value.as_deref()?).ok()?, 16).ok()

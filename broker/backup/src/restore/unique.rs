@@ -19,7 +19,7 @@ use crate::{Error, Store};
 
 /// The write with which a row claimed a unique value. Later claims compare greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Claim {
+struct UniqueValueClaim {
     /// Whether the write happened during the backup, so that it may be truncated.
     is_optional: bool,
     timestamp: i64,
@@ -28,7 +28,7 @@ struct Claim {
 }
 
 /// Maps each row key of a partition to the digests of its unique values.
-type Rows = HashMap<Box<[u8]>, Vec<(u128, Claim)>>;
+type ClaimsByRowKey = HashMap<Box<[u8]>, Vec<(u128, UniqueValueClaim)>>;
 
 /// Truncates partitions before writes that violate a unique index. Returns `None` if it truncated any, and must then be
 /// called again, since the removed writes may have freed other values. Otherwise returns the tables with duplicates
@@ -43,7 +43,7 @@ pub(super) async fn truncate_conflicts(
         let Some(unique) = UniqueValues::of(&topic.settings) else {
             continue;
         };
-        let (mut first_claims, mut conflicts) = (HashMap::<u128, Claim>::new(), Vec::new());
+        let (mut first_claims, mut conflicts) = (HashMap::<u128, UniqueValueClaim>::new(), Vec::new());
         for range in &topic.ranges {
             for (value, claim) in read_claims(store, range, &unique, now_ms)
                 .await?
@@ -71,10 +71,15 @@ pub(super) async fn truncate_conflicts(
     Ok((!truncated).then_some(duplicates))
 }
 
-async fn read_claims(store: &Store, range: &RestoreRange, unique: &UniqueValues, now_ms: i64) -> Result<Rows, Error> {
-    let mut rows = Rows::new();
+async fn read_claims(
+    store: &Store,
+    range: &RestoreRange,
+    unique: &UniqueValues,
+    now_ms: i64,
+) -> Result<ClaimsByRowKey, Error> {
+    let mut rows = ClaimsByRowKey::new();
     let mut apply = |batch: &Batch, is_optional: bool| {
-        let claim = Claim {
+        let claim = UniqueValueClaim {
             timestamp: batch.header.max_timestamp,
             is_optional,
             partition: range.group.partition as usize,
@@ -102,7 +107,7 @@ async fn read_claims(store: &Store, range: &RestoreRange, unique: &UniqueValues,
 }
 
 /// Replaces a row's unique values. Unchanged values keep their original claim.
-fn update_claims(rows: &mut Rows, record: &Record, values: Vec<u128>, claim: Claim) {
+fn update_claims(rows: &mut ClaimsByRowKey, record: &Record, values: Vec<u128>, claim: UniqueValueClaim) {
     let Some(key) = record.key.as_deref() else { return };
     let before = rows.remove(key).unwrap_or_default();
     let claimed = |value: u128| {

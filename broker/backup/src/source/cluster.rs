@@ -100,13 +100,13 @@ impl ClusterSource {
         };
         loop {
             let response = self.cluster.broker(leader).await?.call(request).await?;
-            check(response.error_code, subject)?;
+            check_error_code(response.error_code, subject)?;
             let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
             let (code, records) = data.map_or((0, None), |it| (it.error_code, it.records));
             if code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
                 return Ok(Fetched::Nothing);
             }
-            check(code, subject)?;
+            check_error_code(code, subject)?;
             match records.filter(|records| !records.is_empty()) {
                 Some(records) => {
                     self.leaders.borrow_mut().insert(partition.clone(), leader);
@@ -135,7 +135,7 @@ impl Source for ClusterSource {
         let response = self.cluster.retry(Effect::None, attempt).await?;
         for topic in (response.topics.iter()).filter(|it| it.error_code == TOPIC_AUTHORIZATION_FAILED) {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
-            check(topic.error_code, || format!("topic {name}"))?;
+            check_error_code(topic.error_code, || format!("topic {name}"))?;
         }
         Ok(response.cluster_id.map(|id| id.to_string()).unwrap_or_default())
     }
@@ -278,7 +278,7 @@ fn is_unknown_topic(error: &ClientError) -> bool {
 }
 
 /// Converts a non-zero error code into an error.
-pub(super) fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+pub(super) fn check_error_code(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
     match code {
         0 => Ok(()),
         _ => Err(ClientError::Refused {

@@ -7,18 +7,18 @@ use client::{ClientError, Cluster, Effect};
 use kafka_protocol::messages::{DescribeAclsRequest, ListConfigResourcesRequest};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
-use super::cluster::check;
-use crate::abbreviate;
-use crate::manifest::{Acl, ClusterState, Quota, SEALED_USERS_NOTE, Settings, ShareStart, Shares};
+use super::cluster::check_error_code;
+use crate::abbreviate_list;
+use crate::manifest::{Acl, ClusterState, Quota, SEALED_USERS_NOTE, Settings, ShareGroupOffsets, ShareStartOffset};
 
 /// The wildcard in an ACL filter.
-const ANY: i8 = 1;
+const ACL_FILTER_ANY: i8 = 1;
 /// The brokers have no authorizer.
 const SECURITY_DISABLED: i16 = 54;
 /// Kafka's DYNAMIC_DEFAULT_BROKER_CONFIG.
 const CLUSTER_DEFAULT: ConfigSource = ConfigSource(3);
 /// Settings whose names contain one of these are specific to the source's hosts, or useless without a secret.
-const HOST_SPECIFIC: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
+const HOST_SPECIFIC_SETTINGS: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
 
 pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<ClusterState, ClientError> {
     let mut state = settings_and_acls(cluster).await?;
@@ -29,13 +29,13 @@ pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<Clus
         state.left_out.extend((!users.is_empty()).then(|| {
             format!(
                 "{SEALED_USERS_NOTE}: restore them with --users-key-file, or add {} again (`weir user add`)",
-                abbreviate(&users)
+                abbreviate_list(&users)
             )
         }));
     } else if !users.is_empty() {
         state.left_out.push(format!(
             "users are not backed up without --users: after a restore, add {} again (`weir user add`)",
-            abbreviate(&users)
+            abbreviate_list(&users)
         ));
     }
     match share_offsets(cluster).await {
@@ -66,7 +66,7 @@ pub(crate) async fn settings_and_acls(cluster: &Cluster) -> Result<ClusterState,
             };
             match entry.value {
                 _ if !is_set => {}
-                Some(value) if !HOST_SPECIFIC.iter().any(|part| entry.name.contains(part)) => {
+                Some(value) if !HOST_SPECIFIC_SETTINGS.iter().any(|part| entry.name.contains(part)) => {
                     settings.insert(entry.name, value);
                 }
                 _ => skipped.push(entry.name),
@@ -77,7 +77,7 @@ pub(crate) async fn settings_and_acls(cluster: &Cluster) -> Result<ClusterState,
         }
     }
     if !skipped.is_empty() {
-        let names = abbreviate(&skipped);
+        let names = abbreviate_list(&skipped);
         state.left_out.push(format!(
             "secrets and listener settings are not backed up: after a restore, set {names} again"
         ));
@@ -85,8 +85,8 @@ pub(crate) async fn settings_and_acls(cluster: &Cluster) -> Result<ClusterState,
     Ok(state)
 }
 
-pub(crate) async fn share_offsets(cluster: &Cluster) -> Result<Shares, ClientError> {
-    let (topics, mut shares) = (cluster.topics().await?, Shares::default());
+pub(crate) async fn share_offsets(cluster: &Cluster) -> Result<ShareGroupOffsets, ClientError> {
+    let (topics, mut shares) = (cluster.topics().await?, ShareGroupOffsets::default());
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let Some(states) = topics.get(SHARE_GROUP_STATE_TOPIC) else {
         return Ok(shares);
@@ -98,7 +98,7 @@ pub(crate) async fn share_offsets(cluster: &Cluster) -> Result<Shares, ClientErr
         }
         let offsets = cluster.share_offsets(&group.name).await?.into_iter();
         let starts = offsets.filter_map(|((topic, partition), offset)| {
-            Some(ShareStart {
+            Some(ShareStartOffset {
                 topic_id: topics.get(topic.as_str())?.id,
                 offset: offset.start?,
                 topic,
@@ -116,7 +116,7 @@ async fn config_resources(cluster: &Cluster) -> Result<Vec<Resource>, ClientErro
     let request = ListConfigResourcesRequest::default().with_resource_types(kinds.map(|kind| kind as i8).to_vec());
     let attempt = async || {
         let response = cluster.any().await?.call(&request).await?;
-        check(response.error_code, || "settings".to_owned()).map(|()| response)
+        check_error_code(response.error_code, || "settings".to_owned()).map(|()| response)
     };
     let listed = cluster.retry(Effect::None, attempt).await?.config_resources;
     let listed = listed.into_iter().filter_map(|it| {
@@ -129,17 +129,17 @@ async fn config_resources(cluster: &Cluster) -> Result<Vec<Resource>, ClientErro
 
 async fn acls(cluster: &Cluster) -> Result<Vec<Acl>, ClientError> {
     let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
+        .with_resource_type_filter(ACL_FILTER_ANY)
         .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
+        .with_pattern_type_filter(ACL_FILTER_ANY)
         .with_principal_filter(None)
         .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
+        .with_operation(ACL_FILTER_ANY)
+        .with_permission_type(ACL_FILTER_ANY);
     let attempt = async || {
         let response = cluster.any().await?.call(&request).await?;
         if response.error_code != SECURITY_DISABLED {
-            check(response.error_code, || "ACLs".to_owned())?;
+            check_error_code(response.error_code, || "ACLs".to_owned())?;
         }
         Ok(response.resources)
     };

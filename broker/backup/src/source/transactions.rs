@@ -7,8 +7,8 @@ use client::{ClientError, Cluster, Effect};
 use kafka_protocol::messages::ListTransactionsRequest;
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
-use super::cluster::check;
-use crate::{Error, abbreviate};
+use super::cluster::check_error_code;
+use crate::{Error, abbreviate_list};
 
 /// The initial poll interval. It also precedes the first poll, so that later transactions get a later millisecond
 /// timestamp.
@@ -24,7 +24,7 @@ pub(super) async fn await_markers(cluster: &Cluster) -> Result<(), Error> {
     let (began, mut pause) = (Instant::now(), POLL_INTERVAL);
     while !awaited.is_empty() {
         if began.elapsed() >= cluster.timeout() {
-            return Err(Error::Unmarked(abbreviate(&Vec::from_iter(awaited))));
+            return Err(Error::Unmarked(abbreviate_list(&Vec::from_iter(awaited))));
         }
         tokio::time::sleep(pause).await;
         pause += POLL_INTERVAL;
@@ -40,7 +40,7 @@ async fn prepared_ids(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError
     let mut ids = BTreeSet::new();
     for broker in before.iter().map(|(_, broker, _)| *broker).collect::<BTreeSet<_>>() {
         let response = cluster.broker(broker).await?.call(&request).await?;
-        check(response.error_code, || format!("the transactions of broker {broker}"))?;
+        check_error_code(response.error_code, || format!("the transactions of broker {broker}"))?;
         ids.extend(
             response
                 .transaction_states

@@ -3,7 +3,7 @@
 use client::ClientError;
 use client::admin::OffsetSpec;
 
-use super::end_offsets::Bounds;
+use super::end_offsets::OffsetBounds;
 use super::{BackupRun, PartitionProgress};
 use crate::batches::{Batch, split};
 use crate::manifest::{LastBatch, PartitionBackup, SegmentFile};
@@ -38,10 +38,10 @@ struct OpenFile {
 impl<S: Source> BackupRun<'_, S> {
     /// Copies from the end of the partition's backup to `bounds.end`. Stops at the first hole unless `allow_holes` is
     /// set.
-    pub(super) async fn copy(
+    pub(super) async fn copy_partition(
         &self,
         at: (&ListedTopic, i32),
-        bounds: Bounds,
+        bounds: OffsetBounds,
         PartitionProgress { backup, uncertain, .. }: &mut PartitionProgress,
         allow_holes: bool,
     ) -> Result<CopyOutcome, Error> {
@@ -52,7 +52,7 @@ impl<S: Source> BackupRun<'_, S> {
                 let Some(start) = self.log_start_offset(at).await?.filter(|start| *start > position) else {
                     return Ok(CopyOutcome::Truncated);
                 };
-                self.advance_start(at, start, backup);
+                self.advance_log_start(at, start, backup);
                 (position, filling) = (start, None);
                 continue;
             };
@@ -60,11 +60,11 @@ impl<S: Source> BackupRun<'_, S> {
             new_leader |= *first_broker.get_or_insert(broker) != broker;
             let fetch_offset = position;
             for batch in split(bytes) {
-                let batch = batch.map_err(|reason| unreadable(at, position, reason))?;
+                let batch = batch.map_err(|reason| unreadable_error(at, position, reason))?;
                 if batch.header.next_offset() <= position {
-                    return Err(unreadable(at, position, "offsets decrease".to_owned()));
+                    return Err(unreadable_error(at, position, "offsets decrease".to_owned()));
                 }
-                has_holes |= batch.has_hole_from(position);
+                has_holes |= batch.has_offset_gap_from(position);
                 if has_holes && !allow_holes {
                     return Ok(CopyOutcome::Holes { fetches, new_leader });
                 }
@@ -78,14 +78,14 @@ impl<S: Source> BackupRun<'_, S> {
                     .get_or_insert_with(|| OpenFile::new(&batch, self.id))
                     .add(&batch);
                 if let Some(full) = filling.take_if(|it| it.bytes.len() >= SEGMENT_BYTES) {
-                    self.upload(at, full, backup).await?;
+                    self.upload_segment(at, full, backup).await?;
                 }
                 if position >= bounds.end {
                     break;
                 }
             }
             if position == fetch_offset {
-                return Err(unreadable(
+                return Err(unreadable_error(
                     at,
                     position,
                     "the response contains no complete batch".to_owned(),
@@ -93,7 +93,7 @@ impl<S: Source> BackupRun<'_, S> {
             }
         }
         if let Some(rest) = filling {
-            self.upload(at, rest, backup).await?;
+            self.upload_segment(at, rest, backup).await?;
         }
         backup.end = position;
         Ok(match has_holes {
@@ -107,7 +107,7 @@ impl<S: Source> BackupRun<'_, S> {
         Ok(starts.await?.remove(&(topic.name.clone(), index)))
     }
 
-    async fn upload(
+    async fn upload_segment(
         &self,
         (topic, index): (&ListedTopic, i32),
         full: OpenFile,
@@ -168,7 +168,7 @@ fn fingerprint(batch: &Batch) -> LastBatch {
     }
 }
 
-fn unreadable((topic, index): (&ListedTopic, i32), offset: i64, reason: String) -> Error {
+fn unreadable_error((topic, index): (&ListedTopic, i32), offset: i64, reason: String) -> Error {
     Error::Cluster(ClientError::Unreadable {
         subject: format!("{}-{index}", topic.name),
         offset,

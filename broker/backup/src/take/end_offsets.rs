@@ -38,7 +38,7 @@ pub(super) struct EndOffsets {
 
 /// One partition's offsets in a round.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Bounds {
+pub(super) struct OffsetBounds {
     pub(super) start: i64,
     /// Transactions with a marker below this offset have all their markers in the backup.
     pub(super) first_end: i64,
@@ -91,14 +91,14 @@ impl EndOffsets {
     }
 
     /// Returns `None` if the topic was deleted.
-    pub(super) fn bounds(&self, topic: &str, index: i32, config: &TopicSettings) -> Option<Bounds> {
+    pub(super) fn bounds(&self, topic: &str, index: i32, config: &TopicSettings) -> Option<OffsetBounds> {
         let partition = (topic.to_owned(), index);
         let of = |offsets: &Offsets| offsets.get(&partition).copied();
         let mut end = of(&self.ends)?;
         if config.settings.contains_key(tables::VIEW_SETTING) {
             end = end.min(of(&self.view_ends)?);
         }
-        Some(Bounds {
+        Some(OffsetBounds {
             start: of(&self.starts).unwrap_or(0).min(end),
             first_end: of(&self.first_ends).unwrap_or(0),
             optional_from: of(&self.decided_ends).unwrap_or(end).min(end),
@@ -121,14 +121,14 @@ impl Producers {
         }
         let marker = Marker::read(&header, &batch.bytes)?;
         if header.base_offset < first_end {
-            self.confirm([UncertainCommit(header)]);
+            self.confirm_commits([UncertainCommit(header)]);
             return None;
         }
         marker.commits.then_some(UncertainCommit(header))
     }
 
     /// Records that these markers are below the current round's first end offsets, so their transactions are kept.
-    pub(super) fn confirm(&mut self, commits: impl IntoIterator<Item = UncertainCommit>) {
+    pub(super) fn confirm_commits(&mut self, commits: impl IntoIterator<Item = UncertainCommit>) {
         for UncertainCommit(header) in commits {
             let latest = self.confirmed_ms.entry(header.producer_id).or_insert(i64::MIN);
             *latest = header.max_timestamp.max(*latest);
@@ -136,7 +136,7 @@ impl Producers {
     }
 
     /// The sorted offsets of the markers to restore as aborts. Call only after all partitions are copied.
-    pub(super) fn unconfirmed(&self, commits: &[UncertainCommit]) -> Vec<i64> {
+    pub(super) fn unconfirmed_commit_offsets(&self, commits: &[UncertainCommit]) -> Vec<i64> {
         let is_confirmed =
             |it: &BatchHeader| (self.confirmed_ms.get(&it.producer_id)).is_some_and(|ms| it.max_timestamp <= *ms);
         let unconfirmed = commits.iter().filter(|UncertainCommit(header)| !is_confirmed(header));

@@ -6,7 +6,7 @@
 use storage::record_batch::BatchHeader;
 
 use super::copy::{CopyOutcome, SEGMENT_BYTES};
-use super::end_offsets::{Bounds, EndOffsets};
+use super::end_offsets::{EndOffsets, OffsetBounds};
 use super::{BackupRun, PartitionProgress};
 use crate::batches::split;
 use crate::manifest::{LastBatch, PartitionBackup};
@@ -45,12 +45,13 @@ impl<S: Source> BackupRun<'_, S> {
             return Ok(false);
         };
         if !copied.is_checked || bounds.end != copied.backup.end {
-            self.reconcile(at, config, bounds, &mut copied.backup).await?;
+            self.reconcile_with_source(at, config, bounds, &mut copied.backup)
+                .await?;
         }
         copied.is_checked = true;
-        self.advance_start(at, bounds.start, &mut copied.backup);
+        self.advance_log_start(at, bounds.start, &mut copied.backup);
         if !copied.backup.pieces.is_empty() {
-            match self.copy(at, bounds, copied, false).await? {
+            match self.copy_partition(at, bounds, copied, false).await? {
                 CopyOutcome::Dense => return Ok(true),
                 CopyOutcome::Truncated => return Ok(false),
                 CopyOutcome::Holes { .. } => {}
@@ -60,11 +61,11 @@ impl<S: Source> BackupRun<'_, S> {
     }
 
     /// Compares the backup with the source log and drops the segments that must be recopied.
-    async fn reconcile(
+    async fn reconcile_with_source(
         &self,
         at: (&ListedTopic, i32),
         config: &TopicSettings,
-        bounds: Bounds,
+        bounds: OffsetBounds,
         backup: &mut PartitionBackup,
     ) -> Result<(), Error> {
         let state = match backup.last.filter(|_| backup.end > bounds.start) {
@@ -82,13 +83,13 @@ impl<S: Source> BackupRun<'_, S> {
         };
         if state == LastBatchState::Replaced {
             let message = "the log was truncated since the last backup, which has records that are now gone; it was copied again in full";
-            self.note(message, format!("{}-{}", at.0.name, at.1));
+            self.add_note(message, format!("{}-{}", at.0.name, at.1));
         }
         if state == LastBatchState::Replaced || backup.history.is_empty() {
             self.id.clone_into(&mut backup.history);
             backup.reset(bounds.start);
         }
-        self.advance_start(at, bounds.start, backup);
+        self.advance_log_start(at, bounds.start, backup);
         let has_doubled = config.is_compacted && backup.bytes() > MIN_RECOPY_BYTES.max(2 * backup.whole_bytes);
         if state == LastBatchState::Cleaned || has_doubled {
             backup.reset(backup.start);
@@ -109,13 +110,13 @@ impl<S: Source> BackupRun<'_, S> {
 
     /// Advances the backup's log start offset. It never moves back, although replicas may report different start
     /// offsets.
-    pub(super) fn advance_start(&self, at: (&ListedTopic, i32), start: i64, backup: &mut PartitionBackup) {
+    pub(super) fn advance_log_start(&self, at: (&ListedTopic, i32), start: i64, backup: &mut PartitionBackup) {
         backup.start = backup.start.max(start);
         backup.pieces.retain(|segment| segment.end > start);
         if backup.end < start {
             if backup.history != self.id {
                 let message = "records were deleted, by retention or on request, before they were backed up";
-                self.note(message, format!("{}-{}", at.0.name, at.1));
+                self.add_note(message, format!("{}-{}", at.0.name, at.1));
             }
             backup.reset(start);
         }
@@ -128,14 +129,14 @@ impl<S: Source> BackupRun<'_, S> {
         &self,
         at: (&ListedTopic, i32),
         config: &TopicSettings,
-        bounds: Bounds,
+        bounds: OffsetBounds,
         copied: &mut PartitionProgress,
     ) -> Result<bool, Error> {
         let mut before = None;
         for _ in 0..MAX_FULL_COPIES {
             copied.backup.reset(copied.backup.start);
             let began_ms = self.source.now_ms();
-            let outcome = self.copy(at, bounds, copied, true).await?;
+            let outcome = self.copy_partition(at, bounds, copied, true).await?;
             copied.backup.whole_bytes = copied.backup.bytes();
             let CopyOutcome::Holes { fetches, new_leader } = outcome else {
                 if outcome == CopyOutcome::Truncated {
@@ -150,7 +151,7 @@ impl<S: Source> BackupRun<'_, S> {
             before = Some(copied.backup.pieces.clone());
         }
         let message = "reading it takes longer than its delete.retention.ms, so the backup may contain keys that were deleted meanwhile";
-        self.note(message, format!("{}-{}", at.0.name, at.1));
+        self.add_note(message, format!("{}-{}", at.0.name, at.1));
         Ok(false)
     }
 }

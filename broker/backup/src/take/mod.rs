@@ -21,16 +21,16 @@ use uuid::Uuid;
 
 use crate::manifest::{PartitionBackup, Topic, began_after, new_backup_id};
 use crate::source::{ListedTopic, TopicSettings};
-use crate::store::{manifest_path, running_path};
-use crate::{CONCURRENCY, Error, Manifest, Progress, Source, Store, Summary, abbreviate};
+use crate::store::{heartbeat_path, manifest_path};
+use crate::{Error, MAX_CONCURRENT_PARTITIONS, Manifest, Progress, Source, Store, Summary, abbreviate_list};
 use end_offsets::{EndOffsets, Producers, UncertainCommit};
 
-const MAX_ROUNDS: usize = 12;
+const MAX_COPY_ROUNDS: usize = 12;
 /// How often a backup rewrites its heartbeat file.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// A slower renewal could recreate a heartbeat file that `prune` has removed, and so hide that segment files were
 /// deleted.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(7 * 60);
+const HEARTBEAT_RENEWAL_TIMEOUT: Duration = Duration::from_secs(7 * 60);
 
 const DELETED_NOTE: &str = "deleted during the backup, and not included";
 
@@ -82,7 +82,7 @@ pub async fn take(source: &impl Source, store: &Store, is_full: bool, progress: 
         producers: RefCell::default(),
         notes: RefCell::default(),
     };
-    let heartbeat = running_path(&id);
+    let heartbeat = heartbeat_path(&id);
     store.put(&heartbeat, "").await?;
     let result = tokio::select! {
         result = run.run(cluster_id, is_full) => result,
@@ -95,11 +95,11 @@ pub async fn take(source: &impl Source, store: &Store, is_full: bool, progress: 
 
 impl<S: Source> BackupRun<'_, S> {
     async fn run(&self, cluster_id: String, is_full: bool) -> Result<Taken, Error> {
-        let mut earlier = self.load_base(&cluster_id, is_full).await?;
+        let mut earlier = self.load_base_backup(&cluster_id, is_full).await?;
         // Let any transaction finish whose markers are only partly in an earlier backup.
         self.source.await_markers().await?;
         let (mut progress, mut unfinished) = (BTreeMap::new(), Vec::new());
-        for _ in 0..MAX_ROUNDS {
+        for _ in 0..MAX_COPY_ROUNDS {
             // Read this before the long copy, so that missing permissions fail early.
             let others = self.source.others().await?;
             let ends = EndOffsets::read(self.source).await?;
@@ -110,7 +110,7 @@ impl<S: Source> BackupRun<'_, S> {
             for topic in earlier.into_values() {
                 let message =
                     "in the previous backup but not in this one: deleted, or this user may no longer describe it";
-                self.note(message, topic.name);
+                self.add_note(message, topic.name);
             }
             let manifest = Manifest {
                 id: self.id.to_owned(),
@@ -124,17 +124,17 @@ impl<S: Source> BackupRun<'_, S> {
             self.check_heartbeat().await?;
             self.store.put(&manifest_path(self.id), manifest.encode()).await?;
             let notes = self.notes.take().into_iter();
-            let notes = notes.map(|(message, names)| format!("{}: {message}", abbreviate(&Vec::from_iter(names))));
+            let notes = notes.map(|(message, names)| format!("{}: {message}", abbreviate_list(&Vec::from_iter(names))));
             return Ok(Taken {
                 summary: manifest.summary(),
                 notes: notes.chain(manifest.others.left_out).collect(),
             });
         }
-        Err(Error::Restless(abbreviate(&unfinished)))
+        Err(Error::Restless(abbreviate_list(&unfinished)))
     }
 
     /// Loads the newest backup's topics by id, without the segments that cannot be reused.
-    async fn load_base(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Topic>, Error> {
+    async fn load_base_backup(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Topic>, Error> {
         let Some(id) = self.store.ids().await?.pop() else {
             return Ok(BTreeMap::new());
         };
@@ -143,7 +143,7 @@ impl<S: Source> BackupRun<'_, S> {
         }
         let mut manifest = match self.store.manifest(&id).await {
             Err(Error::Damaged { file, .. }) => {
-                self.note("it is corrupt, so everything was copied again", file);
+                self.add_note("it is corrupt, so everything was copied again", file);
                 return Ok(BTreeMap::new());
             }
             read => read?,
@@ -156,14 +156,14 @@ impl<S: Source> BackupRun<'_, S> {
             });
         }
         self.producers.borrow_mut().highest_id = manifest.producer_id;
-        let sizes = self.store.sizes().await?;
+        let sizes = self.store.list_segment_sizes().await?;
         for Topic { name, partitions, .. } in &mut manifest.topics {
             for (backup, index) in partitions.iter_mut().zip(0..) {
-                let is_intact = (backup.pieces.iter()).all(|it| sizes.of(&it.path(name, index)) == Some(it.bytes));
+                let is_intact = (backup.pieces.iter()).all(|it| sizes.get(&it.path(name, index)) == Some(it.bytes));
                 if !is_intact {
                     let message =
                         "files of earlier backups are missing or truncated, so the partition was copied again in full";
-                    self.note(message, format!("{name}-{index}"));
+                    self.add_note(message, format!("{name}-{index}"));
                 }
                 if is_full || !is_intact {
                     backup.pieces.clear();
@@ -183,7 +183,7 @@ impl<S: Source> BackupRun<'_, S> {
         let listed: BTreeMap<Uuid, &ListedTopic> = ends.topics.iter().map(|topic| (topic.id, topic)).collect();
         let config = stream::iter(&ends.topics)
             .map(|topic| async move { Ok::<_, Error>((topic, self.source.describe(topic).await?)) })
-            .buffer_unordered(CONCURRENCY);
+            .buffer_unordered(MAX_CONCURRENT_PARTITIONS);
         let config: Vec<_> = config.try_collect().await?;
         let mut before = std::mem::take(progress);
         for (topic, config) in config {
@@ -197,7 +197,7 @@ impl<S: Source> BackupRun<'_, S> {
             let mut partitions = known.map_or_else(|| inherited.collect(), |it| it.partitions);
             partitions.resize_with(topic.leader_epochs.len(), PartitionProgress::default);
             for copied in &mut partitions {
-                self.producers.borrow_mut().confirm(copied.uncertain.drain(..));
+                self.producers.borrow_mut().confirm_commits(copied.uncertain.drain(..));
             }
             let name = topic.name.clone();
             progress.insert(
@@ -213,7 +213,7 @@ impl<S: Source> BackupRun<'_, S> {
             .into_values()
             .filter(|it| ends.topics.iter().all(|topic| topic.name != it.name))
         {
-            self.note(DELETED_NOTE, gone.name);
+            self.add_note(DELETED_NOTE, gone.name);
         }
         let all = progress
             .iter_mut()
@@ -226,7 +226,10 @@ impl<S: Source> BackupRun<'_, S> {
             let is_done = self.update_partition((topic, index), config, ends, copied).await?;
             Ok::<_, Error>((!is_done).then(|| format!("{}-{index}", topic.name)))
         });
-        let unfinished: Vec<_> = updates.buffer_unordered(CONCURRENCY).try_collect().await?;
+        let unfinished: Vec<_> = updates
+            .buffer_unordered(MAX_CONCURRENT_PARTITIONS)
+            .try_collect()
+            .await?;
         Ok(unfinished.into_iter().flatten().collect())
     }
 
@@ -243,7 +246,7 @@ impl<S: Source> BackupRun<'_, S> {
             let Some(TopicProgress { config, partitions, .. }) =
                 progress.remove(&listed.id).filter(|_| existing.contains(&listed.id))
             else {
-                self.note(DELETED_NOTE, listed.name.clone());
+                self.add_note(DELETED_NOTE, listed.name.clone());
                 continue;
             };
             let backups = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
@@ -253,7 +256,7 @@ impl<S: Source> BackupRun<'_, S> {
                     .map(|bounds| bounds.optional_from),
                 leader_epoch: *leader_epoch,
                 replicas: listed.assignment.get(index as usize).cloned().unwrap_or_default(),
-                undone: producers.unconfirmed(&copied.uncertain),
+                undone: producers.unconfirmed_commit_offsets(&copied.uncertain),
                 ..copied.backup
             });
             topics.push(Topic {
@@ -275,9 +278,9 @@ impl<S: Source> BackupRun<'_, S> {
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
             let renewal = async {
                 self.check_heartbeat().await?;
-                self.store.put(&running_path(self.id), "").await
+                self.store.put(&heartbeat_path(self.id), "").await
             };
-            let renewal = tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await;
+            let renewal = tokio::time::timeout(HEARTBEAT_RENEWAL_TIMEOUT, renewal).await;
             if let Err(error) = renewal.unwrap_or(Err(Error::GivenUp)) {
                 return error;
             }
@@ -285,13 +288,13 @@ impl<S: Source> BackupRun<'_, S> {
     }
 
     async fn check_heartbeat(&self) -> Result<(), Error> {
-        match self.store.running().await?.iter().any(|(id, _)| id == self.id) {
+        match self.store.running_backups().await?.iter().any(|(id, _)| id == self.id) {
             true => Ok(()),
             false => Err(Error::GivenUp),
         }
     }
 
-    fn note(&self, message: &'static str, name: String) {
+    fn add_note(&self, message: &'static str, name: String) {
         self.notes.borrow_mut().entry(message).or_default().insert(name);
     }
 }

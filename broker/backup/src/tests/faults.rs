@@ -13,7 +13,7 @@ use objects::Location;
 use super::rig::{Fixture, committed, record, rows};
 use super::world::{Step, TOMBSTONE_MS};
 use crate::manifest::new_backup_id;
-use crate::store::{manifest_path, running_path};
+use crate::store::{heartbeat_path, manifest_path};
 use crate::{Error, Store, Wanted, prune, take, verify};
 
 impl Fixture {
@@ -37,7 +37,12 @@ impl Fixture {
     }
 
     fn files(&self) -> Vec<String> {
-        let mut files: Vec<_> = self.run(self.store.sizes()).unwrap().0.into_keys().collect();
+        let mut files: Vec<_> = self
+            .run(self.store.list_segment_sizes())
+            .unwrap()
+            .0
+            .into_keys()
+            .collect();
         files.sort();
         files
     }
@@ -218,10 +223,10 @@ fn prune_deletes_nothing_while_backup_runs() {
     rig.cluster.0.borrow_mut().logs[0].start = 10;
     rig.backup().unwrap();
     let other = new_backup_id(0);
-    rig.run(rig.store.put(&running_path(&other), "")).unwrap();
+    rig.run(rig.store.put(&heartbeat_path(&other), "")).unwrap();
     let pruned = rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap();
     assert_eq!((pruned.waits_for, rig.files().len()), (Some(other.clone()), 2));
-    rig.run(rig.store.delete(&running_path(&other))).unwrap();
+    rig.run(rig.store.delete(&heartbeat_path(&other))).unwrap();
     assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 1);
     assert_eq!(rig.files(), Vec::<String>::new());
 }

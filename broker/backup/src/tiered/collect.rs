@@ -16,19 +16,19 @@ use uuid::Uuid;
 
 use super::{GroupOffset, SavedState};
 use crate::batches::split;
-use crate::manifest::{PartitionBackup, Shares, Topic};
+use crate::manifest::{PartitionBackup, ShareGroupOffsets, Topic};
 use crate::source::{Fetched, ListedTopic, cluster_state, leaders_of};
-use crate::{CONCURRENCY, ClusterSource, Error, REGISTRY_TOPIC, Source};
+use crate::{ClusterSource, Error, MAX_CONCURRENT_PARTITIONS, REGISTRY_TOPIC, Source};
 
 /// Names the broker defaults in failure reports. They are only reread periodically.
-pub(super) const DEFAULTS_PART: &str = "the brokers' default settings";
+pub(super) const BROKER_DEFAULTS_LABEL: &str = "the brokers' default settings";
 /// The registry's topic is held in memory, and uploaded with each state.
 const MAX_SCHEMA_BYTES: usize = 256 << 20;
 const FETCH_BYTES: i32 = 4 << 20;
 
 /// Returns the state and the parts that could not be read. Unless `rereads_defaults` is set, an unchanged topic keeps
 /// its inherited settings.
-pub(super) async fn collect(
+pub(super) async fn collect_state(
     cluster: &Arc<Cluster>,
     image: &Image,
     previous: &SavedState,
@@ -44,9 +44,9 @@ pub(super) async fn collect(
         topic.inherited = before.map(|it| it.inherited.clone()).unwrap_or_default();
         // Stop after one failure, or every remaining topic would also wait for the timeout.
         if !is_known && failures.is_empty() {
-            match source.describe(&first_partition(&topic)).await {
+            match source.describe(&with_first_partition_only(&topic)).await {
                 Ok(described) => topic.inherited = described.map(|it| it.inherited).unwrap_or_default(),
-                Err(error) => failures.push((DEFAULTS_PART, error)),
+                Err(error) => failures.push((BROKER_DEFAULTS_LABEL, error)),
             }
         }
         topic.inherited.retain(|name, _| !topic.settings.contains_key(name));
@@ -112,7 +112,7 @@ fn manifest_topic(image: &Image, topic: &image::Topic) -> Topic {
 }
 
 /// The topic with only its first partition.
-fn first_partition(topic: &Topic) -> ListedTopic {
+fn with_first_partition_only(topic: &Topic) -> ListedTopic {
     ListedTopic {
         name: topic.name.clone(),
         id: topic.id,
@@ -125,7 +125,7 @@ fn first_partition(topic: &Topic) -> ListedTopic {
 async fn group_offsets(
     cluster: &Cluster,
     image: &Image,
-) -> Result<(BTreeMap<String, Vec<GroupOffset>>, Shares), ClientError> {
+) -> Result<(BTreeMap<String, Vec<GroupOffset>>, ShareGroupOffsets), ClientError> {
     if image.topic(CONSUMER_OFFSETS_TOPIC).is_none() {
         return Ok(Default::default());
     }
@@ -153,12 +153,18 @@ async fn group_offsets(
         });
         Ok::<_, ClientError>((group.name, Vec::from_iter(offsets)))
     });
-    Ok((offsets.buffer_unordered(CONCURRENCY).try_collect().await?, shares))
+    Ok((
+        offsets
+            .buffer_unordered(MAX_CONCURRENT_PARTITIONS)
+            .try_collect()
+            .await?,
+        shares,
+    ))
 }
 
 /// Rereads the whole registry log if its end offset has changed. Changes nothing on error.
 async fn update_schemas(source: &ClusterSource, topic: &mut Topic, schemas: &mut Bytes) -> Result<(), Error> {
-    let listed = [first_partition(topic)];
+    let listed = [with_first_partition_only(topic)];
     let unreadable = |offset, reason: &str| ClientError::Unreadable {
         subject: format!("{REGISTRY_TOPIC}-0"),
         offset,

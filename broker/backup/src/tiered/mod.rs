@@ -17,9 +17,9 @@ use crate::Manifest;
 use crate::manifest::Topic;
 pub use save::{SaveError, SealUsers, StateSaver};
 
-const FORMAT: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 
-/// Stored as a [`FORMAT`] byte, one line of JSON, and the batches of `schemas`.
+/// Stored as a [`FORMAT_VERSION`] byte, one line of JSON, and the batches of `schemas`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SavedState {
     /// A manifest without segment files. Only the registry's topic has start and end offsets.
@@ -66,7 +66,7 @@ impl SavedState {
     }
 
     /// Keeps the topics of an earlier state for which `is_omitted` holds, with their offsets.
-    fn keep_omitted(&mut self, earlier: &SavedState, is_omitted: impl Fn(Uuid) -> bool) {
+    fn keep_omitted_topics(&mut self, earlier: &SavedState, is_omitted: impl Fn(Uuid) -> bool) {
         let topics = earlier.backup.topics.iter().chain(&earlier.omitted);
         self.omitted = topics
             .filter(|it| is_omitted(it.id) && it.name != crate::REGISTRY_TOPIC)
@@ -84,11 +84,13 @@ impl SavedState {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let json = serde_json::to_vec(self).expect("its keys are strings");
-        [&[FORMAT][..], &json, b"\n", &self.schemas].concat()
+        [&[FORMAT_VERSION][..], &json, b"\n", &self.schemas].concat()
     }
 
     fn decode(bytes: Bytes) -> Result<Self, String> {
-        let rest = bytes.strip_prefix(&[FORMAT]).ok_or("a newer release wrote it")?;
+        let rest = bytes
+            .strip_prefix(&[FORMAT_VERSION])
+            .ok_or("a newer release wrote it")?;
         let len = rest.iter().position(|byte| *byte == b'\n').ok_or("it is truncated")?;
         let state: SavedState = serde_json::from_slice(&rest[..len]).map_err(|error| error.to_string())?;
         match state

@@ -13,7 +13,7 @@ use uuid::Uuid;
 /// Maximum interval at which the controller checks for probes.
 pub(crate) const MAX_INTERVAL_MS: u64 = 5_000;
 /// A restore waits for two intervals, and this long for the controller's requests.
-const MARGIN: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT_MARGIN: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Answers probes whenever this node is the controller. It never returns.
@@ -31,10 +31,10 @@ pub async fn answer_probes(node: &Node, interval: Duration) {
 }
 
 /// Whether the cluster with this store id responds to a probe.
-pub(crate) async fn is_running(bucket: &Bucket, store_id: Uuid, interval_ms: u64) -> Result<bool, RemoteError> {
-    let name = format!("{}/probe-{}", directory(store_id), Uuid::new_v4().simple());
+pub(crate) async fn is_cluster_running(bucket: &Bucket, store_id: Uuid, interval_ms: u64) -> Result<bool, RemoteError> {
+    let name = format!("{}/probe-{}", state_directory(store_id), Uuid::new_v4().simple());
     bucket.put(&name, Bytes::new()).await?;
-    let deadline = Instant::now() + 2 * Duration::from_millis(interval_ms.min(MAX_INTERVAL_MS)) + MARGIN;
+    let deadline = Instant::now() + 2 * Duration::from_millis(interval_ms.min(MAX_INTERVAL_MS)) + PROBE_TIMEOUT_MARGIN;
     while Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
         if !list_probes(bucket, store_id).await?.contains(&name) {
@@ -47,10 +47,14 @@ pub(crate) async fn is_running(bucket: &Bucket, store_id: Uuid, interval_ms: u64
 }
 
 async fn list_probes(bucket: &Bucket, store_id: Uuid) -> Result<Vec<String>, RemoteError> {
-    let names = bucket.list(&directory(store_id)).await?.into_iter().map(|it| it.name);
+    let names = bucket
+        .list(&state_directory(store_id))
+        .await?
+        .into_iter()
+        .map(|it| it.name);
     Ok(names.filter(|it| it.contains("/probe-")).collect())
 }
 
-fn directory(store_id: Uuid) -> String {
+fn state_directory(store_id: Uuid) -> String {
     format!("state/{}", store_id.simple())
 }

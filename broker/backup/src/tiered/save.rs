@@ -15,14 +15,14 @@ use node::tiering::remote::{RemoteError, Round, StateId};
 use uuid::Uuid;
 
 use super::SavedState;
-use super::collect::{DEFAULTS_PART, collect};
+use super::collect::{BROKER_DEFAULTS_LABEL, collect_state};
 use crate::manifest::SEALED_USERS_NOTE;
-use crate::{Error, abbreviate};
+use crate::{Error, abbreviate_list};
 
 /// Even an unchanged state is rewritten at this interval, to pick up new broker defaults and a new key for user
 /// credentials.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
-const USERS_PART: &str = "users";
+const USERS_ERROR_LABEL: &str = "users";
 
 /// Encrypts the users with `weir.backup.users.key.file`.
 pub type SealUsers<'a> = &'a dyn Fn(&Image) -> Result<Vec<u8>, String>;
@@ -89,8 +89,8 @@ impl StateSaver {
             None => self.load(owner.store_id).await?,
         };
         let refreshes = self.refreshed.is_none_or(|it| it.elapsed() > REFRESH_INTERVAL);
-        let (mut state, mut failures) = collect(cluster, &image, &previous, refreshes).await;
-        state.keep_omitted(&previous, |id| self.is_omitted(&image, id));
+        let (mut state, mut failures) = collect_state(cluster, &image, &previous, refreshes).await;
+        state.keep_omitted_topics(&previous, |id| self.is_absent_but_not_deleted(&image, id));
         state.probe_interval_ms = self.probe_interval_ms;
         self.previous = Some(state.clone());
         let credentials = image.credentials().iter().cloned().map(Record::UserScramCredential);
@@ -102,8 +102,8 @@ impl StateSaver {
         let collected = state.encode();
         if (refreshes || collected != self.written) && (failures.is_empty() || !self.has_unread_state) {
             if owner.sealed_key.is_none() {
-                let sealed = protect_users(&mut state, &image, seal_users);
-                failures.extend(sealed.err().map(|reason| (USERS_PART, Error::Users(reason))));
+                let sealed = encrypt_or_omit_users(&mut state, &image, seal_users);
+                failures.extend(sealed.err().map(|reason| (USERS_ERROR_LABEL, Error::Users(reason))));
             }
             self.write(owner.store_id, state).await?;
             (self.written, self.has_unread_state) = (collected, false);
@@ -111,7 +111,7 @@ impl StateSaver {
         }
         if failures
             .iter()
-            .any(|(part, _)| [DEFAULTS_PART, USERS_PART].contains(part))
+            .any(|(part, _)| [BROKER_DEFAULTS_LABEL, USERS_ERROR_LABEL].contains(part))
         {
             self.refreshed = None;
         }
@@ -119,7 +119,7 @@ impl StateSaver {
         first.map_or(Ok(()), |(part, error)| Err(SaveError::Unread(part, error.to_string())))
     }
 
-    fn is_omitted(&self, image: &Image, topic_id: Uuid) -> bool {
+    fn is_absent_but_not_deleted(&self, image: &Image, topic_id: Uuid) -> bool {
         image.topic_by_id(topic_id).is_none() && !self.node.is_deleted(topic_id)
     }
 
@@ -133,7 +133,7 @@ impl StateSaver {
                 Err(RemoteError::Corrupt { .. }) => {}
                 read if id.store_id == store_id => return read,
                 // This state predates a restore, so its offsets for restored topics may be beyond the log end.
-                read => state.keep_omitted(&read?, |id| self.is_omitted(&self.node.image(), id)),
+                read => state.keep_omitted_topics(&read?, |id| self.is_absent_but_not_deleted(&self.node.image(), id)),
             }
         }
         self.has_unread_state = newest.is_some();
@@ -169,11 +169,11 @@ impl StateSaver {
 }
 
 /// For a store that is not encrypted: seals the users as in a backup, or leaves them out.
-fn protect_users(state: &mut SavedState, image: &Image, seal: Option<SealUsers<'_>>) -> Result<(), String> {
+fn encrypt_or_omit_users(state: &mut SavedState, image: &Image, seal: Option<SealUsers<'_>>) -> Result<(), String> {
     if std::mem::take(&mut state.users).is_empty() {
         return Ok(());
     }
-    let names = abbreviate(&Vec::from_iter(image.credentials().users().map(str::to_owned)));
+    let names = abbreviate_list(&Vec::from_iter(image.credentials().users().map(str::to_owned)));
     let sealed = seal.map(|seal| seal(image)).transpose();
     state.notes.push(match &sealed {
         Ok(Some(sealed)) => {

@@ -87,7 +87,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
         reason: verdict.to_string(),
         rule,
     })?;
-    ToolError::reported_if(!verdict.allows())
+    ToolError::fail_silently_if(!verdict.allows())
 }
 
 /// Returns `None` if this user may not read the broker's settings, or if the broker hides them, as Kafka does.

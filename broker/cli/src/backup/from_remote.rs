@@ -59,7 +59,7 @@ pub(super) struct FromRemoteArgs {
 }
 
 impl FromRemoteArgs {
-    pub(super) fn confirm(&self, url: &str) -> Result<(), ToolError> {
+    pub(super) fn confirm_takeover(&self, url: &str) -> Result<(), ToolError> {
         let question = format!(
             "This takes over {url}: its cluster can never again upload there, for any topic (--read-only avoids that). Continue?"
         );

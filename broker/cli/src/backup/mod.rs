@@ -47,10 +47,10 @@ pub struct BackupArgs {
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
     /// List the backups in a location, oldest first
-    #[command(after_help = super::EXIT_STATUS)]
+    #[command(after_help = super::EXIT_STATUS_HELP)]
     List(LocationArgs),
     /// Read the newest backup and report missing or corrupt files
-    #[command(after_help = super::EXIT_STATUS)]
+    #[command(after_help = super::EXIT_STATUS_HELP)]
     Verify {
         #[command(flatten)]
         at: LocationArgs,
@@ -62,7 +62,7 @@ enum BackupCommand {
         all: bool,
     },
     /// Remove old backups and the files that only they use
-    #[command(after_help = super::EXIT_STATUS)]
+    #[command(after_help = super::EXIT_STATUS_HELP)]
     Prune {
         #[command(flatten)]
         at: LocationArgs,
@@ -135,7 +135,7 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
     let ids = if all { store.ids().await? } else { vec![chosen] };
     let verified = with_progress(async |progress| backup::verify(&store, ids, progress).await).await?;
     at.output.show(&verified)?;
-    ToolError::reported_if(!verified.problems.is_empty())
+    ToolError::fail_silently_if(!verified.problems.is_empty())
 }
 
 /// Also sets the umask so that only the owner can read new files: a backup contains every record, unencrypted.
@@ -146,7 +146,7 @@ fn open_store(location: &str) -> Result<Store, ToolError> {
 }
 
 async fn with_progress<T>(work: impl AsyncFnOnce(backup::Progress<'_>) -> T) -> T {
-    let (bar, done) = (Progress::records(None, true), Cell::new((0, 0)));
+    let (bar, done) = (Progress::for_records(None, true), Cell::new((0, 0)));
     let add = |records: u64, bytes: u64| {
         done.update(|done| (done.0 + records, done.1 + bytes));
         bar.set(done.get().0, done.get().1);

@@ -76,7 +76,7 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         return args.at.output.show(&restored);
     }
     let location = &args.at.place;
-    args.remote.confirm(location)?;
+    args.remote.confirm_takeover(location)?;
     let restored = block_on(with_progress(async |progress| {
         args.remote.restore(location, Restore { progress, ..restore }).await
     }))?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use super::unknown_node;
+use super::unknown_node_error;
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural, short_list};
@@ -20,7 +20,7 @@ use weir_balance::{BrokerState, Goal};
 const PARTITIONS_PER_REQUEST: usize = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the result is checked before a drain fails: a broker's metadata can lag behind the controller's.
-const MAX_CHECKS: usize = 10;
+const MAX_DRAIN_CHECKS: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
@@ -115,7 +115,12 @@ impl Report for UndoReport {
 
 /// Returns the reassignments that empty `node`, and the partitions that must stay on it; those get another preferred
 /// leader. The partitions of each topic in `tables` remain colocated.
-fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Reassignment>, Vec<String>) {
+fn plan_reassignments(
+    node: i32,
+    topics: &[Topic],
+    nodes: &[Node],
+    tables: &BTreeSet<String>,
+) -> (Vec<Reassignment>, Vec<String>) {
     let broker = |id, rack, state| weir_balance::Broker {
         id,
         rack,
@@ -165,7 +170,7 @@ fn with_assigned_replicas(mut topics: Vec<Topic>, states: &BTreeMap<TopicPartiti
 }
 
 /// Returns the topics as they will be after the ongoing reassignments complete.
-fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i32>>) -> Vec<Topic> {
+fn topics_after_reassignment(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i32>>) -> Vec<Topic> {
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             if let Some(leaving) = leaving.get(&(topic.name.clone(), partition.index)) {
@@ -186,7 +191,7 @@ async fn set_cordoned(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result
 }
 
 /// Returns the nodes that accept new replicas, which excludes drained nodes.
-pub(super) async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
+pub(super) async fn uncordoned_nodes(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
     let mut eligible = Vec::new();
     for node in nodes {
         let settings = cluster.configs(&Resource::broker(node.id), false).await?;
@@ -202,7 +207,7 @@ pub(super) async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Ve
 }
 
 /// The partitions that have a replica or a tie-breaker on a node, except those that are known to `stay`.
-fn left_on(
+fn partitions_left_on(
     node: i32,
     topics: &[Topic],
     states: &BTreeMap<TopicPartition, TieBreakerState>,
@@ -227,8 +232,8 @@ fn left_on(
 /// Fails if a node holds more than the partitions that `stay`. A reassignment that is no longer listed may have been cancelled.
 async fn check_drained(cluster: &Cluster, node: i32, stay: &[String]) -> Result<(), ToolError> {
     let mut left = Vec::new();
-    for _ in 0..MAX_CHECKS {
-        left = left_on(node, &cluster.topics().await?, &cluster.tie_breakers().await?, stay);
+    for _ in 0..MAX_DRAIN_CHECKS {
+        left = partitions_left_on(node, &cluster.topics().await?, &cluster.tie_breakers().await?, stay);
         if left.is_empty() {
             return Ok(());
         }
@@ -249,7 +254,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     let tie_breakers: Vec<_> = states.iter().filter(|(_, it)| it.broker == Some(args.node)).collect();
     let has_replicas = |topic: &Topic| topic.partitions.iter().any(|it| it.replicas.contains(&args.node));
     if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) && tie_breakers.is_empty() {
-        return Err(unknown_node(args.node, nodes.iter().map(|node| node.id)));
+        return Err(unknown_node_error(args.node, nodes.iter().map(|node| node.id)));
     }
     if args.undo {
         set_cordoned(&cluster, args.node, false).await?;
@@ -261,15 +266,15 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         // Reload: topics created before the cordon may have replicas on the node.
         topics = cluster.topics().await?;
     }
-    let topics = after_moves(with_assigned_replicas(topics, &states), &cluster.reassigned().await?);
+    let topics = topics_after_reassignment(with_assigned_replicas(topics, &states), &cluster.reassigned().await?);
     let features = cluster.describe().await?.features;
     // Below this level, a query needs one node with the whole table.
     let tables = match features.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
         true => BTreeSet::new(),
         false => tables_among(&cluster, &topics).await?,
     };
-    let eligible = uncordoned(&cluster, nodes).await?;
-    let (moved, stay) = plan(args.node, &topics, &eligible, &tables);
+    let eligible = uncordoned_nodes(&cluster, nodes).await?;
+    let (moved, stay) = plan_reassignments(args.node, &topics, &eligible, &tables);
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = moved
         .iter()
         .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()))
@@ -382,15 +387,15 @@ mod tests {
     }
 
     fn planned(replicas: &[&[i32]], nodes: &[Node]) -> (Vec<Vec<i32>>, Vec<String>) {
-        let (moved, stay) = plan(2, &[topic(replicas)], nodes, &BTreeSet::new());
+        let (moved, stay) = plan_reassignments(2, &[topic(replicas)], nodes, &BTreeSet::new());
         (moved.into_iter().map(|it| it.replicas).collect(), stay)
     }
 
     #[test]
     fn plan_excludes_replicas_being_removed() {
         let leaving = BTreeMap::from([(("t".to_owned(), 0), vec![4])]);
-        let topics = after_moves(vec![topic(&[&[1, 2, 4]])], &leaving);
-        let (moved, _) = plan(2, &topics, &[node(1, None), node(3, None)], &BTreeSet::new());
+        let topics = topics_after_reassignment(vec![topic(&[&[1, 2, 4]])], &leaving);
+        let (moved, _) = plan_reassignments(2, &topics, &[node(1, None), node(3, None)], &BTreeSet::new());
         assert_eq!(moved[0].replicas, [1, 3]);
     }
 
@@ -416,8 +421,11 @@ mod tests {
             // The leading tie-breaker hides the listed replica.
             (("t".to_owned(), 2), TieBreakerState::new(Some(3), vec![1, 2])),
         ]);
-        assert_eq!(left_on(2, &topics, &states, &["t-3".to_owned()]), ["t-0", "t-1", "t-2"]);
-        assert!(left_on(4, &topics, &states, &[]).is_empty());
+        assert_eq!(
+            partitions_left_on(2, &topics, &states, &["t-3".to_owned()]),
+            ["t-0", "t-1", "t-2"]
+        );
+        assert!(partitions_left_on(4, &topics, &states, &[]).is_empty());
     }
 
     #[test]
@@ -426,7 +434,7 @@ mod tests {
         let topics = [topic(&[&[2], &[2]])];
         let of = |tables: &[&str]| {
             let tables = tables.iter().map(|name| (*name).to_owned()).collect();
-            let (moved, _) = plan(2, &topics, &three, &tables);
+            let (moved, _) = plan_reassignments(2, &topics, &three, &tables);
             moved.into_iter().map(|it| it.replicas[0]).collect::<Vec<_>>()
         };
         assert_eq!((of(&[]), of(&["t"])), (vec![1, 3], vec![1, 1]));

@@ -85,7 +85,7 @@ pub(crate) fn draw_findings(findings: &[Finding], page: &mut Page) {
 
 impl Health {
     fn exit_result(&self) -> Result<(), ToolError> {
-        ToolError::reported_if(!self.healthy)
+        ToolError::fail_silently_if(!self.healthy)
     }
 }
 

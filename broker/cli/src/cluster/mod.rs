@@ -39,7 +39,7 @@ enum ClusterCommand {
     /// Check for corruption, missing leaders, replicas and brokers, and full disks
     ///
     /// The exit status is 0 if there are no problems (there may be warnings), and 1 if an operator must act.
-    #[command(after_help = super::EXIT_STATUS)]
+    #[command(after_help = super::EXIT_STATUS_HELP)]
     Health(health::HealthArgs),
     /// Show each node's state and whether it is safe to stop
     ///
@@ -70,7 +70,7 @@ enum ClusterCommand {
 }
 
 #[derive(Debug, Serialize)]
-struct Description {
+struct ClusterDescription {
     cluster_id: Option<String>,
     controller: Option<i32>,
     brokers: Vec<Broker>,
@@ -82,7 +82,7 @@ struct Description {
     partitions_out_of_service: usize,
     features: Vec<Feature>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    apis: Vec<Api>,
+    apis: Vec<ApiVersionRange>,
 }
 
 #[derive(Debug, Serialize)]
@@ -102,14 +102,14 @@ struct Feature {
 }
 
 #[derive(Debug, Serialize)]
-struct Api {
+struct ApiVersionRange {
     key: i16,
     name: String,
     min: i16,
     max: i16,
 }
 
-impl Report for Description {
+impl Report for ClusterDescription {
     fn draw(&self, page: &mut Page) {
         page.fields([
             ("cluster", Cell::or_dash(self.cluster_id.as_ref())),
@@ -118,10 +118,16 @@ impl Report for Description {
             ("partitions", Cell::plain(self.partitions)),
             (
                 "without a leader",
-                Cell::problems(self.partitions_without_leader as u64),
+                Cell::problem_count(self.partitions_without_leader as u64),
             ),
-            ("under-replicated", Cell::problems(self.partitions_not_in_sync as u64)),
-            ("out of service", Cell::problems(self.partitions_out_of_service as u64)),
+            (
+                "under-replicated",
+                Cell::problem_count(self.partitions_not_in_sync as u64),
+            ),
+            (
+                "out of service",
+                Cell::problem_count(self.partitions_out_of_service as u64),
+            ),
         ]);
         page.heading("brokers");
         Table::of(&self.brokers)
@@ -139,7 +145,7 @@ impl Report for Description {
         }
         if !self.apis.is_empty() {
             page.heading("APIs");
-            let versions = |it: &Api| match it.min == it.max {
+            let versions = |it: &ApiVersionRange| match it.min == it.max {
                 true => it.max.to_string(),
                 false => format!("{} to {}", it.min, it.max),
             };
@@ -180,7 +186,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         leads: partitions().filter(|it| it.leader == Some(node.id)).count(),
         replicas: partitions().filter(|it| it.replicas.contains(&node.id)).count(),
     };
-    let api = |api: client::admin::ApiRange| Api {
+    let api = |api: client::admin::ApiRange| ApiVersionRange {
         key: api.key,
         name: api.name,
         min: api.min,
@@ -192,7 +198,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
     };
     let without_leader = partitions().filter(|it| it.leader.is_none()).count();
     let out_of_service = disks.troubles.len();
-    args.output.show(&Description {
+    args.output.show(&ClusterDescription {
         cluster_id: info.id,
         controller: info.controller,
         topics: topics.len(),
@@ -210,7 +216,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
     Ok(())
 }
 
-fn unknown_node(id: i32, known: impl Iterator<Item = i32>) -> ToolError {
+fn unknown_node_error(id: i32, known: impl Iterator<Item = i32>) -> ToolError {
     let known = known.map(|id| id.to_string()).collect::<Vec<_>>().join(", ");
     ToolError::Failed(format!("node {id} does not exist; the cluster has nodes {known}"))
 }

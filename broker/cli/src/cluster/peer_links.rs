@@ -22,7 +22,7 @@ pub(super) async fn fetch_statuses<'n>(
 ) -> Result<Vec<(i32, Status)>, ToolError> {
     let mut requests = Vec::new();
     for node in nodes {
-        let (id, http) = (node.id, HttpClient::new(args)?.at(node.address.clone()));
+        let (id, http) = (node.id, HttpClient::new(args)?.for_broker(node.address.clone()));
         requests.push(async move { Some((id, timeout(NODE_TIMEOUT, status::fetch_at(&http)).await.ok()?.ok()?)) });
     }
     Ok(join_all(requests).await.into_iter().flatten().collect())

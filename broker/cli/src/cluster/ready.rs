@@ -47,7 +47,7 @@ pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError
         ready: is_ready,
         reasons,
     })?;
-    ToolError::reported_if(!is_ready)
+    ToolError::fail_silently_if(!is_ready)
 }
 
 fn fetch_readiness(admin: &HostPort) -> std::io::Result<(bool, String)> {
@@ -71,12 +71,12 @@ fn get_readyz(mut stream: TcpStream, admin: &HostPort) -> std::io::Result<(bool,
     let mut response = Vec::new();
     stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response)?;
     let response = String::from_utf8_lossy(&response);
-    let parsed = parse(&response).map(|(status, body)| (status == 200, body.to_owned()));
+    let parsed = parse_http_response(&response).map(|(status, body)| (status == 200, body.to_owned()));
     parsed.ok_or_else(|| std::io::Error::other("the response is not from a Weir admin port"))
 }
 
 /// Returns the status and body, or `None` for a status that `/readyz` never sends.
-fn parse(response: &str) -> Option<(u16, &str)> {
+fn parse_http_response(response: &str) -> Option<(u16, &str)> {
     let (head, body) = response.split_once("\r\n\r\n")?;
     let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()?;
     matches!(status, 200 | 503).then_some((status, body))
@@ -84,13 +84,16 @@ fn parse(response: &str) -> Option<(u16, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::parse;
+    use super::parse_http_response;
 
     #[test]
     fn rejects_responses_not_from_readyz() {
-        assert_eq!(parse("HTTP/1.1 200 OK\r\na: b\r\n\r\nready\n"), Some((200, "ready\n")));
         assert_eq!(
-            parse("HTTP/1.1 503 Service Unavailable\r\n\r\nnot ready: x\n"),
+            parse_http_response("HTTP/1.1 200 OK\r\na: b\r\n\r\nready\n"),
+            Some((200, "ready\n"))
+        );
+        assert_eq!(
+            parse_http_response("HTTP/1.1 503 Service Unavailable\r\n\r\nnot ready: x\n"),
             Some((503, "not ready: x\n"))
         );
         for other in [
@@ -99,7 +102,7 @@ mod tests {
             "SSH-2.0\r\n\r\n",
             "HTTP/1.1 200 OK\r\n",
         ] {
-            assert_eq!(parse(other), None, "{other}");
+            assert_eq!(parse_http_response(other), None, "{other}");
         }
     }
 }

@@ -79,7 +79,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
         });
     }
     if args.dry_run {
-        let (job, plan) = preview(&cluster, Query::Plan).await?;
+        let (job, plan) = fetch_preview(&cluster, Query::Plan).await?;
         return args.output.show(&PlanReport {
             brokers: plan.brokers,
             copies: plan.copies,
@@ -91,9 +91,9 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
             running: job.filter(Job::is_running),
         });
     }
-    let (_, before) = preview(&cluster, Query::Summary).await?;
+    let (_, before) = fetch_preview(&cluster, Query::Summary).await?;
     let job = start_and_follow(&cluster, args).await?;
-    let (_, now) = preview(&cluster, Query::Summary).await?;
+    let (_, now) = fetch_preview(&cluster, Query::Summary).await?;
     let mut brokers = now.brokers;
     for broker in &mut brokers {
         let earlier = before.brokers.iter().find(|it| it.id == broker.id);
@@ -108,7 +108,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
         stuck: now.stuck,
         without_room: now.without_room,
     })?;
-    ToolError::reported_if(job.state != JobState::Done)
+    ToolError::fail_silently_if(job.state != JobState::Done)
 }
 
 fn require_supported<T>(response: Option<T>) -> Result<T, ToolError> {
@@ -118,7 +118,7 @@ fn require_supported<T>(response: Option<T>) -> Result<T, ToolError> {
     })
 }
 
-async fn preview(cluster: &Cluster, query: Query) -> Result<(Option<Job>, Preview), ToolError> {
+async fn fetch_preview(cluster: &Cluster, query: Query) -> Result<(Option<Job>, Preview), ToolError> {
     let status = require_supported(cluster.query_rebalance(query).await?)?;
     Ok((status.job, require_supported(status.preview)?))
 }
@@ -205,7 +205,7 @@ fn draw_brokers(page: &mut Page, brokers: &[BrokerChange]) {
         .draw(page);
 }
 
-fn draw_stuck(page: &mut Page, stuck: &[String]) {
+fn draw_stuck_partitions(page: &mut Page, stuck: &[String]) {
     if !stuck.is_empty() {
         page.line(Cell::bad(format!(
             "cannot be moved off cordoned or dead brokers: {}. They have no leader, are being reassigned, or no other broker \
@@ -251,7 +251,7 @@ impl Report for PlanReport {
         } else if !is_blocked && self.running.is_none() {
             page.line(Cell::good("the cluster is balanced"));
         }
-        draw_stuck(page, &self.stuck);
+        draw_stuck_partitions(page, &self.stuck);
         draw_low_disk_space(page, &self.without_room);
         match &self.running {
             Some(job) => page.line(Cell::strong(format!("a rebalance is running: {}", progress_line(job)))),
@@ -277,7 +277,7 @@ impl Report for RunReport {
             )),
         });
         if self.state == JobState::Incomplete {
-            draw_stuck(page, &self.stuck);
+            draw_stuck_partitions(page, &self.stuck);
         }
         draw_low_disk_space(page, &self.without_room);
     }

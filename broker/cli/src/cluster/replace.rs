@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::status;
-use super::unknown_node;
+use super::unknown_node_error;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::error::ToolError;
@@ -47,7 +47,7 @@ impl Report for ReplaceReport {
 pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
     let before = status::fetch(&args.cluster).await?;
     let node = before.nodes.iter().find(|node| node.id == args.node);
-    let node = node.ok_or_else(|| unknown_node(args.node, before.nodes.iter().map(|node| node.id)))?;
+    let node = node.ok_or_else(|| unknown_node_error(args.node, before.nodes.iter().map(|node| node.id)))?;
     if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
         let question = format!(
             "{} cannot elect a leader without the data of node {}, except by `weir cluster recover`. Discard that data?",

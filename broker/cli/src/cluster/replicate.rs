@@ -10,7 +10,7 @@ use client::admin::{Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use serde::Serialize;
 
-use super::drain::uncordoned;
+use super::drain::uncordoned_nodes;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, short_list};
@@ -78,7 +78,7 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         )));
     }
     // Best effort: reassigning does not need the permission to read the brokers' settings.
-    let preferred = uncordoned(&cluster, nodes.clone()).await.unwrap_or_default();
+    let preferred = uncordoned_nodes(&cluster, nodes.clone()).await.unwrap_or_default();
     let mut load: BTreeMap<i32, usize> = BTreeMap::new();
     for id in topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas) {
         *load.entry(*id).or_default() += 1;

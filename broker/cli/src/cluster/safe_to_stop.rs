@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// seconds.
 const STABLE_PERIOD: Duration = Duration::from_secs(4);
 /// Supplies the node id in a container, whose lifecycle hooks have no shell to expand it on the command line.
-const ID_VAR: &str = "KAFKA_NODE_ID";
+const NODE_ID_VAR: &str = "KAFKA_NODE_ID";
 
 #[derive(Debug, Args)]
 pub(super) struct SafeToStopArgs {
@@ -31,8 +31,12 @@ pub(super) struct SafeToStopArgs {
 impl SafeToStopArgs {
     /// Waits until the node is safe to stop or `--wait` expires. Returns the last status and the command's result.
     pub(super) async fn wait(&self, cluster: &ClusterArgs) -> Result<(Status, Result<(), ToolError>), ToolError> {
-        let from_env = || std::env::var(ID_VAR).ok()?.trim().parse().ok();
-        let no_id = || ToolError::Usage(format!("{ID_VAR} is not set to a node id: pass one, as in --spare 2"));
+        let from_env = || std::env::var(NODE_ID_VAR).ok()?.trim().parse().ok();
+        let no_id = || {
+            ToolError::Usage(format!(
+                "{NODE_ID_VAR} is not set to a node id: pass one, as in --spare 2"
+            ))
+        };
         let id = self
             .spare
             .map(|id| id.or_else(from_env).ok_or_else(no_id))

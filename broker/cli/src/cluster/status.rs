@@ -19,7 +19,7 @@ pub(super) struct StatusArgs {
     output: OutputArgs,
 }
 
-fn remark(partition: &DegradedPartition) -> Cell {
+fn partition_note_cell(partition: &DegradedPartition) -> Cell {
     match partition.stranded.iter().find(|it| it.damaged) {
         Some(damaged) => Cell::bad(format!("corrupt on node {}", damaged.node)),
         None => Cell::plain(if partition.moving { "reassigning" } else { "" }),
@@ -34,7 +34,7 @@ fn state_cell(node: &NodeStatus) -> Cell {
     }
 }
 
-fn safe_to_stop(node: &NodeStatus) -> Cell {
+fn safe_to_stop_cell(node: &NodeStatus) -> Cell {
     match (&node.stop_blockers()[..], node.stop_exceptions()) {
         ([], []) => Cell::good("yes"),
         ([], alone) => Cell::plain(format!("yes, except for {}", short_list(alone))),
@@ -73,7 +73,7 @@ impl Report for Status {
             .column("state", state_cell)
             .column(">leads", |it| Cell::plain(it.leads))
             .column(">replicas", |it| Cell::plain(it.replicas))
-            .column("safe to stop", safe_to_stop)
+            .column("safe to stop", safe_to_stop_cell)
             .draw(page);
         if !self.lacking.is_empty() {
             page.heading("degraded partitions");
@@ -83,7 +83,7 @@ impl Report for Status {
                 .column("leader", |it| it.leader.map_or_else(|| Cell::bad("none"), Cell::plain))
                 .column("replicas", |it| Cell::plain(id_list(&it.replicas)))
                 .column("in sync", |it| Cell::plain(id_list(&it.in_sync)))
-                .column("", remark)
+                .column("", partition_note_cell)
                 .draw(page);
         }
     }

@@ -71,7 +71,7 @@ impl Report for UpgradeReport {
 pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let info = cluster.describe().await?;
-    check_releases(&cluster, &info).await?;
+    check_same_release(&cluster, &info).await?;
     let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
     let is_raised = |it: &&Feature| UPGRADABLE_FEATURES.contains(&it.name.as_str()) && level(&it.name) < it.level;
     let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
@@ -91,7 +91,7 @@ pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
 
 /// Fails if some nodes run an older release, because such a node would report nothing to upgrade. Unreachable nodes are
 /// left to the controller, which requires a response from every node.
-async fn check_releases(cluster: &Cluster, info: &ClusterInfo) -> Result<(), ToolError> {
+async fn check_same_release(cluster: &Cluster, info: &ClusterInfo) -> Result<(), ToolError> {
     let mut levels = Vec::new();
     for node in &info.nodes {
         let level = cluster.supported_level(node.id, WEIR_VERSION).await;

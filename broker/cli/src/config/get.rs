@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::list::SettingEntry;
-use super::{ResourceArgs, unknown_setting};
+use super::{ResourceArgs, unknown_setting_error};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
@@ -29,10 +29,10 @@ impl Report for SettingEntry {
 
 pub(super) async fn run(args: &GetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let resource = args.resource.existing(&cluster).await?;
+    let resource = args.resource.existing_resource(&cluster).await?;
     let entries = cluster.configs(&resource, false).await?;
     let Some(entry) = entries.iter().find(|entry| entry.name == args.name) else {
-        return Err(unknown_setting(&resource, &args.name, &entries));
+        return Err(unknown_setting_error(&resource, &args.name, &entries));
     };
     if entry.sensitive {
         return Err(ToolError::Failed(format!(

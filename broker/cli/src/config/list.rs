@@ -78,7 +78,7 @@ impl Report for Vec<SettingEntry> {
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let resource = args.resource.existing(&cluster).await?;
+    let resource = args.resource.existing_resource(&cluster).await?;
     let entries = cluster.configs(&resource, args.docs).await?;
     let wanted = entries
         .into_iter()

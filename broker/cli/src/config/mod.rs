@@ -83,7 +83,7 @@ impl ResourceArgs {
     }
 
     /// The selected resource. A topic must exist.
-    async fn existing(&self, cluster: &Cluster) -> Result<Resource, ToolError> {
+    async fn existing_resource(&self, cluster: &Cluster) -> Result<Resource, ToolError> {
         if let Some(topic) = &self.topic {
             existing_topic(cluster, topic).await?;
         }
@@ -111,7 +111,7 @@ fn suggest_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Stri
 }
 
 /// Builds the error for an unknown setting, with a suggestion.
-fn unknown_setting(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolError {
+fn unknown_setting_error(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolError {
     let near = suggest_setting(name, entries.iter().map(|entry| entry.name.as_str()));
     let option = resource_flag(resource);
     ToolError::Failed(format!(

@@ -7,7 +7,7 @@ use node::metadata::record::ConfigRecord;
 use serde::Serialize;
 
 use super::impact::{self, PARTITIONER};
-use super::{ResourceArgs, explain_config_error, unknown_setting};
+use super::{ResourceArgs, explain_config_error, unknown_setting_error};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
@@ -95,7 +95,7 @@ impl Report for ChangeReport {
 
 pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let resource = args.resource.existing(&cluster).await?;
+    let resource = args.resource.existing_resource(&cluster).await?;
     apply_changes(
         &cluster,
         &args.cluster,
@@ -108,7 +108,11 @@ pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
 }
 
 /// Rejects `--unset` of an unknown setting. Brokers accept it silently, which would hide a typo.
-async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigChange]) -> Result<(), ToolError> {
+async fn reject_unknown_unsets(
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: &[ConfigChange],
+) -> Result<(), ToolError> {
     let mut unset = changes.iter().filter(|it| matches!(it, ConfigChange::Unset(_)));
     // For other resource types, brokers list only the settings that are set.
     let lists_all = matches!(resource.kind, ResourceKind::Topic | ResourceKind::Broker) && !resource.name.is_empty();
@@ -118,7 +122,7 @@ async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigCh
     let entries = cluster.configs(resource, false).await?;
     let is_unknown = |change: &&ConfigChange| !entries.iter().any(|entry| entry.name == change.name());
     match std::iter::once(first).chain(unset).find(is_unknown) {
-        Some(unknown) => Err(unknown_setting(resource, unknown.name(), &entries)),
+        Some(unknown) => Err(unknown_setting_error(resource, unknown.name(), &entries)),
         None => Ok(()),
     }
 }
@@ -136,7 +140,7 @@ pub(crate) async fn apply_changes(
         let message = "nothing to change: pass --set NAME=VALUE, --unset NAME, --append or --subtract";
         return Err(ToolError::usage(message));
     }
-    check_unset(cluster, resource, &changes).await?;
+    reject_unknown_unsets(cluster, resource, &changes).await?;
     if changes.iter().any(|change| impact::is_risky(resource, change)) {
         // Validate first: a rejected change needs no impact check.
         alter(cluster, resource, &changes, true).await?;

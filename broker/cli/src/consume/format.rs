@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::escapes::{Delimiter, decode};
+use crate::escapes::{Delimiter, decode_escape};
 
 /// A parsed format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) enum Token {
 
 impl Format {
     /// The default format: the value, preceded by the key if there is a key delimiter.
-    pub(super) fn simple(key_delimiter: Option<&Delimiter>, delimiter: &Delimiter) -> Self {
+    pub(super) fn from_delimiters(key_delimiter: Option<&Delimiter>, delimiter: &Delimiter) -> Self {
         let mut tokens = Vec::new();
         if let Some(key_delimiter) = key_delimiter {
             tokens.extend([Token::Key, Token::Literal(key_delimiter.0.clone())]);
@@ -44,9 +44,9 @@ impl FromStr for Format {
         let mut rest = text.as_bytes();
         while let [byte, tail @ ..] = rest {
             let (next, length) = match (byte, tail) {
-                (b'\\', _) => decode(tail).map(|(byte, length)| (Token::Literal(vec![byte]), length))?,
+                (b'\\', _) => decode_escape(tail).map(|(byte, length)| (Token::Literal(vec![byte]), length))?,
                 (b'%', []) => return Err("trailing %; use %% for a literal percent sign".to_owned()),
-                (b'%', [letter, ..]) => (token(*letter)?, 1),
+                (b'%', [letter, ..]) => (parse_specifier(*letter)?, 1),
                 _ => (Token::Literal(vec![*byte]), 0),
             };
             match (tokens.last_mut(), next) {
@@ -59,7 +59,7 @@ impl FromStr for Format {
     }
 }
 
-fn token(letter: u8) -> Result<Token, String> {
+fn parse_specifier(letter: u8) -> Result<Token, String> {
     Ok(match letter {
         b'%' => Token::Literal(vec![b'%']),
         b't' => Token::Topic,

@@ -58,8 +58,9 @@ impl GroupConsumer {
         let committed = cluster.committed(name).await?;
         let (known, new): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|it| committed.contains_key(it));
         // --offset is not validated for partitions with a committed offset.
-        let mut positions = offsets::positions(&cluster, &known, Start::Beginning, end, options.committed).await?;
-        positions.extend(offsets::positions(&cluster, &new, start, end, options.committed).await?);
+        let mut positions =
+            offsets::resolve_positions(&cluster, &known, Start::Beginning, end, options.committed).await?;
+        positions.extend(offsets::resolve_positions(&cluster, &new, start, end, options.committed).await?);
         Ok(GroupConsumer {
             topics: topics.to_vec(),
             member: Member::new(cluster.clone(), name, topics.to_vec()),
@@ -138,7 +139,7 @@ impl GroupConsumer {
         due.tick().await;
         loop {
             tokio::select! {
-                copied = output.copy(&mut consumer), if !is_idle => return StopReason::Done(copied),
+                copied = output.print_records(&mut consumer), if !is_idle => return StopReason::Done(copied),
                 () = self.member.until_rebalance() => return StopReason::Rebalance,
                 () = shutdown_signal() => return StopReason::Done(Ok(())),
                 () = stdout_closed() => return StopReason::Done(Err(ToolError::Unread)),
@@ -160,7 +161,7 @@ impl GroupConsumer {
         let unknown: Vec<_> = unknown.cloned().collect();
         if !unknown.is_empty() {
             // These partitions were added after startup, so all their records are new.
-            let found = offsets::positions(
+            let found = offsets::resolve_positions(
                 &self.cluster,
                 &unknown,
                 Start::Beginning,

@@ -16,7 +16,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::cluster_args::{ClusterArgs, block_on};
 use super::dynamic_completion;
 use super::error::ToolError;
-use super::escapes::{Delimiter, delimiter};
+use super::escapes::{Delimiter, parse_delimiter};
 use super::partitions::resolve_partitions;
 use super::progress::Progress;
 use super::time::parse_time;
@@ -64,10 +64,10 @@ pub struct ConsumeArgs {
     #[arg(short = 'f', long, value_name = "FORMAT", conflicts_with_all = ["key_delimiter", "delimiter"])]
     format: Option<Format>,
     /// Record delimiter
-    #[arg(short = 'D', long, default_value = "\\n", value_name = "TEXT", value_parser = delimiter)]
+    #[arg(short = 'D', long, default_value = "\\n", value_name = "TEXT", value_parser = parse_delimiter)]
     delimiter: Delimiter,
     /// Print the key, followed by this delimiter, before the value
-    #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter)]
+    #[arg(short = 'K', long, value_name = "TEXT", value_parser = parse_delimiter)]
     key_delimiter: Option<Delimiter>,
     /// Print NULL for a null key or value
     #[arg(short = 'Z', long)]
@@ -126,7 +126,7 @@ impl ConsumeArgs {
     }
 
     fn writer(&self) -> RecordWriter {
-        let simple = || Format::simple(self.key_delimiter.as_ref(), &self.delimiter);
+        let simple = || Format::from_delimiters(self.key_delimiter.as_ref(), &self.delimiter);
         RecordWriter::stdout(match self.output {
             RecordFormat::Json => Style::Json,
             RecordFormat::Yaml => Style::Yaml,
@@ -154,17 +154,17 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
             return group.read(args).await;
         }
         let partitions = resolve_partitions(&cluster, &args.topics).await?;
-        let positions = offsets::positions(&cluster, &partitions, start, end, committed).await?;
+        let positions = offsets::resolve_positions(&cluster, &partitions, start, end, committed).await?;
         let mut output = Output::new(args, &positions);
         let options = FetchOptions {
             growing: match end {
-                End::Never => whole_topics(&args.topics),
+                End::Never => topics_without_partition_list(&args.topics),
                 _ => Vec::new(),
             },
             ..options
         };
         let mut consumer = Consumer::start(cluster, positions, options);
-        let copying = output.copy(&mut consumer);
+        let copying = output.print_records(&mut consumer);
         let copied = tokio::select! {
             copied = copying => copied,
             // Ctrl-C is the normal way to stop. All fetched records have been written.
@@ -177,7 +177,7 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
 }
 
 /// Returns the topics that were given without a partition list.
-fn whole_topics(specs: &[String]) -> Vec<String> {
+fn topics_without_partition_list(specs: &[String]) -> Vec<String> {
     specs.iter().filter(|topic| !topic.contains(':')).cloned().collect()
 }
 
@@ -218,14 +218,14 @@ impl Output {
         let is_piped = !std::io::stdout().is_terminal();
         Output {
             writer: args.writer(),
-            progress: Progress::records(args.count.or(total), is_piped && !args.quiet),
+            progress: Progress::for_records(args.count.or(total), is_piped && !args.quiet),
             remaining: args.count.unwrap_or(u64::MAX),
             next_offsets: BTreeMap::new(),
         }
     }
 
     /// Prints records until the end position or `--count` is reached. Cancel safe.
-    async fn copy(&mut self, consumer: &mut Consumer) -> Result<(), ToolError> {
+    async fn print_records(&mut self, consumer: &mut Consumer) -> Result<(), ToolError> {
         while self.remaining > 0 {
             let next = tokio::select! {
                 biased;

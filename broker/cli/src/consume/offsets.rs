@@ -60,7 +60,7 @@ impl FromStr for OffsetArg {
 }
 
 /// Resolves the start and end offset of each partition.
-pub(super) async fn positions(
+pub(super) async fn resolve_positions(
     cluster: &Arc<Cluster>,
     partitions: &[TopicPartition],
     start: Start,
@@ -74,7 +74,7 @@ pub(super) async fn positions(
     let first = list_offsets(OffsetSpec::Earliest, false).await?;
     let last = match list_offsets(OffsetSpec::Latest, committed).await {
         // The end of a corrupt partition is unknown, but the records before the corruption are readable.
-        Err(problem) if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && !start.needs_end() => {
+        Err(problem) if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && !start.needs_end_offset() => {
             eprintln!("weir: {}\n  reading up to that point", explain(&problem));
             known_end_offsets(cluster, partitions).await?
         }
@@ -127,7 +127,7 @@ async fn known_end_offsets(
 
 impl Start {
     /// Whether resolving this position requires the end offset.
-    fn needs_end(self) -> bool {
+    fn needs_end_offset(self) -> bool {
         matches!(self, Start::End | Start::Last(_) | Start::Time(_))
     }
 }

@@ -68,7 +68,7 @@ impl<W: Write> RecordWriter<W> {
         let written = match &self.style {
             Style::Text(format, null) => {
                 let null: &[u8] = if *null { b"NULL" } else { b"" };
-                text(out, format, null, partition, record)
+                write_text_record(out, format, null, partition, record)
             }
             Style::Json => (serde_json::to_writer(&mut *out, &to_json(partition, record, kind))
                 .map_err(io::Error::from))
@@ -86,7 +86,13 @@ impl<W: Write> RecordWriter<W> {
     }
 }
 
-fn text(out: &mut impl Write, format: &Format, null: &[u8], at: &TopicPartition, record: &Record) -> io::Result<()> {
+fn write_text_record(
+    out: &mut impl Write,
+    format: &Format,
+    null: &[u8],
+    at: &TopicPartition,
+    record: &Record,
+) -> io::Result<()> {
     let bytes = |bytes: &Option<Bytes>| bytes.clone().unwrap_or_else(|| Bytes::copy_from_slice(null));
     let size = |bytes: &Option<Bytes>| {
         bytes

@@ -13,17 +13,17 @@ use client::{ClientError, Cluster};
 /// Limits the topics whose settings are fetched, because each takes one request.
 const MAX_DESCRIBED_TOPICS: usize = 1000;
 
-pub(super) async fn gather(cluster: &Cluster, args: &ClusterArgs, facts: &Facts, bundle: &mut Bundle) {
+pub(super) async fn add_to_bundle(cluster: &Cluster, args: &ClusterArgs, facts: &Facts, bundle: &mut Bundle) {
     let mut add = |name: &str, value: Result<Value, ClientError>| match value {
         Ok(value) => bundle.add_json(name, &value),
         Err(problem) => bundle.missing.push(format!("{name}: {problem}")),
     };
     add("cluster.json", cluster_json(cluster).await);
-    add("topics.json", topics(cluster).await);
-    add("groups.json", groups(cluster).await);
+    add("topics.json", topics_json(cluster).await);
+    add("groups.json", groups_json(cluster).await);
     // Skip brokers whose settings the doctor could not fetch.
     for broker in facts.brokers.iter().filter(|it| !it.settings.is_empty()) {
-        let settings = settings(cluster, ResourceKind::Broker, broker.id.to_string()).await;
+        let settings = settings_json(cluster, ResourceKind::Broker, broker.id.to_string()).await;
         add(&format!("broker-{}/settings.json", broker.id), settings);
     }
     match crate::remote::report::fetch(cluster, args).await {
@@ -62,19 +62,23 @@ async fn cluster_json(cluster: &Cluster) -> Result<Value, ClientError> {
     }))
 }
 
-async fn topics(cluster: &Cluster) -> Result<Value, ClientError> {
+async fn topics_json(cluster: &Cluster) -> Result<Value, ClientError> {
     let mut all = Vec::new();
     for topic in cluster.topics().await? {
         let settings = match all.len() < MAX_DESCRIBED_TOPICS {
-            true => settings(cluster, ResourceKind::Topic, topic.name.clone()).await.ok(),
+            true => settings_json(cluster, ResourceKind::Topic, topic.name.clone())
+                .await
+                .ok(),
             false => None,
         };
-        all.push(json!({"name": topic.name, "id": topic.id, "settings": settings, "partitions": partitions(&topic)}));
+        all.push(
+            json!({"name": topic.name, "id": topic.id, "settings": settings, "partitions": partitions_json(&topic)}),
+        );
     }
     Ok(all.into())
 }
 
-fn partitions(topic: &Topic) -> Value {
+fn partitions_json(topic: &Topic) -> Value {
     let described = topic.partitions.iter().map(|it| {
         json!({"partition": it.index, "leader": it.leader, "leader_epoch": it.leader_epoch, "replicas": it.replicas, "isr": it.isr})
     });
@@ -82,7 +86,7 @@ fn partitions(topic: &Topic) -> Value {
 }
 
 /// Omits member and commit metadata, which is client data.
-async fn groups(cluster: &Cluster) -> Result<Value, ClientError> {
+async fn groups_json(cluster: &Cluster) -> Result<Value, ClientError> {
     let groups = cluster.groups().await?.into_iter();
     let listed =
         groups.map(|it| json!({"name": it.name, "state": it.state, "kind": it.kind, "coordinator": it.coordinator}));
@@ -90,7 +94,7 @@ async fn groups(cluster: &Cluster) -> Result<Value, ClientError> {
 }
 
 /// Returns the overridden settings, redacted.
-async fn settings(cluster: &Cluster, kind: ResourceKind, name: String) -> Result<Value, ClientError> {
+async fn settings_json(cluster: &Cluster, kind: ResourceKind, name: String) -> Result<Value, ClientError> {
     let entries = cluster.configs(&Resource { kind, name }, false).await?;
     let set = entries.into_iter().filter(|entry| entry.source.is_set(kind));
     let shown = set.map(|entry| (entry.name.clone(), json!(redact::setting_value(&entry))));

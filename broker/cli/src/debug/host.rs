@@ -24,11 +24,11 @@ const HOST_PROC_FILES: [&str; 8] = [
 const PID_PROC_FILES: [&str; 4] = ["status", "limits", "io", "cgroup"];
 /// Limits on the listing of a data directory. The depth reaches a partition's files.
 const MAX_LISTED_FILES: usize = 200_000;
-const MAX_DEPTH: usize = 2;
+const MAX_LISTING_DEPTH: usize = 2;
 /// How much of the end of a log file is included.
 const MAX_LOG_BYTES: usize = 8 << 20;
 
-pub(super) fn gather(host: &Host, bundle: &mut Bundle) {
+pub(super) fn add_to_bundle(host: &Host, bundle: &mut Bundle) {
     let folder = host.broker.map_or("host".to_owned(), |id| format!("broker-{id}"));
     let name = |name: &str| format!("{folder}/{name}");
     bundle.add_json(name("host.json"), host);
@@ -56,7 +56,7 @@ pub(super) fn gather(host: &Host, bundle: &mut Bundle) {
     let mut paths: Vec<String> = HOST_PROC_FILES.map(|it| format!("/proc/{it}")).into();
     if let Some(process) = &host.process {
         paths.extend(PID_PROC_FILES.map(|it| format!("/proc/{}/{it}", process.id)));
-        bundle.add(name("threads.txt"), &threads(process.id));
+        bundle.add(name("threads.txt"), &read_thread_stats(process.id));
     }
     let texts = paths
         .iter()
@@ -83,14 +83,14 @@ fn list_files(root: &Path, subdir: &Path, lines: &mut Vec<String>) {
         let modified = file.modified().ok().and_then(|it| Timestamp::try_from(it).ok());
         let modified = modified.unwrap_or_default().strftime("%FT%TZ");
         lines.push(format!("{modified} {:>12} {}\n", file.len(), name.display()));
-        if file.is_dir() && name.components().count() < MAX_DEPTH {
+        if file.is_dir() && name.components().count() < MAX_LISTING_DEPTH {
             list_files(root, &name, lines);
         }
     }
 }
 
 /// Returns one line per thread: its `stat` (name, state, CPU times) and its kernel wait channel.
-fn threads(process: u32) -> String {
+fn read_thread_stats(process: u32) -> String {
     let mut text = String::new();
     for thread in fs::read_dir(format!("/proc/{process}/task"))
         .into_iter()

@@ -39,7 +39,7 @@ enum DebugCommand {
     ///
     /// The bundle contains the names of topics, groups, users and hosts. Run it on the broker's host, as the broker's user, to include
     /// host information.
-    #[command(after_help = super::EXIT_STATUS)]
+    #[command(after_help = super::EXIT_STATUS_HELP)]
     Bundle(BundleArgs),
 }
 
@@ -127,10 +127,10 @@ async fn collect_bundle(args: &BundleArgs) -> Result<Bundle, ToolError> {
         bundle.missing.push(format!("cluster information: {why}"));
     }
     if let Some(cluster) = cluster {
-        cluster::gather(&cluster, &args.target.cluster, &facts, &mut bundle).await;
+        cluster::add_to_bundle(&cluster, &args.target.cluster, &facts, &mut bundle).await;
     }
     for host in &facts.hosts {
-        host::gather(host, &mut bundle);
+        host::add_to_bundle(host, &mut bundle);
     }
     if args.logs.is_empty() {
         let how = "the broker's log: pass it with --log FILE, or run `journalctl -u weir | weir debug bundle --log -`";

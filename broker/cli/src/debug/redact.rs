@@ -25,7 +25,7 @@ const SENSITIVE_NAMES: [&str; 9] = [
 ];
 
 /// Patterns that match secrets, with their replacements.
-static PATTERNS: LazyLock<[(Regex, String); 6]> = LazyLock::new(|| {
+static SECRET_PATTERNS: LazyLock<[(Regex, String); 6]> = LazyLock::new(|| {
     let pattern = |text, before: &str, after: &str| {
         let regex = Regex::new(text).expect("the tests compile it");
         (regex, format!("{before}{REDACTED}{after}"))
@@ -62,7 +62,7 @@ pub(super) fn setting_value(entry: &ConfigEntry) -> Option<&str> {
 
 pub(super) fn redact_text(text: &str) -> String {
     let without = |text: String, (pattern, kept): &(Regex, String)| pattern.replace_all(&text, kept).into_owned();
-    PATTERNS.iter().fold(text.to_owned(), without)
+    SECRET_PATTERNS.iter().fold(text.to_owned(), without)
 }
 
 /// Redacts each string separately, so that the result is still valid JSON.

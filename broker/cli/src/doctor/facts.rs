@@ -45,7 +45,7 @@ impl Broker {
         self.settings.get(name).map_or("", |value| value.trim())
     }
 
-    pub(crate) fn value<T: FromStr>(&self, name: &str) -> Option<T> {
+    pub(crate) fn parse_setting<T: FromStr>(&self, name: &str) -> Option<T> {
         self.setting(name).parse().ok()
     }
 }

@@ -31,14 +31,14 @@ impl Broker {
                 name: name.to_ascii_uppercase(),
                 address: address.parse().ok()?,
                 advertised: self
-                    .entry("advertised.listeners", "://", name)
+                    .map_setting_value("advertised.listeners", "://", name)
                     .and_then(|it| it.parse().ok()),
                 protocol: self.protocol_of(name)?,
             })
         };
         let controllers: Vec<&str> = self.setting("controller.listener.names").split(',').collect();
         let for_clients = |(name, _): &(&str, &str)| !controllers.iter().any(|it| it.trim().eq_ignore_ascii_case(name));
-        let all = self.entries("listeners", "://");
+        let all = self.map_setting_entries("listeners", "://");
         all.filter(for_clients).filter_map(listener).collect()
     }
 
@@ -60,11 +60,14 @@ impl Broker {
     }
 
     fn protocol_of(&self, name: &str) -> Option<Protocol> {
-        Protocol::named(self.entry("listener.security.protocol.map", ":", name).unwrap_or(name))
+        Protocol::named(
+            self.map_setting_value("listener.security.protocol.map", ":", name)
+                .unwrap_or(name),
+        )
     }
 
-    fn entry(&self, setting: &str, separator: &'static str, name: &str) -> Option<&str> {
-        let mut entries = self.entries(setting, separator);
+    fn map_setting_value(&self, setting: &str, separator: &'static str, name: &str) -> Option<&str> {
+        let mut entries = self.map_setting_entries(setting, separator);
         Some(entries.find(|(it, _)| it.eq_ignore_ascii_case(name))?.1)
     }
 
@@ -77,7 +80,7 @@ impl Broker {
     }
 
     /// Parses a setting as a comma-separated list of name-value pairs.
-    fn entries<'a>(
+    fn map_setting_entries<'a>(
         &'a self,
         setting: &str,
         separator: &'static str,

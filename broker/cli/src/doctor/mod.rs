@@ -98,5 +98,5 @@ impl Report for Diagnosis {
 pub(super) async fn run(args: &DoctorArgs) -> Result<(), ToolError> {
     let diagnosis = Diagnosis::of(&collect::gather_facts(&args.target).await?.0);
     args.output.show(&diagnosis)?;
-    ToolError::reported_if(!diagnosis.healthy)
+    ToolError::fail_silently_if(!diagnosis.healthy)
 }

@@ -8,7 +8,7 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
 use super::list::state_cell;
-use super::{SHARE, with_group_hint};
+use super::{SHARE_GROUP_TYPE, with_group_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
@@ -71,7 +71,11 @@ impl Report for Vec<GroupDetails> {
                 .column("host", |it| Cell::plain(&it.host))
                 .column(">partitions", |it| Cell::plain(it.partitions))
                 .draw(page);
-            let title = if group.kind == SHARE { ">start" } else { ">committed" };
+            let title = if group.kind == SHARE_GROUP_TYPE {
+                ">start"
+            } else {
+                ">committed"
+            };
             Table::of(&group.offsets)
                 .column("topic", |it| Cell::strong(&it.topic))
                 .column(">partition", |it| Cell::plain(it.partition))

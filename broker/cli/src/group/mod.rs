@@ -11,7 +11,7 @@ use super::error::{ToolError, did_you_mean};
 use client::{ClientError, Cluster, ErrorCode};
 
 /// The group type of share groups.
-const SHARE: &str = "share";
+const SHARE_GROUP_TYPE: &str = "share";
 
 /// Arguments of `weir group`.
 #[derive(Debug, Args)]

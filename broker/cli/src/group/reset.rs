@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
-use super::SHARE;
+use super::SHARE_GROUP_TYPE;
 use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
@@ -123,13 +123,13 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     // The reset creates the group if it does not exist.
     let is_share = match cluster.group(&args.group).await {
         Ok(group) if !group.members.is_empty() => return Err(active_members_error(&args.group, group.members.len())),
-        Ok(group) if args.share && group.kind != SHARE => {
+        Ok(group) if args.share && group.kind != SHARE_GROUP_TYPE => {
             return Err(ToolError::Failed(format!(
                 "{} is a {} group\n  omit --share, or choose another name",
                 args.group, group.kind
             )));
         }
-        Ok(group) => group.kind == SHARE,
+        Ok(group) => group.kind == SHARE_GROUP_TYPE,
         Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => args.share,
         Err(problem) => return Err(problem.into()),
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use model::Index;
 
-use super::scan::warn;
+use super::scan::print_query_warning;
 use super::stats::await_unique_index;
 use super::{TableArgs, indexes};
 use crate::cluster_args::ClusterArgs;
@@ -13,7 +13,7 @@ use crate::error::ToolError;
 use crate::http_client::{HttpClient, table_query, url_encode};
 
 /// How long to wait for the check whether the index would be empty.
-const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
+const EMPTY_INDEX_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(super) struct AddIndexArgs {
@@ -29,7 +29,7 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let mut list = indexes::read(&cluster, &args.table.table).await?;
     // Best effort: the index is still added if HTTP is disabled or the table is still loading.
-    _ = tokio::time::timeout(WARNING_TIMEOUT, warn_if_index_empty(args)).await;
+    _ = tokio::time::timeout(EMPTY_INDEX_CHECK_TIMEOUT, warn_if_index_empty(args)).await;
     if !list.contains(&args.index) {
         list.push(args.index.clone());
         indexes::write(&cluster, &args.table.table, &list).await?;
@@ -54,5 +54,5 @@ async fn warn_if_index_empty(args: &AddIndexArgs) -> Result<(), ToolError> {
         false => format!("order={}", url_encode(&fields.join(","))),
     };
     let path = table_query(&args.table.table, &format!("explain&{search}"));
-    warn(&HttpClient::new(&args.cluster)?.get(&path).await?)
+    print_query_warning(&HttpClient::new(&args.cluster)?.get(&path).await?)
 }

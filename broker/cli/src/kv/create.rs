@@ -10,7 +10,7 @@ use crate::time::parse_seconds;
 use crate::topic::create::{CreateOptions, create};
 
 /// The settings of a table that is created by its first write. The broker adds `compression.type`.
-const DEFAULTS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
+const DEFAULT_TABLE_SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
@@ -54,7 +54,7 @@ impl CreateArgs {
             ("`weir kv create`", "kv.enable", Some("true".to_owned())),
             ("--key-type", "kv.key", self.key_type.as_ref().map(KeyFormat::to_string)),
             ("--value-format", "kv.value", self.value_format.clone()),
-            ("--index", indexes::SETTING, indexes),
+            ("--index", indexes::INDEXES_SETTING, indexes),
             ("--ttl", "kv.ttl.ms", ttl_ms),
         ];
         let mut settings = Vec::new();
@@ -65,7 +65,7 @@ impl CreateArgs {
             }
             settings.push((name.to_owned(), value));
         }
-        let defaults = DEFAULTS.into_iter().filter(|(name, _)| !is_given(name));
+        let defaults = DEFAULT_TABLE_SETTINGS.into_iter().filter(|(name, _)| !is_given(name));
         settings.extend(defaults.map(|(name, value)| (name.to_owned(), value.to_owned())));
         Ok(settings)
     }

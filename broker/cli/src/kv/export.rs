@@ -37,7 +37,7 @@ pub(super) struct ExportArgs {
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
-    database: database::export::ToDatabase,
+    database: database::export::DatabaseExportArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -70,7 +70,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
         .transpose()?;
     let (cluster, name) = (args.cluster.connect().await?, &args.table.table);
     let Some(log) = Log::find_topic(&cluster, name).await? else {
-        return Err(not_found(&cluster, name).await);
+        return Err(unknown_table_error(&cluster, name).await);
     };
     let target = match &location {
         Some(location) => Target::open(location).await?,
@@ -103,12 +103,12 @@ async fn export_table(args: &ExportArgs, log: &Log, format: Format, target: Targ
         ),
         false => eprintln!("exported {exported}"),
     }
-    check_complete(log, args.allow_skipped)
+    check_no_skipped_rows(log, args.allow_skipped)
 }
 
 /// Fails if the export skipped any rows, unless that is allowed.
-pub(super) fn check_complete(log: &Log, allow_skipped: bool) -> Result<(), ToolError> {
-    let problem = log.incomplete().filter(|_| !allow_skipped);
+pub(super) fn check_no_skipped_rows(log: &Log, allow_skipped: bool) -> Result<(), ToolError> {
+    let problem = log.incomplete_export_error().filter(|_| !allow_skipped);
     problem.map_or(Ok(()), |problem| Err(ToolError::Failed(problem)))
 }
 
@@ -133,11 +133,11 @@ impl ExportArgs {
 pub(super) async fn open_table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, ToolError> {
     match Log::find(cluster, name).await? {
         Some(log) => Ok(log),
-        None => Err(not_found(cluster, name).await),
+        None => Err(unknown_table_error(cluster, name).await),
     }
 }
 
-async fn not_found(cluster: &Cluster, name: &str) -> ToolError {
+async fn unknown_table_error(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
     ToolError::Failed(format!(

@@ -40,7 +40,7 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
             args.rows.table.table
         )));
     };
-    scan::print(&args.rows, &(in_any & filter).to_string()).await
+    scan::scan_and_print(&args.rows, &(in_any & filter).to_string()).await
 }
 
 async fn text_indexed_fields(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {

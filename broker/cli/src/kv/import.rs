@@ -44,13 +44,13 @@ pub(super) struct ImportArgs {
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     text: Vec<String>,
     /// CSV field separator [default: comma, semicolon, tab or |, detected from the first lines]
-    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     separator: Option<u8>,
     /// CSV decimal separator: point reads 1,234.5 as a number, comma reads 1.234,5 [default: detected]
     #[arg(long, value_name = "point|comma")]
     decimal: Option<Decimal>,
     /// Setting for a newly created table, such as kv.key=int
-    #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = setting)]
+    #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = parse_setting)]
     config: Vec<(String, String)>,
     /// Number of partitions of a newly created table [default: as recorded in a Parquet export; otherwise 1]
     #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
@@ -59,7 +59,7 @@ pub(super) struct ImportArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    database: database::import::FromDatabase,
+    database: database::import::DatabaseImportArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -101,7 +101,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             Some(folder) => Input::Folder(folder),
             None => Input::File(source::open(location, &import).await?),
         },
-        None => Input::File(source::standard_input(&import)?),
+        None => Input::File(source::spool_stdin(&import)?),
     };
     let (Destination::Existing(wanted) | Destination::New(wanted)) = import.options.destination.clone();
     let read_error = |problem: files::Error| ToolError::Failed(format!("{label}: {problem}\n  nothing was written"));
@@ -143,7 +143,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             .or(read.origin.as_ref().map(Origin::partitions))
             .unwrap_or(1),
     };
-    memory::check(&cluster, rows.count(), partitions as usize).await?;
+    memory::check_rows_fit(&cluster, rows.count(), partitions as usize).await?;
     if args.dry_run {
         eprintln!("would import {} into {name}", plural(rows.count(), "row"));
         return Ok(());
@@ -195,7 +195,7 @@ impl ImportArgs {
 
     fn import_options(&self, existing: Option<&Log>) -> Result<ImportOptions, ToolError> {
         let destination = match existing {
-            Some(log) if self.differs_from(log) => {
+            Some(log) if self.settings_differ_from(log) => {
                 return Err(ToolError::Failed(format!(
                     "{} already exists and does not match --config or --partitions: omit them, or import into a new table",
                     log.topic.name
@@ -217,7 +217,7 @@ impl ImportArgs {
         })
     }
 
-    fn differs_from(&self, log: &Log) -> bool {
+    fn settings_differ_from(&self, log: &Log) -> bool {
         self.partitions
             .is_some_and(|count| count as usize != log.topic.partitions.len())
             || self
@@ -227,7 +227,7 @@ impl ImportArgs {
     }
 }
 
-fn separator(text: &str) -> Result<u8, &'static str> {
+fn parse_separator(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"\\t" | b"tab" => Ok(b'\t'),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
@@ -235,7 +235,7 @@ fn separator(text: &str) -> Result<u8, &'static str> {
     }
 }
 
-fn setting(text: &str) -> Result<(String, String), &'static str> {
+fn parse_setting(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

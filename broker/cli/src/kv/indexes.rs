@@ -7,13 +7,13 @@ use model::Index;
 use crate::cluster_args::existing_topic;
 use crate::error::ToolError;
 
-pub(super) const SETTING: &str = "kv.indexes";
+pub(super) const INDEXES_SETTING: &str = "kv.indexes";
 
 /// Fails if the topic is missing or is not a table.
 pub(super) async fn read(cluster: &Cluster, table: &str) -> Result<Vec<Index>, ToolError> {
     existing_topic(cluster, table).await?;
     let entries = cluster.configs(&Resource::topic(table), false).await?;
-    let known = entries.iter().find(|entry| entry.name == SETTING);
+    let known = entries.iter().find(|entry| entry.name == INDEXES_SETTING);
     let known = known
         .ok_or_else(|| ToolError::Failed("this cluster does not support tables: they are a Weir feature".to_owned()))?;
     let is_table = entries
@@ -30,8 +30,8 @@ pub(super) async fn read(cluster: &Cluster, table: &str) -> Result<Vec<Index>, T
 
 pub(super) async fn write(cluster: &Cluster, table: &str, indexes: &[Index]) -> Result<(), ToolError> {
     let change = match indexes {
-        [] => ConfigChange::Unset(SETTING.to_owned()),
-        _ => ConfigChange::Set(SETTING.to_owned(), Index::text(indexes)),
+        [] => ConfigChange::Unset(INDEXES_SETTING.to_owned()),
+        _ => ConfigChange::Set(INDEXES_SETTING.to_owned(), Index::text(indexes)),
     };
     Ok(cluster.alter_configs(&Resource::topic(table), &[change], false).await?)
 }

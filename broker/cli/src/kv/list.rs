@@ -83,7 +83,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             warn(&format!("cannot count the rows of {}: {error}", table.name));
         }
     }
-    ToolError::reported_if(tables.iter().any(|table| table.error.is_some()))
+    ToolError::fail_silently_if(tables.iter().any(|table| table.error.is_some()))
 }
 
 /// Uses only metadata, so it also finds the tables that cannot be read.
@@ -105,7 +105,9 @@ async fn find_tables(args: &ListArgs) -> Result<Vec<TableEntry>, ToolError> {
     names.retain(|name| is_table(name));
     let keys = cluster.setting_of_topics(&names, "kv.key").await?;
     let values = cluster.setting_of_topics(&names, "kv.value").await?;
-    let indexes = cluster.setting_of_topics(&names, super::indexes::SETTING).await?;
+    let indexes = cluster
+        .setting_of_topics(&names, super::indexes::INDEXES_SETTING)
+        .await?;
     let tables = topics.iter().filter(|topic| is_table(&topic.name)).map(|topic| {
         let text = indexes.get(&topic.name).map_or("", String::as_str);
         TableEntry {

@@ -12,7 +12,7 @@ use crate::error::ToolError;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Replaces the error for a missing row if the whole table is missing.
-pub(crate) async fn check<T>(
+pub(crate) async fn refine_not_found<T>(
     result: Result<T, ToolError>,
     cluster: &ClusterArgs,
     table: &str,
@@ -23,13 +23,18 @@ pub(crate) async fn check<T>(
         tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await == Ok(Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
     };
     match result {
-        Err(error) => Err(explain(error, table, key, is_missing).await),
+        Err(error) => Err(explain_missing_row(error, table, key, is_missing).await),
         done => done,
     }
 }
 
 /// `is_missing` is awaited only for a missing row: other failures need no second connection.
-async fn explain(error: ToolError, table: &str, key: &str, is_missing: impl Future<Output = bool>) -> ToolError {
+async fn explain_missing_row(
+    error: ToolError,
+    table: &str,
+    key: &str,
+    is_missing: impl Future<Output = bool>,
+) -> ToolError {
     let no_row = model::Error::NotFound { key: key.to_owned() }.to_string();
     if !matches!(&error, ToolError::Failed(message) if *message == no_row) || !is_missing.await {
         return error;
@@ -44,7 +49,7 @@ mod tests {
     use super::*;
 
     async fn message(broker_message: &str, is_missing: impl Future<Output = bool>) -> String {
-        match explain(ToolError::Failed(broker_message.to_owned()), "users", "ana", is_missing).await {
+        match explain_missing_row(ToolError::Failed(broker_message.to_owned()), "users", "ana", is_missing).await {
             ToolError::Failed(message) => message,
             other => panic!("the exit status has changed: {other:?}"),
         }

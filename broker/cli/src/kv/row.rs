@@ -72,7 +72,7 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
     let mut path = row_path(&args.table.table, &args.key)?;
     path.extend(args.reading.query_param().map(|param| format!("?{param}")));
     let response = HttpClient::new(&args.cluster)?.get(&path).await;
-    let response = missing_table::check(response, &args.cluster, &args.table.table, &args.key).await?;
+    let response = missing_table::refine_not_found(response, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
     let end: &[u8] = if response.is_json() { b"\n" } else { b"" };
     stdout
@@ -89,7 +89,7 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
         Some(value) => value.clone().into_bytes(),
         None => read_value()?,
     };
-    let mut headers = if_match(args.if_revision);
+    let mut headers = if_match_header(args.if_revision);
     if args.if_absent {
         headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"));
     }
@@ -118,11 +118,11 @@ pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
     let request = HttpRequest {
         method: Method::DELETE,
         path: row_path(&args.table.table, &args.key)?,
-        headers: if_match(args.if_revision),
+        headers: if_match_header(args.if_revision),
         ..HttpRequest::default()
     };
     let deleted = HttpClient::new(&args.cluster)?.send(request).await.map(drop);
-    missing_table::check(deleted, &args.cluster, &args.table.table, &args.key).await
+    missing_table::refine_not_found(deleted, &args.cluster, &args.table.table, &args.key).await
 }
 
 /// Reads standard input, up to the largest record size that any topic allows.
@@ -145,7 +145,7 @@ fn read_value() -> Result<Vec<u8>, ToolError> {
     Ok(value)
 }
 
-fn if_match(revision: Option<Revision>) -> HeaderMap {
+fn if_match_header(revision: Option<Revision>) -> HeaderMap {
     let tag = revision.map(|revision| format!("\"{revision}\""));
     let tag = tag.and_then(|tag| HeaderValue::try_from(tag).ok());
     HeaderMap::from_iter(tag.map(|tag| (header::IF_MATCH, tag)))

@@ -84,7 +84,7 @@ struct WarningResponse {
 }
 
 /// Prints the broker's warning that a query cannot match, if the response has one.
-pub(super) fn warn(response: &HttpResponse) -> Result<(), ToolError> {
+pub(super) fn print_query_warning(response: &HttpResponse) -> Result<(), ToolError> {
     if let Some(warning) = response.json::<WarningResponse>()?.warning {
         eprintln!("warning: {warning}");
     }
@@ -92,17 +92,17 @@ pub(super) fn warn(response: &HttpResponse) -> Result<(), ToolError> {
 }
 
 pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
-    print(args, &args.condition).await
+    scan_and_print(args, &args.condition).await
 }
 
 /// Runs the scan with `condition` in place of `--where`, and prints the result.
-pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
+pub(super) async fn scan_and_print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
     let http = HttpClient::new(&args.cluster)?;
     let mut stdout = BufWriter::new(std::io::stdout().lock());
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
         let response = http.get(&args.page_path(condition, left, after.as_deref())).await?;
-        warn(&response)?;
+        print_query_warning(&response)?;
         if args.explain {
             let plan: ExplainResponse = response.json()?;
             let plan = writeln!(stdout, "{}", plan.explain).and_then(|()| stdout.flush());
@@ -115,7 +115,7 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
         }
         let page: Page<'_> = response.json()?;
         for row in &page.rows {
-            args.print(row, &mut stdout)?;
+            args.print_row(row, &mut stdout)?;
         }
         left -= page.rows.len() as u64;
         after = page.next;
@@ -149,7 +149,7 @@ impl ScanArgs {
         table_query(&self.table.table, &params.join("&"))
     }
 
-    fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
+    fn print_row(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
         let printed = match self.output {
             RowFormat::Json => writeln!(out, "{}", one_line(row.get())),
             RowFormat::Text => {

@@ -14,9 +14,9 @@ use storage::record_batch::Record;
 
 use super::TableArgs;
 use super::row_rules::RowRules;
-use super::transfer::PROGRESS_THRESHOLD;
+use super::transfer::MIN_ROWS_FOR_PROGRESS;
 use super::transfer::log::Log;
-use crate::cluster_args::{ClusterArgs, unknown_topic};
+use crate::cluster_args::{ClusterArgs, unknown_topic_error};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
 use crate::progress::Progress;
@@ -64,7 +64,7 @@ struct SkippedRecord {
 pub(super) async fn run(args: &SkippedArgs) -> Result<(), ToolError> {
     let (name, cluster) = (&args.table.table, args.cluster.connect().await?);
     let Some(log) = Log::find(&cluster, name).await? else {
-        return Err(unknown_topic(&cluster, name).await);
+        return Err(unknown_topic_error(&cluster, name).await);
     };
     let rules = RowRules::of(&log.settings, log.topic.partitions.len() as i32)?;
     let mut found = scan(&log, &rules).await?;
@@ -88,7 +88,7 @@ async fn scan(log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
     let spans: Vec<_> = starts.into_iter().zip(log.offsets(OffsetSpec::Latest).await?).collect();
     let total: u64 = spans.iter().map(|(start, end)| end.abs_diff(*start)).sum();
     let mut consumer = log.consume(spans);
-    let progress = Progress::records(Some(total), total >= PROGRESS_THRESHOLD);
+    let progress = Progress::for_records(Some(total), total >= MIN_ROWS_FOR_PROGRESS);
     let mut spool = Spool::new(&std::env::temp_dir(), 0)?;
     let (mut records, mut bytes, mut has_skipped, mut id) = (0, 0, false, Vec::new());
     while let Some(chunk) = consumer.next().await? {

@@ -68,7 +68,7 @@ async fn run_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
         )
         .await?;
         // With `--every`, an incomplete snapshot is only a warning.
-        export::check_complete(&log, args.allow_skipped || args.every.is_some())
+        export::check_no_skipped_rows(&log, args.allow_skipped || args.every.is_some())
     };
     let Some(every) = args.every else {
         return once().await;
@@ -97,7 +97,7 @@ pub(crate) async fn take(
     folder: &str,
     keep: Option<NonZeroUsize>,
 ) -> Result<(), ToolError> {
-    export::check_complete(&write(cluster, table, folder, keep, false).await?, false)
+    export::check_no_skipped_rows(&write(cluster, table, folder, keep, false).await?, false)
 }
 
 async fn write(
@@ -124,7 +124,7 @@ async fn write(
     let _ = writeln!(std::io::stdout(), "{file}");
     let _ = writeln!(std::io::stderr(), "saved {exported}");
     if let Some(keep) = keep {
-        if !allow_skipped && log.incomplete().is_some() {
+        if !allow_skipped && log.incomplete_export_error().is_some() {
             warn("this snapshot is incomplete, so older ones are not deleted; --allow-skipped deletes them");
             return Ok(log);
         }

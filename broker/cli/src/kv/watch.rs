@@ -47,7 +47,7 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     let mut events = http.stream(&path).await?;
     let (mut left, mut id) = (args.limit.unwrap_or(u64::MAX), String::new());
     loop {
-        print(args, &http, events, &mut left, &mut id).await?;
+        print_events(args, &http, events, &mut left, &mut id).await?;
         if left == 0 {
             break;
         }
@@ -67,7 +67,7 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
 }
 
 /// Prints events until `left` reaches 0 or the stream ends. Sets `id` to the id of the last complete event.
-async fn print(
+async fn print_events(
     args: &WatchArgs,
     http: &HttpClient,
     mut events: LineStream,

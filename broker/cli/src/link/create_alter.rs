@@ -8,10 +8,10 @@ use link::definition::{self, is_of_security};
 
 use super::report::LinkConfig;
 use super::{NamedLinkArgs, delete, fresh_status, setting_names};
-use crate::cluster_args::address;
+use crate::cluster_args::parse_address;
 use crate::command_config::read_properties;
 use crate::error::ToolError;
-use crate::quota::bytes_per_second;
+use crate::quota::parse_byte_rate;
 use weir_config::HostPort;
 
 /// Arguments of `weir link create`.
@@ -36,7 +36,7 @@ pub(super) struct AlterArgs {
 #[derive(Debug, Args)]
 struct SettingsArgs {
     /// Bootstrap brokers of the source cluster, as reachable from this cluster's nodes
-    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT", value_parser = parse_address)]
     bootstrap: Vec<HostPort>,
     /// Topics to mirror: names or patterns with *; a leading ! excludes
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
@@ -48,7 +48,7 @@ struct SettingsArgs {
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
     /// Maximum bytes per second that each broker fetches, such as 50MB; 0 for no limit [default: 0]
-    #[arg(long, value_name = "BYTES", value_parser = bytes_per_second)]
+    #[arg(long, value_name = "BYTES", value_parser = parse_byte_rate)]
     max_rate: Option<u64>,
     /// Mirror the source's ACLs for these topics and groups [default: true]
     #[arg(long, value_name = "BOOL")]

@@ -20,7 +20,7 @@ pub(super) use args::KeyArgs;
 pub use args::{ConvertArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use dump::DumpArgs;
 pub(super) use ownership::fix_ownership;
-pub(super) use target::Target;
+pub(super) use target::LockedDataDir;
 
 use std::path::Path;
 

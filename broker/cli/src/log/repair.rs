@@ -12,8 +12,8 @@ use storage::ring::RingBatches;
 
 use super::RepairArgs;
 use super::ownership::fix_ownership;
-use super::rings::Rings;
-use super::target::Target;
+use super::rings::WriteAheadRings;
+use super::target::LockedDataDir;
 use super::tiered::{TieredRepair, remote_state};
 use super::verify::print_line;
 use node::{Clock, METADATA_TOPIC_ID, SystemClock, drop_corrupt_metadata};
@@ -23,9 +23,9 @@ pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     if !args.accept_loss {
         return Err("repair requires --accept-loss".to_string());
     }
-    let target = Target::open_to_repair(&args.path, &args.key)?;
+    let target = LockedDataDir::open_to_repair(&args.path, &args.key)?;
     let repaired = repair_all(&target);
-    for dir in target.dirs() {
+    for dir in target.online_log_dirs() {
         let shown = dir.display();
         fix_ownership(dir)
             .map_err(|error| format!("cannot transfer the repaired files to the owner of {shown}: {error}"))?;
@@ -33,7 +33,7 @@ pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     repaired
 }
 
-fn repair_all(target: &Target) -> Result<(), String> {
+fn repair_all(target: &LockedDataDir) -> Result<(), String> {
     let Some(stopped) = target.journal()? else {
         return Err(format!(
             "the journal in {} is missing: restore the data directory from a copy",
@@ -46,12 +46,12 @@ fn repair_all(target: &Target) -> Result<(), String> {
             "nothing was repaired, because {name} cannot be read: {why}. If the disk is lost, use `weir log replace-dir`"
         ));
     }
-    let had_corrupt_ring = Rings::read(target, stopped.stop)?.repair(target)?;
-    let rings = Rings::read(target, stopped.stop)?;
+    let had_corrupt_ring = WriteAheadRings::read(target, stopped.stop)?.repair(target)?;
+    let rings = WriteAheadRings::read(target, stopped.stop)?;
     let (journal, _) = Journal::open(target.disk.clone(), &target.data_dir).map_err(|error| error.to_string())?;
     let mut repaired = 0;
     for partition in partitions.iter().filter(|it| !it.has_topic_id_mismatch()) {
-        let Some(group) = partition.group() else {
+        let Some(group) = partition.raft_group_id() else {
             let dir = partition.files.dir.display();
             return Err(format!(
                 "cannot tell which topic {dir} belongs to: partition.metadata is unreadable, and the metadata has no topic of that name"
@@ -65,7 +65,7 @@ fn repair_all(target: &Target) -> Result<(), String> {
         };
         let members = state.checkpoint.as_ref().map_or(&[][..], |it| &it.membership[..]);
         if consensus::has_other_voters(members) {
-            return Err(replicated_error(&partition.name));
+            return Err(replicated_partition_error(&partition.name));
         }
         if let Some(remote) = remote_state(&state) {
             let tiered = TieredRepair {
@@ -118,7 +118,7 @@ pub(super) fn plan_repair(
 
 /// Drops corrupt parts of the metadata log that a later snapshot replaces, and plans the repair of the rest.
 fn plan_for_metadata(
-    target: &Target,
+    target: &LockedDataDir,
     files: &LogFiles,
     group: &GroupState,
     mut plan: RepairPlan,
@@ -170,7 +170,7 @@ pub(super) fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: 
 
 /// A replicated partition is never truncated: the replica would vote as if it still had the records that it
 /// acknowledged.
-fn replicated_error(name: &str) -> String {
+fn replicated_partition_error(name: &str) -> String {
     format!(
         "{name} is corrupt on this node, but other nodes have replicas, so no records need to be discarded. Start the broker: it \
          rebuilds this replica from the others. If they have no leader, run `weir cluster recover` first; if this is the metadata \

@@ -6,21 +6,21 @@ use storage::journal::GroupId;
 use storage::log::StopKind;
 use storage::ring::RingBatches;
 
-use super::target::Target;
+use super::target::LockedDataDir;
 use super::verify::print_line;
 
 /// The write-ahead rings that the next startup will replay.
 #[derive(Debug, Default)]
-pub(super) struct Rings {
+pub(super) struct WriteAheadRings {
     found: Vec<StoppedRing>,
     /// A reboot has dropped the page cache, so the segments may lack batches that are in the rings.
     is_rebooted: bool,
 }
 
-impl Rings {
-    pub(super) fn read(target: &Target, stop: StopKind) -> Result<Self, String> {
+impl WriteAheadRings {
+    pub(super) fn read(target: &LockedDataDir, stop: StopKind) -> Result<Self, String> {
         let found = read_rings(&*target.disk, &target.data_dir, |id| target.dir_by_id(id));
-        Ok(Rings {
+        Ok(WriteAheadRings {
             found: found.map_err(|error| format!("cannot look for write-ahead rings: {error}"))?,
             is_rebooted: stop == StopKind::Rebooted,
         })
@@ -56,7 +56,7 @@ impl Rings {
     }
 
     /// Describes which records the rings restore or have lost, for a partition whose segments end at `end`.
-    pub(super) fn notes(&self, group: GroupId, end: i64) -> Vec<String> {
+    pub(super) fn describe_replay(&self, group: GroupId, end: i64) -> Vec<String> {
         let batches = self.batches(group);
         let restored = batches.continuation_of(end);
         let is_corrupt = |ring: &StoppedRing| ring.contents.as_ref().is_ok_and(|it| it.corrupt_at.is_some());
@@ -77,7 +77,7 @@ impl Rings {
 
     /// Discards the corrupt parts of the rings, so that the broker can start. Returns whether any ring was corrupt or
     /// missing.
-    pub(super) fn repair(&self, target: &Target) -> Result<bool, String> {
+    pub(super) fn repair(&self, target: &LockedDataDir) -> Result<bool, String> {
         let damaged: Vec<_> = self
             .found
             .iter()
@@ -85,7 +85,7 @@ impl Rings {
             .collect();
         for (ring, reason) in &damaged {
             if target.meta.place.is_some() {
-                return Err(format!("{reason}: {}", remedy(target)));
+                return Err(format!("{reason}: {}", corrupt_ring_advice(target)));
             }
             // Other I/O errors do not prove that the data is lost.
             if !ring.is_missing() && ring.contents.as_ref().is_err_and(|error| !is_lost(error)) {
@@ -104,7 +104,7 @@ impl Rings {
 }
 
 /// The advice for a ring that startup rejects.
-pub(super) fn remedy(target: &Target) -> String {
+pub(super) fn corrupt_ring_advice(target: &LockedDataDir) -> String {
     match target.meta.place {
         Some(_) => format!(
             "other nodes may depend on the lost records, so use `weir cluster replace {}` and an empty --data-dir, or `weir log \

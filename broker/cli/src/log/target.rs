@@ -24,7 +24,7 @@ use weir_config::encryption;
 pub(super) const MAX_DESCRIPTORS: usize = 64;
 
 /// A locked data directory, optionally restricted to one partition.
-pub(crate) struct Target {
+pub(crate) struct LockedDataDir {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
     pub(crate) meta: Meta,
@@ -57,7 +57,7 @@ pub(super) struct Partition {
 
 impl Partition {
     /// Returns the group id from the directory, or else from the metadata.
-    pub(super) fn group(&self) -> Option<GroupId> {
+    pub(super) fn raft_group_id(&self) -> Option<GroupId> {
         self.on_disk.or(self.expected)
     }
 
@@ -74,13 +74,13 @@ pub(super) struct StoppedJournal {
 }
 
 impl StoppedJournal {
-    pub(super) fn group(&self, group: Option<GroupId>) -> GroupState {
+    pub(super) fn group_state(&self, group: Option<GroupId>) -> GroupState {
         let state = group.and_then(|group| self.recovered.groups.get(&group));
         state.cloned().unwrap_or_default()
     }
 }
 
-impl Target {
+impl LockedDataDir {
     /// Opens the directory read-only.
     pub(super) fn open(path: &Path, key: &KeyArgs) -> Result<Self, String> {
         Self::open_with(RealDisk::to_read(MAX_DESCRIPTORS), path, key, DirLock::acquire_to_read)
@@ -123,7 +123,7 @@ impl Target {
             (None, None) => return Err(not_a_data_dir(&path)),
         };
         let lock = acquire(&data_dir).map_err(|error| text(&error))?;
-        Ok(Target {
+        Ok(LockedDataDir {
             roster: Roster::read(&*disk, &data_dir).map_err(|error| text(&error))?,
             disk,
             data_dir,
@@ -154,7 +154,7 @@ impl Target {
             Ok((expected, is_complete)) => (expected, is_complete, None),
             Err(problem) => (BTreeMap::new(), false, Some(problem)),
         };
-        let (dirs, mut present) = (self.dirs(), BTreeSet::new());
+        let (dirs, mut present) = (self.online_log_dirs(), BTreeSet::new());
         for dir in &dirs {
             let entries = self.disk.list(dir);
             let entries = entries.map_err(|error| format!("cannot list {}: {error}", dir.display()))?;
@@ -207,11 +207,13 @@ impl Target {
     /// Returns the additional log directory with this id, if it is online.
     pub(super) fn dir_by_id(&self, id: uuid::Uuid) -> Option<PathBuf> {
         let listed = self.roster.as_ref()?.listed.iter().find(|it| it.id == id)?;
-        self.dirs().contains(&&*listed.path).then(|| listed.path.clone())
+        self.online_log_dirs()
+            .contains(&&*listed.path)
+            .then(|| listed.path.clone())
     }
 
     /// Returns the node's online log directories.
-    pub(super) fn dirs(&self) -> Vec<&Path> {
+    pub(super) fn online_log_dirs(&self) -> Vec<&Path> {
         let others = self.roster.iter().flat_map(|roster| {
             let listed = roster.listed.iter();
             listed.filter(|it| roster.why_not_of(&*self.disk, it, &self.data_dir).is_none())
@@ -251,7 +253,11 @@ impl Target {
     /// Verifies a partition's whole log, against the journal if there is one.
     pub(super) fn verify(&self, partition: &Partition, journal: Option<&StoppedJournal>) -> Result<Verified, LogError> {
         match journal {
-            Some(journal) => verify_journaled(&partition.files, &journal.group(partition.group()), journal.stop),
+            Some(journal) => verify_journaled(
+                &partition.files,
+                &journal.group_state(partition.raft_group_id()),
+                journal.stop,
+            ),
             None if !partition.has_directory => Ok(Verified::default()),
             None => verify(&partition.files),
         }
@@ -278,7 +284,7 @@ impl Target {
             return Ok((expected, !existed));
         }
         let verified = match journal {
-            Some(journal) => verify_journaled(&files, &journal.group(Some(id)), journal.stop),
+            Some(journal) => verify_journaled(&files, &journal.group_state(Some(id)), journal.stop),
             None => verify(&files),
         };
         let verified = verified.map_err(|error| error.to_string())?;

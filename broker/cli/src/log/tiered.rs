@@ -55,13 +55,13 @@ impl TieredRepair<'_> {
     pub(super) fn run(&self, (remote, pointer): (RemoteState, Pointer)) -> Result<Option<i64>, String> {
         let (name, remote_end) = (self.name, pointer.end());
         let failed = |error: io::Error| format!("cannot repair {}: {error}", self.files.dir.display());
-        self.checkpoint(&remote)?;
+        self.checkpoint_remote_state(&remote)?;
         let (mut min_end, mut uncertain_end) = (remote_end, None);
         // Each step removes segments, truncates the log, or records the log start in the journal.
-        for _ in 0..2 * self.segments().map_err(failed)?.len() + 4 {
+        for _ in 0..2 * self.segment_base_offsets().map_err(failed)?.len() + 4 {
             let (mut state, segments) = (
                 self.journal.group(self.group).unwrap_or_default(),
-                self.segments().map_err(failed)?,
+                self.segment_base_offsets().map_err(failed)?,
             );
             if let Some(mark) = state.synced_mark.as_mut().filter(|_| segments.is_empty()) {
                 mark.next_offset = mark.next_offset.max(min_end);
@@ -82,7 +82,7 @@ impl TieredRepair<'_> {
                     plan.reason
                 ));
                 let kept = segments.iter().copied().find(|base| *base > from);
-                self.remove_below(kept.unwrap_or(i64::MAX)).map_err(failed)?;
+                self.remove_segments_below(kept.unwrap_or(i64::MAX)).map_err(failed)?;
                 min_end = min_end.max(end);
                 continue;
             }
@@ -93,7 +93,7 @@ impl TieredRepair<'_> {
                 self.warn_table_incomplete(from < remote_end);
                 continue;
             };
-            self.start_at(&state, &mut plan, remote_end, start)?;
+            self.repair_with_log_start(&state, &mut plan, remote_end, start)?;
             print_line(&match start - remote_end {
                 ..=0 => format!(
                     "{name}: the local log now begins at offset {start}; the remote store has the records before it"
@@ -110,7 +110,7 @@ impl TieredRepair<'_> {
 
     /// Checkpoints the remote state first, because a repair drops the Raft entries after the corruption, which may
     /// include the newest pointer.
-    fn checkpoint(&self, remote: &RemoteState) -> Result<(), String> {
+    fn checkpoint_remote_state(&self, remote: &RemoteState) -> Result<(), String> {
         let known = self.journal.group(self.group).and_then(|it| it.checkpoint);
         let known = known.expect("a partition with a remote state has a checkpoint");
         let membership = remote.with_membership(&known.membership).into();
@@ -126,7 +126,13 @@ impl TieredRepair<'_> {
     ///
     /// Ordering: that batch's segment is journaled before its file exists, so an interrupted repair finds the same gap
     /// again.
-    fn start_at(&self, state: &GroupState, plan: &mut RepairPlan, remote_end: i64, start: i64) -> Result<(), String> {
+    fn repair_with_log_start(
+        &self,
+        state: &GroupState,
+        plan: &mut RepairPlan,
+        remote_end: i64,
+        start: i64,
+    ) -> Result<(), String> {
         if start <= remote_end {
             return repair(self.files, self.group, self.journal, plan);
         }
@@ -176,7 +182,7 @@ impl TieredRepair<'_> {
     }
 
     /// Returns the segments' base offsets, sorted.
-    fn segments(&self) -> io::Result<Vec<i64>> {
+    fn segment_base_offsets(&self) -> io::Result<Vec<i64>> {
         let entries = match self.files.disk.list(&self.files.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             entries => entries?,
@@ -191,7 +197,7 @@ impl TieredRepair<'_> {
     }
 
     /// Removes segments oldest first, so that an interruption leaves no gap. Keeps producer snapshots.
-    fn remove_below(&self, end: i64) -> io::Result<()> {
+    fn remove_segments_below(&self, end: i64) -> io::Result<()> {
         let (disk, dir) = (&self.files.disk, &self.files.dir);
         let mut names: Vec<_> = disk.list(dir)?.into_iter().map(|it| it.name).collect();
         names.retain(|name| {

@@ -9,8 +9,8 @@ use serde::Serialize;
 use storage::log::StopKind;
 
 use super::args::KeyArgs;
-use super::rings::{Rings, remedy};
-use super::target::{Partition, StoppedJournal, Target};
+use super::rings::{WriteAheadRings, corrupt_ring_advice};
+use super::target::{LockedDataDir, Partition, StoppedJournal};
 use super::{VerifyArgs, verify_kafka};
 use crate::error::ToolError;
 use crate::output::{self, Cell, Page};
@@ -95,13 +95,13 @@ impl output::Report for Report {
 impl Report {
     /// Verifies the Weir or Apache Kafka logs at `path`.
     pub(super) fn read(path: &std::path::Path, key: &KeyArgs) -> Result<Report, String> {
-        match verify_kafka::is_foreign(path) {
+        match verify_kafka::is_standalone_log(path) {
             true => verify_kafka::verify(path),
-            false => Report::of(&Target::open(path, key)?),
+            false => Report::of(&LockedDataDir::open(path, key)?),
         }
     }
 
-    fn of(target: &Target) -> Result<Report, String> {
+    fn of(target: &LockedDataDir) -> Result<Report, String> {
         let mut report = Report::default();
         let journal = match target.journal() {
             Ok(journal) => journal,
@@ -113,7 +113,7 @@ impl Report {
         };
         let (partitions, problem) = target.partitions(journal.as_ref())?;
         match &journal {
-            Some(journal) => report.journal = Some(journal_line(journal)),
+            Some(journal) => report.journal = Some(journal_status_line(journal)),
             None if !report.is_journal_damaged && partitions.iter().any(|it| it.has_directory) => {
                 report.is_journal_damaged = true;
                 let line = "journal: missing, along with the terms, the votes and the synced offset of each log";
@@ -122,9 +122,11 @@ impl Report {
             None => {}
         }
         report.metadata_damage = problem;
-        let rings = journal.as_ref().map(|journal| Rings::read(target, journal.stop));
+        let rings = journal
+            .as_ref()
+            .map(|journal| WriteAheadRings::read(target, journal.stop));
         let rings = rings.transpose()?.unwrap_or_default();
-        (report.ring_damage, report.ring_remedy) = (rings.errors(), remedy(target));
+        (report.ring_damage, report.ring_remedy) = (rings.errors(), corrupt_ring_advice(target));
         let logs = partitions
             .iter()
             .map(|it| verify_log(target, it, journal.as_ref(), &rings));
@@ -173,7 +175,12 @@ impl Report {
     }
 }
 
-fn verify_log(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>, rings: &Rings) -> VerifiedLog {
+fn verify_log(
+    target: &LockedDataDir,
+    partition: &Partition,
+    journal: Option<&StoppedJournal>,
+    rings: &WriteAheadRings,
+) -> VerifiedLog {
     if partition.offline.is_some() {
         return VerifiedLog {
             name: partition.name.clone(),
@@ -207,8 +214,8 @@ fn verify_log(target: &Target, partition: &Partition, journal: Option<&StoppedJo
     if let Some(tail) = &verified.torn_tail {
         notes.push(format!("{tail}: never synced; the next start truncates it"));
     }
-    if let Some(group) = partition.group() {
-        notes.extend(rings.notes(group, verified.next_offset));
+    if let Some(group) = partition.raft_group_id() {
+        notes.extend(rings.describe_replay(group, verified.next_offset));
     }
     if partition.has_topic_id_mismatch() {
         notes
@@ -242,7 +249,7 @@ fn verify_log(target: &Target, partition: &Partition, journal: Option<&StoppedJo
     }
 }
 
-fn journal_line(journal: &StoppedJournal) -> String {
+fn journal_status_line(journal: &StoppedJournal) -> String {
     let stop = match journal.stop {
         StopKind::Clean => "shut down cleanly",
         StopKind::Killed => "killed, or stopped with a partition out of service",

@@ -36,7 +36,7 @@ struct LogSummary {
 }
 
 /// Whether `path` is a single segment, or a log outside a Weir data directory.
-pub(super) fn is_foreign(path: &Path) -> bool {
+pub(super) fn is_standalone_log(path: &Path) -> bool {
     let has_meta = |dir: &Path| dir.join("weir.meta").exists();
     match fs::metadata(path) {
         Ok(metadata) if metadata.is_file() => path.extension().is_some_and(|suffix| suffix == "log"),
@@ -101,7 +101,7 @@ impl Report {
 /// The segments of a partition, in order.
 fn segments(dir: &Path) -> Vec<PathBuf> {
     let is_segment = |path: &PathBuf| parse_name(&file_name(path)).is_some_and(|(_, suffix)| suffix == "log");
-    let mut segments: Vec<PathBuf> = entries(dir).filter(is_segment).collect();
+    let mut segments: Vec<PathBuf> = list_dir(dir).filter(is_segment).collect();
     segments.sort_unstable();
     segments
 }
@@ -115,7 +115,7 @@ fn verify_partition(dir: &Path, is_clean: bool) -> LogSummary {
         summary.log.unread = Some(format!("cannot list {}: {problem}", dir.display()));
     }
 
-    for path in entries(dir) {
+    for path in list_dir(dir) {
         let name = file_name(&path);
         let checked = if name == "leader-epoch-checkpoint" {
             read_small_file(&path)
@@ -129,7 +129,7 @@ fn verify_partition(dir: &Path, is_clean: bool) -> LogSummary {
             Ok(())
         };
         if let Err(reason) = checked {
-            summary.note(format!("{name} is invalid: {reason}"));
+            summary.add_note(format!("{name} is invalid: {reason}"));
         }
     }
     summary
@@ -166,7 +166,7 @@ fn verify_segments(segments: &[PathBuf], is_clean: bool) -> LogSummary {
 }
 
 impl LogSummary {
-    fn note(&mut self, text: String) {
+    fn add_note(&mut self, text: String) {
         if self.log.notes.len() < MAX_NOTES_PER_LOG {
             self.log.notes.push(text);
         }
@@ -219,7 +219,7 @@ impl LogSummary {
                     reason,
                     is_torn,
                 } => match may_be_torn && is_torn {
-                    true => self.note(format!(
+                    true => self.add_note(format!(
                         "{name}: {reason}: Kafka did not shut down cleanly, and truncates this at its next start"
                     )),
                     false => self.log.damage = corruption(position, &reason),
@@ -227,7 +227,7 @@ impl LogSummary {
             }
         }
         if let Some(reason) = index.finish() {
-            self.note(format!(
+            self.add_note(format!(
                 "{} is invalid: {reason}",
                 path.with_extension("index").display()
             ));
@@ -280,7 +280,7 @@ impl LogSummary {
             }
         };
         if let Err(reason) = read_small_file(&path).and_then(check) {
-            self.note(format!("{} is invalid: {reason}", path.display()));
+            self.add_note(format!("{} is invalid: {reason}", path.display()));
         }
     }
 }
@@ -337,7 +337,7 @@ fn mismatch_message(entry: OffsetEntry) -> String {
 }
 
 /// Lists a directory, ignoring errors.
-fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
+fn list_dir(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten();
     entries.filter_map(|entry| Some(entry.ok()?.path()))
 }

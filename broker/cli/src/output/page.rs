@@ -64,7 +64,7 @@ impl Cell {
     }
 
     /// A count that should be zero.
-    pub(crate) fn problems(count: u64) -> Self {
+    pub(crate) fn problem_count(count: u64) -> Self {
         if count == 0 { Cell::good(0) } else { Cell::bad(count) }
     }
 

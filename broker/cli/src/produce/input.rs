@@ -19,7 +19,7 @@ use client::produce::NewRecord;
 use delimited::Splitter;
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
-const SOURCE: &str = "standard input";
+const SOURCE_NAME: &str = "standard input";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum InputFormat {
@@ -45,7 +45,7 @@ pub(super) struct InputOptions {
 }
 
 /// Warnings to print after the whole input has been read.
-pub(super) type Notes = Vec<String>;
+pub(super) type Warnings = Vec<String>;
 
 /// Parses a byte stream into records.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl Input {
     pub(super) fn start(
         options: InputOptions,
         sender: mpsc::Sender<Vec<NewRecord>>,
-    ) -> oneshot::Receiver<Result<Notes, String>> {
+    ) -> oneshot::Receiver<Result<Warnings, String>> {
         let (done, result) = oneshot::channel();
         std::thread::spawn(move || {
             let outcome = Input::new(options, RecordLimit::default()).read(io::stdin().lock(), &sender);
@@ -92,17 +92,17 @@ impl Input {
         }
     }
 
-    fn read(mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<Notes, String> {
+    fn read(mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<Warnings, String> {
         match self.options.delimiter.clone() {
             _ if self.options.format == InputFormat::Csv => self.read_csv(TextReader::new(source), sender)?,
             None if self.options.format == InputFormat::Json => self.read_json(TextReader::new(source), sender)?,
             None => self.read_delimited(Splitter::new(None, self.limit), TextReader::new(source), sender)?,
             delimiter => self.read_delimited(Splitter::new(delimiter, self.limit), source, sender)?,
         }
-        Ok(self.notes())
+        Ok(self.warnings())
     }
 
-    fn notes(&self) -> Notes {
+    fn warnings(&self) -> Warnings {
         let not_utf_8 = self.not_utf_8.map(|record| {
             format!(
                 "record {record} of standard input is not UTF-8 and was sent unchanged; if consumers expect text, convert the input \
@@ -128,7 +128,7 @@ impl Input {
 
     fn read_csv(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
         let separator = self.options.key_delimiter.as_ref().map_or(b',', |it| it.0[0]);
-        let mut rows = Rows::new(separator, SOURCE).with_limit(self.limit);
+        let mut rows = Rows::new(separator, SOURCE_NAME).with_limit(self.limit);
         for_each_chunk(source, sender, |chunk, records| {
             let mut complete = Vec::new();
             let outcome = rows.push(chunk, &mut complete);
@@ -140,7 +140,7 @@ impl Input {
     }
 
     fn read_json(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
-        let mut objects = Objects::new(SOURCE).with_limit(self.limit);
+        let mut objects = Objects::new(SOURCE_NAME).with_limit(self.limit);
         for_each_chunk(source, sender, |chunk, records| {
             for (_, object) in objects.push(chunk)? {
                 records.extend(self.parse_record(object)?);
@@ -178,14 +178,14 @@ impl Input {
                 return Ok(None);
             }
             let key = self.key_from(fields, Some(&bytes[..]))?;
-            return Ok(Some(self.record(Some(key), bytes)));
+            return Ok(Some(self.build_record(Some(key), bytes)));
         }
         let is_text = self.options.delimiter.is_none();
         if is_text {
             self.check_utf8(&bytes);
         }
         let Some(key_delimiter) = &self.options.key_delimiter else {
-            return Ok(Some(self.record(self.options.key.clone(), bytes)));
+            return Ok(Some(self.build_record(self.options.key.clone(), bytes)));
         };
         // With a key delimiter, blank lines are not records.
         if is_text && bytes.trim_ascii().is_empty() {
@@ -193,7 +193,7 @@ impl Input {
         }
         let Some(at) = key_delimiter.find(&bytes, 0) else {
             self.without_key.get_or_insert((self.count, 0)).1 += 1;
-            return Ok(Some(self.record(None, bytes)));
+            return Ok(Some(self.build_record(None, bytes)));
         };
         if is_text && is_in_quoted_key(&bytes, at, key_delimiter) {
             return Err(format!(
@@ -203,14 +203,19 @@ impl Input {
             ));
         }
         let value = bytes.slice(at + key_delimiter.0.len()..);
-        Ok(Some(self.record(Some(bytes.slice(..at)), value)))
+        Ok(Some(self.build_record(Some(bytes.slice(..at)), value)))
     }
 
     fn key_from(&self, fields: &KeyFields, value: Option<&[u8]>) -> Result<Bytes, String> {
         let key = value.map_or_else(|| Err("the value is null".to_owned()), |value| fields.key_of(value));
         let is_line = self.options.format == InputFormat::Text && self.options.delimiter.is_none();
         let unit = if is_line { "line" } else { "record" };
-        key.map_err(|problem| format!("{unit} {} of {SOURCE} has no usable --key-field: {problem}", self.count))
+        key.map_err(|problem| {
+            format!(
+                "{unit} {} of {SOURCE_NAME} has no usable --key-field: {problem}",
+                self.count
+            )
+        })
     }
 
     fn check_utf8(&mut self, text: &[u8]) {
@@ -250,7 +255,7 @@ impl Input {
         }
         let fields = plural(row.len() as u64, "field");
         match <[Bytes; 2]>::try_from(row) {
-            Ok([key, value]) => Ok(Some(self.record(Some(key), value))),
+            Ok([key, value]) => Ok(Some(self.build_record(Some(key), value))),
             Err(_) => Err(format!(
                 "row {} of standard input has {fields}, expected two (key and value): set the separator with --key-delimiter, or \
                  remove the other columns",
@@ -276,7 +281,7 @@ impl Input {
         Ok(())
     }
 
-    fn record(&self, key: Option<Bytes>, value: Bytes) -> NewRecord {
+    fn build_record(&self, key: Option<Bytes>, value: Bytes) -> NewRecord {
         let is_kept = |bytes: &Bytes| !(self.options.null && bytes.is_empty());
         NewRecord {
             key: key.filter(is_kept),

@@ -14,10 +14,10 @@ use model::{FieldPath, KeyPartitioner};
 use storage::compression::Codec;
 use tokio::sync::mpsc;
 
-use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, unknown_topic};
+use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, unknown_topic_error};
 use super::dynamic_completion;
 use super::error::{ToolError, explain};
-use super::escapes::{Delimiter, delimiter};
+use super::escapes::{Delimiter, parse_delimiter};
 use super::output::{Format, OutputArgs};
 use super::progress::Progress;
 use crate::partitions::check_partition;
@@ -44,10 +44,10 @@ pub struct ProduceArgs {
     input: InputFormat,
     /// Record delimiter; records are then sent byte for byte. Accepts \n, \t, \0 and \xNN [default: lines of text, which may have CRLF
     /// endings or a byte-order mark, or be UTF-16]
-    #[arg(short = 'D', long, value_name = "TEXT", value_parser = delimiter)]
+    #[arg(short = 'D', long, value_name = "TEXT", value_parser = parse_delimiter)]
     delimiter: Option<Delimiter>,
     /// Delimiter between key and value; without it, records have no key
-    #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter)]
+    #[arg(short = 'K', long, value_name = "TEXT", value_parser = parse_delimiter)]
     key_delimiter: Option<Delimiter>,
     /// Key for all records
     #[arg(short = 'k', long, value_name = "KEY", conflicts_with = "key_delimiter")]
@@ -149,7 +149,7 @@ impl CodecName {
 
 impl ProduceArgs {
     /// Rejects a compression level that the codec would ignore or clamp.
-    fn check_level(&self) -> Result<(), ToolError> {
+    fn check_compression_level(&self) -> Result<(), ToolError> {
         let Some(level) = self.compression_level else {
             return Ok(());
         };
@@ -204,7 +204,7 @@ impl ProduceArgs {
 }
 
 pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
-    args.check_level()?;
+    args.check_compression_level()?;
     if args.input == InputFormat::Json && (args.key.is_some() || args.key_delimiter.is_some() || args.null) {
         return Err(ToolError::usage(
             "--input json has its own keys and nulls: omit --key, --key-delimiter and --null",
@@ -235,14 +235,18 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         let mut producer = Producer::new(cluster, &topic, args.producer_options(partitioner)).await?;
         let (sender, mut records) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let reader = Input::start(args.input_options(key_fields), sender);
-        let progress = Progress::records(None, !args.quiet && !std::io::stdin().is_terminal());
+        let progress = Progress::for_records(None, !args.quiet && !std::io::stdin().is_terminal());
         let sent = producer
             .run(&mut records, |sent| progress.set(sent.records, sent.bytes))
             .await;
         progress.finish();
         let written = Report::new(&args.topic, producer.written());
-        let with_count =
-            |message: String| ToolError::Failed(format!("{message}\n  written before the error: {}", written.line()));
+        let with_count = |message: String| {
+            ToolError::Failed(format!(
+                "{message}\n  written before the error: {}",
+                written.summary_line()
+            ))
+        };
         // Records read before an input error have been sent.
         let result = match sent {
             Ok(_) => reader.await.unwrap_or(Ok(Vec::new())).map_err(with_count),
@@ -287,5 +291,5 @@ async fn find_or_create_topic(cluster: &Cluster, name: &str, create: bool) -> Re
         }
         tokio::time::sleep(CREATE_BACKOFF).await;
     }
-    Err(unknown_topic(cluster, name).await)
+    Err(unknown_topic_error(cluster, name).await)
 }

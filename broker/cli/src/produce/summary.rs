@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::output::{self, Cell, Page, Table, plural};
 use client::produce::Written;
 
-const MAX_SHOWN: usize = 5;
+const MAX_PARTITIONS_SHOWN: usize = 5;
 
 /// The records produced to each partition.
 #[derive(Debug, Serialize)]
@@ -38,21 +38,26 @@ impl Report {
     }
 
     /// A one-line summary: `3 records: t-0 at offset 7, t-1 at offsets 0 to 1`.
-    pub(super) fn line(&self) -> String {
+    pub(super) fn summary_line(&self) -> String {
         let count = plural(self.0.iter().map(|it| it.records).sum(), "record");
         if self.0.is_empty() {
             return count;
         }
-        let mut parts: Vec<String> = self.0.iter().take(MAX_SHOWN).map(Partition::describe).collect();
-        if self.0.len() > MAX_SHOWN {
-            parts.push(format!("{} more partitions", self.0.len() - MAX_SHOWN));
+        let mut parts: Vec<String> = self
+            .0
+            .iter()
+            .take(MAX_PARTITIONS_SHOWN)
+            .map(Partition::describe)
+            .collect();
+        if self.0.len() > MAX_PARTITIONS_SHOWN {
+            parts.push(format!("{} more partitions", self.0.len() - MAX_PARTITIONS_SHOWN));
         }
         format!("{count}: {}", parts.join(", "))
     }
 
     /// Ignores errors, because stderr may be closed.
     pub(super) fn print_stderr(&self) {
-        let _ = writeln!(std::io::stderr(), "{}", self.line());
+        let _ = writeln!(std::io::stderr(), "{}", self.summary_line());
     }
 }
 
@@ -86,7 +91,7 @@ mod tests {
     #[test]
     fn summary_lists_partitions_and_offsets() {
         let written = |records, offsets| Written { records, offsets };
-        let line = |all: &[(i32, Written)]| Report::new("t", &all.iter().copied().collect()).line();
+        let line = |all: &[(i32, Written)]| Report::new("t", &all.iter().copied().collect()).summary_line();
         assert_eq!(line(&[]), "0 records");
         assert_eq!(line(&[(0, written(1, Some((7, 7))))]), "1 record: t-0 at offset 7");
         let two = [(0, written(2, Some((7, 9)))), (3, written(1, None))];

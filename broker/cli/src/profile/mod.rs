@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 use serde::Serialize;
 
-use super::cluster_args::address;
+use super::cluster_args::parse_address;
 use super::command_config::CommandConfig;
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report, Table};
@@ -39,7 +39,7 @@ struct AddArgs {
     #[arg(value_name = "NAME")]
     name: String,
     /// Bootstrap brokers of the cluster; one is enough
-    #[arg(long, short = 'b', required = true, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, short = 'b', required = true, value_delimiter = ',', value_name = "HOST:PORT", value_parser = parse_address)]
     bootstrap_server: Vec<HostPort>,
     /// Timeout for each operation
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400))]

@@ -48,14 +48,14 @@ impl Profiles {
 
     /// Reads the profiles file. A missing file counts as empty.
     pub(crate) fn read() -> Result<Self, ToolError> {
-        match path(&|name| std::env::var(name).ok()) {
+        match profiles_path(&|name| std::env::var(name).ok()) {
             Some(path) => Profiles::read_from(&path),
             None => Ok(Profiles::default()),
         }
     }
 
     pub(super) fn write(&self) -> Result<(), ToolError> {
-        let path = path(&|name| std::env::var(name).ok());
+        let path = profiles_path(&|name| std::env::var(name).ok());
         let path = path.ok_or_else(|| {
             ToolError::failed("cannot determine where to store profiles\n  set XDG_CONFIG_HOME or HOME to a directory")
         })?;
@@ -91,7 +91,7 @@ impl Profiles {
 }
 
 /// Returns `weir/profiles.toml` in the XDG config directory. Variables with relative paths are ignored.
-fn path(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+fn profiles_path(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let dir = |name| variable(name).map(PathBuf::from).filter(|dir| dir.is_absolute());
     let config = dir("XDG_CONFIG_HOME").or_else(|| Some(dir("HOME")?.join(".config")))?;
     Some(config.join("weir").join("profiles.toml"))
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn path_follows_xdg_config_home() {
         let of = |xdg: Option<&str>, home: Option<&str>| {
-            path(&|name| match name {
+            profiles_path(&|name| match name {
                 "HOME" => home.map(str::to_owned),
                 _ => xdg.map(str::to_owned),
             })

@@ -37,7 +37,7 @@ enum QuotaCommand {
     /// connection_creation_rate.
     Set {
         /// Quotas to set, such as producer_byte_rate=10MB
-        #[arg(value_name = "QUOTA=VALUE", required = true, value_parser = assignment)]
+        #[arg(value_name = "QUOTA=VALUE", required = true, value_parser = parse_quota_assignment)]
         quotas: Vec<(Kind, f64)>,
         #[command(flatten)]
         common: CommonArgs,
@@ -47,7 +47,7 @@ enum QuotaCommand {
     /// Remove quotas
     Remove {
         /// Quotas to remove [default: all of the entity's]
-        #[arg(value_name = "QUOTA", value_parser = kind)]
+        #[arg(value_name = "QUOTA", value_parser = parse_quota_kind)]
         quotas: Vec<Kind>,
         #[command(flatten)]
         common: CommonArgs,
@@ -73,7 +73,7 @@ pub(super) async fn run(args: &QuotaArgs) -> Result<(), ToolError> {
 }
 
 async fn set(quotas: &[(Kind, f64)], common: &CommonArgs) -> Result<(), ToolError> {
-    let entity = common.entity.required()?;
+    let entity = common.entity.require_entity()?;
     let changes: Vec<_> = quotas
         .iter()
         .map(|(kind, value)| (kind.key().to_owned(), Some(*value)))
@@ -84,7 +84,7 @@ async fn set(quotas: &[(Kind, f64)], common: &CommonArgs) -> Result<(), ToolErro
 }
 
 async fn list(common: &CommonArgs) -> Result<(), ToolError> {
-    let wanted = common.entity.parts();
+    let wanted = common.entity.selected_entity();
     let mut all = common.cluster.connect().await?.quotas().await?;
     all.retain(|entity, _| wanted.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
     if all.is_empty() {
@@ -97,7 +97,7 @@ async fn list(common: &CommonArgs) -> Result<(), ToolError> {
 }
 
 async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
-    let entity = common.entity.required()?;
+    let entity = common.entity.require_entity()?;
     let cluster = common.cluster.connect().await?;
     let mut removed = cluster.quotas().await?.remove(&entity).unwrap_or_default();
     removed.retain(|key, _| quotas.is_empty() || quotas.iter().any(|kind| kind.key() == key));
@@ -113,12 +113,12 @@ async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
     ))
 }
 
-fn kind(key: &str) -> Result<Kind, String> {
+fn parse_quota_kind(key: &str) -> Result<Kind, String> {
     Kind::of_key(key).ok_or_else(|| format!("unknown quota {key}{}", did_you_mean(key, Kind::ALL.map(Kind::key))))
 }
 
 /// Parses a byte rate with an optional unit, rounding up to whole bytes.
-pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
+pub(super) fn parse_byte_rate(text: &str) -> Result<u64, String> {
     let (number, factor) = split_unit(text).unwrap_or((text, 1.0));
     let rate = number.trim().parse::<f64>().ok().map(|number| (number * factor).ceil());
     let rate = rate.filter(|rate| rate.is_finite() && *rate >= 0.0);
@@ -126,11 +126,11 @@ pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a number of bytes, such as 1000000, 1MB or 1MiB".to_owned())
 }
 
-fn assignment(text: &str) -> Result<(Kind, f64), String> {
+fn parse_quota_assignment(text: &str) -> Result<(Kind, f64), String> {
     let (key, value) = text
         .split_once('=')
         .ok_or("expected QUOTA=VALUE, such as producer_byte_rate=10MB")?;
-    let kind = kind(key)?;
+    let kind = parse_quota_kind(key)?;
     let with_unit = split_unit(value).filter(|_| matches!(kind, Kind::Produce | Kind::Consume));
     let (number, factor) = with_unit.unwrap_or((value, 1.0));
     let number: f64 = number.parse().map_err(|_| format!("{value} is not a number"))?;

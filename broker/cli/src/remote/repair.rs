@@ -5,7 +5,7 @@ use client::Cluster;
 use node::metadata::remote_repair::{Options, Reply, Request};
 use serde::Serialize;
 
-use crate::cluster_args::{ClusterArgs, unknown_topic};
+use crate::cluster_args::{ClusterArgs, unknown_topic_error};
 use crate::error::{ToolError, explain};
 use crate::output::{Cell, OutputArgs, Page, Report};
 
@@ -93,7 +93,7 @@ pub(super) async fn run(args: &RepairArgs) -> Result<(), ToolError> {
         }
     }
     args.output.show(&repairs)?;
-    ToolError::reported_if(!repairs.store.is_ok() || !repairs.partitions.iter().all(Repair::is_ok))
+    ToolError::fail_silently_if(!repairs.store.is_ok() || !repairs.partitions.iter().all(Repair::is_ok))
 }
 
 async fn repair(cluster: &Cluster, name: String, request: Request) -> Repair {
@@ -121,7 +121,7 @@ async fn resolve_names(cluster: &Cluster, names: &[String]) -> Result<Vec<(Strin
             found.extend(all.iter().find(|(topic, index)| format!("{topic}-{index}") == *name));
         }
         if found.is_empty() {
-            return Err(unknown_topic(cluster, name).await);
+            return Err(unknown_topic_error(cluster, name).await);
         }
         named.extend(found.into_iter().cloned());
     }

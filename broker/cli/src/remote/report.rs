@@ -14,7 +14,7 @@ use crate::output::OutputArgs;
 /// The topic setting that enables tiering.
 pub(crate) const TIERING_SETTING: &str = "remote.storage.enable";
 /// The start of the error that an older release returns for this endpoint.
-const UNKNOWN_PATH: &str = "this port serves tables";
+const UNKNOWN_PATH_ERROR_PREFIX: &str = "this port serves tables";
 
 /// The contacted broker gathers the report from all nodes. Returns `None` for Kafka, or a release without tiered
 /// storage.
@@ -24,7 +24,7 @@ pub(crate) async fn fetch(cluster: &Cluster, args: &ClusterArgs) -> Result<Optio
     }
     match HttpClient::new(args)?.get("/cluster/remote").await {
         Ok(response) => response.json(),
-        Err(error) if error.reason().starts_with(UNKNOWN_PATH) => Ok(None),
+        Err(error) if error.reason().starts_with(UNKNOWN_PATH_ERROR_PREFIX) => Ok(None),
         Err(error) if error.reason().ends_with("400 Bad Request") => Err(ToolError::Failed(format!(
             "{}\n  the status of tiered storage needs http in weir.doors",
             error.reason()
@@ -40,7 +40,7 @@ pub(crate) async fn fetch_if_tiered(
     topics: &[&str],
     output: &OutputArgs,
 ) -> RemoteReport {
-    if !has_tiered(cluster, topics).await {
+    if !has_tiered_topic(cluster, topics).await {
         return RemoteReport::default();
     }
     let report = fetch(cluster, args).await;
@@ -54,7 +54,7 @@ pub(crate) async fn findings(cluster: &Cluster, args: &ClusterArgs, facts: &Fact
     let topics: Vec<&str> = facts.topics.iter().map(|it| it.name.as_str()).collect();
     match fetch(cluster, args).await {
         Ok(report) => report.iter().flat_map(remote_findings).collect(),
-        Err(error) if has_tiered(cluster, &topics).await => {
+        Err(error) if has_tiered_topic(cluster, &topics).await => {
             let reason = error.reason().lines().next().unwrap_or_default();
             vec![Finding {
                 severity: Severity::Warning,
@@ -79,7 +79,7 @@ fn may_have_report(info: &ClusterInfo) -> bool {
     level(WEIR_VERSION) >= Some(2) || (info.nodes.len() == 1 && level(METADATA_VERSION).is_some() && !can_unregister)
 }
 
-async fn has_tiered(cluster: &Cluster, topics: &[&str]) -> bool {
+async fn has_tiered_topic(cluster: &Cluster, topics: &[&str]) -> bool {
     let settings = cluster
         .setting_of_topics(topics, TIERING_SETTING)
         .await

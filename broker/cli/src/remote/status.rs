@@ -111,7 +111,7 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
         disabling: enabled
             .get(name)
             .is_some_and(|it| it.trim().eq_ignore_ascii_case("false")),
-        ..topic(&report, name, it, &offsets, with_partitions)
+        ..topic_status(&report, name, it, &offsets, with_partitions)
     });
     let mut findings = remote_findings(&report);
     findings.sort();
@@ -140,7 +140,7 @@ fn not_uploaded_bytes(tiers: &Tiers) -> u64 {
     tiers.total_bytes.saturating_sub(tiers.remote_bytes)
 }
 
-fn topic(
+fn topic_status(
     report: &RemoteReport,
     name: &str,
     topic: &TieredTopic,
@@ -181,12 +181,14 @@ impl Report for Status {
         Table::of(&self.topics)
             .column("topic", |it| Cell::strong(&it.name))
             .column(">partitions", |it| Cell::plain(it.partition_count))
-            .column(">local", |it| size(it.local_bytes))
-            .column(">remote", |it| size(it.remote_bytes))
+            .column(">local", |it| size_cell(it.local_bytes))
+            .column(">remote", |it| size_cell(it.remote_bytes))
             .column(">not uploaded", |it| {
-                not_uploaded(it.not_uploaded_bytes, it.not_uploaded_offsets)
+                not_uploaded_cell(it.not_uploaded_bytes, it.not_uploaded_offsets)
             })
-            .column(">upload lag", |it| lag(it.upload_lag_bytes.zip(it.upload_lag_seconds)))
+            .column(">upload lag", |it| {
+                lag_cell(it.upload_lag_bytes.zip(it.upload_lag_seconds))
+            })
             .column("state", |it| match (it.failing, it.remote_bytes) {
                 (0, Some(_)) if it.disabling => Cell::strong("disabling"),
                 (0, Some(_)) => Cell::good("ok"),
@@ -225,13 +227,13 @@ fn draw_partitions(partitions: &[Partition], page: &mut Page) {
         .column(">remote end", |it| {
             Cell::or_dash(it.tiers.and_then(|it| it.remote_end_offset))
         })
-        .column(">local", |it| size(it.tiers.map(|it| it.local_bytes)))
-        .column(">remote", |it| size(it.tiers.map(|it| it.remote_bytes)))
+        .column(">local", |it| size_cell(it.tiers.map(|it| it.local_bytes)))
+        .column(">remote", |it| size_cell(it.tiers.map(|it| it.remote_bytes)))
         .column(">not uploaded", |it| {
-            not_uploaded(it.not_uploaded_bytes, it.not_uploaded_offsets)
+            not_uploaded_cell(it.not_uploaded_bytes, it.not_uploaded_offsets)
         })
         .column(">upload lag", |it| {
-            lag(it.tiers.map(|it| (it.upload_lag_bytes, it.upload_lag_seconds)))
+            lag_cell(it.tiers.map(|it| (it.upload_lag_bytes, it.upload_lag_seconds)))
         })
         .column("state", |it| match (it.errors.is_empty(), it.tiers) {
             (true, Some(_)) => Cell::good("ok"),
@@ -241,17 +243,17 @@ fn draw_partitions(partitions: &[Partition], page: &mut Page) {
         .draw(page);
 }
 
-fn size(bytes: Option<u64>) -> Cell {
+fn size_cell(bytes: Option<u64>) -> Cell {
     Cell::or_dash(bytes.map(human_bytes))
 }
 
-fn not_uploaded(bytes: Option<u64>, offsets: Option<u64>) -> Cell {
+fn not_uploaded_cell(bytes: Option<u64>, offsets: Option<u64>) -> Cell {
     match bytes.zip(offsets) {
         Some((bytes, offsets @ 1..)) => Cell::strong(format!("{}, {}", human_bytes(bytes), plural(offsets, "offset"))),
-        _ => size(bytes),
+        _ => size_cell(bytes),
     }
 }
 
-fn lag(bytes_and_seconds: Option<(u64, u64)>) -> Cell {
+fn lag_cell(bytes_and_seconds: Option<(u64, u64)>) -> Cell {
     Cell::or_dash(bytes_and_seconds.map(|(bytes, seconds)| format!("{}, {seconds} s", human_bytes(bytes))))
 }

@@ -98,7 +98,7 @@ impl Report for Verification {
                 .column(">segments", |it| Cell::plain(it.segments))
                 .column(">bytes", |it| Cell::plain(it.bytes))
                 .column(">orphans", |it| Cell::plain(it.orphans))
-                .column(">problems", |it| Cell::problems(it.problems.len() as u64))
+                .column(">problems", |it| Cell::problem_count(it.problems.len() as u64))
                 .draw(page);
         }
         let named = |it: &PartitionResult| {
@@ -135,7 +135,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
     };
     let (cluster, mut found) = (cluster.as_deref(), Verification::default());
     match open_bucket(args, cluster).await? {
-        Ok(bucket) => check_all(args, (&bucket, cluster), &mut found).await?,
+        Ok(bucket) => check_all_partitions(args, (&bucket, cluster), &mut found).await?,
         Err(problem) => found.problems.push(problem),
     }
     found.consistent = found.problems.is_empty() && found.partitions.iter().all(|it| it.problems.is_empty());
@@ -145,7 +145,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
         args.output
     };
     output.show(&found)?;
-    ToolError::reported_if(!found.consistent)
+    ToolError::fail_silently_if(!found.consistent)
 }
 
 /// Opens the store with its cipher. The inner `Err` reports an owner object that is missing, corrupt or from another
@@ -211,7 +211,7 @@ async fn shares_topic_id(bucket: &Bucket, cluster: &Cluster) -> Result<bool, Too
     Ok(cluster.topics().await?.iter().any(|it| ids.contains(&it.id)))
 }
 
-async fn check_all(
+async fn check_all_partitions(
     args: &VerifyArgs,
     (bucket, cluster): (&Bucket, Option<&Cluster>),
     found: &mut Verification,

@@ -23,7 +23,7 @@ use crate::http_client::HttpClient;
 const MAX_HISTORY_ENTRIES: usize = 1_000;
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of keys offered for completion.
-const MAX_KEYS: u64 = 100;
+const MAX_KEY_COMPLETIONS: u64 = 100;
 
 /// Reads lines from the terminal.
 pub(super) struct Editor {
@@ -101,11 +101,18 @@ impl Completion {
             }
             [command] if !statement::is_sql(command) => tables(&self.cluster).await?,
             [command, table] if is_one_of(command, &["GET", "PUT", "DELETE", "DEL"]) => {
-                let page = fetch_page(&HttpClient::new(&self.cluster)?, table, prefix, MAX_KEYS, None).await?;
-                let mut keys: Vec<_> = page.rows.iter().map(|row| display::quoted(&row.key)).collect();
+                let page = fetch_page(
+                    &HttpClient::new(&self.cluster)?,
+                    table,
+                    prefix,
+                    MAX_KEY_COMPLETIONS,
+                    None,
+                )
+                .await?;
+                let mut keys: Vec<_> = page.rows.iter().map(|row| display::quote_if_needed(&row.key)).collect();
                 // If the list is truncated, its common prefix may not hold for all keys. An extra candidate keeps the
                 // editor from extending the input.
-                keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{prefix}…")));
+                keys.extend((page.rows.len() as u64 == MAX_KEY_COMPLETIONS).then(|| format!("{prefix}…")));
                 keys
             }
             _ => Vec::new(),

@@ -35,14 +35,14 @@ pub(super) async fn execute(statement: Statement, cluster: &ClusterArgs) -> Resu
     let http = HttpClient::new(cluster)?;
     let send = async |method: Method, table: &str, key: &str, body: String| {
         let request = HttpRequest::new(method, row_path(table, key)?, body);
-        missing_table::check(http.send(request).await, cluster, table, key).await
+        missing_table::refine_not_found(http.send(request).await, cluster, table, key).await
     };
     match statement {
         Statement::Get { table, key } => {
             let response = send(Method::GET, &table, &key, String::new()).await?;
             print(&match response.is_json() {
-                true => display::json(&String::from_utf8_lossy(&response.body)),
-                false => display::bytes(&response.body),
+                true => display::single_line_json(&String::from_utf8_lossy(&response.body)),
+                false => display::escape_bytes(&response.body),
             })
         }
         Statement::Put { table, key, value } => send(Method::PUT, &table, &key, value).await.and_then(|_| print("OK")),
@@ -52,7 +52,7 @@ pub(super) async fn execute(statement: Statement, cluster: &ClusterArgs) -> Resu
         Statement::Tables => tables(cluster)
             .await?
             .iter()
-            .try_for_each(|table| print(&display::quoted(table))),
+            .try_for_each(|table| print(&display::quote_if_needed(table))),
         Statement::List { table, prefix, limit } => list(&http, &table, &prefix, limit).await,
         Statement::Size { table } => print(&Stats::fetch(&table, cluster).await?.rows.to_string()),
         Statement::Stats { table } => OutputArgs::default().show(&Stats::fetch(&table, cluster).await?),
@@ -99,10 +99,10 @@ async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Resul
             // With `kv.value=bytes`, values arrive as base64 strings. All others are JSON objects.
             let text = serde_json::from_str::<String>(row.value.get()).ok();
             let value = match text.and_then(|text| BASE64_STANDARD.decode(text).ok()) {
-                Some(bytes) => display::bytes(&bytes),
-                None => display::json(row.value.get()),
+                Some(bytes) => display::escape_bytes(&bytes),
+                None => display::single_line_json(row.value.get()),
             };
-            print(&format!("{}\t{value}", display::quoted(&row.key)))?;
+            print(&format!("{}\t{value}", display::quote_if_needed(&row.key)))?;
         }
         after = page.next;
         if after.is_none() {

@@ -61,7 +61,7 @@ async fn run_interactive(cluster: &ClusterArgs) -> Result<(), ToolError> {
         };
         match done {
             Err(ToolError::Failed(problem) | ToolError::Usage(problem)) => {
-                eprintln!("error: {}", display::message(&problem))
+                eprintln!("error: {}", display::escape_message(&problem))
             }
             done => done?,
         }
@@ -79,7 +79,7 @@ async fn run_script(cluster: &ClusterArgs) -> Result<(), ToolError> {
         let failed = |problem: &str| {
             ToolError::Failed(format!(
                 "line {first}: {}\n  the remaining lines were not run",
-                display::message(problem)
+                display::escape_message(problem)
             ))
         };
         let mut line = String::new();

@@ -94,12 +94,12 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
         return Ok(open);
     }
     let producers: BTreeSet<i64> = open.iter().map(|it| it.producer_id).collect();
-    let leaders = coordinators(cluster).await?;
+    let leaders = coordinator_epochs(cluster).await?;
     for listed in cluster.transactions(&Vec::from_iter(producers)).await? {
         let known = cluster.transaction(&listed.id).await?;
         open.retain(|it| it.producer_id != listed.producer_id || !known.partitions.contains(&it.partition));
     }
-    if coordinators(cluster).await? != leaders {
+    if coordinator_epochs(cluster).await? != leaders {
         return Err(ToolError::failed(
             "transaction coordinators moved during the check: retry",
         ));
@@ -112,7 +112,7 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
 
 /// Returns the leader and epoch of each `__transaction_state` partition. Fails if one has no leader, because its
 /// transactions would not be listed.
-async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, ToolError> {
+async fn coordinator_epochs(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, ToolError> {
     let topics = cluster.topics().await?;
     let state = topics.iter().filter(|it| it.name == TRANSACTION_STATE_TOPIC);
     let leaders = state.flat_map(|it| &it.partitions).map(|it| {

@@ -29,7 +29,7 @@ enum UserCommand {
     /// List users and their SASL mechanisms
     List(list::ListArgs),
     /// Change a user's password
-    Passwd(SetArgs),
+    Passwd(SetPasswordArgs),
     /// Delete users; their ACLs and delegation tokens are kept
     Delete(DeleteArgs),
 }
@@ -40,16 +40,16 @@ struct AddArgs {
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
-    set: SetArgs,
+    set: SetPasswordArgs,
 }
 
 #[derive(Debug, Args)]
-struct SetArgs {
+struct SetPasswordArgs {
     /// User name
     #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
     /// SCRAM iteration count, from 4096 to 16384 [default: 4096, or the current count]
-    #[arg(long, value_name = "N", value_parser = iterations)]
+    #[arg(long, value_name = "N", value_parser = parse_iterations)]
     iterations: Option<u32>,
     #[command(flatten)]
     password: PasswordArgs,
@@ -82,7 +82,7 @@ pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
     }
 }
 
-async fn add(args: &SetArgs, if_not_exists: bool) -> Result<(), ToolError> {
+async fn add(args: &SetPasswordArgs, if_not_exists: bool) -> Result<(), ToolError> {
     let (cluster, name) = (args.cluster.connect().await?, &args.name);
     let mut outcomes = Outcomes::new("user", "added");
     if !cluster.users().await?.iter().any(|user| user.name == *name) {
@@ -98,7 +98,7 @@ async fn add(args: &SetArgs, if_not_exists: bool) -> Result<(), ToolError> {
     outcomes.show(&args.output)
 }
 
-async fn passwd(args: &SetArgs) -> Result<(), ToolError> {
+async fn passwd(args: &SetPasswordArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let all = cluster.users().await?;
     let user = find_user(&all, &args.name).map_err(ToolError::Failed)?;
@@ -109,7 +109,7 @@ async fn passwd(args: &SetArgs) -> Result<(), ToolError> {
 }
 
 /// Sends one request per mechanism, because a request can change only one credential of a user.
-async fn set_password(cluster: &Cluster, args: &SetArgs, credentials: &[(Hash, u32)]) -> Result<(), ToolError> {
+async fn set_password(cluster: &Cluster, args: &SetPasswordArgs, credentials: &[(Hash, u32)]) -> Result<(), ToolError> {
     let password = args.password.read(&args.name)?;
     for (done, (hash, iterations)) in credentials.iter().enumerate() {
         let iterations = args.iterations.unwrap_or(*iterations);
@@ -156,7 +156,7 @@ fn error_message(problem: &ClientError, done: usize, hash: Hash) -> String {
     }
 }
 
-fn iterations(text: &str) -> Result<u32, String> {
+fn parse_iterations(text: &str) -> Result<u32, String> {
     let allowed = text.parse().ok().filter(|count| ITERATIONS.contains(count));
     allowed.ok_or_else(|| format!("expected a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
 }

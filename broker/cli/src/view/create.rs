@@ -9,7 +9,7 @@ use node::topic_id;
 use serde::Serialize;
 use weir_view::{Definition, Envelope, Format, OnError, SETTING};
 
-use super::milliseconds;
+use super::parse_duration_ms;
 use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
 use crate::dynamic_completion;
 use crate::error::{ToolError, explain};
@@ -18,7 +18,7 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 
 const NOT_AUTHORIZED: ErrorCode = ErrorCode(29);
 /// The settings of a view, unless `--config` overrides them.
-const DEFAULTS: [(&str, &str); 4] = [
+const DEFAULT_VIEW_SETTINGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "uncompressed"),
     ("kv.enable", "true"),
@@ -71,10 +71,10 @@ pub(super) struct CreateArgs {
     #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
     max: Vec<String>,
     /// Length of tumbling windows, such as 1m
-    #[arg(long, value_name = "TIME", value_parser = milliseconds, help_heading = "Aggregates")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration_ms, help_heading = "Aggregates")]
     window: Option<i64>,
     /// Delete a window this long after its end, such as 7d [default: never]
-    #[arg(long, value_name = "TIME", value_parser = milliseconds, help_heading = "Aggregates")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration_ms, help_heading = "Aggregates")]
     retain: Option<i64>,
     /// Field with the event time, in milliseconds or RFC 3339 [default: the record's timestamp]
     #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
@@ -123,7 +123,7 @@ impl Report for CreateReport {
 
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let (mut topic, definition) = args.topic(&cluster).await?;
+    let (mut topic, definition) = args.plan_view_topic(&cluster).await?;
     let outcome = match cluster.create_topic(&topic, args.dry_run).await {
         Ok(_) if args.dry_run => "would be created",
         Ok(_) => {
@@ -158,7 +158,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
 }
 
 impl CreateArgs {
-    async fn topic(&self, cluster: &Cluster) -> Result<(NewTopic, Definition), ToolError> {
+    async fn plan_view_topic(&self, cluster: &Cluster) -> Result<(NewTopic, Definition), ToolError> {
         let source = existing_topic(cluster, &self.from).await?;
         // The source's settings only supply defaults, and Read permission is not enough to see them.
         let settings = match cluster.configs(&Resource::topic(&self.from), false).await {
@@ -196,7 +196,7 @@ impl CreateArgs {
             )));
         }
         // A later value replaces an earlier one.
-        let defaults = DEFAULTS.map(|(name, value)| (name, Some(value.to_owned())));
+        let defaults = DEFAULT_VIEW_SETTINGS.map(|(name, value)| (name, Some(value.to_owned())));
         let given = self.configs.iter().map(|it| (it.name.as_str(), Some(it.value.clone())));
         let all = defaults.into_iter().chain(inherited).chain(flags).chain(given);
         let configs: std::collections::BTreeMap<_, _> =

@@ -93,9 +93,9 @@ impl Report for ViewInfo {
             self.reason.as_ref().map(|reason| ("Reason", Cell::bad(reason))),
             Some(("Lag in offsets", Cell::or_dash(self.lag_offsets))),
             Some(("Lag in seconds", Cell::or_dash(self.lag_seconds))),
-            Some(("Skipped records", Cell::problems(self.skipped))),
-            (self.late > 0).then(|| ("Late records", Cell::problems(self.late))),
-            (self.unfilled > 0).then(|| ("Unfilled values", Cell::problems(self.unfilled))),
+            Some(("Skipped records", Cell::problem_count(self.skipped))),
+            (self.late > 0).then(|| ("Late records", Cell::problem_count(self.late))),
+            (self.unfilled > 0).then(|| ("Unfilled values", Cell::problem_count(self.unfilled))),
         ];
         page.fields(facts.into_iter().flatten());
         Table::of(&self.partitions)
@@ -122,7 +122,7 @@ impl Report for Vec<ViewInfo> {
             .column("source", |it| Cell::plain(&it.source))
             .column("state", |it| state_cell(it.state))
             .column(">lag", |it| Cell::or_dash(it.lag_offsets))
-            .column(">skipped", |it| Cell::problems(it.skipped))
+            .column(">skipped", |it| Cell::problem_count(it.skipped))
             .column("owner", |it| Cell::or_dash(it.owner.as_ref()))
             .draw(page);
     }

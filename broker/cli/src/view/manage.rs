@@ -7,7 +7,7 @@ use client::admin::{ConfigChange, Resource};
 use weir_view::{RESUME_SETTING, SETTING, ViewState};
 
 use super::describe::DescribeArgs;
-use super::milliseconds;
+use super::parse_duration_ms;
 use crate::cluster_args::{existing_topic, topic_setting};
 use crate::confirm::confirm;
 use crate::error::ToolError;
@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
     /// Fail after this time, such as 30s [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration_ms)]
     max_wait: Option<i64>,
     #[command(flatten)]
     view: DescribeArgs,

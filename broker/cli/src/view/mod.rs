@@ -45,7 +45,7 @@ pub(super) async fn run(args: &ViewArgs) -> Result<(), ToolError> {
 }
 
 /// Parses a duration such as `500ms`, `1m` or `7d` into milliseconds. A day has 24 hours.
-fn milliseconds(text: &str) -> Result<i64, String> {
+fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let days = jiff::SpanRelativeTo::days_are_24_hours();
     let duration = text.parse::<jiff::Span>().and_then(|span| span.to_duration(days)).ok();
     let ms = duration

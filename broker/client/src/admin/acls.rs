@@ -6,27 +6,27 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use security::acl::{Names, Operation, Pattern, Permission, ResourceType, Rule};
 
-use crate::error::check;
+use crate::error::check_error_code;
 use crate::{ClientError, Cluster, Effect};
 
 /// The wildcard in an ACL filter.
-const ANY: i8 = 1;
+const ACL_FILTER_ANY: i8 = 1;
 const MAX_DELETES_PER_REQUEST: usize = 500;
 
 impl Cluster {
     /// Returns all ACLs, sorted. Skips ACLs with types that this release does not know.
     pub async fn rules(&self) -> Result<Vec<Rule>, ClientError> {
         let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(ANY)
+            .with_resource_type_filter(ACL_FILTER_ANY)
             .with_resource_name_filter(None)
             .with_pattern_type_filter(Names::Any.code())
             .with_principal_filter(None)
             .with_host_filter(None)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
+            .with_operation(ACL_FILTER_ANY)
+            .with_permission_type(ACL_FILTER_ANY);
         let response = self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, subject).map(|()| response)
+            check_error_code(response.error_code, &response.error_message, error_subject).map(|()| response)
         });
         let mut rules = Vec::new();
         for resource in response.await?.resources {
@@ -62,7 +62,7 @@ impl Cluster {
         let created = self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
             let mut results = response.results.iter();
-            results.try_for_each(|it| check(it.error_code, &it.error_message, subject))
+            results.try_for_each(|it| check_error_code(it.error_code, &it.error_message, error_subject))
         });
         created.await
     }
@@ -84,7 +84,7 @@ impl Cluster {
             let deleted = self.retry(Effect::None, async || {
                 let response = self.controller().await?.call(&request).await?;
                 let mut results = response.filter_results.iter();
-                results.try_for_each(|it| check(it.error_code, &it.error_message, subject))
+                results.try_for_each(|it| check_error_code(it.error_code, &it.error_message, error_subject))
             });
             deleted.await?;
         }
@@ -92,6 +92,6 @@ impl Cluster {
     }
 }
 
-fn subject() -> String {
+fn error_subject() -> String {
     "ACLs".to_owned()
 }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use super::offsets::TopicPartition;
 use super::tie_breakers::{TIE_BREAKER_TAG, TieBreakerChange};
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check, check_code};
+use crate::error::{ClientError, check_code, check_error_code};
 use crate::topic_name;
 
 /// The tagged field of an unclean ElectLeaders request that makes Weir accept data loss. It holds the id (i32) of the
@@ -41,7 +41,7 @@ impl Cluster {
             let topics = response.replica_election_results.iter();
             for partition in topics.flat_map(|it| &it.partition_result) {
                 let subject = || format!("{topic}-{}", partition.partition_id);
-                check(partition.error_code, &partition.error_message, subject)?;
+                check_error_code(partition.error_code, &partition.error_message, subject)?;
             }
             Ok(())
         })
@@ -79,13 +79,13 @@ impl Cluster {
             .with_topics(topics.into_iter().map(topic).collect());
         self.retry(Effect::Change, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, || {
+            check_error_code(response.error_code, &response.error_message, || {
                 "the partition reassignment".to_owned()
             })?;
             for topic in &response.responses {
                 for partition in &topic.partitions {
                     let subject = || format!("{}-{}", &*topic.name, partition.partition_index);
-                    check(partition.error_code, &partition.error_message, subject)?;
+                    check_error_code(partition.error_code, &partition.error_message, subject)?;
                 }
             }
             Ok(())
@@ -109,7 +109,7 @@ impl Cluster {
             .with_topics(None);
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, || {
+            check_error_code(response.error_code, &response.error_message, || {
                 "the partition reassignments".to_owned()
             })?;
             let mut ongoing = BTreeMap::new();
@@ -128,7 +128,7 @@ impl Cluster {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         self.retry(Effect::Change, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, || {
+            check_error_code(response.error_code, &response.error_message, || {
                 format!("broker {broker}")
             })
         })

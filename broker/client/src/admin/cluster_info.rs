@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, Effect, Node};
 use crate::connection::{Connection, api_name};
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check_error_code};
 use crate::str_bytes;
 
 /// A cluster's brokers, features and API versions.
@@ -58,11 +58,11 @@ impl Cluster {
             .with_feature_updates(features.iter().map(update).collect());
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, || {
+            check_error_code(response.error_code, &response.error_message, || {
                 "the cluster's features".to_owned()
             })?;
             response.results.iter().try_for_each(|result| {
-                check(result.error_code, &result.error_message, || {
+                check_error_code(result.error_code, &result.error_message, || {
                     format!("feature {}", &*result.feature)
                 })
             })
@@ -86,7 +86,7 @@ impl Cluster {
         let mut controller = Some(metadata.controller_id.0).filter(|id| *id >= 0);
         if connection.serves(ApiKey::DescribeCluster).is_some() {
             let response = connection.call(&DescribeClusterRequest::default()).await?;
-            check(response.error_code, &response.error_message, || {
+            check_error_code(response.error_code, &response.error_message, || {
                 "the cluster".to_owned()
             })?;
             id = Some(response.cluster_id.to_string());

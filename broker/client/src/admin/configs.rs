@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 
 use crate::cluster::{Cluster, Effect};
 use crate::connection::Connection;
-use crate::error::{ClientError, check, missing_entry};
+use crate::error::{ClientError, check_error_code, missing_entry};
 use crate::str_bytes;
 
 const MAX_TOPICS_PER_REQUEST: usize = 1000;
@@ -52,7 +52,7 @@ impl Resource {
     }
 
     /// Builds the DescribeConfigs entry for one setting, or for all if `None`.
-    fn to_describe(&self, setting: Option<&str>) -> DescribeConfigsResource {
+    fn to_describe_resource(&self, setting: Option<&str>) -> DescribeConfigsResource {
         DescribeConfigsResource::default()
             .with_resource_type(self.kind as i8)
             .with_resource_name(str_bytes(&self.name))
@@ -170,14 +170,14 @@ impl ConfigChange {
 impl Connection {
     /// Returns a resource's settings as this broker sees them, without retries.
     pub async fn configs(&self, resource: &Resource, documentation: bool) -> Result<Vec<ConfigEntry>, ClientError> {
-        let entry = resource.to_describe(None);
+        let entry = resource.to_describe_resource(None);
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![entry])
             .with_include_documentation(documentation && self.version::<DescribeConfigsRequest>()? >= 3);
         let response = self.call(&request).await?;
         let result = response.results.first();
         let result = result.ok_or_else(|| missing_entry(self.peer(), &resource.to_string()))?;
-        check(result.error_code, &result.error_message, || resource.to_string())?;
+        check_error_code(result.error_code, &result.error_message, || resource.to_string())?;
         let mut entries: Vec<ConfigEntry> = (result.configs.iter())
             .map(|config| ConfigEntry {
                 name: config.name.to_string(),
@@ -207,14 +207,14 @@ impl Cluster {
 
     /// Everything that is configured for one setting, under any of its names, in order of precedence.
     pub async fn config_synonyms(&self, resource: &Resource, name: &str) -> Result<Vec<ConfigEntry>, ClientError> {
-        let entry = resource.to_describe(Some(name));
+        let entry = resource.to_describe_resource(Some(name));
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![entry])
             .with_include_synonyms(true);
         let attempt = async || self.connection_for(resource).await?.call(&request).await;
         let mut synonyms = Vec::new();
         for result in self.retry(Effect::None, attempt).await?.results {
-            check(result.error_code, &result.error_message, || resource.to_string())?;
+            check_error_code(result.error_code, &result.error_message, || resource.to_string())?;
             for config in result.configs.iter().filter(|config| config.name.as_str() == name) {
                 synonyms.extend(config.synonyms.iter().map(|synonym| ConfigEntry {
                     name: synonym.name.to_string(),
@@ -237,7 +237,7 @@ impl Cluster {
     ) -> Result<BTreeMap<String, String>, ClientError> {
         let mut values = BTreeMap::new();
         for chunk in topics.chunks(MAX_TOPICS_PER_REQUEST) {
-            let resource = |topic: &&str| Resource::topic(topic).to_describe(Some(name));
+            let resource = |topic: &&str| Resource::topic(topic).to_describe_resource(Some(name));
             let request = DescribeConfigsRequest::default().with_resources(chunk.iter().map(resource).collect());
             let response = self
                 .retry(Effect::None, async || self.any().await?.call(&request).await)
@@ -270,7 +270,7 @@ impl Cluster {
             let response = connection.call(&request).await?;
             let result = response.responses.first();
             let result = result.ok_or_else(|| missing_entry(connection.peer(), &resource.to_string()))?;
-            check(result.error_code, &result.error_message, || resource.to_string())
+            check_error_code(result.error_code, &result.error_message, || resource.to_string())
         })
         .await
     }

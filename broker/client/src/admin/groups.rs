@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, check_code, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_code, check_error_code, missing_entry};
 use crate::member::{Generation, assigned_partitions};
 use crate::{str_bytes, topic_name};
 
@@ -109,7 +109,7 @@ impl Cluster {
                 .groups
                 .first()
                 .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check(found.error_code, &found.error_message, || format!("group {name}"))?;
+            check_error_code(found.error_code, &found.error_message, || format!("group {name}"))?;
             if found.group_state.as_str() == "Dead" {
                 check_code(ErrorCode::GROUP_ID_NOT_FOUND.0, || format!("group {name}"))?;
             }
@@ -139,7 +139,7 @@ impl Cluster {
             .groups
             .first()
             .ok_or_else(|| missing_entry(connection.peer(), name))?;
-        check(found.error_code, &found.error_message, || format!("group {name}"))?;
+        check_error_code(found.error_code, &found.error_message, || format!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {

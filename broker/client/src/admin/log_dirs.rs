@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     /// If the error is caused by an offline partition, replaces it with the broker's description of the fault.
-    pub(crate) async fn diagnose(&self, error: ClientError) -> ClientError {
+    pub(crate) async fn explain_offline_error(&self, error: ClientError) -> ClientError {
         let ClientError::Refused { subject, code, .. } = &error else {
             return error;
         };

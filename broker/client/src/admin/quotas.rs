@@ -6,7 +6,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check_error_code};
 use crate::str_bytes;
 
 /// Maps an entity type (`user`, `client-id` or `ip`) to a name. `None` is the default entity.
@@ -18,7 +18,7 @@ impl Cluster {
         let response = self
             .retry(Effect::None, async || {
                 let response = self.any().await?.call(&DescribeClientQuotasRequest::default()).await?;
-                check(response.error_code, &response.error_message, || "quotas".to_owned())?;
+                check_error_code(response.error_code, &response.error_message, || "quotas".to_owned())?;
                 Ok(response)
             })
             .await?;
@@ -56,7 +56,7 @@ impl Cluster {
             // Use the same broker as `quotas()`: it applies the change before it responds.
             let response = self.any().await?.call(&request).await?;
             let mut entries = response.entries.iter();
-            entries.try_for_each(|it| check(it.error_code, &it.error_message, || "quotas".to_owned()))
+            entries.try_for_each(|it| check_error_code(it.error_code, &it.error_message, || "quotas".to_owned()))
         })
         .await
     }

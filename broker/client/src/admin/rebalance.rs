@@ -7,7 +7,7 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartition
 use node::metadata::rebalance::{Command, Query, Report, decode, encode};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check_error_code};
 
 /// The tagged field with a [`Query`] in ListPartitionReassignments, a [`Command`] in AlterPartitionReassignments, and a
 /// [`Report`] in their responses.
@@ -22,7 +22,7 @@ impl Cluster {
             .with_unknown_tagged_field(REBALANCE_TAG, encode(&query).into());
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, subject)?;
+            check_error_code(response.error_code, &response.error_message, error_subject)?;
             Ok(decode_report(&response.unknown_tagged_fields))
         })
         .await
@@ -36,14 +36,14 @@ impl Cluster {
         // Both commands are idempotent.
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check(response.error_code, &response.error_message, subject)?;
+            check_error_code(response.error_code, &response.error_message, error_subject)?;
             Ok(decode_report(&response.unknown_tagged_fields))
         })
         .await
     }
 }
 
-fn subject() -> String {
+fn error_subject() -> String {
     "the rebalance".to_owned()
 }
 

@@ -14,12 +14,12 @@ use kafka_protocol::protocol::StrBytes;
 use super::groups::{GroupDescription, GroupMember};
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry};
 use crate::reader::{DecodeError, Reader};
 use crate::{str_bytes, topic_name};
 
 /// The version of DescribeShareGroupOffsets that has the lag. The codec lacks it.
-const LAG_VERSION: i16 = 1;
+const FIRST_VERSION_WITH_LAG: i16 = 1;
 
 /// A share group's progress in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Cluster {
         if [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&ErrorCode(found.error_code)) {
             return Ok(None);
         }
-        check(found.error_code, &found.error_message, || format!("group {name}"))?;
+        check_error_code(found.error_code, &found.error_message, || format!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
@@ -81,8 +81,8 @@ impl Cluster {
         self.retry(Effect::None, async || {
             let connection = self.coordinator(group).await?;
             let served = connection.serves(ApiKey::DescribeShareGroupOffsets);
-            let version = match served.is_some_and(|served| served.max >= LAG_VERSION) {
-                true => LAG_VERSION,
+            let version = match served.is_some_and(|served| served.max >= FIRST_VERSION_WITH_LAG) {
+                true => FIRST_VERSION_WITH_LAG,
                 false => connection.version::<DescribeShareGroupOffsetsRequest>()?,
             };
             let entry = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(str_bytes(group)));
@@ -93,7 +93,7 @@ impl Cluster {
             let found = response.await?;
             let found = found.ok_or_else(|| missing_entry(connection.peer(), group))?;
             let subject = || format!("the offsets of group {group}");
-            check(found.error_code, &found.error_message, subject)?;
+            check_error_code(found.error_code, &found.error_message, subject)?;
             Ok(found.offsets)
         })
         .await
@@ -122,13 +122,13 @@ impl Cluster {
         self.retry(Effect::None, async || {
             let response = self.coordinator(group).await?.call(&request).await?;
             let subject = || format!("group {group}");
-            check(response.error_code, &response.error_message, subject)?;
+            check_error_code(response.error_code, &response.error_message, subject)?;
             let mut outcomes = BTreeMap::new();
             for topic in &response.responses {
                 for partition in &topic.partitions {
                     let code = ErrorCode(partition.error_code);
                     if code.is_refused_for_now() {
-                        check(partition.error_code, &partition.error_message, subject)?;
+                        check_error_code(partition.error_code, &partition.error_message, subject)?;
                     }
                     let outcome = if code.0 == 0 { Ok(()) } else { Err(code) };
                     outcomes.insert((topic.topic_name.to_string(), partition.partition_index), outcome);
@@ -151,7 +151,11 @@ fn decode_first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<Gr
         let (topic, _id) = (reader.string()?, reader.uuid()?);
         for _ in 0..reader.count(1)? {
             let (index, start, _leader_epoch) = (reader.i32()?, reader.i64()?, reader.i32()?);
-            let lag = if version >= LAG_VERSION { reader.i64()? } else { -1 };
+            let lag = if version >= FIRST_VERSION_WITH_LAG {
+                reader.i64()?
+            } else {
+                -1
+            };
             let (error_code, _message) = (reader.i16()?, reader.nullable_string()?);
             reader.skip_tagged_fields()?;
             let [start, lag] = [start, lag].map(|it| Some(it).filter(|it| *it >= 0 && error_code == 0));

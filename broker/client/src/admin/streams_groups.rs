@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::groups::{GroupDescription, GroupMember};
 use super::offsets::TopicPartition;
 use crate::cluster::Cluster;
-use crate::error::{ClientError, ErrorCode, check, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry};
 use crate::streams::{DescribedMember, DescribedSubtopology, StreamsGroupDescribeRequest};
 
 impl Cluster {
@@ -24,7 +24,7 @@ impl Cluster {
         let found = found.ok_or_else(|| missing_entry(connection.peer(), name))?;
         let subject = || format!("group {name}");
         let not_found = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION];
-        match check(found.error_code, &found.error_message, subject) {
+        match check_error_code(found.error_code, &found.error_message, subject) {
             Err(error) if error.code().is_some_and(|code| not_found.contains(&code)) => return Ok(None),
             checked => checked?,
         }

@@ -21,12 +21,12 @@ impl Cluster {
             ongoing.extend(self.ongoing_reassignments().await.unwrap_or_default());
         }
         let tie_breakers = self.tie_breakers().await?;
-        set_targets(&mut topics, &ongoing.unwrap_or_default(), &tie_breakers);
+        apply_target_replicas(&mut topics, &ongoing.unwrap_or_default(), &tie_breakers);
         Ok(topics)
     }
 }
 
-fn set_targets(
+fn apply_target_replicas(
     topics: &mut [Topic],
     ongoing: &BTreeMap<TopicPartition, OngoingPartitionReassignment>,
     tie_breakers: &BTreeMap<TopicPartition, TieBreakerState>,
@@ -80,7 +80,7 @@ mod tests {
             .with_removing_replicas(vec![BrokerId(1)]);
         let ongoing = BTreeMap::from([(("t".to_owned(), 0), change)]);
         let tie_breakers = BTreeMap::from([(("t".to_owned(), 1), TieBreakerState::new(Some(3), vec![1, 2]))]);
-        set_targets(&mut topics, &ongoing, &tie_breakers);
+        apply_target_replicas(&mut topics, &ongoing, &tie_breakers);
         let replicas = Vec::from_iter(topics[0].partitions.iter().map(|it| it.replicas.clone()));
         assert_eq!(replicas, [vec![4, 2, 3], vec![1, 2], vec![2, 1]]);
     }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, check_code, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_code, check_error_code, missing_entry};
 use crate::{str_bytes, topic_name};
 
 /// A topic to be created.
@@ -87,7 +87,7 @@ impl Cluster {
             let response = connection.call(&request).await?;
             let result = response.topics.first();
             let result = result.ok_or_else(|| missing_entry(connection.peer(), &topic.name))?;
-            check(result.error_code, &result.error_message, || {
+            check_error_code(result.error_code, &result.error_message, || {
                 format!("topic {}", topic.name)
             })?;
             Ok(CreatedTopic {
@@ -121,7 +121,7 @@ impl Cluster {
                 .responses
                 .first()
                 .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check(result.error_code, &result.error_message, || format!("topic {name}"))
+            check_error_code(result.error_code, &result.error_message, || format!("topic {name}"))
         })
         .await
     }
@@ -143,7 +143,7 @@ impl Cluster {
                 .results
                 .first()
                 .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check(result.error_code, &result.error_message, || format!("topic {name}"))
+            check_error_code(result.error_code, &result.error_message, || format!("topic {name}"))
         })
         .await
     }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::offsets::{TopicPartition, no_leader};
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check, check_code, missing_entry};
+use crate::error::{ClientError, check_code, check_error_code, missing_entry};
 use crate::{str_bytes, topic_name};
 
 const MAX_PARTITIONS_PER_REQUEST: usize = 100;
@@ -133,7 +133,7 @@ impl Cluster {
         partitions: &[TopicPartition],
     ) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
-        for (leader, topics) in self.by_leader_and_topic(partitions).await? {
+        for (leader, topics) in self.group_by_leader_and_topic(partitions).await? {
             let topics = topics.into_iter().map(|(topic, indexes)| {
                 TopicRequest::default()
                     .with_name(topic_name(topic))
@@ -143,7 +143,7 @@ impl Cluster {
             for topic in self.broker(leader).await?.call(&request).await?.topics {
                 for response in topic.partitions {
                     let partition = (topic.name.to_string(), response.partition_index);
-                    check(response.error_code, &response.error_message, || {
+                    check_error_code(response.error_code, &response.error_message, || {
                         format!("the producers of {}-{}", partition.0, partition.1)
                     })?;
                     let writing = response
@@ -190,7 +190,7 @@ impl Cluster {
         .await
     }
 
-    async fn by_leader_and_topic<'a>(
+    async fn group_by_leader_and_topic<'a>(
         &self,
         partitions: &'a [TopicPartition],
     ) -> Result<BTreeMap<i32, BTreeMap<&'a str, Vec<i32>>>, ClientError> {

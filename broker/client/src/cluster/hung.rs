@@ -42,7 +42,7 @@ impl Watchdog {
             let _probing = self.probing.lock().await;
             while let Some(cluster) = self.cluster.upgrade() {
                 cluster.wait_until_unlisted(self.id, &self.address).await;
-                let handshake = cluster.open(self.id, &self.address, self.address.to_string());
+                let handshake = cluster.open_connection(self.id, &self.address, self.address.to_string());
                 if timeout(PROBE_TIMEOUT, handshake).await.is_err() {
                     return;
                 }
@@ -80,7 +80,7 @@ impl Cluster {
                 let connection = match witness.take() {
                     Some(connection) => connection,
                     None => self
-                        .open(Some(other.id), &other.address, other.address.to_string())
+                        .open_connection(Some(other.id), &other.address, other.address.to_string())
                         .await
                         .ok()?
                         .ok()?,
@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     /// Connects to the first address that responds, or returns the reason for each. The next is tried as soon as one fails or is slow.
-    pub(super) async fn open_first(
+    pub(super) async fn connect_first_reachable(
         &self,
         addresses: &[HostPort],
     ) -> Result<Result<Connection, Vec<String>>, ClientError> {
@@ -104,7 +104,7 @@ impl Cluster {
         let (mut reasons, mut next) = (vec![String::new(); addresses.len()], pin!(sleep(PROBE_INTERVAL)));
         loop {
             match untried.next() {
-                Some((index, it)) => attempts.push((index, Box::pin(self.open(None, it, it.to_string())))),
+                Some((index, it)) => attempts.push((index, Box::pin(self.open_connection(None, it, it.to_string())))),
                 None if attempts.is_empty() => return Ok(Err(reasons)),
                 None => {}
             }

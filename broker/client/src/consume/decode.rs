@@ -8,7 +8,7 @@ use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Record, Records
 use crate::MAX_DECOMPRESSED_BYTES;
 
 /// The type of an abort marker. A control record's key is a version (i16) followed by a type (i16).
-const ABORT: [u8; 2] = [0, 0];
+const ABORT_MARKER_TYPE: [u8; 2] = [0, 0];
 
 /// Approximate size of the chunks in which records are delivered.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(super) struct DecodeFailure {
 }
 
 impl DecodeFailure {
-    fn at(offset: i64) -> impl Fn(BatchError) -> Self {
+    fn at_offset(offset: i64) -> impl Fn(BatchError) -> Self {
         move |error| DecodeFailure {
             offset,
             reason: error.to_string(),
@@ -58,7 +58,7 @@ pub(super) fn valid_batches(bytes: &Bytes, offset: i64, end: i64) -> ValidBatche
         let header = match BatchHeader::parse(&bytes[valid.len..]) {
             Ok(header) => header,
             Err(error) => {
-                valid.failure = Some(DecodeFailure::at(valid.next)(error));
+                valid.failure = Some(DecodeFailure::at_offset(valid.next)(error));
                 break;
             }
         };
@@ -120,11 +120,11 @@ fn decode_chunks(
     let (mut chunk_bytes, mut skipped) = (0, 0);
     let mut rest = bytes.clone();
     while rest.len() >= HEADER_LEN {
-        let header = BatchHeader::parse(&rest).map_err(DecodeFailure::at(offset))?;
+        let header = BatchHeader::parse(&rest).map_err(DecodeFailure::at_offset(offset))?;
         if rest.len() < header.size() {
             break;
         }
-        let to_failure = DecodeFailure::at(header.base_offset.max(offset));
+        let to_failure = DecodeFailure::at_offset(header.base_offset.max(offset));
         let batch = rest.split_to(header.size());
         verify_crc(&batch, &header).map_err(&to_failure)?;
         while let Some((producer, _)) = aborted.pop_if(|(_, first)| *first <= header.last_offset()) {
@@ -143,7 +143,7 @@ fn decode_chunks(
                 .transpose()
                 .map_err(&to_failure)?
                 .and_then(|record| record.key);
-            if key.as_ref().and_then(|key| key.get(2..4)) == Some(&ABORT) {
+            if key.as_ref().and_then(|key| key.get(2..4)) == Some(&ABORT_MARKER_TYPE) {
                 aborting.remove(&header.producer_id);
             }
             skipped += wanted;
@@ -158,7 +158,7 @@ fn decode_chunks(
             if !(offset..end).contains(&record.offset) {
                 continue;
             }
-            chunk_bytes += size(&record);
+            chunk_bytes += estimated_memory(&record);
             chunk.records.push((record, attributes.timestamp_type()));
             if chunk_bytes >= CHUNK_BYTES {
                 chunk_bytes = 0;
@@ -172,7 +172,7 @@ fn decode_chunks(
 }
 
 /// Approximate memory usage of a record.
-fn size(record: &Record) -> usize {
+fn estimated_memory(record: &Record) -> usize {
     let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     size_of::<Record>() + len(&record.key) + len(&record.value)
 }

@@ -55,7 +55,7 @@ pub struct Chunk {
 /// Reads partitions up to their end offsets.
 #[derive(Debug)]
 pub struct Consumer {
-    output: mpsc::Receiver<Fetched>,
+    output: mpsc::Receiver<FetchedBatches>,
     /// Running decode jobs, in fetch order.
     decoding: VecDeque<DecodeJob>,
     task: JoinHandle<Result<(), ClientError>>,
@@ -85,7 +85,7 @@ impl FailedPartitions {
 
 /// The undecoded batches fetched from one partition.
 #[derive(Debug)]
-struct Fetched {
+struct FetchedBatches {
     partition: TopicPartition,
     bytes: Bytes,
     /// The first offset to deliver.
@@ -145,11 +145,11 @@ impl Consumer {
             while self.decoding.len() < MAX_DECODING
                 && let Ok(fetched) = self.output.try_recv()
             {
-                self.decode(fetched);
+                self.start_decoding(fetched);
             }
             let Some(first) = self.decoding.front_mut() else {
                 match self.output.recv().await {
-                    Some(fetched) => self.decode(fetched),
+                    Some(fetched) => self.start_decoding(fetched),
                     None => {
                         task_result((&mut self.task).await).unwrap_or(Ok(()))?;
                         return self.failed.first_error.lock().take().map_or(Ok(None), Err);
@@ -164,7 +164,7 @@ impl Consumer {
             let result = task_result((&mut first.task).await).unwrap_or(Ok(0));
             self.skipped_offsets += result.as_ref().unwrap_or(&0);
             if let Err(problem) = result {
-                let problem = unreadable(&first.partition, problem);
+                let problem = unreadable_error(&first.partition, problem);
                 if !self.finish_others {
                     return Err(problem);
                 }
@@ -180,7 +180,7 @@ impl Consumer {
 }
 
 impl Consumer {
-    fn decode(&mut self, fetched: Fetched) {
+    fn start_decoding(&mut self, fetched: FetchedBatches) {
         if !self.failed.contains(&fetched.partition) {
             self.decoding.push_back(DecodeJob::start(fetched));
         }
@@ -188,9 +188,9 @@ impl Consumer {
 }
 
 impl DecodeJob {
-    fn start(fetched: Fetched) -> Self {
+    fn start(fetched: FetchedBatches) -> Self {
         let (sender, chunks) = mpsc::channel(MAX_BUFFERED_CHUNKS);
-        let Fetched {
+        let FetchedBatches {
             partition,
             bytes,
             offset,
@@ -210,7 +210,7 @@ impl DecodeJob {
 struct Fetcher {
     cluster: Arc<Cluster>,
     options: FetchOptions,
-    output: mpsc::Sender<Fetched>,
+    output: mpsc::Sender<FetchedBatches>,
     /// When each failing partition started to return errors.
     failing_since: Mutex<BTreeMap<TopicPartition, Instant>>,
     failed: Arc<FailedPartitions>,
@@ -239,7 +239,7 @@ async fn run(fetcher: Arc<Fetcher>, positions: Positions) -> Result<(), ClientEr
                 }
                 let result = tokio::select! {
                     result = tasks.join_next() => result,
-                    added = fetcher.new_partitions(&known) => {
+                    added = fetcher.await_new_partitions(&known) => {
                         known.extend(added.keys().cloned());
                         unassigned = added;
                         // Two tasks for one leader would block each other, so redistribute all partitions.
@@ -297,7 +297,7 @@ enum StopReason {
 
 impl Fetcher {
     /// Waits until a topic in [`FetchOptions::growing`] has new partitions.
-    async fn new_partitions(&self, known: &BTreeSet<TopicPartition>) -> Positions {
+    async fn await_new_partitions(&self, known: &BTreeSet<TopicPartition>) -> Positions {
         let growing: Vec<&str> = self.options.growing.iter().map(String::as_str).collect();
         if growing.is_empty() {
             return std::future::pending().await;
@@ -387,7 +387,10 @@ impl Fetcher {
                 let is_waiting = self.is_data_pending(position, &data);
                 let result = match self.handle_partition(&partition, position, data).await {
                     Ok(()) => Ok(()),
-                    Err(error) => Err(with_storage_hint(self.cluster.diagnose(error).await, position.next)),
+                    Err(error) => Err(with_storage_hint(
+                        self.cluster.explain_offline_error(error).await,
+                        position.next,
+                    )),
                 };
                 match result {
                     Ok(()) => {
@@ -437,7 +440,7 @@ impl Fetcher {
         data: PartitionData,
     ) -> Result<(), ClientError> {
         if ErrorCode(data.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE
-            && let Some(start) = self.skip_deleted(partition, position.next).await?
+            && let Some(start) = self.skip_deleted_offsets(partition, position.next).await?
         {
             position.next = start;
             return Ok(());
@@ -456,7 +459,7 @@ impl Fetcher {
                 .collect(),
             false => Vec::new(),
         };
-        let fetched = Fetched {
+        let fetched = FetchedBatches {
             partition: partition.clone(),
             bytes: bytes.slice(..valid.len),
             offset,
@@ -467,11 +470,11 @@ impl Fetcher {
         let _ = self.output.send(fetched).await;
         valid
             .failure
-            .map_or(Ok(()), |problem| Err(unreadable(partition, problem)))
+            .map_or(Ok(()), |problem| Err(unreadable_error(partition, problem)))
     }
 
     /// If retention has deleted offset `next`, reports the gap and returns the new log start offset.
-    async fn skip_deleted(&self, partition: &TopicPartition, next: i64) -> Result<Option<i64>, ClientError> {
+    async fn skip_deleted_offsets(&self, partition: &TopicPartition, next: i64) -> Result<Option<i64>, ClientError> {
         let starts = self.cluster.beginnings(vec![partition.clone()]).await?;
         let start = starts.get(partition).copied().filter(|start| *start > next);
         if let Some(start) = start {
@@ -551,7 +554,7 @@ fn with_storage_hint(mut error: ClientError, offset: i64) -> ClientError {
     error
 }
 
-fn unreadable(partition: &TopicPartition, problem: DecodeFailure) -> ClientError {
+fn unreadable_error(partition: &TopicPartition, problem: DecodeFailure) -> ClientError {
     ClientError::Unreadable {
         subject: format!("{}-{}", partition.0, partition.1),
         offset: problem.offset,

@@ -27,7 +27,7 @@ use super::cluster::Cluster;
 use super::error::{ClientError, ErrorCode, check_code};
 use super::str_bytes;
 use assign::{ASSIGNORS, assign};
-pub(super) use protocol::partitions as assigned_partitions;
+pub(super) use protocol::decode_assignment as assigned_partitions;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
@@ -98,7 +98,7 @@ impl Member {
                 }
                 Err(error) if diagnosed.is_none_or(|at: Instant| at.elapsed() >= DIAGNOSIS_INTERVAL) => {
                     diagnosed = Some(Instant::now());
-                    self.cluster.diagnose(error).await
+                    self.cluster.explain_offline_error(error).await
                 }
                 Err(error) => error,
             };
@@ -218,7 +218,7 @@ impl Member {
         }
         let response = connection.call_within(&request, REBALANCE_TIMEOUT).await?;
         check_code(response.error_code, || format!("group {}", self.group))?;
-        Ok(protocol::partitions(&response.assignment).unwrap_or_default())
+        Ok(protocol::decode_assignment(&response.assignment).unwrap_or_default())
     }
 
     /// Computes all members' assignments, as the group leader.

@@ -51,7 +51,7 @@ pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Bytes {
 }
 
 /// Returns `None` if the bytes are not a consumer assignment.
-pub(crate) fn partitions(assignment: &Bytes) -> Option<Vec<TopicPartition>> {
+pub(crate) fn decode_assignment(assignment: &Bytes) -> Option<Vec<TopicPartition>> {
     let mut bytes = assignment.clone();
     let mut reader = Reader::new(&mut bytes, false);
     let _version = reader.i16().ok()?;
@@ -83,10 +83,13 @@ mod tests {
         let wanted = ["a".to_owned(), "b".to_owned()];
         assert_eq!(decode_subscription(&encode_subscription(&wanted)), wanted);
         let mine = [("a".to_owned(), 0), ("a".to_owned(), 2), ("b".to_owned(), 1)];
-        assert_eq!(partitions(&encode_assignment(&mine)).as_deref(), Some(&mine[..]));
-        assert_eq!(partitions(&Bytes::from_static(&[0])), None);
+        assert_eq!(decode_assignment(&encode_assignment(&mine)).as_deref(), Some(&mine[..]));
+        assert_eq!(decode_assignment(&Bytes::from_static(&[0])), None);
         assert_eq!(decode_subscription(&Bytes::new()), Vec::<String>::new());
         let claim = Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff]);
-        assert_eq!((decode_subscription(&claim), partitions(&claim)), (Vec::new(), None));
+        assert_eq!(
+            (decode_subscription(&claim), decode_assignment(&claim)),
+            (Vec::new(), None)
+        );
     }
 }

@@ -62,9 +62,9 @@ pub struct NewRecord {
 impl NewRecord {
     /// Approximate encoded size in bytes.
     pub fn size(&self) -> usize {
-        const OVERHEAD: usize = 24;
+        const RECORD_OVERHEAD_BYTES: usize = 24;
         let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().map(|(name, value)| name.len() + len(value) + 4);
-        len(&self.key) + len(&self.value) + headers.sum::<usize>() + OVERHEAD
+        len(&self.key) + len(&self.value) + headers.sum::<usize>() + RECORD_OVERHEAD_BYTES
     }
 }

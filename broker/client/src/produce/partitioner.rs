@@ -1,8 +1,8 @@
 //! Key partitioning that is compatible with Java's default partitioner.
 
-const SEED: u32 = 0x9747_b28c;
-const M: u32 = 0x5bd1_e995;
-const R: u32 = 24;
+const MURMUR2_SEED: u32 = 0x9747_b28c;
+const MURMUR2_MULTIPLIER: u32 = 0x5bd1_e995;
+const MURMUR2_SHIFT: u32 = 24;
 
 /// Returns the partition for a key. `partitions` must not be 0.
 pub fn partition_of(key: &[u8], partitions: usize) -> usize {
@@ -12,21 +12,21 @@ pub fn partition_of(key: &[u8], partitions: usize) -> usize {
 /// MurmurHash2 with Kafka's seed (`Utils.murmur2`).
 pub fn murmur2(bytes: &[u8]) -> u32 {
     // Truncate the length to 32 bits, as in Java.
-    let mut hash = SEED ^ bytes.len() as u32;
+    let mut hash = MURMUR2_SEED ^ bytes.len() as u32;
     let (words, rest) = bytes.as_chunks::<4>();
     for word in words {
-        let mut word = u32::from_le_bytes(*word).wrapping_mul(M);
-        word ^= word >> R;
-        hash = hash.wrapping_mul(M) ^ word.wrapping_mul(M);
+        let mut word = u32::from_le_bytes(*word).wrapping_mul(MURMUR2_MULTIPLIER);
+        word ^= word >> MURMUR2_SHIFT;
+        hash = hash.wrapping_mul(MURMUR2_MULTIPLIER) ^ word.wrapping_mul(MURMUR2_MULTIPLIER);
     }
     for (index, byte) in rest.iter().enumerate().rev() {
         hash ^= u32::from(*byte) << (8 * index);
     }
     if !rest.is_empty() {
-        hash = hash.wrapping_mul(M);
+        hash = hash.wrapping_mul(MURMUR2_MULTIPLIER);
     }
     hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
+    hash = hash.wrapping_mul(MURMUR2_MULTIPLIER);
     hash ^ (hash >> 15)
 }
 

@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::state::{Identity, PartitionState, SealedBatch};
+use super::state::{PartitionState, ProducerIdAndEpoch, SealedBatch};
 use super::{Acks, MAX_BUFFERED_BYTES, NewRecord, ProducerOptions};
 use crate::admin::Topic;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, check_code, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_code, check_error_code, missing_entry};
 use crate::{task_result, topic_name};
 
 /// Approximate limit on the record bytes in one request.
@@ -48,7 +48,7 @@ pub struct Producer {
     cluster: Arc<Cluster>,
     options: Arc<ProducerOptions>,
     topic: Arc<str>,
-    identity: Option<Identity>,
+    identity: Option<ProducerIdAndEpoch>,
     partitions: Vec<PartitionState>,
     leaders: BTreeMap<i32, i32>,
     /// The partition for records without a key, until its batch is full.
@@ -99,7 +99,7 @@ impl Producer {
     ) -> Result<Sent, ClientError> {
         let mut is_ended = false;
         loop {
-            self.dispatch();
+            self.send_ready_batches();
             if is_ended && self.partitions.iter().all(PartitionState::is_done) {
                 return Ok(self.sent);
             }
@@ -109,14 +109,14 @@ impl Producer {
                     Some(records) => self.enqueue(&records)?,
                     None => {
                         is_ended = true;
-                        self.seal_all();
+                        self.seal_open_batches();
                     }
                 },
                 Some(done) = self.tasks.join_next() => {
                     self.handle_results(task_result(done).unwrap_or_default()).await?;
                     on_progress(self.sent);
                 }
-                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => self.seal_expired(),
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => self.seal_expired_batches(),
             }
         }
     }
@@ -161,7 +161,7 @@ impl Producer {
         open.map(|open| open.opened_at + self.options.linger).min()
     }
 
-    fn seal_expired(&mut self) {
+    fn seal_expired_batches(&mut self) {
         let now = Instant::now();
         for state in &mut self.partitions {
             if state
@@ -169,19 +169,19 @@ impl Producer {
                 .as_ref()
                 .is_some_and(|open| open.opened_at + self.options.linger <= now)
             {
-                state.seal(self.identity);
+                state.seal_batch(self.identity);
             }
         }
     }
 
-    fn seal_all(&mut self) {
+    fn seal_open_batches(&mut self) {
         for state in &mut self.partitions {
-            state.seal(self.identity);
+            state.seal_batch(self.identity);
         }
     }
 
     /// Sends the next batch of every partition that has none in flight.
-    fn dispatch(&mut self) {
+    fn send_ready_batches(&mut self) {
         let mut requests: BTreeMap<i32, Vec<(i32, SealedBatch)>> = BTreeMap::new();
         let mut bytes: BTreeMap<i32, usize> = BTreeMap::new();
         for (state, partition) in self.partitions.iter_mut().zip(0..) {
@@ -204,7 +204,7 @@ impl Producer {
         for (leader, batches) in requests {
             let (cluster, options, topic) = (self.cluster.clone(), self.options.clone(), self.topic.clone());
             self.tasks
-                .spawn(async move { send(&cluster, &options, &topic, leader, batches).await });
+                .spawn(async move { send_batches(&cluster, &options, &topic, leader, batches).await });
         }
     }
 
@@ -229,12 +229,12 @@ impl Producer {
                     self.buffered = self.buffered.saturating_sub(batch.bytes);
                     self.sent.records += records;
                     self.sent.bytes += batch.bytes as u64;
-                    let written = Written::batch(first, records);
+                    let written = Written::from_batch(first, records);
                     let so_far = self.written.entry(partition);
                     so_far.and_modify(|it| *it = it.merge(written)).or_insert(written);
                 }
                 Err(error) => {
-                    let error = self.cluster.diagnose(error).await;
+                    let error = self.cluster.explain_offline_error(error).await;
                     let since = *batch.first_sent_at.get_or_insert_with(Instant::now);
                     let limit = self.cluster.timeout();
                     if is_retriable(&error) && since.elapsed() < limit {
@@ -265,7 +265,7 @@ impl Producer {
 }
 
 impl Written {
-    fn batch(first: Option<i64>, records: u64) -> Self {
+    fn from_batch(first: Option<i64>, records: u64) -> Self {
         let last = |first: i64| first.saturating_add_unsigned(records.saturating_sub(1));
         Written {
             records,
@@ -292,7 +292,7 @@ fn is_retriable(error: &ClientError) -> bool {
     error.may_pass() || matches!(error, ClientError::Refused { code, .. } if code.is_retriable())
 }
 
-async fn init_producer_id(cluster: &Cluster) -> Result<Identity, ClientError> {
+async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdAndEpoch, ClientError> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX)
@@ -302,7 +302,7 @@ async fn init_producer_id(cluster: &Cluster) -> Result<Identity, ClientError> {
         .retry(Effect::None, async || {
             let response = cluster.any().await?.call(&request).await?;
             check_code(response.error_code, || "the producer id request".to_owned())?;
-            Ok(Identity {
+            Ok(ProducerIdAndEpoch {
                 id: response.producer_id.0,
                 epoch: response.producer_epoch,
             })
@@ -310,7 +310,7 @@ async fn init_producer_id(cluster: &Cluster) -> Result<Identity, ClientError> {
         .await
 }
 
-async fn send(
+async fn send_batches(
     cluster: &Cluster,
     options: &ProducerOptions,
     topic: &str,
@@ -328,7 +328,7 @@ async fn send(
                 None => Err(missing_entry("the leader", &format!("{topic}-{partition}"))),
                 // An earlier attempt succeeded, but its offset is unknown.
                 Some(response) if ErrorCode(response.code) == ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
-                Some(response) => check(response.code, &response.message, || format!("{topic}-{partition}"))
+                Some(response) => check_error_code(response.code, &response.message, || format!("{topic}-{partition}"))
                     .map(|()| Some(response.first_offset).filter(|offset| *offset >= 0)),
             },
             Err(error) => Err(error.clone()),

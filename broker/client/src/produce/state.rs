@@ -9,7 +9,7 @@ use super::{NewRecord, ProducerOptions};
 
 /// The identity of an idempotent producer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Identity {
+pub(super) struct ProducerIdAndEpoch {
     pub(super) id: i64,
     pub(super) epoch: i16,
 }
@@ -41,7 +41,12 @@ pub(super) struct PartitionState {
 
 impl PartitionState {
     /// Adds a record. Returns whether a batch was sealed.
-    pub(super) fn push(&mut self, record: &NewRecord, options: &ProducerOptions, identity: Option<Identity>) -> bool {
+    pub(super) fn push(
+        &mut self,
+        record: &NewRecord,
+        options: &ProducerOptions,
+        identity: Option<ProducerIdAndEpoch>,
+    ) -> bool {
         let size = record.size();
         let mut filled = false;
         if self
@@ -49,7 +54,7 @@ impl PartitionState {
             .as_ref()
             .is_some_and(|open| open.bytes + size > options.batch_bytes)
         {
-            self.seal(identity);
+            self.seal_batch(identity);
             filled = true;
         }
         let open = self.open.get_or_insert_with(|| {
@@ -74,19 +79,19 @@ impl PartitionState {
         );
         open.bytes += size;
         if open.bytes >= options.batch_bytes {
-            self.seal(identity);
+            self.seal_batch(identity);
             filled = true;
         }
         filled
     }
 
     /// Assigns a sequence number to the open batch, if any, and queues it for sending.
-    pub(super) fn seal(&mut self, identity: Option<Identity>) {
+    pub(super) fn seal_batch(&mut self, identity: Option<ProducerIdAndEpoch>) {
         let Some(open) = self.open.take() else { return };
         // The count fits an i32, because a batch is smaller than 2³¹ bytes.
         let count = open.builder.len() as i32;
         let builder = match identity {
-            Some(Identity { id, epoch }) => open.builder.producer(id, epoch, self.next_sequence),
+            Some(ProducerIdAndEpoch { id, epoch }) => open.builder.producer(id, epoch, self.next_sequence),
             None => open.builder,
         };
         // Sequence numbers wrap from i32::MAX to 0.

@@ -13,7 +13,7 @@ mod validate;
 use std::sync::{LazyLock, OnceLock};
 
 use super::reader::DecodeError;
-use plan::Step;
+use plan::ValidationStep;
 
 /// The schema table. `messages.py` documents its format.
 pub const MESSAGES: &str = include_str!("messages.txt");
@@ -27,7 +27,7 @@ struct Message {
     fields: &'static str,
     versions: std::ops::RangeInclusive<i16>,
     flexible_from: i16,
-    plans: [OnceLock<Box<[Step]>>; MAX_VERSIONS],
+    plans: [OnceLock<Box<[ValidationStep]>>; MAX_VERSIONS],
 }
 
 /// Message schemas, indexed by API key.
@@ -41,15 +41,15 @@ static SCHEMAS: LazyLock<Messages> = LazyLock::new(|| plan::parse_messages(MESSA
 
 /// Validates a request body with at most `max_fields` fields. Ignores trailing bytes.
 pub fn check_request(key: i16, version: i16, body: &[u8], max_fields: usize) -> Result<(), DecodeError> {
-    check(&SCHEMAS.requests, key, version, body, max_fields)
+    validate_message(&SCHEMAS.requests, key, version, body, max_fields)
 }
 
 /// Validates a response body.
 pub fn check_response(key: i16, version: i16, body: &[u8]) -> Result<(), DecodeError> {
-    check(&SCHEMAS.responses, key, version, body, usize::MAX)
+    validate_message(&SCHEMAS.responses, key, version, body, usize::MAX)
 }
 
-fn check(
+fn validate_message(
     messages: &[Option<Message>],
     key: i16,
     version: i16,
@@ -63,7 +63,7 @@ fn check(
         return Err(DecodeError::Codec(format!("API {key} has no version {version}")));
     };
     let steps = plan.get_or_init(|| plan::compile(message.fields, version, message.flexible_from));
-    validate::walk(steps, version >= message.flexible_from, body, max_fields)
+    validate::validate_body(steps, version >= message.flexible_from, body, max_fields)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::{Message, Messages};
 
 /// The next element to validate in a message.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum ValidationStep {
     /// A run of fixed-size fields.
     Fixed {
         /// Total size.
@@ -24,12 +24,12 @@ pub(super) enum Step {
         /// Minimum encoded size of an element.
         min_size: u32,
         /// The steps for one element.
-        element: Box<[Step]>,
+        element: Box<[ValidationStep]>,
     },
     /// A structure that may be null.
-    Optional(Box<[Step]>),
+    Optional(Box<[ValidationStep]>),
     /// A tagged field section, with the steps for each known tag.
-    Tags(Box<[(u32, Box<[Step]>)]>),
+    Tags(Box<[(u32, Box<[ValidationStep]>)]>),
 }
 
 /// Splits the schema table into messages, without compiling them.
@@ -71,22 +71,22 @@ pub(super) fn parse_messages(table: &'static str) -> Messages {
 }
 
 /// Compiles a message's field lines for one version.
-pub(super) fn compile(fields: &str, version: i16, flexible_from: i16) -> Box<[Step]> {
-    let plan = Plan {
+pub(super) fn compile(fields: &str, version: i16, flexible_from: i16) -> Box<[ValidationStep]> {
+    let plan = PlanCompiler {
         version,
         flexible: version >= flexible_from,
     };
-    plan.structure(1, &mut fields.lines().peekable())
+    plan.compile_struct(1, &mut fields.lines().peekable())
 }
 
-struct Plan {
+struct PlanCompiler {
     version: i16,
     flexible: bool,
 }
 
-impl Plan {
+impl PlanCompiler {
     /// Compiles the fields at this nesting depth, recursively.
-    fn structure(&self, depth: usize, lines: &mut Peekable<Lines<'_>>) -> Box<[Step]> {
+    fn compile_struct(&self, depth: usize, lines: &mut Peekable<Lines<'_>>) -> Box<[ValidationStep]> {
         let (mut steps, mut tagged) = (Vec::new(), Vec::new());
         while let Some(line) = lines.next_if(|line| nesting_depth(line) == depth) {
             let mut words = line.split(' ').skip(2);
@@ -109,7 +109,7 @@ impl Plan {
                 }
             }
             let inner = match kind.ends_with("{}") {
-                true => self.structure(depth + 1, lines),
+                true => self.compile_struct(depth + 1, lines),
                 false => Box::default(),
             };
             if !is_present {
@@ -125,33 +125,33 @@ impl Plan {
             }
         }
         if self.flexible {
-            steps.push(Step::Tags(tagged.into()));
+            steps.push(ValidationStep::Tags(tagged.into()));
         }
         steps.into()
     }
 }
 
 /// Appends the step for a field. Adjacent fixed-size fields are merged.
-fn add_field(steps: &mut Vec<Step>, kind: &str, is_nullable: bool, inner: Box<[Step]>) {
+fn add_field(steps: &mut Vec<ValidationStep>, kind: &str, is_nullable: bool, inner: Box<[ValidationStep]>) {
     let step = match kind {
         _ if kind.starts_with("[]") => {
             let mut element = inner.into_vec();
             if kind != "[]{}" {
                 add_field(&mut element, &kind[2..], false, Box::default());
             }
-            Step::Array {
+            ValidationStep::Array {
                 min_size: element.iter().map(min_size).sum(),
                 element: element.into(),
             }
         }
-        "{}" if is_nullable => Step::Optional(inner),
+        "{}" if is_nullable => ValidationStep::Optional(inner),
         "{}" => {
             inner.into_iter().for_each(|step| push_merged(steps, step));
             return;
         }
-        "string" => Step::Bytes { is_short: true },
-        "bytes" | "records" => Step::Bytes { is_short: false },
-        _ => Step::Fixed {
+        "string" => ValidationStep::Bytes { is_short: true },
+        "bytes" | "records" => ValidationStep::Bytes { is_short: false },
+        _ => ValidationStep::Fixed {
             bytes: match kind {
                 "bool" | "int8" => 1,
                 "int16" | "uint16" => 2,
@@ -165,11 +165,11 @@ fn add_field(steps: &mut Vec<Step>, kind: &str, is_nullable: bool, inner: Box<[S
     push_merged(steps, step);
 }
 
-fn push_merged(steps: &mut Vec<Step>, step: Step) {
+fn push_merged(steps: &mut Vec<ValidationStep>, step: ValidationStep) {
     match (steps.last_mut(), step) {
         (
-            Some(Step::Fixed { bytes, fields }),
-            Step::Fixed {
+            Some(ValidationStep::Fixed { bytes, fields }),
+            ValidationStep::Fixed {
                 bytes: more,
                 fields: others,
             },
@@ -182,9 +182,9 @@ fn push_merged(steps: &mut Vec<Step>, step: Step) {
 }
 
 /// Minimum encoded size of a step. A compact length takes one byte.
-fn min_size(step: &Step) -> u32 {
+fn min_size(step: &ValidationStep) -> u32 {
     match step {
-        Step::Fixed { bytes, .. } => *bytes,
+        ValidationStep::Fixed { bytes, .. } => *bytes,
         _ => 1,
     }
 }

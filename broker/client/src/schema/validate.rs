@@ -5,18 +5,23 @@
 
 use bytes::Buf;
 
-use super::plan::Step;
+use super::plan::ValidationStep;
 use crate::reader::{DecodeError, read_count, read_length, read_varint, remaining_after, skip, truncated};
 
 /// Checks that `bytes` start with a message that matches `steps` and has at most `max_fields` fields.
-pub(super) fn walk(steps: &[Step], flexible: bool, bytes: &[u8], max_fields: usize) -> Result<(), DecodeError> {
+pub(super) fn validate_body(
+    steps: &[ValidationStep],
+    flexible: bool,
+    bytes: &[u8],
+    max_fields: usize,
+) -> Result<(), DecodeError> {
     Validator {
         bytes,
         flexible,
         fields_left: max_fields,
         max_fields,
     }
-    .steps(steps)
+    .validate_steps(steps)
 }
 
 struct Validator<'a> {
@@ -28,48 +33,48 @@ struct Validator<'a> {
 }
 
 impl Validator<'_> {
-    fn steps(&mut self, steps: &[Step]) -> Result<(), DecodeError> {
+    fn validate_steps(&mut self, steps: &[ValidationStep]) -> Result<(), DecodeError> {
         for step in steps {
             match step {
-                Step::Fixed { bytes, fields } => {
+                ValidationStep::Fixed { bytes, fields } => {
                     self.count_fields(*fields as usize)?;
                     skip(&mut self.bytes, *bytes as usize)?;
                 }
-                Step::Bytes { is_short } => {
+                ValidationStep::Bytes { is_short } => {
                     self.count_fields(2)?;
                     let length = read_length(&mut self.bytes, self.flexible, *is_short)?;
                     skip(&mut self.bytes, length.unwrap_or(0))?;
                 }
-                Step::Array { min_size, element } => {
+                ValidationStep::Array { min_size, element } => {
                     self.count_fields(1)?;
-                    self.array(*min_size as usize, element)?;
+                    self.validate_array(*min_size as usize, element)?;
                 }
-                Step::Optional(inner) => match self.bytes.try_get_i8().map_err(truncated)? {
-                    1 => self.steps(inner)?,
+                ValidationStep::Optional(inner) => match self.bytes.try_get_i8().map_err(truncated)? {
+                    1 => self.validate_steps(inner)?,
                     -1 => {}
                     other => return Err(DecodeError::NegativeLength(other.into())),
                 },
-                Step::Tags(known) => self.tags(known)?,
+                ValidationStep::Tags(known) => self.validate_tagged_fields(known)?,
             }
         }
         Ok(())
     }
 
-    fn array(&mut self, min_size: usize, element: &[Step]) -> Result<(), DecodeError> {
+    fn validate_array(&mut self, min_size: usize, element: &[ValidationStep]) -> Result<(), DecodeError> {
         let Some(count) = read_count(&mut self.bytes, self.flexible, min_size)? else {
             return Ok(());
         };
-        if let [Step::Fixed { bytes, fields }] = element {
+        if let [ValidationStep::Fixed { bytes, fields }] = element {
             self.count_fields(count.saturating_mul(*fields as usize))?;
             return skip(&mut self.bytes, count * *bytes as usize);
         }
         for _ in 0..count {
-            self.steps(element)?;
+            self.validate_steps(element)?;
         }
         Ok(())
     }
 
-    fn tags(&mut self, known: &[(u32, Box<[Step]>)]) -> Result<(), DecodeError> {
+    fn validate_tagged_fields(&mut self, known: &[(u32, Box<[ValidationStep]>)]) -> Result<(), DecodeError> {
         // Fast path: no tagged fields.
         if let [0, rest @ ..] = self.bytes {
             self.bytes = rest;
@@ -82,7 +87,7 @@ impl Validator<'_> {
             let remaining = remaining_after(&self.bytes, length)?;
             match known.iter().find(|(number, _)| *number == tag) {
                 Some((_, steps)) => {
-                    self.steps(steps)?;
+                    self.validate_steps(steps)?;
                     // Decoders that know the tag parse the field, while others skip its length. Both must reach the
                     // same position.
                     if self.bytes.len() != remaining {

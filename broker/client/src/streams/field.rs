@@ -73,7 +73,7 @@ impl Field for Arc<str> {
 
     fn size(&self) -> usize {
         let length = self.floor_char_boundary(MAX_STRING_BYTES);
-        length_size(length) + length
+        length_prefix_size(length) + length
     }
 }
 
@@ -91,7 +91,7 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn size(&self) -> usize {
-        length_size(self.len()) + self.iter().map(T::size).sum::<usize>()
+        length_prefix_size(self.len()) + self.iter().map(T::size).sum::<usize>()
     }
 }
 
@@ -146,7 +146,7 @@ fn write_length(length: usize, out: &mut impl BufMut) {
     out.put_u8(rest as u8);
 }
 
-fn length_size(length: usize) -> usize {
+fn length_prefix_size(length: usize) -> usize {
     (length + 1).ilog2() as usize / 7 + 1
 }
 

@@ -38,7 +38,7 @@ pub(super) fn load(source: &KeySource, dir: &Path) -> Result<Vec<MasterKey>, Key
 pub(super) fn read(source: &KeySource) -> Result<Vec<MasterKey>, KeyError> {
     let text = match source {
         KeySource::File(path) => read_file(path),
-        KeySource::Command(command) => run(command, COMMAND_TIMEOUT),
+        KeySource::Command(command) => run_key_command(command, COMMAND_TIMEOUT),
     };
     let from = source.clone();
     match text {
@@ -69,7 +69,7 @@ fn read_bounded(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
 }
 
 /// Runs a shell command and returns its stdout if it succeeds. Stderr is inherited.
-pub(super) fn run(command: &str, limit: Duration) -> io::Result<Zeroizing<Vec<u8>>> {
+pub(super) fn run_key_command(command: &str, limit: Duration) -> io::Result<Zeroizing<Vec<u8>>> {
     let begun = Instant::now();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped());

@@ -79,7 +79,7 @@ pub fn for_disks(
         };
     };
     let disk = disks[0].clone();
-    if !has_keyring(dir) && is_marked(&*disk, dir)? == Some(false) {
+    if !has_keyring(dir) && is_marked_encrypted(&*disk, dir)? == Some(false) {
         return Err(DataDirError::NotEncrypted(dir.to_owned()).into());
     }
     let masters = keys::load(source, dir)?;
@@ -90,7 +90,7 @@ pub fn for_disks(
 
 /// Returns the disk for a tool that inspects `dir`. The key is loaded only if the directory is encrypted.
 pub fn for_tool(disk: Arc<dyn Disk>, dir: &Path, source: Option<&KeySource>) -> Result<Arc<dyn Disk>, KeyError> {
-    if !has_keyring(dir) && !matches!(is_marked(&*disk, dir), Ok(Some(true))) {
+    if !has_keyring(dir) && !matches!(is_marked_encrypted(&*disk, dir), Ok(Some(true))) {
         return Ok(disk);
     }
     let source = source.ok_or_else(|| KeyError::NotGiven(dir.to_owned()))?;
@@ -112,7 +112,7 @@ pub fn convert(disk: Arc<dyn Disk>, dir: &Path, source: &KeySource, encrypts: bo
         further: &further,
         disk: disk.clone(),
         dir,
-        is_marked: is_marked(&*disk, dir)?.ok_or_else(|| KeyError::NoData(dir.to_owned()))?,
+        is_marked: is_marked_encrypted(&*disk, dir)?.ok_or_else(|| KeyError::NoData(dir.to_owned()))?,
         masters: &keys::load(source, dir)?,
         entropy: Entropy::of_the_system(),
         mark: &|is_encrypted| note_encryption(&*disk, dir, is_encrypted).map_err(io::Error::other),
@@ -129,7 +129,7 @@ pub fn has_keyring(dir: &Path) -> bool {
 }
 
 /// Whether `weir.meta` marks the directory as encrypted; `None` if that file is missing.
-fn is_marked(plain: &dyn Disk, dir: &Path) -> Result<Option<bool>, DataDirError> {
+fn is_marked_encrypted(plain: &dyn Disk, dir: &Path) -> Result<Option<bool>, DataDirError> {
     match read_meta(plain, dir) {
         Err(DataDirError::Encrypted(_)) => Ok(Some(true)),
         read => Ok(read?.map(|_| false)),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use storage::disk::encrypted::MasterKey;
 
-use super::keys::{parse, run};
+use super::keys::{parse, run_key_command};
 
 #[test]
 fn parses_one_base64_or_hex_key_per_line() {
@@ -24,14 +24,14 @@ fn parses_one_base64_or_hex_key_per_line() {
 #[test]
 fn key_command_fails_on_error_exit_timeout_or_large_output() {
     let patient = Duration::from_secs(60);
-    assert_eq!(*run("echo key", patient).unwrap(), b"key\n");
+    assert_eq!(*run_key_command("echo key", patient).unwrap(), b"key\n");
     for (command, limit, told) in [
         ("echo key; exit 3", patient, "exit status: 3"),
         ("exec yes", patient, "larger than 65536 bytes"),
         ("exec sleep 60", Duration::from_millis(20), "timed out after 20ms"),
         ("exec sleep 60 >&-", Duration::from_millis(20), "timed out after 20ms"),
     ] {
-        let refused = run(command, limit).unwrap_err().to_string();
+        let refused = run_key_command(command, limit).unwrap_err().to_string();
         assert!(refused.contains(told), "{command}: {refused}");
     }
 }

@@ -17,7 +17,7 @@ use weir_wire::request::MAX_FIELDS;
 use weir_wire::{EncodeError, Part, RequestHeader, Response, Writer, schema};
 
 /// The first version with lock renewal and with an acquire mode for an exact number of records.
-const RENEW_VERSION: i16 = 2;
+const LOCK_RENEWAL_VERSION: i16 = 2;
 /// Indexed by wire value.
 const ACKNOWLEDGE_TYPES: [AcknowledgeType; 5] = [
     AcknowledgeType::Gap,
@@ -73,10 +73,14 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
             max_bytes: reader.i32()?,
             max_records: reader.i32()?,
             batch_size: reader.i32()?,
-            acquire_mode: if version >= RENEW_VERSION { reader.i8()? } else { 0 },
+            acquire_mode: if version >= LOCK_RENEWAL_VERSION {
+                reader.i8()?
+            } else {
+                0
+            },
         };
     }
-    request.renews = version >= RENEW_VERSION && reader.bool()?;
+    request.renews = version >= LOCK_RENEWAL_VERSION && reader.bool()?;
     let mut budget = MAX_FIELDS;
     for (topic_id, partitions) in read_by_topic(reader, |reader| {
         read_acknowledgements(reader, request.renews, &mut budget)
@@ -168,7 +172,7 @@ impl ShareResponse {
         let (mut parts, mut out) = (Vec::new(), Writer::new(BytesMut::new(), true));
         out.i32(0);
         put_error(&mut out, self.refused.as_ref());
-        if is_fetch || header.api_version >= RENEW_VERSION {
+        if is_fetch || header.api_version >= LOCK_RENEWAL_VERSION {
             out.i32(self.lock_ms);
         }
         let topics: Vec<_> = self

@@ -24,7 +24,7 @@ use weir_wire::request::MAX_FIELDS;
 use weir_wire::{Writer, schema};
 
 /// The first version in which writes and summaries carry the delivery complete count (KIP-1226).
-const COMPLETE_COUNT_VERSION: i16 = 1;
+const DELIVERY_COMPLETE_COUNT_VERSION: i16 = 1;
 const STRICT_TAG: u32 = 10_000;
 
 /// Per-partition values, grouped by topic id.
@@ -37,9 +37,9 @@ pub fn api_of(request: &StateRequest) -> (ApiKey, i16) {
     match request {
         StateRequest::Initialize { .. } => (ApiKey::InitializeShareGroupState, 0),
         StateRequest::Read { .. } => (ApiKey::ReadShareGroupState, 0),
-        StateRequest::Write(_) => (ApiKey::WriteShareGroupState, COMPLETE_COUNT_VERSION),
+        StateRequest::Write(_) => (ApiKey::WriteShareGroupState, DELIVERY_COMPLETE_COUNT_VERSION),
         StateRequest::Delete => (ApiKey::DeleteShareGroupState, 0),
-        StateRequest::Summary => (ApiKey::ReadShareGroupStateSummary, COMPLETE_COUNT_VERSION),
+        StateRequest::Summary => (ApiKey::ReadShareGroupStateSummary, DELIVERY_COMPLETE_COUNT_VERSION),
         StateRequest::Strict(request) | StateRequest::Fenced(_, request) => api_of(request),
     }
 }
@@ -102,7 +102,7 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, request: &StateRequest) {
         }
         StateRequest::Read { leader_epoch } => out.i32(*leader_epoch),
         StateRequest::Write(write) => {
-            put_summary(out, write, COMPLETE_COUNT_VERSION);
+            put_summary(out, write, DELIVERY_COMPLETE_COUNT_VERSION);
             put_spans(out, &write.spans);
         }
         StateRequest::Delete => {}
@@ -190,7 +190,7 @@ fn read_summary(reader: &mut Reader<'_>, version: i16) -> Result<Stored, DecodeE
     let (state_epoch, leader_epoch) = (reader.i32()?, reader.i32()?);
     let mut stored = Stored::initialized(state_epoch, reader.i64()?);
     stored.summary.leader_epoch = leader_epoch;
-    stored.summary.delivery_complete_count = if version >= COMPLETE_COUNT_VERSION {
+    stored.summary.delivery_complete_count = if version >= DELIVERY_COMPLETE_COUNT_VERSION {
         reader.i32()?
     } else {
         UNSET
@@ -202,7 +202,7 @@ fn put_summary(out: &mut Writer, Stored { summary, .. }: &Stored, version: i16) 
     out.i32(summary.state_epoch);
     out.i32(summary.leader_epoch);
     out.i64(summary.start_offset);
-    if version >= COMPLETE_COUNT_VERSION {
+    if version >= DELIVERY_COMPLETE_COUNT_VERSION {
         out.i32(summary.delivery_complete_count);
     }
 }

@@ -21,7 +21,7 @@ type AppendResult = Result<(i64, BatchEnd), ResponseError>;
 
 /// When an append is flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Flush {
+pub(super) enum FlushUrgency {
     /// Immediately.
     Now,
     /// When the flusher decides to.
@@ -40,34 +40,34 @@ pub(super) struct Appender<'a> {
 
 impl Appender<'_> {
     /// Appends the records as one batch.
-    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], flush: Flush) -> AppendResult {
-        let batch = self.build(BatchBuilder::new(Codec::None), records)?;
+    pub(super) fn append_records(&self, records: &[(Bytes, Option<Bytes>)], flush: FlushUrgency) -> AppendResult {
+        let batch = self.build_batch(BatchBuilder::new(Codec::None), records)?;
         self.append(&batch, flush)
     }
 
     /// Appends the records as part of a producer's transaction. The batch has no sequence number, because the producer
     /// assigns none.
-    pub(super) fn in_transaction(
+    pub(super) fn append_transactional(
         &self,
         records: &[(Bytes, Option<Bytes>)],
         producer: VerifiedProducer,
     ) -> AppendResult {
         let builder = BatchBuilder::new(Codec::None).producer(producer.id, producer.epoch, -1);
-        let mut batch = self.build(builder.transactional(), records)?;
+        let mut batch = self.build_batch(builder.transactional(), records)?;
         batch.admitted = producer.admitted;
-        self.append(&batch, Flush::Now)
+        self.append(&batch, FlushUrgency::Now)
     }
 
     /// Appends a transaction marker.
-    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool, decided_ms: i64) -> AppendResult {
+    pub(super) fn append_marker(&self, marker: Marker, bumps_epoch: bool, decided_ms: i64) -> AppendResult {
         let mut batch = marker.batch(decided_ms);
         if bumps_epoch {
             batch.admitted = Admitted::InLaterEpoch;
         }
-        self.append(&batch, Flush::Now)
+        self.append(&batch, FlushUrgency::Now)
     }
 
-    fn build(
+    fn build_batch(
         &self,
         mut batch: BatchBuilder,
         records: &[(Bytes, Option<Bytes>)],
@@ -99,18 +99,18 @@ impl Appender<'_> {
         Ok(ProducedBatch::new(header, bytes))
     }
 
-    fn append(&self, batch: &ProducedBatch, flush: Flush) -> AppendResult {
+    fn append(&self, batch: &ProducedBatch, flush: FlushUrgency) -> AppendResult {
         if self.partition.lacks_replicas() {
             return Err(ResponseError::NotEnoughReplicas);
         }
         // Do not defer in a replicated partition: most leader changes would lose the record, and its work would be
         // repeated.
-        let appended = match flush == Flush::Deferred && !self.partition.has_company() {
+        let appended = match flush == FlushUrgency::Deferred && !self.partition.has_company() {
             true => self.node.append_past_gate(self.partition, batch, self.leader_epoch),
             false => self.node.append_in_lead(self.partition, batch, self.leader_epoch),
         };
         let end = appended.map_err(|error| self.map_error(&error))?.end();
-        if flush == Flush::Now {
+        if flush == FlushUrgency::Now {
             // Dropping the `Commit` requests an immediate flush.
             drop(Commit::new(self.partition.clone(), end));
         }

@@ -24,14 +24,14 @@ pub(super) use storage::log::GROUP_CHECKPOINT as FILE;
 const LOG_TARGET: &str = "broker::coordinator::checkpoint";
 
 /// The minimum number of new records that triggers a checkpoint.
-const MIN_TAIL_RECORDS: i64 = 20_000;
+const MIN_RECORDS_SINCE_CHECKPOINT: i64 = 20_000;
 /// The minimum number of new log bytes that triggers a checkpoint, regardless of the record count.
-const MIN_TAIL_BYTES: u64 = 32 << 20;
+const MIN_BYTES_SINCE_CHECKPOINT: u64 = 32 << 20;
 /// Used to estimate a checkpoint's record count. Rewriting a checkpoint for fewer new records than it contains would
 /// cost more than those records.
 const TYPICAL_RECORD_BYTES: u64 = 128;
 /// Size of the offset and epoch that precede the shard's data.
-const PREFIX_LEN: usize = 12;
+const CHECKPOINT_HEADER_LEN: usize = 12;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LastCheckpoint {
@@ -46,7 +46,7 @@ pub(super) struct LastCheckpoint {
 
 impl LastCheckpoint {
     #[cfg(feature = "test-support")]
-    pub(super) fn applied(&self) -> i64 {
+    pub(super) fn applied_offset(&self) -> i64 {
         self.applied
     }
 
@@ -70,7 +70,9 @@ impl LastCheckpoint {
         let records = applied - self.applied;
         let bytes = log_bytes.saturating_sub(self.log_bytes);
         let stored_records = i64::try_from(self.bytes / TYPICAL_RECORD_BYTES).unwrap_or(i64::MAX);
-        records > 0 && (records >= MIN_TAIL_RECORDS.max(stored_records) || bytes >= MIN_TAIL_BYTES.max(self.bytes))
+        records > 0
+            && (records >= MIN_RECORDS_SINCE_CHECKPOINT.max(stored_records)
+                || bytes >= MIN_BYTES_SINCE_CHECKPOINT.max(self.bytes))
     }
 }
 
@@ -87,7 +89,7 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
             return LastCheckpoint::default();
         }
     };
-    let Some((applied, epoch, checkpoint)) = split(&content) else {
+    let Some((applied, epoch, checkpoint)) = split_header(&content) else {
         tracing::warn!(target: LOG_TARGET, path = %path.display(), "the coordinator checkpoint is truncated; replaying the whole log");
         return LastCheckpoint::default();
     };
@@ -119,8 +121,8 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
     }
 }
 
-fn split(content: &[u8]) -> Option<(i64, i32, &[u8])> {
-    let (prefix, checkpoint) = content.split_at_checked(PREFIX_LEN)?;
+fn split_header(content: &[u8]) -> Option<(i64, i32, &[u8])> {
+    let (prefix, checkpoint) = content.split_at_checked(CHECKPOINT_HEADER_LEN)?;
     let (applied, epoch) = prefix.split_first_chunk::<8>()?;
     Some((
         i64::from_be_bytes(*applied),

@@ -61,7 +61,7 @@ impl LoadError {
 }
 
 /// A shard that is being loaded.
-pub(super) struct Loading<M> {
+pub(super) struct ShardLoader<M> {
     pub(super) shard: M,
     /// The next offset to read.
     pub(super) next: i64,
@@ -71,7 +71,7 @@ pub(super) struct Loading<M> {
     has_begun: bool,
 }
 
-impl<M: Machine> Loading<M> {
+impl<M: Machine> ShardLoader<M> {
     pub(super) fn new(shard: M) -> Self {
         Self {
             shard,
@@ -83,7 +83,7 @@ impl<M: Machine> Loading<M> {
     }
 
     /// Replays the log up to the high watermark.
-    pub(super) fn read_committed(&mut self, reader: &Arc<LogReader>, now: Now) -> Result<(), LoadError> {
+    pub(super) fn replay_committed(&mut self, reader: &Arc<LogReader>, now: Now) -> Result<(), LoadError> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.last_checkpoint = checkpoint::restore(&mut self.shard, reader, now);
             self.next = self.shard.applied_offset();
@@ -137,7 +137,7 @@ impl<M: Machine> Loading<M> {
                 Ok(record) => record,
                 Err(error) => {
                     // The start of the next record is unknown.
-                    self.skip(offset, "the rest of a batch", &error);
+                    self.skip_undecodable_record(offset, "the rest of a batch", &error);
                     break;
                 }
             };
@@ -146,13 +146,13 @@ impl<M: Machine> Loading<M> {
                 .shard
                 .load_record(&key, record.value.as_deref(), record.offset, producer_id);
             if let Err(error) = load {
-                self.skip(record.offset, "a record", &error);
+                self.skip_undecodable_record(record.offset, "a record", &error);
             }
         }
         Ok(())
     }
 
-    fn skip(&mut self, offset: i64, what: &str, error: &dyn std::fmt::Display) {
+    fn skip_undecodable_record(&mut self, offset: i64, what: &str, error: &dyn std::fmt::Display) {
         self.skipped += 1;
         if self.skipped <= MAX_LOGGED_SKIPS {
             tracing::error!(target: LOG_TARGET, offset, %error, "skipped {what} in {} that cannot be decoded", M::TOPIC);

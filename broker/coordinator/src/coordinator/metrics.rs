@@ -18,14 +18,14 @@ const MAX_SERIES: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     sum: GroupMetrics,
-    offsets: Vec<Committed>,
+    offsets: Vec<CommittedOffsetSample>,
     omitted: usize,
     transactions: transactions::Stats,
     shares: share_lag::Stats,
 }
 
 #[derive(Debug)]
-struct Committed {
+struct CommittedOffsetSample {
     group: Arc<str>,
     topic: Arc<str>,
     partition: i32,
@@ -60,7 +60,7 @@ impl Snapshot {
         sum.failed_appends_total += metrics.failed_appends_total;
         let remaining = MAX_SERIES - self.offsets.len();
         self.omitted += metrics.offsets.saturating_sub(remaining);
-        let committed = |(group, topic, partition, offset): (&str, &str, i32, i64)| Committed {
+        let committed = |(group, topic, partition, offset): (&str, &str, i32, i64)| CommittedOffsetSample {
             group: group.into(),
             topic: topic.into(),
             partition,
@@ -85,7 +85,7 @@ impl Coordinators {
     fn collect_offsets(&self, snapshot: &Snapshot, out: &mut TextWriter) {
         let Some(node) = self.node.upgrade() else { return };
         snapshot.shares.write(&node, out);
-        let labels = |committed: &Committed| {
+        let labels = |committed: &CommittedOffsetSample| {
             (
                 committed.group.clone(),
                 committed.topic.clone(),

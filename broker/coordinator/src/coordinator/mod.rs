@@ -186,12 +186,12 @@ impl Coordinators {
         });
         self.transactions.for_each(Coordinator::load);
         self.shares.for_each(Coordinator::load);
-        if is_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
+        if advance_deadline_if_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
             self.groups.for_each(|coordinator| coordinator.checkpoint(false));
             self.transactions.for_each(|coordinator| coordinator.checkpoint(false));
             self.shares.for_each(|coordinator| coordinator.checkpoint(false));
         }
-        if is_due(&self.next_snapshot_ms, now_ms, METRICS_INTERVAL_MS) {
+        if advance_deadline_if_due(&self.next_snapshot_ms, now_ms, METRICS_INTERVAL_MS) {
             self.purge_deleted_share_topics();
             self.take_snapshot();
         }
@@ -241,7 +241,7 @@ impl std::fmt::Debug for Coordinators {
 }
 
 /// Returns whether the deadline `next` has passed, and if so moves it to `interval_ms` from now.
-fn is_due(next: &AtomicU64, now_ms: u64, interval_ms: u64) -> bool {
+fn advance_deadline_if_due(next: &AtomicU64, now_ms: u64, interval_ms: u64) -> bool {
     let due = next.load(Ordering::Relaxed);
     due <= now_ms
         && next

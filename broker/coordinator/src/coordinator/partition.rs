@@ -9,9 +9,9 @@ use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use super::append::{Appender, Flush};
+use super::append::{Appender, FlushUrgency};
 use super::checkpoint::LastCheckpoint;
-use super::load::Loading;
+use super::load::ShardLoader;
 use super::partition_watcher::PartitionWatcher;
 use super::shards::ShardContext;
 use crate::group;
@@ -48,7 +48,7 @@ struct State<M: Machine> {
     waiting: BTreeMap<Token, oneshot::Sender<M::Response>>,
     last_token: u64,
     /// Appends not yet known to be committed, in log order.
-    uncommitted: VecDeque<Uncommitted>,
+    uncommitted: VecDeque<UncommittedAppend>,
     /// Set while a thread is executing effects.
     running_effects: bool,
     /// This shard's contribution to [`ShardContext::weight`].
@@ -59,7 +59,7 @@ enum Phase<M> {
     /// Another node leads the partition.
     NotLeader,
     /// Committed records remain to be loaded. `None` while a thread is loading them.
-    Loading(Option<Box<Loading<M>>>),
+    Loading(Option<Box<ShardLoader<M>>>),
     Serving(Box<M>),
     /// Out of service, until a restart or permanently, for this reason.
     Closed(Arc<str>),
@@ -103,7 +103,7 @@ impl<M: Machine> Orderer<M> {
     }
 }
 
-struct Uncommitted {
+struct UncommittedAppend {
     id: AppendId,
     base_offset: i64,
     end: BatchEnd,
@@ -114,7 +114,7 @@ impl<M: Machine> Coordinator<M> {
     pub(super) fn new(node: &Arc<Node>, partition: Arc<Partition>, context: Arc<ShardContext<M>>) -> Arc<Self> {
         let phase = match partition.has_company() {
             true => Phase::NotLeader,
-            false => Phase::Loading(Some(Box::new(Loading::new((context.new_shard)())))),
+            false => Phase::Loading(Some(Box::new(ShardLoader::new((context.new_shard)())))),
         };
         Arc::new_cyclic(|this| Self {
             partition,
@@ -169,7 +169,7 @@ impl<M: Machine> Coordinator<M> {
         }
         loop {
             let now = self.context.shared.now();
-            match loading.read_committed(self.partition.reader(), now) {
+            match loading.replay_committed(self.partition.reader(), now) {
                 Ok(()) => {}
                 Err(error) if error.is_transient() => {
                     if let Some(repeated) = self.rate_limit_log("loading a coordinator", &error) {
@@ -235,7 +235,7 @@ impl<M: Machine> Coordinator<M> {
         handle: impl FnOnce(&mut M, Token, Now),
     ) -> Result<Answer<M::Response>, ResponseError> {
         let mut state = self.state.lock();
-        if !is_admitted(state.serving()?) {
+        if !is_admitted(state.serving_shard()?) {
             self.context.shared.limits.reached(self.context.limit);
             return Err(ResponseError::PolicyViolation);
         }
@@ -243,7 +243,7 @@ impl<M: Machine> Coordinator<M> {
         state.last_token += 1;
         let token = Token(state.last_token);
         state.waiting.insert(token, sender);
-        handle(state.serving()?, token, self.context.shared.now());
+        handle(state.serving_shard()?, token, self.context.shared.now());
         self.run_effects(state);
         Ok(receiver)
     }
@@ -253,11 +253,11 @@ impl<M: Machine> Coordinator<M> {
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR.
     pub fn read<R>(&self, inspect: impl FnOnce(&M) -> R) -> Result<R, ResponseError> {
-        Ok(inspect(self.state.lock().serving()?))
+        Ok(inspect(self.state.lock().serving_shard()?))
     }
 
     pub fn is_serving(&self) -> bool {
-        self.state.lock().serving().is_ok()
+        self.state.lock().serving_shard().is_ok()
     }
 
     /// Returns the status. A coordinator that is stopping still counts as serving.
@@ -368,7 +368,7 @@ impl<M: Machine> Coordinator<M> {
         state.generation += 1;
         state.waiting.clear();
         state.uncommitted.clear();
-        self.update_weight(state);
+        self.update_resource_usage(state);
     }
 
     /// Tracks the leadership of a replicated partition, where only the leader serves. Each new leader epoch discards
@@ -386,7 +386,7 @@ impl<M: Machine> Coordinator<M> {
         }
         state.epoch = epoch;
         let phase = match epoch {
-            Some(_) => Phase::Loading(Some(Box::new(Loading::new((self.context.new_shard)())))),
+            Some(_) => Phase::Loading(Some(Box::new(ShardLoader::new((self.context.new_shard)())))),
             None => Phase::NotLeader,
         };
         self.unload(&mut state, phase);
@@ -409,14 +409,16 @@ impl<M: Machine> Coordinator<M> {
                 Some(Effect::Respond { token, response }) => state.respond(token, response),
                 Some(Effect::Append { id, records }) => {
                     let flush = match (shard.is_urgent(id), shard.is_deferrable(id)) {
-                        (true, _) => Flush::Now,
-                        (false, false) => Flush::Soon,
-                        (false, true) => Flush::Deferred,
+                        (true, _) => FlushUrgency::Now,
+                        (false, false) => FlushUrgency::Soon,
+                        (false, true) => FlushUrgency::Deferred,
                     };
-                    self.append(&mut state, id, |appender| appender.records(&records, flush));
+                    self.append(&mut state, id, |appender| appender.append_records(&records, flush));
                 }
                 Some(Effect::AppendInTransaction { id, records, producer }) => {
-                    self.append(&mut state, id, |appender| appender.in_transaction(&records, producer));
+                    self.append(&mut state, id, |appender| {
+                        appender.append_transactional(&records, producer)
+                    });
                 }
                 Some(Effect::AppendMarker {
                     id,
@@ -425,7 +427,7 @@ impl<M: Machine> Coordinator<M> {
                     decided_ms,
                 }) => {
                     self.append(&mut state, id, |appender| {
-                        appender.marker(marker, bumps_epoch, decided_ms)
+                        appender.append_marker(marker, bumps_epoch, decided_ms)
                     });
                 }
             }
@@ -435,7 +437,7 @@ impl<M: Machine> Coordinator<M> {
         if state.stopping && state.uncommitted.is_empty() {
             state.waiting.clear();
         }
-        self.update_weight(&mut state);
+        self.update_resource_usage(&mut state);
         if let Phase::Serving(shard) = &state.phase
             && let Some(deadline_ms) = shard.next_deadline()
         {
@@ -509,13 +511,13 @@ impl<M: Machine> Coordinator<M> {
                     last <= base_offset,
                     "a coordinator's records at offset {base_offset} would act after those up to {last}"
                 );
-                state.uncommitted.push_back(Uncommitted { id, base_offset, end });
+                state.uncommitted.push_back(UncommittedAppend { id, base_offset, end });
             }
             Err(error) => shard.appended(id, Err(error), self.context.shared.now()),
         }
     }
 
-    fn update_weight(&self, state: &mut State<M>) {
+    fn update_resource_usage(&self, state: &mut State<M>) {
         let weight = state.shard().map_or(0, M::weight);
         let total = &self.context.weight;
         match std::mem::replace(&mut state.weight, weight) {
@@ -526,7 +528,7 @@ impl<M: Machine> Coordinator<M> {
 }
 
 impl<M: Machine> State<M> {
-    fn serving(&mut self) -> Result<&mut M, ResponseError> {
+    fn serving_shard(&mut self) -> Result<&mut M, ResponseError> {
         match &mut self.phase {
             _ if self.stopping => Err(ResponseError::NotCoordinator),
             Phase::Loading(_) => Err(ResponseError::CoordinatorLoadInProgress),

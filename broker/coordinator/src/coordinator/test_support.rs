@@ -7,7 +7,7 @@ use storage::log::LogReader;
 use storage::record_batch::BatchError;
 use uuid::Uuid;
 
-use super::load::{LoadError, Loading};
+use super::load::{LoadError, ShardLoader};
 use super::{Coordinator, Coordinators, checkpoint};
 use crate::group::Shard;
 
@@ -16,7 +16,7 @@ pub const CHECKPOINT_FILE: &str = checkpoint::FILE;
 
 /// The applied offset of the coordinator's last checkpoint, or 0 if it has none.
 pub fn checkpoint_offset(coordinator: &Coordinator) -> i64 {
-    coordinator.last_checkpoint.lock().applied()
+    coordinator.last_checkpoint.lock().applied_offset()
 }
 
 /// Writes a checkpoint, as an orderly stop does.
@@ -36,8 +36,8 @@ pub fn partition(coordinator: &Coordinator) -> Arc<Partition> {
 
 /// Loads a log as a restart would, without changing the coordinators. Panics on any error other than a corrupt batch.
 pub fn load(coordinators: &Coordinators, reader: &Arc<LogReader>) -> Result<Shard, BatchError> {
-    let mut loading = Loading::new(Shard::new(coordinators.settings.groups.clone(), Box::new(Uuid::nil)));
-    match loading.read_committed(reader, coordinators.shared.now()) {
+    let mut loading = ShardLoader::new(Shard::new(coordinators.settings.groups.clone(), Box::new(Uuid::nil)));
+    match loading.replay_committed(reader, coordinators.shared.now()) {
         Ok(_) => Ok(loading.shard),
         Err(LoadError::Batch { source, .. }) => Err(source),
         Err(error) => panic!("{error}"),

@@ -23,7 +23,7 @@ use super::shard::Shard;
 /// The first version that reports a missing group as an error instead of as Dead.
 const GROUP_NOT_FOUND_VERSION: i16 = 6;
 /// The state reported for a group that does not exist.
-const DEAD: &str = "Dead";
+const DEAD_STATE: &str = "Dead";
 /// The value of `authorized_operations` if they were not requested or are unknown.
 const NO_AUTHORIZED_OPERATIONS: i32 = i32::MIN;
 
@@ -31,7 +31,7 @@ impl Shard {
     /// Handles DescribeGroups. Returns the groups in request order.
     pub fn describe_groups(&self, group_ids: &[GroupId], api_version: i16) -> Vec<DescribedGroup> {
         let describe = |group_id: &GroupId| {
-            let dead = || DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD));
+            let dead = || DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD_STATE));
             let not_found = |reason: &str| {
                 let message = format!("Group {} {reason}.", group_id.0);
                 let (code, message) = GroupError::new(ResponseError::GroupIdNotFound, message).into_wire();
@@ -112,7 +112,7 @@ impl Shard {
             Some(ResponseError::CoordinatorLoadInProgress)
         } else if !group.kind.is_empty() {
             Some(ResponseError::NonEmptyGroup)
-        } else if matches!(&group.kind, Kind::Share(share) if share.has_states()) {
+        } else if matches!(&group.kind, Kind::Share(share) if share.has_share_state()) {
             // A group with share state must be deleted through `delete_share_group`.
             Some(ResponseError::CoordinatorLoadInProgress)
         } else {

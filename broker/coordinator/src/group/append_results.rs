@@ -9,9 +9,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::LeaveGroupResponse;
 
-use super::appends::{AppendId, Change, Completion, InTransaction, Waiter};
+use super::appends::{AppendId, Change, Completion, TransactionalAppend, Waiter};
 use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
-use super::errors::{append_error, fetch_error};
+use super::errors::{append_error, to_offset_fetch_error};
 use super::group_entry::Group;
 use super::offset_commit::error_response;
 use super::runtime::Response;
@@ -31,13 +31,13 @@ impl Shard {
                     let count = append.changes.len();
                     for (record_offset, change) in (base_offset..).zip(append.changes) {
                         match append.transaction {
-                            Some(InTransaction::Offsets(producer_id)) => {
-                                self.apply_pending(producer_id, change, record_offset)
+                            Some(TransactionalAppend::Offsets(producer_id)) => {
+                                self.apply_pending_offset(producer_id, change, record_offset)
                             }
                             _ => self.apply(change, record_offset),
                         }
                     }
-                    if let Some(InTransaction::End(marker)) = append.transaction {
+                    if let Some(TransactionalAppend::End(marker)) = append.transaction {
                         self.apply_marker(marker, base_offset);
                     }
                     let end = base_offset.saturating_add(i64::try_from(count).unwrap_or(i64::MAX));
@@ -50,7 +50,7 @@ impl Shard {
                 }
             }
             let result = result.map(|_| ());
-            self.complete(append.completion, result.map_err(append_error));
+            self.run_completion(append.completion, result.map_err(append_error));
             for waiter in append.waiters {
                 self.complete_waiter(waiter, result);
             }
@@ -73,7 +73,7 @@ impl Shard {
             // The new member id may or may not be stored. The join gets a retriable error, and the retry stores another
             // id.
             Completion::StaticMember(stored) => self.fail_static_member_join(&stored, append_error(error)),
-            completion => self.complete(completion, Err(append_error(error))),
+            completion => self.run_completion(completion, Err(append_error(error))),
         }
         for waiter in waiters {
             self.complete_waiter(waiter, Err(error));
@@ -91,7 +91,7 @@ impl Shard {
             } => {
                 offset.record_offset = record_offset;
                 let memory = self.runtime.config.offset_memory.clone();
-                let group = self.group_or_new(&group);
+                let group = self.get_or_create_group(&group);
                 let is_new = group.offsets.put(&topic, partition, offset, &memory);
                 self.runtime.counters.offsets += usize::from(is_new);
             }
@@ -110,14 +110,14 @@ impl Shard {
                 group,
                 value: Some(value),
             } => {
-                let group = self.group_or_new(&group);
+                let group = self.get_or_create_group(&group);
                 group.stored_metadata = Some(value);
-                group.update_charge();
+                group.update_memory_charge();
             }
-            Change::Metadata { group, value: None } => self.metadata_removed(&group),
+            Change::Metadata { group, value: None } => self.apply_group_tombstone(&group),
             Change::Part { group, part, value } => {
                 if value.is_some() || self.groups.contains_key(&group) {
-                    self.group_or_new(&group).apply_record(part, value);
+                    self.get_or_create_group(&group).apply_record(part, value);
                 }
             }
         }
@@ -125,7 +125,7 @@ impl Shard {
 
     /// Applies a group's tombstone, resetting it to a group that never had members. Offsets have their own tombstones;
     /// if one of those failed, a simple group remains, as it would after a replay.
-    fn metadata_removed(&mut self, group_id: &Arc<str>) {
+    fn apply_group_tombstone(&mut self, group_id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(group_id) else {
             return;
         };
@@ -137,10 +137,10 @@ impl Shard {
             self.runtime.timers.cancel(Some(timer));
         }
         *classic = ClassicGroup::new(Arc::clone(group_id), self.runtime.now.wall_ms);
-        group.update_charge();
+        group.update_memory_charge();
     }
 
-    fn complete(&mut self, completion: Completion, result: Result<(), ResponseError>) {
+    fn run_completion(&mut self, completion: Completion, result: Result<(), ResponseError>) {
         match completion {
             Completion::Nothing => {}
             Completion::Assignment {
@@ -176,7 +176,7 @@ impl Shard {
                 self.runtime.respond(token, Response::OffsetCommit(response));
             }
             Waiter::OffsetFetch { token, request } => {
-                let response = match result.map_err(fetch_error) {
+                let response = match result.map_err(to_offset_fetch_error) {
                     Err(error) if error.is_retriable() => offset_fetch::error_response(&request, error),
                     // A non-retriable failure of another client's commit does not affect this fetch.
                     _ => self.fetch_offsets(&request, true),

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{LeaveGroupResponse, OffsetCommitResponse};
 use storage::record_batch::Marker;
 
 use super::offsets::CommittedOffset;
-use super::records::{self, Part};
+use super::records::{self, GroupRecordKey};
 use super::runtime::{Response, Token};
 use super::timers::TimerKey;
 
@@ -34,14 +34,14 @@ pub(crate) enum Change {
     /// Sets or removes one record of a group whose in-memory state already has the change.
     Part {
         group: Arc<str>,
-        part: Part,
+        part: GroupRecordKey,
         value: Option<Bytes>,
     },
 }
 
 impl Change {
     /// Encodes the change as a record key and value.
-    pub(crate) fn record(&self) -> (Bytes, Option<Bytes>) {
+    pub(crate) fn encode_record(&self) -> (Bytes, Option<Bytes>) {
         match self {
             Change::Offset {
                 group,
@@ -53,14 +53,14 @@ impl Change {
                 offset.as_ref().map(records::offset_value),
             ),
             Change::Metadata { group, value } => (records::metadata_key(group), value.clone()),
-            Change::Part { group, part, value } => (part.key(group), value.clone()),
+            Change::Part { group, part, value } => (part.encode_key(group), value.clone()),
         }
     }
 }
 
 /// An append's role in a producer's transaction.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum InTransaction {
+pub(crate) enum TransactionalAppend {
     /// Offsets that stay pending until this producer id's transaction ends.
     Offsets(i64),
     /// A transaction marker; the append has no changes.
@@ -122,7 +122,7 @@ pub(crate) enum Waiter {
 
 /// A delete request whose tombstones may span several appends.
 #[derive(Debug)]
-pub(crate) struct Deletion {
+pub(crate) struct PendingDeletion {
     pub(crate) token: Token,
     /// The response to send on success.
     pub(crate) response: Response,
@@ -134,7 +134,7 @@ pub(crate) struct Deletion {
 #[derive(Debug)]
 pub(crate) struct PendingAppend {
     pub(crate) changes: Vec<Change>,
-    pub(crate) transaction: Option<InTransaction>,
+    pub(crate) transaction: Option<TransactionalAppend>,
     pub(crate) completion: Completion,
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) timer: Option<TimerKey>,
@@ -147,7 +147,7 @@ pub(crate) struct PendingAppend {
 pub(crate) struct Appends {
     pending: BTreeMap<AppendId, PendingAppend>,
     last_id: u64,
-    pub(crate) deletions: BTreeMap<u64, Deletion>,
+    pub(crate) deletions: BTreeMap<u64, PendingDeletion>,
 }
 
 impl Appends {
@@ -230,7 +230,7 @@ impl Appends {
         let number = self.next_id().0;
         self.deletions.insert(
             number,
-            Deletion {
+            PendingDeletion {
                 token,
                 response,
                 remaining: appends,

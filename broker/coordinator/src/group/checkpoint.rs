@@ -18,7 +18,7 @@ impl Shard {
                 checkpoint.put(-1, &records::metadata_key(&group.id), value);
             }
             for (part, value) in group.stored.iter().filter(|_| !is_planted(Bug::MembersNotInCheckpoint)) {
-                checkpoint.put(-1, &part.key(&group.id), value);
+                checkpoint.put(-1, &part.encode_key(&group.id), value);
             }
             for (topic, partition, offset) in group.offsets.iter() {
                 let key = records::offset_key(&group.id, topic, partition);
@@ -54,9 +54,11 @@ impl Shard {
     }
 
     fn read_checkpoint(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError> {
-        checkpoint::read(checkpoint, |offset, key, value| match txn_offsets::split_key(key) {
-            Some((producer_id, key)) => self.replay_pending(producer_id, key, Some(value), offset),
-            None => self.replay(key, Some(value), offset),
+        checkpoint::read(checkpoint, |offset, key, value| {
+            match txn_offsets::split_pending_key(key) {
+                Some((producer_id, key)) => self.replay_transactional_record(producer_id, key, Some(value), offset),
+                None => self.replay(key, Some(value), offset),
+            }
         })
     }
 

@@ -20,7 +20,7 @@ use crate::machine::Reader;
 const NEWEST_VERSION: i16 = 3;
 
 /// The protocol type of consumers (Kafka: `ConsumerProtocol.PROTOCOL_TYPE`).
-pub(crate) const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// Adds a subscription's topics to `topics`; returns `None` if it is malformed. Works for all versions, because version
 /// 0 is a prefix of the others.

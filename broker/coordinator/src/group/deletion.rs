@@ -49,7 +49,7 @@ pub(crate) fn append_tombstones(
     tombstones: Vec<Change>,
     reply: Option<(Token, Response)>,
 ) -> Option<AppendId> {
-    let batches = split(tombstones);
+    let batches = split_into_batches(tombstones);
     let id = reply.and_then(|(token, response)| {
         if batches.is_empty() {
             runtime.respond(token, response);
@@ -66,7 +66,7 @@ pub(crate) fn append_tombstones(
     last
 }
 
-fn split(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
+fn split_into_batches(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
     let mut batches = Vec::new();
     let mut batch = Vec::new();
     let mut size = 0;

@@ -20,7 +20,7 @@ pub fn append_error(error: ResponseError) -> ResponseError {
 }
 
 /// Like [`append_error`], for OffsetFetch, where clients before Kafka 3.9 do not handle COORDINATOR_NOT_AVAILABLE.
-pub(crate) fn fetch_error(error: ResponseError) -> ResponseError {
+pub(crate) fn to_offset_fetch_error(error: ResponseError) -> ResponseError {
     match append_error(error) {
         ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,
         other => other,

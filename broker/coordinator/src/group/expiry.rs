@@ -40,7 +40,7 @@ impl Shard {
 
 /// Writes tombstones for expired offsets and groups, and schedules the next check.
 pub(crate) fn expire(shard: &mut Shard) {
-    schedule(&mut shard.runtime);
+    schedule_next_check(&mut shard.runtime);
     let now = shard.runtime.now;
     shard.handle_clock_jump(now);
     shard.remove_missing_topics();
@@ -82,7 +82,7 @@ pub(crate) fn expire(shard: &mut Shard) {
 }
 
 /// Schedules the next expiry check.
-pub(crate) fn schedule(runtime: &mut Runtime) {
+pub(crate) fn schedule_next_check(runtime: &mut Runtime) {
     runtime.schedule(runtime.config.offsets_retention_check_interval_ms, Timer::OffsetExpiry);
 }
 
@@ -94,7 +94,7 @@ fn expired_offsets(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
     let mut count = 0;
     for (topic, partition, offset) in group.offsets.iter() {
         count += 1;
-        let Some(base_ms) = retention_base(&group.kind, offset) else {
+        let Some(base_ms) = retention_start_ms(&group.kind, offset) else {
             continue;
         };
         let is_expired = match offset.expire_timestamp_ms {
@@ -111,7 +111,7 @@ fn expired_offsets(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
 
 /// Returns the time from which an offset's retention counts; `None` if offsets cannot expire in the group's current
 /// state.
-fn retention_base(kind: &Kind, offset: &CommittedOffset) -> Option<i64> {
+fn retention_start_ms(kind: &Kind, offset: &CommittedOffset) -> Option<i64> {
     let Kind::Classic(group) = kind else {
         return Some(offset.commit_timestamp_ms);
     };

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use super::appends::{AppendId, Appends};
 use super::classic::{ClassicGroup, State};
 use super::consumer::ConsumerGroup;
-use super::consumer_protocol::CONSUMER;
-use super::member_memory::Charge;
+use super::consumer_protocol::CONSUMER_PROTOCOL_TYPE;
+use super::member_memory::MemoryCharge;
 use super::offset_memory::OffsetMemory;
 use super::offsets::Offsets;
 use super::persistence::StoredRecords;
 use super::records::GroupMetadata;
-use super::share::{SHARE, ShareGroup};
-use super::streams::{STREAMS, StreamsGroup};
+use super::share::{SHARE_GROUP_TYPE, ShareGroup};
+use super::streams::{STREAMS_GROUP_TYPE, StreamsGroup};
 use super::txn_offsets::PendingOffsets;
 
 #[derive(Debug)]
@@ -35,11 +35,11 @@ pub(crate) struct Group {
     pub(crate) deletion_append: Option<AppendId>,
     /// Memory of the group id and protocol type. Charged to the offset budget, because they live as long as the
     /// offsets.
-    names_charge: Charge,
+    names_charge: MemoryCharge,
 }
 
 /// Memory used by the copies of a group's id and protocol type. The number of groups is limited separately.
-pub(crate) fn names_bytes(id: &str, protocol_type: &str) -> usize {
+pub(crate) fn names_memory_bytes(id: &str, protocol_type: &str) -> usize {
     2 * (id.len() + protocol_type.len())
 }
 
@@ -61,9 +61,9 @@ impl Kind {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Kind::Classic(_) => "classic",
-            Kind::Share(_) => SHARE,
+            Kind::Share(_) => SHARE_GROUP_TYPE,
             Kind::Consumer(_) => "consumer",
-            Kind::Streams(_) => STREAMS,
+            Kind::Streams(_) => STREAMS_GROUP_TYPE,
         }
     }
 
@@ -81,9 +81,9 @@ impl Kind {
     pub(crate) fn protocol_type(&self) -> &str {
         match self {
             Kind::Classic(classic) => classic.protocol_type.as_deref().unwrap_or_default(),
-            Kind::Share(_) => SHARE,
-            Kind::Consumer(_) => CONSUMER,
-            Kind::Streams(_) => STREAMS,
+            Kind::Share(_) => SHARE_GROUP_TYPE,
+            Kind::Consumer(_) => CONSUMER_PROTOCOL_TYPE,
+            Kind::Streams(_) => STREAMS_GROUP_TYPE,
         }
     }
 
@@ -117,8 +117,8 @@ impl Group {
 
     /// A classic group without members.
     pub(crate) fn new(id: Arc<str>, wall_ms: i64, memory: &OffsetMemory) -> Self {
-        let mut names_charge = memory.charge();
-        names_charge.set(names_bytes(&id, ""));
+        let mut names_charge = memory.new_charge();
+        names_charge.set(names_memory_bytes(&id, ""));
         Self {
             names_charge,
             kind: Kind::Classic(ClassicGroup::new(Arc::clone(&id), wall_ms)),
@@ -134,8 +134,9 @@ impl Group {
     }
 
     /// Recomputes the memory charged for names, after the protocol type has changed.
-    pub(crate) fn update_charge(&mut self) {
-        self.names_charge.set(names_bytes(&self.id, self.kind.protocol_type()));
+    pub(crate) fn update_memory_charge(&mut self) {
+        self.names_charge
+            .set(names_memory_bytes(&self.id, self.kind.protocol_type()));
     }
 
     /// Shifts the group's timestamps after the clock jumped forward by `jumped_ms` to `wall_ms`. Timestamps never move

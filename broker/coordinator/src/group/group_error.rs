@@ -41,7 +41,7 @@ impl GroupError {
     }
 
     /// Adds the message for a member that exceeds a memory limit.
-    pub(super) fn too_large(error: ResponseError) -> Self {
+    pub(super) fn member_too_large(error: ResponseError) -> Self {
         let message = "The member exceeds weir.max.member.metadata.bytes, or all members together exceed weir.max.group.memory.bytes.";
         Self::new(error, message)
     }

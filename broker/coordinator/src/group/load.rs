@@ -9,11 +9,11 @@ use super::appends::{Change, Waiter};
 use super::classic::{ClassicGroup, rebalance};
 use super::group_entry::Kind;
 use super::records::share_group::ShareValue;
-use super::records::{self, ConsumerValue, GroupMetadata, Key, Part};
+use super::records::{self, ConsumerValue, GroupMetadata, GroupRecordKey, Key};
 use super::runtime::Now;
 use super::shard::Shard;
 use super::{expiry, share};
-use crate::machine::{RecordError, replay_once};
+use crate::machine::{RecordError, replay_unless_applied};
 
 impl Shard {
     /// Replays one committed record. Skips records below [`Shard::applied_offset`] and record types of newer Kafka
@@ -22,7 +22,7 @@ impl Shard {
     /// # Errors
     /// The record has a known type but is corrupt. The state is unchanged.
     pub fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
-        self.applied = replay_once(self.applied, offset, || self.replay(key, value, offset))?;
+        self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value, offset))?;
         Ok(())
     }
 
@@ -48,11 +48,11 @@ impl Shard {
             // The group is built only after all its records are loaded, because compaction can leave them in any order.
             Some(Key::Part { group, part }) => {
                 value.map(|value| ConsumerValue::decode(&part, value)).transpose()?;
-                if let (Part::Share(part), Some(value)) = (&part, value) {
+                if let (GroupRecordKey::Share(part), Some(value)) = (&part, value) {
                     ShareValue::decode(part, value)?;
                 }
-                if let (Part::Streams(part), Some(value)) = (&part, value) {
-                    part.read(value)?;
+                if let (GroupRecordKey::Streams(part), Some(value)) = (&part, value) {
+                    part.decode_for_display(value)?;
                 }
                 let (group, value) = (group.into(), value.map(Bytes::copy_from_slice));
                 self.apply(Change::Part { group, part, value }, offset);
@@ -66,9 +66,9 @@ impl Shard {
                 if let Some(stored) = stored {
                     let classic =
                         ClassicGroup::from_metadata(Arc::clone(&id), &stored, &self.runtime.config.member_memory);
-                    let group = self.group_or_new(&id);
+                    let group = self.get_or_create_group(&id);
                     group.kind = Kind::Classic(classic);
-                    group.update_charge();
+                    group.update_memory_charge();
                 }
             }
         }
@@ -84,12 +84,12 @@ impl Shard {
         for group in self.groups.values_mut() {
             if let Some(kind) = Kind::from_records(&group.id, &group.stored, &runtime.config) {
                 group.kind = kind;
-                group.update_charge();
+                group.update_memory_charge();
             }
-            group.kind.resume(runtime, None);
+            group.kind.resume_group(runtime, None);
         }
         let _ = runtime.clock.jumped(now.wall_ms, now.monotonic_ms);
-        expiry::schedule(runtime);
+        expiry::schedule_next_check(runtime);
     }
 
     /// Resets the shard after leadership has moved. Waiting requests get NOT_COORDINATOR, and later append results are

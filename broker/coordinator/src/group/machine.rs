@@ -59,7 +59,7 @@ impl Machine for Shard {
         producer_id: Option<i64>,
     ) -> Result<(), RecordError> {
         match producer_id {
-            Some(producer_id) => self.load_pending(producer_id, key, value, offset),
+            Some(producer_id) => self.load_transactional_record(producer_id, key, value, offset),
             None => Shard::load_record(self, key, value, offset),
         }
     }

@@ -83,22 +83,22 @@ impl MemberMemory {
     }
 
     /// Creates an empty charge against this budget.
-    pub(crate) fn charge(&self) -> Charge {
-        Charge::new(&self.used)
+    pub(crate) fn new_charge(&self) -> MemoryCharge {
+        MemoryCharge::new(&self.used)
     }
 }
 
 /// Memory accounted to one member or one group's offsets, and released on drop.
 #[derive(Debug)]
-pub(crate) struct Charge {
+pub(crate) struct MemoryCharge {
     used: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl Charge {
+impl MemoryCharge {
     /// Creates an empty charge against the counter `used`.
     pub(super) fn new(used: &Arc<AtomicUsize>) -> Self {
-        Charge {
+        MemoryCharge {
             used: Arc::clone(used),
             bytes: 0,
         }
@@ -111,7 +111,7 @@ impl Charge {
     }
 }
 
-impl Clone for Charge {
+impl Clone for MemoryCharge {
     fn clone(&self) -> Self {
         self.used.fetch_add(self.bytes, Ordering::Relaxed);
         Self {
@@ -121,7 +121,7 @@ impl Clone for Charge {
     }
 }
 
-impl Drop for Charge {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
         self.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }

@@ -18,13 +18,13 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
-use super::appends::{Change, Completion, InTransaction, Waiter};
+use super::appends::{Change, Completion, TransactionalAppend, Waiter};
 use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
-use super::group_entry::{Kind, names_bytes};
+use super::group_entry::{Kind, names_memory_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Effect, Now, Response, Runtime, Token};
-use super::shard::{Shard, are_storable};
+use super::shard::{Shard, names_fit_in_record};
 use super::{consumer, streams};
 use crate::machine::VerifiedProducer;
 
@@ -56,7 +56,7 @@ impl Shard {
             vec![Waiter::OffsetCommit { token, response }]
         };
         let append = self.runtime.append(changes, Completion::Nothing, waiters);
-        self.group_or_new(&request.group_id).offsets_append = Some(append);
+        self.get_or_create_group(&request.group_id).offsets_append = Some(append);
     }
 
     /// Handles a TxnOffsetCommit of `api_version`. The request and response use the OffsetCommit types.
@@ -84,13 +84,13 @@ impl Shard {
             return self.runtime.respond(token, Response::OffsetCommit(response));
         }
         self.runtime.counters.offset_commits += changes.len() as u64;
-        let records = changes.iter().map(Change::record).collect();
-        let part = InTransaction::Offsets(producer.id);
+        let records = changes.iter().map(Change::encode_record).collect();
+        let part = TransactionalAppend::Offsets(producer.id);
         let waiter = Waiter::OffsetCommit { token, response };
         let id = self.runtime.track_txn_append(changes, part, waiter);
         let append = Effect::AppendInTransaction { id, records, producer };
         self.runtime.effects.push_back(append);
-        self.group_or_new(&request.group_id).offsets_append = Some(id);
+        self.get_or_create_group(&request.group_id).offsets_append = Some(id);
     }
 
     fn check_commit(
@@ -100,7 +100,7 @@ impl Shard {
         is_transactional: bool,
     ) -> Result<(), ResponseError> {
         let names = request.topics.iter().map(|topic| &*topic.name.0);
-        if !are_storable(names.chain([&*request.group_id.0])) {
+        if !names_fit_in_record(names.chain([&*request.group_id.0])) {
             return Err(ResponseError::InvalidRequest);
         }
         if self.runtime.appends.len() >= MAX_PENDING_APPENDS {
@@ -150,7 +150,11 @@ impl Shard {
         let mut changes = Vec::new();
         let mut response = success_response(request);
 
-        let mut added = if existing.is_some() { 0 } else { names_bytes(&group, "") };
+        let mut added = if existing.is_some() {
+            0
+        } else {
+            names_memory_bytes(&group, "")
+        };
         for (topic, result) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = topic.name.as_str().into();
             for (partition, result) in topic.partitions.iter().zip(&mut result.partitions) {
@@ -174,11 +178,11 @@ impl Shard {
                     record_offset: -1,
                 };
                 let additional = existing.map_or_else(
-                    || topic_bytes(&name) + offset.bytes(),
+                    || topic_bytes(&name) + offset.memory_bytes(),
                     |group| match is_transactional && group.pending.contains(&name, partition.partition_index) {
                         // The first pending offset will replace the committed one; each further one needs additional
                         // memory.
-                        true => offset.bytes(),
+                        true => offset.memory_bytes(),
                         false => group.offsets.added_bytes(&name, partition.partition_index, &offset),
                     },
                 );

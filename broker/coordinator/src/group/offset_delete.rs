@@ -9,12 +9,12 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::appends::{Appends, Change};
-use super::consumer_protocol::CONSUMER;
+use super::consumer_protocol::CONSUMER_PROTOCOL_TYPE;
 use super::deletion::append_tombstones;
 use super::group_entry::{Group, Kind};
 use super::runtime::{Now, Response, Token};
 use super::shard::Shard;
-use super::streams::STREAMS;
+use super::streams::STREAMS_GROUP_TYPE;
 
 impl Shard {
     /// Handles an OffsetDelete. Rejects subscribed topics, and non-empty groups whose protocol type is neither consumer
@@ -97,7 +97,10 @@ fn validate<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> 
         Err(ResponseError::CoordinatorLoadInProgress)
     } else if let Kind::Share(_) = group.kind {
         Err(ResponseError::GroupIdNotFound)
-    } else if !group.kind.is_empty() && group.kind.protocol_type() != CONSUMER && group.kind.name() != STREAMS {
+    } else if !group.kind.is_empty()
+        && group.kind.protocol_type() != CONSUMER_PROTOCOL_TYPE
+        && group.kind.name() != STREAMS_GROUP_TYPE
+    {
         Err(ResponseError::NonEmptyGroup)
     } else {
         Ok(group)

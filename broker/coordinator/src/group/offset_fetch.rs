@@ -18,12 +18,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::appends::Waiter;
 use super::group_entry::Kind;
-use super::offsets::{CommittedOffset, Partitions};
+use super::offsets::{CommittedOffset, PartitionOffsets};
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 
 /// Approximate encoded size of a partition, or of a topic excluding its name, in a response.
-const PARTITION_BYTES: usize = 24;
+const ENCODED_ENTRY_BYTES: usize = 24;
 const NO_OFFSET: i64 = -1;
 const NO_LEADER_EPOCH: i32 = -1;
 
@@ -65,21 +65,21 @@ impl Shard {
 
     /// Estimates the memory needed to build and encode one group's response.
     pub fn offset_fetch_bytes(&self, request: &OffsetFetchRequestGroup) -> usize {
-        const PARTITION: usize = size_of::<OffsetFetchResponsePartitions>() + PARTITION_BYTES;
-        const TOPIC: usize = size_of::<OffsetFetchResponseTopics>() + PARTITION_BYTES;
+        const BYTES_PER_PARTITION: usize = size_of::<OffsetFetchResponsePartitions>() + ENCODED_ENTRY_BYTES;
+        const BYTES_PER_TOPIC: usize = size_of::<OffsetFetchResponseTopics>() + ENCODED_ENTRY_BYTES;
         let offsets = self.groups.get(&*request.group_id.0).map(|group| &group.offsets);
         // The metadata exists twice: in the response struct and in its encoding.
         let metadata = |offset: &CommittedOffset| 2 * offset.metadata.len();
         let named_topic_bytes = |topic: &OffsetFetchRequestTopics| {
             let partitions = topic.partition_indexes.iter().map(|&partition| {
                 let offset = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
-                PARTITION + offset.map_or(0, metadata)
+                BYTES_PER_PARTITION + offset.map_or(0, metadata)
             });
-            TOPIC + topic.name.len() + partitions.sum::<usize>()
+            BYTES_PER_TOPIC + topic.name.len() + partitions.sum::<usize>()
         };
-        let whole_topic_bytes = |(name, partitions): (&Arc<str>, &Partitions)| {
+        let whole_topic_bytes = |(name, partitions): (&Arc<str>, &PartitionOffsets)| {
             let metadata: usize = partitions.iter().map(|(_, offset)| metadata(offset)).sum();
-            TOPIC + 2 * name.len() + partitions.len() * PARTITION + metadata
+            BYTES_PER_TOPIC + 2 * name.len() + partitions.len() * BYTES_PER_PARTITION + metadata
         };
         let topics: usize = match &request.topics {
             Some(topics) => topics.iter().map(named_topic_bytes).sum(),
@@ -137,7 +137,7 @@ impl Shard {
     }
 }
 
-fn topic_response(topic: &str, partitions: &Partitions) -> OffsetFetchResponseTopics {
+fn topic_response(topic: &str, partitions: &PartitionOffsets) -> OffsetFetchResponseTopics {
     let partitions = partitions
         .iter()
         .map(|(partition, offset)| partition_response(*partition, Some(offset)));

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::member_memory::Charge;
+use super::member_memory::MemoryCharge;
 use weir_metrics::{Limit, LimitCounters};
 
 /// Limit and usage of offset memory. Clones share the usage counter.
@@ -50,7 +50,7 @@ impl OffsetMemory {
     }
 
     /// Creates an empty charge against this budget.
-    pub(crate) fn charge(&self) -> Charge {
-        Charge::new(&self.used)
+    pub(crate) fn new_charge(&self) -> MemoryCharge {
+        MemoryCharge::new(&self.used)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::member_memory::Charge;
+use super::member_memory::MemoryCharge;
 use super::offset_memory::OffsetMemory;
 
 /// Approximate memory per offset, excluding its metadata string.
@@ -16,7 +16,7 @@ const TOPIC_BYTES: usize = 100;
 
 /// The offsets of one topic, sorted by partition. Not a map, because most groups have few entries and a map's minimum
 /// allocation is large.
-pub(crate) type Partitions = Vec<(i32, CommittedOffset)>;
+pub(crate) type PartitionOffsets = Vec<(i32, CommittedOffset)>;
 
 /// One committed offset (Kafka: `OffsetAndMetadata`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,14 +39,14 @@ pub(crate) struct CommittedOffset {
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     /// Sorted by name; every topic has at least one offset.
-    topics: Vec<(Arc<str>, Partitions)>,
+    topics: Vec<(Arc<str>, PartitionOffsets)>,
     bytes: usize,
-    charge: Option<Charge>,
+    charge: Option<MemoryCharge>,
 }
 
 impl CommittedOffset {
     /// Approximate memory usage.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         ENTRY_BYTES + self.metadata.len()
     }
 }
@@ -60,7 +60,7 @@ impl Offsets {
         self.topics.binary_search_by(|(name, _)| (**name).cmp(topic))
     }
 
-    fn partitions(&self, topic: &str) -> Option<&Partitions> {
+    fn partitions(&self, topic: &str) -> Option<&PartitionOffsets> {
         let at = self.search_topic(topic).ok()?;
         Some(&self.topics[at].1)
     }
@@ -72,10 +72,10 @@ impl Offsets {
     /// Returns how much memory usage would grow by storing this offset.
     pub(crate) fn added_bytes(&self, topic: &str, partition: i32, offset: &CommittedOffset) -> usize {
         match self.partitions(topic) {
-            None => topic_bytes(topic) + offset.bytes(),
+            None => topic_bytes(topic) + offset.memory_bytes(),
             Some(partitions) => {
-                let before = find(partitions, partition).map_or(0, CommittedOffset::bytes);
-                offset.bytes().saturating_sub(before)
+                let before = find(partitions, partition).map_or(0, CommittedOffset::memory_bytes);
+                offset.memory_bytes().saturating_sub(before)
             }
         }
     }
@@ -88,26 +88,26 @@ impl Offsets {
         offset: CommittedOffset,
         memory: &OffsetMemory,
     ) -> bool {
-        self.bytes += offset.bytes();
+        self.bytes += offset.memory_bytes();
         let at = self.search_topic(topic).unwrap_or_else(|at| {
             self.bytes += topic_bytes(topic);
-            insert(&mut self.topics, at, (Arc::clone(topic), Partitions::new()));
+            insert_with_minimal_capacity(&mut self.topics, at, (Arc::clone(topic), PartitionOffsets::new()));
             at
         });
         let partitions = &mut self.topics[at].1;
         let is_new = match partitions.binary_search_by_key(&partition, |(index, _)| *index) {
             Ok(at) => {
-                self.bytes -= partitions[at].1.bytes();
+                self.bytes -= partitions[at].1.memory_bytes();
                 partitions[at].1 = offset;
                 false
             }
             Err(at) => {
-                insert(partitions, at, (partition, offset));
+                insert_with_minimal_capacity(partitions, at, (partition, offset));
                 true
             }
         };
         let bytes = self.bytes;
-        self.charge.get_or_insert_with(|| memory.charge()).set(bytes);
+        self.charge.get_or_insert_with(|| memory.new_charge()).set(bytes);
         is_new
     }
 
@@ -121,7 +121,7 @@ impl Offsets {
             return false;
         };
         let (_, removed) = partitions.remove(at);
-        self.bytes -= removed.bytes();
+        self.bytes -= removed.memory_bytes();
         if partitions.is_empty() {
             self.topics.remove(topic_at);
             self.bytes -= topic_bytes(topic);
@@ -143,7 +143,7 @@ impl Offsets {
     }
 
     /// All offsets, ordered by topic.
-    pub(crate) fn topics(&self) -> impl Iterator<Item = (&Arc<str>, &Partitions)> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = (&Arc<str>, &PartitionOffsets)> {
         self.topics.iter().map(|(topic, partitions)| (topic, partitions))
     }
 
@@ -162,13 +162,13 @@ pub(crate) fn topic_bytes(topic: &str) -> usize {
     TOPIC_BYTES + topic.len()
 }
 
-fn find(partitions: &Partitions, partition: i32) -> Option<&CommittedOffset> {
+fn find(partitions: &PartitionOffsets, partition: i32) -> Option<&CommittedOffset> {
     let at = partitions.binary_search_by_key(&partition, |(index, _)| *index).ok()?;
     Some(&partitions[at].1)
 }
 
 /// Like `Vec::insert`, but the first allocation holds exactly one element.
-fn insert<T>(list: &mut Vec<T>, index: usize, item: T) {
+fn insert_with_minimal_capacity<T>(list: &mut Vec<T>, index: usize, item: T) {
     if list.is_empty() {
         list.reserve_exact(1);
     }

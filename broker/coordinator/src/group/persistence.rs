@@ -20,18 +20,18 @@ use super::consumer::{self, ConsumerGroup};
 use super::errors::append_error;
 use super::group_entry::{Group, Kind};
 use super::group_error::GroupError;
-use super::records::{GroupMetadata, Part};
+use super::records::{GroupMetadata, GroupRecordKey};
 use super::runtime::{Effect, Response, Runtime, Token};
 use super::shard::Shard;
 use super::share::{self, ShareGroup};
 use super::streams::{self, StreamsGroup};
 
 /// The values of a group's records.
-pub(crate) type StoredRecords = BTreeMap<Part, Bytes>;
+pub(crate) type StoredRecords = BTreeMap<GroupRecordKey, Bytes>;
 
 impl Group {
     /// Appends `records` and the group's unwritten changes as one batch.
-    pub(crate) fn write(&mut self, mut records: Vec<(Part, Option<Bytes>)>, runtime: &mut Runtime) {
+    pub(crate) fn append_changes(&mut self, mut records: Vec<(GroupRecordKey, Option<Bytes>)>, runtime: &mut Runtime) {
         let changes = match &mut self.kind {
             Kind::Classic(_) => Vec::new(),
             Kind::Share(share) => share.take_changes(ShareGroup::record_value),
@@ -64,8 +64,8 @@ impl Group {
     }
 
     /// Returns the keys of all records that the log may have for the group, in tombstone order.
-    pub(crate) fn record_keys(&self) -> BTreeSet<Part> {
-        let mut parts: BTreeSet<Part> = self.stored.keys().cloned().collect();
+    pub(crate) fn record_keys(&self) -> BTreeSet<GroupRecordKey> {
+        let mut parts: BTreeSet<GroupRecordKey> = self.stored.keys().cloned().collect();
         match &self.kind {
             Kind::Classic(_) => {}
             Kind::Share(share) => parts.extend(share.record_keys()),
@@ -76,8 +76,8 @@ impl Group {
     }
 
     /// Applies a committed record.
-    pub(crate) fn apply_record(&mut self, part: Part, value: Option<Bytes>) {
-        put(&mut self.stored, &mut self.stored_metadata, part, value);
+    pub(crate) fn apply_record(&mut self, part: GroupRecordKey, value: Option<Bytes>) {
+        apply_stored_record(&mut self.stored, &mut self.stored_metadata, part, value);
     }
 
     /// Replaces the group's state, cancelling the old timers and failing the old waiting requests with `error`.
@@ -88,7 +88,7 @@ impl Group {
             Kind::Consumer(consumer) => consumer.cancel_deadlines(runtime),
             Kind::Streams(streams) => streams.cancel_deadlines(runtime),
         }
-        self.update_charge();
+        self.update_memory_charge();
     }
 
     /// Rebuilds the group from its committed records and the pending appends that have not failed.
@@ -97,7 +97,7 @@ impl Group {
         for change in runtime.appends.changes_except_failed() {
             match change {
                 Change::Part { group, part, value } if *group == self.id => {
-                    put(&mut stored, &mut metadata, part.clone(), value.clone());
+                    apply_stored_record(&mut stored, &mut metadata, part.clone(), value.clone());
                 }
                 Change::Metadata { group, value } if *group == self.id => metadata.clone_from(value),
                 _ => {}
@@ -119,7 +119,7 @@ impl Group {
             _ => {}
         }
         self.replace_kind(kind, ResponseError::CoordinatorNotAvailable, runtime);
-        self.kind.resume(runtime, Some("cannot store a group change"));
+        self.kind.resume_group(runtime, Some("cannot store a group change"));
     }
 }
 
@@ -139,12 +139,12 @@ impl Kind {
     }
 
     /// Starts the timers of a group that was rebuilt from its records. A classic group rebalances if `reason` is set.
-    pub(super) fn resume(&mut self, runtime: &mut Runtime, reason: Option<&str>) {
+    pub(super) fn resume_group(&mut self, runtime: &mut Runtime, reason: Option<&str>) {
         match self {
-            Kind::Classic(classic) => rebalance::resume(classic, runtime, reason),
-            Kind::Share(share) => share::resume(share, runtime),
-            Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
-            Kind::Streams(streams) => streams::resume(streams, runtime),
+            Kind::Classic(classic) => rebalance::resume_group(classic, runtime, reason),
+            Kind::Share(share) => share::resume_timers(share, runtime),
+            Kind::Consumer(consumer) => consumer::resume_deadlines(consumer, runtime),
+            Kind::Streams(streams) => streams::resume_deadlines(streams, runtime),
         }
     }
 }
@@ -202,9 +202,14 @@ pub(crate) fn failure_response(response: Response, error: ResponseError) -> Resp
     }
 }
 
-fn put(stored: &mut StoredRecords, metadata: &mut Option<Bytes>, part: Part, value: Option<Bytes>) {
+fn apply_stored_record(
+    stored: &mut StoredRecords,
+    metadata: &mut Option<Bytes>,
+    part: GroupRecordKey,
+    value: Option<Bytes>,
+) {
     match (part, value) {
-        (Part::Classic, value) => *metadata = value,
+        (GroupRecordKey::Classic, value) => *metadata = value,
         (part, Some(value)) => drop(stored.insert(part, value)),
         (part, None) => drop(stored.remove(&part)),
     }

@@ -20,10 +20,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::appends::{AppendId, Appends, Change, Completion, InTransaction, Waiter};
+use super::appends::{AppendId, Appends, Change, Completion, TransactionalAppend, Waiter};
 use super::config::GroupConfig;
 use super::metrics::Counters;
-use super::share::state_requests::Orders;
+use super::share::state_requests::StateChangeQueue;
 use super::timers::{Timer, TimerKey, Timers};
 use node::ClockWatch;
 use node::metadata::image::Image;
@@ -80,7 +80,7 @@ pub(crate) struct Runtime {
     pub(crate) timers: Timers,
     pub(crate) appends: Appends,
     pub(crate) effects: VecDeque<Effect>,
-    pub(crate) share_orders: Orders,
+    pub(crate) share_orders: StateChangeQueue,
     pub(crate) counters: Counters,
     pub(crate) metadata: MetadataSource,
     uuids: UuidSource,
@@ -96,7 +96,7 @@ impl Runtime {
             timers: Timers::default(),
             appends: Appends::default(),
             effects: VecDeque::new(),
-            share_orders: Orders::default(),
+            share_orders: StateChangeQueue::default(),
             counters: Counters::default(),
             metadata: Box::new(|| None),
             uuids,
@@ -117,14 +117,19 @@ impl Runtime {
     pub(crate) fn append(&mut self, changes: Vec<Change>, completion: Completion, waiters: Vec<Waiter>) -> AppendId {
         let id = self.appends.next_id();
         let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
-        let records = changes.iter().map(Change::record).collect();
+        let records = changes.iter().map(Change::encode_record).collect();
         self.appends.push(id, changes, completion, waiters, timer);
         self.effects.push_back(Effect::Append { id, records });
         id
     }
 
     /// Registers a pending transactional append. The caller queues the effect.
-    pub(crate) fn track_txn_append(&mut self, changes: Vec<Change>, role: InTransaction, waiter: Waiter) -> AppendId {
+    pub(crate) fn track_txn_append(
+        &mut self,
+        changes: Vec<Change>,
+        role: TransactionalAppend,
+        waiter: Waiter,
+    ) -> AppendId {
         let id = self.appends.next_id();
         let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
         self.appends.push(id, changes, Completion::Nothing, vec![waiter], timer);
@@ -139,7 +144,7 @@ impl Runtime {
     }
 
     /// Generates a consumer group member id: a base64 UUID, as in Kafka.
-    pub(crate) fn new_plain_member_id(&mut self) -> Arc<str> {
+    pub(crate) fn new_base64_member_id(&mut self) -> Arc<str> {
         URL_SAFE_NO_PAD.encode((self.uuids)().as_bytes()).into()
     }
 
@@ -165,6 +170,6 @@ pub(crate) fn str_bytes(text: &str) -> StrBytes {
 }
 
 /// Converts a client's timeout, treating negative values as 0.
-pub(crate) fn millis(timeout_ms: i32) -> u64 {
+pub(crate) fn non_negative_ms(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }

@@ -62,13 +62,13 @@ impl Shard {
     /// Fires the timers that are due.
     pub fn tick(&mut self, now: Now) {
         self.runtime.now = now;
-        let mark = self.runtime.timers.mark();
+        let mark = self.runtime.timers.next_sequence();
         while let Some(timer) = self.runtime.timers.pop_due(now.monotonic_ms, mark) {
-            self.fire(timer);
+            self.fire_timer(timer);
         }
     }
 
-    fn fire(&mut self, timer: Timer) {
+    fn fire_timer(&mut self, timer: Timer) {
         let group_id = match &timer {
             Timer::Session { group, .. }
             | Timer::InitialDelay { group, .. }
@@ -144,7 +144,7 @@ impl Shard {
     }
 
     /// Returns the group, creating it if necessary.
-    pub(super) fn group_or_new(&mut self, group_id: &str) -> &mut Group {
+    pub(super) fn get_or_create_group(&mut self, group_id: &str) -> &mut Group {
         // Two look-ups, so that the usual case copies no string.
         if !self.groups.contains_key(group_id) {
             let id: Arc<str> = group_id.into();
@@ -182,16 +182,16 @@ fn on_member_timer(group: &mut Group, member_id: Arc<str>, runtime: &mut Runtime
         && share.check_expired(&member_id, runtime)
     {
         share::remove_member(share, &member_id, runtime);
-        group.write(Vec::new(), runtime);
+        group.append_changes(Vec::new(), runtime);
     } else if let Kind::Streams(streams) = &mut group.kind
         && streams.check_expired(&member_id, runtime)
     {
         streams::remove_member(streams, &member_id, runtime);
-        group.write(Vec::new(), runtime);
+        group.append_changes(Vec::new(), runtime);
     }
 }
 
 /// Whether all names are short enough for a record.
-pub(super) fn are_storable<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
+pub(super) fn names_fit_in_record<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
     names.into_iter().all(|name| name.len() <= MAX_NAME_BYTES)
 }

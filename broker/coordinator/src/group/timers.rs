@@ -72,7 +72,7 @@ impl Timers {
     }
 
     /// Returns a bound that makes [`Timers::pop_due`] skip the timers scheduled after this call.
-    pub(crate) fn mark(&self) -> u64 {
+    pub(crate) fn next_sequence(&self) -> u64 {
         self.next_sequence
     }
 

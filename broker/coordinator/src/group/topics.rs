@@ -11,7 +11,7 @@ use uuid::Uuid;
 pub(crate) type TopicPartition = (Uuid, i32);
 
 /// Groups sorted partitions by topic id.
-pub(crate) fn by_topic(partitions: impl IntoIterator<Item = TopicPartition>) -> Vec<(Uuid, Vec<i32>)> {
+pub(crate) fn group_by_topic(partitions: impl IntoIterator<Item = TopicPartition>) -> Vec<(Uuid, Vec<i32>)> {
     let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
     for (topic, partition) in partitions {
         match topics.last_mut() {
@@ -22,17 +22,17 @@ pub(crate) fn by_topic(partitions: impl IntoIterator<Item = TopicPartition>) -> 
     topics
 }
 
-/// Like [`by_topic`], with topic names. Omits deleted topics.
-pub(crate) fn by_name(
+/// Like [`group_by_topic`], with topic names. Omits deleted topics.
+pub(crate) fn group_by_topic_with_names(
     partitions: impl IntoIterator<Item = TopicPartition>,
     image: &Image,
 ) -> impl Iterator<Item = (Uuid, &str, Vec<i32>)> {
-    let topics = by_topic(partitions).into_iter();
+    let topics = group_by_topic(partitions).into_iter();
     topics.filter_map(|(id, partitions)| Some((id, &*image.topic_by_id(id)?.name, partitions)))
 }
 
 /// Converts topic names to ids and sorts the partitions. Omits deleted topics.
-pub(crate) fn by_id(topics: &[(&str, Vec<i32>)], image: &Image) -> Vec<TopicPartition> {
+pub(crate) fn resolve_topic_ids(topics: &[(&str, Vec<i32>)], image: &Image) -> Vec<TopicPartition> {
     let mut found = Vec::new();
     for (name, partitions) in topics {
         if let Some(topic) = image.topic(name) {

@@ -11,17 +11,17 @@ use kafka_protocol::ResponseError;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::Marker;
 
-use super::appends::{Change, InTransaction, Waiter};
+use super::appends::{Change, TransactionalAppend, Waiter};
 use super::config::MAX_PENDING_APPENDS;
 use super::offsets::Offsets;
 use super::records::{self, Key};
 use super::runtime::{Effect, Now, Response, Token};
 use super::shard::Shard;
-use crate::machine::{RecordError, checkpoint, replay_once};
+use crate::machine::{RecordError, checkpoint, replay_unless_applied};
 
 /// In a checkpoint, a pending offset's key is prefixed with this record type, which no log record uses, and the
 /// producer id.
-const PENDING_KEY: [u8; 2] = (-1_i16).to_be_bytes();
+const PENDING_KEY_PREFIX: [u8; 2] = (-1_i16).to_be_bytes();
 
 /// The pending offsets of one group, by producer id.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ impl PendingOffsets {
         for (producer_id, offsets) in self.0.iter().filter(|_| !is_planted(Bug::PendingNotInCheckpoint)) {
             for (topic, partition, offset) in offsets.iter() {
                 let key = records::offset_key(group_id, topic, partition);
-                let key = [&PENDING_KEY[..], &producer_id.to_be_bytes(), &key].concat();
+                let key = [&PENDING_KEY_PREFIX[..], &producer_id.to_be_bytes(), &key].concat();
                 checkpoint.put(offset.record_offset, &key, &records::offset_value(offset));
             }
         }
@@ -63,8 +63,8 @@ impl PendingOffsets {
 }
 
 /// Splits a pending offset's checkpoint key into the producer id and the record key. Returns `None` for other keys.
-pub(super) fn split_key(key: &[u8]) -> Option<(i64, &[u8])> {
-    let (producer_id, key) = key.strip_prefix(&PENDING_KEY)?.split_first_chunk()?;
+pub(super) fn split_pending_key(key: &[u8]) -> Option<(i64, &[u8])> {
+    let (producer_id, key) = key.strip_prefix(&PENDING_KEY_PREFIX)?.split_first_chunk()?;
     Some((i64::from_be_bytes(*producer_id), key))
 }
 
@@ -76,7 +76,7 @@ impl Shard {
             let response = Response::Marker(Err(ResponseError::CoordinatorLoadInProgress));
             return self.runtime.respond(token, response);
         }
-        let (role, waiter) = (InTransaction::End(marker), Waiter::Marker(token));
+        let (role, waiter) = (TransactionalAppend::End(marker), Waiter::Marker(token));
         let id = self.runtime.track_txn_append(Vec::new(), role, waiter);
         self.runtime.effects.push_back(Effect::AppendMarker {
             id,
@@ -93,7 +93,7 @@ impl Shard {
     }
 
     /// Applies a committed log record of an open transaction as a pending offset.
-    pub(super) fn apply_pending(&mut self, producer_id: i64, change: Change, record_offset: i64) {
+    pub(super) fn apply_pending_offset(&mut self, producer_id: i64, change: Change, record_offset: i64) {
         let Change::Offset {
             group,
             topic,
@@ -105,7 +105,12 @@ impl Shard {
         };
         offset.record_offset = record_offset;
         let memory = self.runtime.config.offset_memory.clone();
-        let pending = self.group_or_new(&group).pending.0.entry(producer_id).or_default();
+        let pending = self
+            .get_or_create_group(&group)
+            .pending
+            .0
+            .entry(producer_id)
+            .or_default();
         pending.put(&topic, partition, offset, &memory);
         self.pending_groups.entry(producer_id).or_default().insert(group);
     }
@@ -133,20 +138,20 @@ impl Shard {
     }
 
     /// As [`Shard::load_record`], for a record of this producer's transaction.
-    pub(super) fn load_pending(
+    pub(super) fn load_transactional_record(
         &mut self,
         producer_id: i64,
         key: &[u8],
         value: Option<&[u8]>,
         offset: i64,
     ) -> Result<(), RecordError> {
-        self.applied = replay_once(self.applied, offset, || {
-            self.replay_pending(producer_id, key, value, offset)
+        self.applied = replay_unless_applied(self.applied, offset, || {
+            self.replay_transactional_record(producer_id, key, value, offset)
         })?;
         Ok(())
     }
 
-    pub(super) fn replay_pending(
+    pub(super) fn replay_transactional_record(
         &mut self,
         producer_id: i64,
         key: &[u8],
@@ -170,7 +175,7 @@ impl Shard {
             partition,
             offset: Some(records::read_offset_value(value, offset)?),
         };
-        self.apply_pending(producer_id, change, offset);
+        self.apply_pending_offset(producer_id, change, offset);
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ use super::{Reader, RecordError};
 const MAGIC: &[u8; 4] = b"WGCP";
 const VERSION: i16 = 1;
 /// Byte position of the record count.
-const COUNT_AT: usize = 14;
+const RECORD_COUNT_POSITION: usize = 14;
 const CRC_BYTES: usize = 4;
 
 /// Why a checkpoint cannot be used.
@@ -73,7 +73,7 @@ impl Writer {
 
     pub(crate) fn finish(self) -> Vec<u8> {
         let Writer { mut bytes, count } = self;
-        bytes[COUNT_AT..COUNT_AT + size_of::<u64>()].copy_from_slice(&count.to_be_bytes());
+        bytes[RECORD_COUNT_POSITION..RECORD_COUNT_POSITION + size_of::<u64>()].copy_from_slice(&count.to_be_bytes());
         bytes.put_u32(crc32c::crc32c(&bytes));
         bytes
     }

@@ -164,7 +164,7 @@ pub trait Machine: Send + 'static {
 }
 
 /// Replays the record at `offset` unless it is below `applied`. Returns the new applied offset.
-pub(crate) fn replay_once(
+pub(crate) fn replay_unless_applied(
     applied: i64,
     offset: i64,
     replay: impl FnOnce() -> Result<(), RecordError>,

@@ -52,24 +52,24 @@ impl<'a> Reader<'a> {
         taken.ok_or(RecordError::Truncated { field, needed, left })
     }
 
-    fn fixed<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], RecordError> {
+    fn take_fixed_bytes<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], RecordError> {
         Ok(self.take(field, N)?.try_into().expect("`take` returns N bytes"))
     }
 
     pub(crate) fn int16(&mut self, field: &'static str) -> Result<i16, RecordError> {
-        Ok(i16::from_be_bytes(self.fixed(field)?))
+        Ok(i16::from_be_bytes(self.take_fixed_bytes(field)?))
     }
 
     pub(crate) fn int32(&mut self, field: &'static str) -> Result<i32, RecordError> {
-        Ok(i32::from_be_bytes(self.fixed(field)?))
+        Ok(i32::from_be_bytes(self.take_fixed_bytes(field)?))
     }
 
     pub(crate) fn int64(&mut self, field: &'static str) -> Result<i64, RecordError> {
-        Ok(i64::from_be_bytes(self.fixed(field)?))
+        Ok(i64::from_be_bytes(self.take_fixed_bytes(field)?))
     }
 
     pub(crate) fn uuid(&mut self, field: &'static str) -> Result<uuid::Uuid, RecordError> {
-        Ok(uuid::Uuid::from_bytes(self.fixed(field)?))
+        Ok(uuid::Uuid::from_bytes(self.take_fixed_bytes(field)?))
     }
 
     pub(crate) fn string(&mut self, field: &'static str) -> Result<&'a str, RecordError> {
@@ -85,13 +85,13 @@ impl<'a> Reader<'a> {
         if length == -1 {
             return Ok(None);
         }
-        let text = std::str::from_utf8(self.content(field, length)?);
+        let text = std::str::from_utf8(self.take_with_signed_length(field, length)?);
         text.map(Some).map_err(|_| RecordError::Utf8 { field })
     }
 
     pub(crate) fn bytes(&mut self, field: &'static str) -> Result<&'a [u8], RecordError> {
         let length = self.length(field)?;
-        self.content(field, length)
+        self.take_with_signed_length(field, length)
     }
 
     /// The unchecked length of bytes or of an array; −1 is null.
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn content(&mut self, field: &'static str, length: i64) -> Result<&'a [u8], RecordError> {
+    fn take_with_signed_length(&mut self, field: &'static str, length: i64) -> Result<&'a [u8], RecordError> {
         let length = usize::try_from(length).map_err(|_| RecordError::Length { field, length })?;
         self.take(field, length)
     }
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn unsigned_varint(&mut self, field: &'static str) -> Result<u32, RecordError> {
         let mut value = 0_i64;
         for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.fixed(field)?;
+            let [byte] = self.take_fixed_bytes(field)?;
             value |= i64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return u32::try_from(value).map_err(|_| RecordError::Length { field, length: value });
@@ -137,7 +137,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Consumes the tagged fields, and returns tag 0 if present.
-    pub(crate) fn first_tag(&mut self) -> Result<Option<Reader<'a>>, RecordError> {
+    pub(crate) fn tagged_field_zero(&mut self) -> Result<Option<Reader<'a>>, RecordError> {
         let mut first = None;
         self.tagged_fields(|tag, bytes| {
             if tag == 0 {
@@ -159,13 +159,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an array of structures, and skips their tagged fields.
-    pub(crate) fn structures<T>(
+    pub(crate) fn struct_array<T>(
         &mut self,
         field: &'static str,
         mut item: impl FnMut(&mut Self) -> Result<T, RecordError>,
     ) -> Result<Vec<T>, RecordError> {
         self.array(field, |reader| {
-            item(reader).and_then(|it| reader.first_tag().map(|_| it))
+            item(reader).and_then(|it| reader.tagged_field_zero().map(|_| it))
         })
     }
 }

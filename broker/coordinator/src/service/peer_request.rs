@@ -54,11 +54,11 @@ impl PeerRequest {
 
     /// Decodes a response frame without its size prefix. `layout` is the codec version to decode it as.
     pub fn read<R: Decodable>(&self, frame: Bytes, layout: i16) -> Option<R> {
-        R::decode(&mut self.body(frame)?, layout).ok()
+        R::decode(&mut self.response_body(frame)?, layout).ok()
     }
 
     /// Returns the body of a response frame, if it matches the version's schema.
-    pub(super) fn body(&self, mut frame: Bytes) -> Option<Bytes> {
+    pub(super) fn response_body(&self, mut frame: Bytes) -> Option<Bytes> {
         let mut header = Reader::new(&mut frame, true);
         header.i32().and_then(|_| header.skip_tagged_fields()).ok()?;
         schema::check_response(self.key as i16, self.version, &frame).ok()?;

@@ -108,12 +108,14 @@ impl OffsetReset {
         match text {
             "earliest" => Some(OffsetReset::Earliest),
             "latest" => Some(OffsetReset::Latest),
-            _ => duration_ms(&text.strip_prefix("by_duration:")?.to_ascii_uppercase()).map(OffsetReset::Since),
+            _ => {
+                parse_iso_duration_ms(&text.strip_prefix("by_duration:")?.to_ascii_uppercase()).map(OffsetReset::Since)
+            }
         }
     }
 }
 
-fn duration_ms(text: &str) -> Option<i64> {
+fn parse_iso_duration_ms(text: &str) -> Option<i64> {
     let text = text
         .strip_prefix('P')
         .filter(|it| !it.is_empty() && !it.ends_with('T'))?;

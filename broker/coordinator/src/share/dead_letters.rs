@@ -52,7 +52,7 @@ pub fn write(
     let offsets = dead
         .iter()
         .flat_map(|dead| dead.offsets.clone().map(move |offset| (offset, dead)));
-    for (offset, dead) in offsets.take(MAX_OFFSETS) {
+    for (offset, dead) in offsets.take(MAX_OFFSETS_PER_BATCH) {
         if batch.size() > options.max_bytes {
             break;
         }
@@ -84,7 +84,7 @@ pub fn write(
 }
 
 /// Maximum number of offsets examined for one batch.
-const MAX_OFFSETS: usize = 20_000;
+const MAX_OFFSETS_PER_BATCH: usize = 20_000;
 
 /// Returns the data records and the end offset of the first batch that ends after `offset`; `None` while it is being
 /// downloaded.

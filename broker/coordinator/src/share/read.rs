@@ -138,7 +138,7 @@ pub fn find(
     } else {
         visible.end(isolation)
     };
-    let mut search = Search {
+    let mut search = BatchCollector {
         found: Found::default(),
         wanted: wanted.start..wanted.end.min(limit.offset),
         bytes_left: max_bytes,
@@ -161,7 +161,7 @@ pub fn find(
     Ok(search.found)
 }
 
-struct Search {
+struct BatchCollector {
     found: Found,
     /// The offsets not found yet.
     wanted: Range<i64>,
@@ -171,14 +171,14 @@ struct Search {
 /// The first offset of each aborted transaction, keyed by producer id and marker offset.
 type AbortedByMarker = BTreeMap<(i64, i64), i64>;
 
-fn by_marker(aborted: &[Aborted]) -> AbortedByMarker {
+fn index_aborted_by_marker(aborted: &[Aborted]) -> AbortedByMarker {
     let entry = |it: &Aborted| ((it.producer_id, it.last_offset), it.first_offset);
     aborted.iter().map(entry).collect()
 }
 
-impl Search {
+impl BatchCollector {
     fn scan_local(&mut self, partition: &Partition, Fetched { slice, aborted, .. }: &Fetched) -> Result<(), ReadError> {
-        let aborted = by_marker(aborted);
+        let aborted = index_aborted_by_marker(aborted);
         let file = partition.reader().watched(slice.file.clone());
         let (mut position, end) = (slice.position, slice.position + slice.len);
         let (mut block, mut block_at, mut last_size) = (Vec::new(), position, READ_AHEAD_BYTES);
@@ -195,7 +195,7 @@ impl Search {
             }
             let header = BatchHeader::parse(&block[(position - block_at) as usize..]).ok();
             let Some(header) =
-                header.filter(|it| self.is_valid_next(partition, it) && position + it.size() as u64 <= end)
+                header.filter(|it| self.is_valid_next_batch(partition, it) && position + it.size() as u64 <= end)
             else {
                 partition.reader().doubt(self.wanted.start, "invalid batch header");
                 return Err(ReadError::Damaged(self.wanted.start));
@@ -212,7 +212,7 @@ impl Search {
     /// Offsets need no validation here, because the checksums of remote blocks cover them.
     fn scan_remote(&mut self, batches: &Batches, isolation: Isolation) -> Result<(), ReadError> {
         let aborted = match isolation {
-            Isolation::Committed => by_marker(&batches.aborted),
+            Isolation::Committed => index_aborted_by_marker(&batches.aborted),
             Isolation::Uncommitted => AbortedByMarker::new(),
         };
         for mut rest in batches.parts.iter().cloned() {
@@ -250,7 +250,7 @@ impl Search {
 
     /// Checks that a batch's offsets are plausible. The CRC does not cover the base offset, and a gap would be archived
     /// permanently.
-    fn is_valid_next(&self, partition: &Partition, header: &BatchHeader) -> bool {
+    fn is_valid_next_batch(&self, partition: &Partition, header: &BatchHeader) -> bool {
         let (reader, next) = (partition.reader(), self.wanted.start);
         // Compaction may have emptied the end of the remote log.
         let compacted_end = reader.first_uncleaned().max(partition.first_local_read());

@@ -90,9 +90,11 @@ fn reject(error: ResponseError) -> Decision {
 pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, input: DecisionInput) -> Decision {
     assert!(known.is_none_or(|known| !known.status.is_prepared()));
     match (known, request) {
-        (None, TransactionRequest::Init { timeout_ms, .. }) => with_new_id(None, *timeout_ms, input),
+        (None, TransactionRequest::Init { timeout_ms, .. }) => init_with_new_id(None, *timeout_ms, input),
         (None, _) => reject(ResponseError::InvalidProducerIdMapping),
-        (Some(stored), TransactionRequest::Init { timeout_ms, known }) => init(stored, *known, *timeout_ms, input),
+        (Some(stored), TransactionRequest::Init { timeout_ms, known }) => {
+            init_producer(stored, *known, *timeout_ms, input)
+        }
         (
             Some(stored),
             TransactionRequest::Add {
@@ -100,7 +102,8 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, 
                 partitions,
                 bumps_epoch,
             },
-        ) => check_producer(stored, *producer).map_or_else(reject, |()| add(stored, partitions, *bumps_epoch, input)),
+        ) => check_producer(stored, *producer)
+            .map_or_else(reject, |()| add_partitions(stored, partitions, *bumps_epoch, input)),
         (Some(stored), TransactionRequest::Verify { producer, partitions }) => {
             Decision::Respond(check_producer(stored, *producer).map(|()| {
                 TransactionResponse {
@@ -129,9 +132,9 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, 
 /// Aborts an open transaction on the coordinator's initiative, fencing its producer.
 pub(super) fn abort(open: &Transaction, input: DecisionInput) -> Decision {
     if is_planted(Bug::TimeOutKeepsEpoch) {
-        return Decision::AbortFirst(prepare(open, false, input));
+        return Decision::AbortFirst(to_prepared_state(open, false, input));
     }
-    prepare_with_bump(open, false, input).map_or(Decision::NeedsId, Decision::AbortFirst)
+    prepare_with_epoch_bump(open, false, input).map_or(Decision::NeedsId, Decision::AbortFirst)
 }
 
 /// Checks that the producer id and epoch are the current ones.
@@ -145,7 +148,7 @@ fn check_producer(stored: &Transaction, producer: Producer) -> Result<(), Respon
     }
 }
 
-fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, input: DecisionInput) -> Decision {
+fn init_producer(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, input: DecisionInput) -> Decision {
     let current = stored.producer;
     let is_open = stored.status == Status::Ongoing;
     let empty = |producer| Decision::Write(Transaction::empty(producer, known, timeout_ms, input.now_ms));
@@ -155,12 +158,12 @@ fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, input: D
         Some(known) if known != current => reject(ResponseError::ProducerFenced),
         _ if is_open && !is_planted(Bug::SuccessorLeavesOpen) => abort(stored, input),
         _ if is_planted(Bug::SuccessorSharesEpoch) => empty(current),
-        _ if current.is_exhausted() => with_new_id(known, timeout_ms, input),
-        _ => empty(current.bumped()),
+        _ if current.is_epoch_exhausted() => init_with_new_id(known, timeout_ms, input),
+        _ => empty(current.with_next_epoch()),
     }
 }
 
-fn with_new_id(previous: Option<Producer>, timeout_ms: i32, input: DecisionInput) -> Decision {
+fn init_with_new_id(previous: Option<Producer>, timeout_ms: i32, input: DecisionInput) -> Decision {
     input.new_id.map_or(Decision::NeedsId, |id| {
         Decision::Write(Transaction::empty(
             Producer::first(id),
@@ -171,7 +174,7 @@ fn with_new_id(previous: Option<Producer>, timeout_ms: i32, input: DecisionInput
     })
 }
 
-fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, input: DecisionInput) -> Decision {
+fn add_partitions(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, input: DecisionInput) -> Decision {
     let is_open = stored.status == Status::Ongoing;
     if is_open && partitions.is_subset(&stored.partitions) {
         return Decision::Respond(Ok(stored.producer.into()));
@@ -194,7 +197,7 @@ fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, input: 
 /// Before version 2, a retried EndTxn differs from the next transaction's only in that no transaction is open.
 fn end_txn_v1(stored: &Transaction, commits: bool, input: DecisionInput) -> Decision {
     match (stored.status, commits) {
-        (Status::Ongoing, _) => Decision::Write(prepare(stored, commits, input)),
+        (Status::Ongoing, _) => Decision::Write(to_prepared_state(stored, commits, input)),
         (Status::CompleteCommit, true) | (Status::CompleteAbort, false) => {
             Decision::Respond(Ok(stored.producer.into()))
         }
@@ -217,7 +220,7 @@ fn end_txn_v2(stored: &Transaction, producer: Producer, commits: bool, input: De
         Err(error) => reject(error),
         // An abort bumps the epoch even without an open transaction, because a batch may be in flight.
         Ok(()) if commits && stored.status != Status::Ongoing => reject(ResponseError::InvalidTxnState),
-        Ok(()) => prepare_with_bump(stored, commits, input).map_or(Decision::NeedsId, Decision::Write),
+        Ok(()) => prepare_with_epoch_bump(stored, commits, input).map_or(Decision::NeedsId, Decision::Write),
     }
 }
 
@@ -226,7 +229,7 @@ fn is_previous_epoch(one: Producer, other: Producer) -> bool {
     one.id == other.id && one.epoch.checked_add(1) == Some(other.epoch)
 }
 
-fn prepare(stored: &Transaction, commits: bool, input: DecisionInput) -> Transaction {
+fn to_prepared_state(stored: &Transaction, commits: bool, input: DecisionInput) -> Transaction {
     let is_open = stored.status == Status::Ongoing;
     Transaction {
         status: if commits {
@@ -242,16 +245,16 @@ fn prepare(stored: &Transaction, commits: bool, input: DecisionInput) -> Transac
 }
 
 /// Returns `None` if the epochs are exhausted and no new producer id is available.
-fn prepare_with_bump(stored: &Transaction, commits: bool, input: DecisionInput) -> Option<Transaction> {
-    let next_id = match stored.producer.is_exhausted() {
+fn prepare_with_epoch_bump(stored: &Transaction, commits: bool, input: DecisionInput) -> Option<Transaction> {
+    let next_id = match stored.producer.is_epoch_exhausted() {
         true => Some(input.new_id?),
         false => None,
     };
     Some(Transaction {
-        producer: stored.producer.bumped(),
+        producer: stored.producer.with_next_epoch(),
         previous: Some(stored.producer),
         next_id,
         bumps_epoch: true,
-        ..prepare(stored, commits, input)
+        ..to_prepared_state(stored, commits, input)
     })
 }

@@ -62,7 +62,7 @@ impl Entry {
     }
 
     /// Applies a new state, and resets the deadline unless the transaction stays open.
-    pub(super) fn set(&mut self, next: Option<Transaction>, config: &TransactionConfig, now: Now) {
+    pub(super) fn set_state(&mut self, next: Option<Transaction>, config: &TransactionConfig, now: Now) {
         let was_open = self.status() == Some(Status::Ongoing);
         self.stored = next;
         if !(was_open && self.status() == Some(Status::Ongoing)) {
@@ -72,7 +72,7 @@ impl Entry {
 
     /// Sets the deadline after a load, subtracting the wall-clock time since the state was written. Later clock changes
     /// have no effect.
-    pub(super) fn resume(&mut self, config: &TransactionConfig, now: Now, is_time_agreed: bool) {
+    pub(super) fn restore_deadline(&mut self, config: &TransactionConfig, now: Now, is_time_agreed: bool) {
         self.reset_deadline(config, now, |since_ms, full_ms, grace_ms| {
             if !is_time_agreed {
                 return full_ms;
@@ -108,7 +108,7 @@ impl Entry {
     }
 
     /// Whether marker delivery keeps failing. A request that waited for it would tie up an inter-broker connection.
-    pub(super) fn is_stuck(&self) -> bool {
+    pub(super) fn is_marker_delivery_stuck(&self) -> bool {
         self.tries >= STUCK_AFTER_TRIES
     }
 

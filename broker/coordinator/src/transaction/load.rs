@@ -8,7 +8,7 @@ use super::entry::InFlight;
 use super::record;
 use super::shard::{Order, Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
-use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_once};
+use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_unless_applied};
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
 impl Shard {
@@ -78,7 +78,7 @@ impl Machine for Shard {
         offset: i64,
         _: Option<i64>,
     ) -> Result<(), RecordError> {
-        self.applied = replay_once(self.applied, offset, || self.replay(key, value))?;
+        self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value))?;
         Ok(())
     }
 
@@ -86,7 +86,7 @@ impl Machine for Shard {
     fn load_finished(&mut self, now: Now) {
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
             self.update_entry(&id, now, |entry, runtime| {
-                entry.resume(&runtime.config, now, runtime.is_time_agreed)
+                entry.restore_deadline(&runtime.config, now, runtime.is_time_agreed)
             });
         }
     }
@@ -111,7 +111,7 @@ impl Machine for Shard {
     fn checkpoint(&self) -> Vec<u8> {
         let mut checkpoint = checkpoint::Writer::new(self.applied);
         for (id, stored) in self.all() {
-            checkpoint.put(-1, &record::key(id), &record::value(stored));
+            checkpoint.put(-1, &record::encode_key(id), &record::encode_value(stored));
         }
         checkpoint.finish()
     }

@@ -25,24 +25,24 @@ pub(super) const MAX_ID_BYTES: usize = i16::MAX as usize;
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;
 
-const PREVIOUS_ID: u32 = 0;
-const NEXT_ID: u32 = 1;
-const CLIENT_VERSION: u32 = 2;
-const PREVIOUS_EPOCH: u32 = 10_000;
+const PREVIOUS_PRODUCER_ID_TAG: u32 = 0;
+const NEXT_PRODUCER_ID_TAG: u32 = 1;
+const CLIENT_VERSION_TAG: u32 = 2;
+const PREVIOUS_EPOCH_TAG: u32 = 10_000;
 
 /// The transaction version in which EndTxn bumps the producer epoch.
 const TRANSACTION_V2: i16 = 2;
 /// The status of an id that has expired.
-const DEAD: u8 = 6;
+const STATUS_DEAD: u8 = 6;
 
-pub(super) fn key(id: &str) -> Bytes {
+pub(super) fn encode_key(id: &str) -> Bytes {
     let mut out = Writer::new(BytesMut::with_capacity(4 + id.len()), false);
     out.i16(KEY_VERSION);
     out.string(id);
     out.bytes.freeze()
 }
 
-pub(super) fn value(stored: &Transaction) -> Bytes {
+pub(super) fn encode_value(stored: &Transaction) -> Bytes {
     let mut out = Writer::new(BytesMut::with_capacity(128), true);
     out.i16(VALUE_VERSION);
     out.i64(stored.producer.id);
@@ -58,14 +58,14 @@ pub(super) fn value(stored: &Transaction) -> Bytes {
     let mut tags = BTreeMap::new();
     let mut tag = |tag: u32, bytes: &[u8]| tags.insert(tag as i32, Bytes::copy_from_slice(bytes));
     if let Some(previous) = stored.previous {
-        tag(PREVIOUS_ID, &previous.id.to_be_bytes());
-        tag(PREVIOUS_EPOCH, &previous.epoch.to_be_bytes());
+        tag(PREVIOUS_PRODUCER_ID_TAG, &previous.id.to_be_bytes());
+        tag(PREVIOUS_EPOCH_TAG, &previous.epoch.to_be_bytes());
     }
     if let Some(next_id) = stored.next_id {
-        tag(NEXT_ID, &next_id.to_be_bytes());
+        tag(NEXT_PRODUCER_ID_TAG, &next_id.to_be_bytes());
     }
     if stored.bumps_epoch {
-        tag(CLIENT_VERSION, &TRANSACTION_V2.to_be_bytes());
+        tag(CLIENT_VERSION_TAG, &TRANSACTION_V2.to_be_bytes());
     }
     out.tagged_fields(&tags);
     out.bytes.freeze()
@@ -103,7 +103,7 @@ pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordErro
     };
     let timeout_ms = reader.int32("time-out")?;
     let status = match reader.take("status", 1)?[0] {
-        DEAD => return Ok(None),
+        STATUS_DEAD => return Ok(None),
         number => *(Status::ALL.get(usize::from(number))).ok_or(unknown("status", number.into()))?,
     };
     let mut stored = Transaction::empty(producer, None, timeout_ms, 0);
@@ -117,7 +117,7 @@ pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordErro
 
 fn read_partitions(reader: &mut Reader<'_>) -> Result<Partitions, RecordError> {
     let mut partitions = Partitions::new();
-    reader.structures("topics", |reader| {
+    reader.struct_array("topics", |reader| {
         let topic: Arc<str> = reader.string("topic")?.into();
         for _ in 0..reader.length("partitions")? {
             partitions.insert((topic.clone(), reader.int32("partition")?));
@@ -133,10 +133,10 @@ fn read_tags(reader: &mut Reader<'_>, stored: &mut Transaction) -> Result<(), Re
         let mut field = Reader::new(bytes);
         let given = |id: i64| (id >= 0).then_some(id);
         match tag {
-            PREVIOUS_ID => previous_id = given(field.int64("previous producer id")?),
-            PREVIOUS_EPOCH => previous_epoch = Some(field.int16("previous epoch")?),
-            NEXT_ID => stored.next_id = given(field.int64("next producer id")?),
-            CLIENT_VERSION => stored.bumps_epoch = field.int16("client's version")? >= TRANSACTION_V2,
+            PREVIOUS_PRODUCER_ID_TAG => previous_id = given(field.int64("previous producer id")?),
+            PREVIOUS_EPOCH_TAG => previous_epoch = Some(field.int16("previous epoch")?),
+            NEXT_PRODUCER_ID_TAG => stored.next_id = given(field.int64("next producer id")?),
+            CLIENT_VERSION_TAG => stored.bumps_epoch = field.int16("client's version")? >= TRANSACTION_V2,
             _ => {}
         }
         Ok(())

@@ -18,7 +18,7 @@ const LOG_TARGET: &str = "broker::transaction::shard";
 /// How long a request waits for the id's operation in flight before it gets CONCURRENT_TRANSACTIONS.
 const QUEUE_TIMEOUT_MS: u64 = 1_000;
 /// Maximum number of queued requests per id. A producer can cause one from each broker.
-const MAX_WAITING: usize = 64;
+const MAX_QUEUED_REQUESTS: usize = 64;
 /// Initial and maximum backoff for resending markers. Other failures use the maximum.
 const INITIAL_BACKOFF_MS: u64 = 10;
 const MAX_BACKOFF_MS: u64 = 320;
@@ -110,7 +110,7 @@ impl Shard {
             self.entries.insert(id.into(), Entry::default());
         }
         self.update_entry(id, now, |entry, runtime| match entry.waiting.len() {
-            waiting if waiting >= MAX_WAITING || entry.is_stuck() => {
+            waiting if waiting >= MAX_QUEUED_REQUESTS || entry.is_marker_delivery_stuck() => {
                 runtime.reject(token, ResponseError::ConcurrentTransactions)
             }
             _ => entry.waiting.push_back(QueuedRequest {
@@ -171,7 +171,7 @@ impl Shard {
                 runtime.reply(token, result.map(|_| next.next_producer().into()), true);
             }
             match result {
-                Ok(_) => entry.set(next.map(|next| *next), &runtime.config, now),
+                Ok(_) => entry.set_state(next.map(|next| *next), &runtime.config, now),
                 Err(error) => runtime.on_failure(entry, error),
             }
         });
@@ -196,7 +196,7 @@ impl Shard {
         let entry = self.entries.get_mut(&id).expect("just seen");
         self.runtime.now = now;
         change(entry, &mut self.runtime);
-        while entry.in_flight.is_none() && self.runtime.advance(&id, entry) {}
+        while entry.in_flight.is_none() && self.runtime.run_next_action(&id, entry) {}
         while let Some(expired) = entry.waiting.pop_front_if(|it| it.deadline_ms <= now.monotonic_ms) {
             self.runtime
                 .reject(expired.token, ResponseError::ConcurrentTransactions);
@@ -222,7 +222,7 @@ impl Shard {
 
 impl Runtime {
     /// Performs the next action for an id with nothing in flight. Returns whether there was one.
-    fn advance(&mut self, id: &Arc<str>, entry: &mut Entry) -> bool {
+    fn run_next_action(&mut self, id: &Arc<str>, entry: &mut Entry) -> bool {
         let is_due = entry.due_ms <= self.now.monotonic_ms;
         let input = DecisionInput {
             now_ms: self.now.wall_ms,
@@ -231,7 +231,7 @@ impl Runtime {
         match (&entry.stored, entry.waiting.front()) {
             (Some(stored), _) if stored.status.is_prepared() => {
                 if is_due {
-                    self.finish(id, entry);
+                    self.request_markers_or_complete(id, entry);
                 }
                 return is_due;
             }
@@ -246,7 +246,7 @@ impl Runtime {
                 let decision = decide::decide(stored.as_ref(), &first.request, input);
                 self.apply_decision(id, entry, decision);
             }
-            (Some(_), None) if is_due => self.write(id, entry, None, None),
+            (Some(_), None) if is_due => self.begin_state_write(id, entry, None, None),
             (_, None) => return false,
         }
         true
@@ -258,9 +258,9 @@ impl Runtime {
             Decision::Respond(result) => self.reply(first(), result, false),
             Decision::Write(next) => {
                 let token = first();
-                self.write(id, entry, Some(next), Some(token));
+                self.begin_state_write(id, entry, Some(next), Some(token));
             }
-            Decision::AbortFirst(next) => self.write(id, entry, Some(next), None),
+            Decision::AbortFirst(next) => self.begin_state_write(id, entry, Some(next), None),
             Decision::NeedsId => {
                 entry.in_flight = Some(InFlight::AllocatingProducerId);
                 self.orders.push_back(Order::ProducerId { id: id.clone() });
@@ -269,12 +269,12 @@ impl Runtime {
     }
 
     /// Requests the missing markers of a prepared transaction, or completes it if there are none.
-    fn finish(&mut self, id: &Arc<str>, entry: &mut Entry) {
+    fn request_markers_or_complete(&mut self, id: &Arc<str>, entry: &mut Entry) {
         let decided = entry.stored.as_ref().expect("it is prepared");
         if entry.pending_markers.is_empty() {
             let complete = decided.completed(self.now.wall_ms);
             self.append(id, Some(&complete), None);
-            return entry.set(Some(complete), &self.config, self.now);
+            return entry.set_state(Some(complete), &self.config, self.now);
         }
         self.orders.push_back(Order::Markers {
             id: id.clone(),
@@ -290,7 +290,7 @@ impl Runtime {
         entry.in_flight = Some(InFlight::WritingMarkers);
     }
 
-    fn write(&mut self, id: &Arc<str>, entry: &mut Entry, next: Option<Transaction>, token: Option<Token>) {
+    fn begin_state_write(&mut self, id: &Arc<str>, entry: &mut Entry, next: Option<Transaction>, token: Option<Token>) {
         // The record may use the allocated producer id, which must never be reused.
         entry.new_id = None;
         self.append(id, next.as_ref(), Some(id.clone()));
@@ -306,7 +306,7 @@ impl Runtime {
         self.appends.insert(append, awaited_by);
         self.effects.push_back(Effect::Append {
             id: append,
-            records: vec![(record::key(id), next.map(record::value))],
+            records: vec![(record::encode_key(id), next.map(record::encode_value))],
         });
     }
 

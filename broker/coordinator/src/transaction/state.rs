@@ -35,12 +35,12 @@ impl Producer {
     }
 
     /// Whether the epochs are used up, so that a new producer id is needed.
-    pub(super) fn is_exhausted(self) -> bool {
+    pub(super) fn is_epoch_exhausted(self) -> bool {
         self.epoch >= Self::LAST_EPOCH
     }
 
     /// The same id in the next epoch.
-    pub(super) fn bumped(self) -> Self {
+    pub(super) fn with_next_epoch(self) -> Self {
         Producer {
             epoch: self.epoch.saturating_add(1),
             ..self

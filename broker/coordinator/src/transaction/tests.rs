@@ -24,12 +24,15 @@ fn markers_and_response_wait_for_prepare_record_commit() {
     let token = rig.ask(end(producer, true, true));
     assert!(rig.orders.is_empty() && rig.reply(token).is_none());
     rig.commit();
-    assert_eq!(rig.reply(token), Some(Ok(producer.bumped())));
+    assert_eq!(rig.reply(token), Some(Ok(producer.with_next_epoch())));
     assert_eq!((rig.status(), rig.orders.len()), (Status::PrepareCommit, 1));
     rig.run_until_idle();
     assert_eq!(
         rig.markers,
-        [(producer.bumped(), true, 0), (producer.bumped(), true, 1)]
+        [
+            (producer.with_next_epoch(), true, 0),
+            (producer.with_next_epoch(), true, 1)
+        ]
     );
     assert_eq!(rig.status(), Status::CompleteCommit);
 }
@@ -39,12 +42,12 @@ fn next_transaction_waits_for_markers_but_not_complete_record() {
     let (mut rig, producer) = with_open_transaction(true);
     rig.ask(end(producer, true, true));
     rig.commit();
-    let next = rig.ask(add(producer.bumped(), &[2], true));
+    let next = rig.ask(add(producer.with_next_epoch(), &[2], true));
     assert!(rig.appends.is_empty());
     rig.execute_order(|_| true);
     assert_eq!(rig.appends.len(), 2, "one flush takes both");
     rig.run_until_idle();
-    assert_eq!(rig.reply(next), Some(Ok(producer.bumped())));
+    assert_eq!(rig.reply(next), Some(Ok(producer.with_next_epoch())));
 }
 
 #[test]
@@ -83,8 +86,14 @@ fn late_v2_end_txn_does_not_end_next_transaction() {
 fn init_producer_id_aborts_open_transaction_and_fences_old_producer() {
     let (mut rig, zombie) = with_open_transaction(false);
     let successor = rig.call(init(None)).unwrap();
-    assert_eq!(successor, zombie.bumped().bumped());
-    assert_eq!(rig.markers, [(zombie.bumped(), false, 0), (zombie.bumped(), false, 1)]);
+    assert_eq!(successor, zombie.with_next_epoch().with_next_epoch());
+    assert_eq!(
+        rig.markers,
+        [
+            (zombie.with_next_epoch(), false, 0),
+            (zombie.with_next_epoch(), false, 1)
+        ]
+    );
     rig.call(add(successor, &[0], false)).unwrap();
     for request in [
         init(Some(zombie)),
@@ -118,7 +127,7 @@ fn timeout_counts_from_transaction_start_and_producer_can_reinitialize() {
     assert_eq!((rig.status(), rig.markers.len()), (Status::CompleteAbort, 3));
     assert_eq!(rig.call(end(producer, true, false)), Err(ProducerFenced));
     rig.reload(false);
-    assert_eq!(rig.call(init(Some(producer))), Ok(producer.bumped()));
+    assert_eq!(rig.call(init(Some(producer))), Ok(producer.with_next_epoch()));
 }
 
 #[test]
@@ -162,7 +171,7 @@ fn epoch_exhaustion_allocates_new_producer_id() {
     // A new coordinator returns the same new producer id.
     rig.reload(false);
     assert_eq!(rig.call(end(last, true, true)), Ok(next));
-    assert_eq!(rig.markers, [(last.bumped(), true, 0)]);
+    assert_eq!(rig.markers, [(last.with_next_epoch(), true, 0)]);
 
     let mut rig = at_last_epoch();
     assert_eq!(rig.call(init(Some(last))), Ok(next));
@@ -171,7 +180,7 @@ fn epoch_exhaustion_allocates_new_producer_id() {
 
     let mut rig = at_last_epoch();
     rig.call(add(last, &[0], false)).unwrap();
-    assert_eq!(rig.call(init(None)), Ok(next.bumped()));
+    assert_eq!(rig.call(init(None)), Ok(next.with_next_epoch()));
 }
 
 #[test]
@@ -246,8 +255,8 @@ fn records_round_trip_and_version_0_decodes() {
     assert_eq!(record::read_value(&old), Ok(Some(stored.clone())));
     (stored.previous, stored.next_id, stored.bumps_epoch) = (Some(producer), Some(9), true);
     stored.partitions.extend([("t".into(), 7), ("u".into(), 0)]);
-    let value = record::value(&stored);
+    let value = record::encode_value(&stored);
     assert_eq!(record::read_value(&value), Ok(Some(stored)));
     assert!((0..value.len()).all(|cut| record::read_value(&value[..cut]).is_err()));
-    assert_eq!(record::read_key(&record::key(ID)), Ok(Some(ID)));
+    assert_eq!(record::read_key(&record::encode_key(ID)), Ok(Some(ID)));
 }

@@ -29,7 +29,7 @@ use crate::console;
 use crate::http::Login;
 
 /// Paths that need no authentication.
-const PROBES: [&str; 2] = ["/livez", "/readyz"];
+const HEALTH_PROBE_PATHS: [&str; 2] = ["/livez", "/readyz"];
 const MAX_HEAD_BYTES: usize = 32 << 10;
 /// Maximum time between two requests on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -87,7 +87,7 @@ async fn handle_request(
     login: Option<&Login>,
     authorizer: &TableAuthorizer,
 ) -> Result<Response, Infallible> {
-    let is_probe = PROBES.contains(&request.uri().path());
+    let is_probe = HEALTH_PROBE_PATHS.contains(&request.uri().path());
     let rejection = match login {
         None => (StatusCode::BAD_REQUEST, "This port uses TLS: use https://.\n").into_response(),
         Some(login) => match login.visitor(request.headers()).await {
@@ -106,7 +106,7 @@ async fn handle_request(
     if !is_probe {
         return Ok(rejection);
     }
-    let alive = request.uri().path() == PROBES[0];
+    let alive = request.uri().path() == HEALTH_PROBE_PATHS[0];
     let status = router.call(request).await?.status();
     let body = match status {
         StatusCode::OK if alive => "alive\n",

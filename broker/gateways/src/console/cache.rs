@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 const MIN_TTL: Duration = Duration::from_millis(500);
 /// The TTL is this multiple of the computation time, so refreshing takes a small fraction of the time at any request
 /// rate.
-const TTL_FACTOR: u32 = 4;
+const TTL_TO_REFRESH_TIME_RATIO: u32 = 4;
 const MAX_TTL: Duration = Duration::from_secs(10);
 
 type CachedResult<T> = Result<Arc<T>, ClientError>;
@@ -37,7 +37,7 @@ impl<T> Cached<T> {
         };
         let started = Instant::now();
         let result = refresh(previous).await.map(Arc::new);
-        let ttl = (started.elapsed() * TTL_FACTOR).clamp(MIN_TTL, MAX_TTL);
+        let ttl = (started.elapsed() * TTL_TO_REFRESH_TIME_RATIO).clamp(MIN_TTL, MAX_TTL);
         *last = Some((result.clone(), Instant::now() + ttl));
         result
     }

@@ -47,7 +47,7 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
         "warnings": count(Severity::Warning),
         "findings": findings.collect::<Vec<_>>(),
         "untold": snapshot.findings.len() - visible.len() + grouped.len().saturating_sub(MAX_FINDINGS),
-        "nodes": nodes.map(|it| node(request, &snapshot, it)).collect::<Vec<_>>(),
+        "nodes": nodes.map(|it| node_json(request, &snapshot, it)).collect::<Vec<_>>(),
         "topics": topics.len(),
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
         "bytes": topics.iter().map(|it| it.bytes).sum::<Option<u64>>(),
@@ -56,7 +56,7 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
     }))
 }
 
-fn node(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -> Value {
+fn node_json(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -> Value {
     let facts = &snapshot.facts;
     let image = request.console.context.node().image();
     let broker = image.broker(node.id);

@@ -49,7 +49,7 @@ pub(super) struct Denial {
     pub(super) how: &'static str,
 }
 
-const OFF: Denial = Denial {
+const CONSOLE_DISABLED: Denial = Denial {
     why: "it is disabled",
     how: "Set `weir.console=auto`.",
 };
@@ -83,11 +83,11 @@ const NO_ACLS: Denial = Denial {
 
 impl Exposure {
     /// Checks whether the console may show data to a caller. ACLs still apply afterwards.
-    pub(super) fn check(&self, has_logged_in: bool, is_proxied: bool) -> Result<(), Denial> {
+    pub(super) fn check_access(&self, has_logged_in: bool, is_proxied: bool) -> Result<(), Denial> {
         let is_local = self.is_admin_local && !is_proxied;
         match self.mode {
             Mode::On => Ok(()),
-            Mode::Off => Err(OFF),
+            Mode::Off => Err(CONSOLE_DISABLED),
             Mode::Auto if !self.has_http => Err(NO_HTTP),
             Mode::Auto if !has_logged_in && (self.is_any_secured || self.has_acls) => Err(NO_LOGIN),
             Mode::Auto if is_local => Ok(()),
@@ -141,15 +141,19 @@ mod tests {
             let passes_as_clients_do = has_logged_in || !(it.is_any_secured || it.has_acls);
             let is_local = it.is_admin_local && !is_proxied && passes_as_clients_do;
             let needs_a_rule = has_logged_in && it.has_acls && !it.allow_if_no_acl && !it.is_listener_local;
-            let is_shown = it.check(has_logged_in, is_proxied).is_ok();
+            let is_shown = it.check_access(has_logged_in, is_proxied).is_ok();
             assert_eq!(is_shown, it.has_http && (is_local || needs_a_rule), "{it:?}");
         }
     }
 
     #[test]
     fn on_and_off_modes_override_all_checks() {
-        assert!(all_combinations(Mode::from_name("on")).all(|(it, login, proxy)| it.check(login, proxy).is_ok()));
-        assert!(all_combinations(Mode::from_name("off")).all(|(it, login, proxy)| it.check(login, proxy).is_err()));
+        assert!(
+            all_combinations(Mode::from_name("on")).all(|(it, login, proxy)| it.check_access(login, proxy).is_ok())
+        );
+        assert!(
+            all_combinations(Mode::from_name("off")).all(|(it, login, proxy)| it.check_access(login, proxy).is_err())
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use weir_health::{GroupProgress, lag_of};
 use weir_network::authorization::{Operation, ResourceType};
 
 use super::error::ConsoleError;
-use super::history::Point;
+use super::history::LagSample;
 use super::lag::{self, GroupLag};
 use super::params::Params;
 use super::request::ConsoleRequest;
@@ -38,7 +38,7 @@ pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Va
     if params.text("sort") != Some("name") {
         groups.sort_by_key(|(_, _, lag)| Reverse(*lag));
     }
-    params.page(&groups, |(group, topics, lag)| {
+    params.paginate(&groups, |(group, topics, lag)| {
         let history = request.console.history.lock().group_lag(&group.name, includes);
         json!({
             "name": group.name,
@@ -53,13 +53,13 @@ pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Va
 }
 
 /// Keeps every n-th point, always including the newest.
-fn downsample(points: &[Point]) -> Vec<Point> {
+fn downsample(points: &[LagSample]) -> Vec<LagSample> {
     let step = points.len().div_ceil(SPARKLINE_POINTS).max(1);
     points.iter().rev().step_by(step).rev().copied().collect()
 }
 
 pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
-    let (name, console, client) = (params.name()?, &request.console, &request.client);
+    let (name, console, client) = (params.required_name()?, &request.console, &request.client);
     request.authorize(Operation::Describe, ResourceType::Group, name)?;
     // A coordinator lookup would create the offsets topic, and the console must not create anything.
     let is_listed = lag::get(console, client).await?.iter().any(|it| it.group.name == name);

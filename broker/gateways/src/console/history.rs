@@ -5,23 +5,23 @@
 use std::collections::{BTreeMap, VecDeque};
 
 /// Minimum interval between retained points.
-pub(super) const STEP_MS: i64 = 10_000;
+pub(super) const SAMPLE_INTERVAL_MS: i64 = 10_000;
 pub(super) const RETENTION_MS: i64 = 3_600_000;
 /// Maximum (group, topic) pairs with a history. Each takes about 10 KiB.
 const MAX_SERIES: usize = 5_000;
 
 /// A timestamp and the lag at that time, if known.
-pub(super) type Point = (i64, Option<i64>);
+pub(super) type LagSample = (i64, Option<i64>);
 
 /// Lag points by group and topic, oldest first. Each sample adds a point with the same timestamp to every series.
 #[derive(Debug, Default)]
-pub(super) struct History {
-    series: BTreeMap<String, BTreeMap<String, VecDeque<Point>>>,
+pub(super) struct LagHistory {
+    series: BTreeMap<String, BTreeMap<String, VecDeque<LagSample>>>,
     /// Timestamp of the last retained sample. A newer sample is replaced by the next one.
     last_retained: Option<i64>,
 }
 
-impl History {
+impl LagHistory {
     /// Records the lag per group and topic. Drops series that are not in `lags`.
     pub(super) fn record<'a>(&mut self, now: i64, lags: impl Iterator<Item = (&'a str, &'a str, Option<i64>)>) {
         let mut previous = std::mem::take(&mut self.series);
@@ -37,14 +37,14 @@ impl History {
         }
         if self
             .last_retained
-            .is_none_or(|last| !(last..last + STEP_MS).contains(&now))
+            .is_none_or(|last| !(last..last + SAMPLE_INTERVAL_MS).contains(&now))
         {
             self.last_retained = Some(now);
         }
     }
 
     /// A group's lag over time, summed over the selected topics. A sum is `None` if any topic's lag is unknown.
-    pub(super) fn group_lag(&self, group: &str, includes: impl Fn(&str) -> bool) -> Vec<Point> {
+    pub(super) fn group_lag(&self, group: &str, includes: impl Fn(&str) -> bool) -> Vec<LagSample> {
         let mut sums = BTreeMap::new();
         let topics = self.series.get(group).into_iter().flatten();
         for (time, lag) in topics
@@ -64,19 +64,19 @@ mod tests {
 
     #[test]
     fn keeps_one_downsampled_hour_plus_newest_point() {
-        let mut history = History::default();
+        let mut history = LagHistory::default();
         for now in (0..=2 * RETENTION_MS + 3_000).step_by(1_000) {
             history.record(now, [("g", "t", Some(now))].into_iter());
         }
         let points = history.group_lag("g", |_| true);
-        assert_eq!(points.len() as i64, RETENTION_MS / STEP_MS + 1);
-        assert_eq!(points[0].0, RETENTION_MS + STEP_MS);
+        assert_eq!(points.len() as i64, RETENTION_MS / SAMPLE_INTERVAL_MS + 1);
+        assert_eq!(points[0].0, RETENTION_MS + SAMPLE_INTERVAL_MS);
         assert_eq!(points.last().unwrap().1, Some(2 * RETENTION_MS + 3_000));
     }
 
     #[test]
     fn sums_selected_topics_and_propagates_unknown_lag() {
-        let mut history = History::default();
+        let mut history = LagHistory::default();
         history.record(0, [("g", "a", Some(1)), ("g", "b", Some(10))].into_iter());
         history.record(1, [("g", "a", Some(2)), ("g", "b", None)].into_iter());
         assert_eq!(history.group_lag("g", |_| true), [(0, Some(11)), (1, None)]);
@@ -88,21 +88,24 @@ mod tests {
 
     #[test]
     fn drops_absent_groups_and_limits_series_count() {
-        let mut history = History::default();
+        let mut history = LagHistory::default();
         history.record(0, [("gone", "t", Some(1))].into_iter());
         let names: Vec<_> = (0..2 * MAX_SERIES).map(|it| it.to_string()).collect();
-        history.record(STEP_MS, names.iter().map(|name| (name.as_str(), "t", Some(1))));
+        history.record(
+            SAMPLE_INTERVAL_MS,
+            names.iter().map(|name| (name.as_str(), "t", Some(1))),
+        );
         assert_eq!(history.series.len(), MAX_SERIES);
         assert_eq!(history.group_lag("gone", |_| true), []);
     }
 
     #[test]
     fn drops_future_points_after_clock_goes_backwards() {
-        let mut history = History::default();
-        for now in [0, 5 * STEP_MS, STEP_MS, 2 * STEP_MS] {
+        let mut history = LagHistory::default();
+        for now in [0, 5 * SAMPLE_INTERVAL_MS, SAMPLE_INTERVAL_MS, 2 * SAMPLE_INTERVAL_MS] {
             history.record(now, [("g", "t", Some(1))].into_iter());
         }
         let times: Vec<_> = history.group_lag("g", |_| true).iter().map(|it| it.0).collect();
-        assert_eq!(times, [0, STEP_MS, 2 * STEP_MS]);
+        assert_eq!(times, [0, SAMPLE_INTERVAL_MS, 2 * SAMPLE_INTERVAL_MS]);
     }
 }

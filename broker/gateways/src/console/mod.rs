@@ -50,7 +50,7 @@ use crate::service::TableService;
 use cache::Cached;
 use error::ConsoleError;
 use exposure::{Exposure, Mode};
-use history::History;
+use history::LagHistory;
 use params::Params;
 use request::ConsoleRequest;
 use worker_pool::WorkerPool;
@@ -60,7 +60,7 @@ const LOG_TARGET: &str = "broker::console";
 const PAGES_PREFIX: &str = "/console/";
 const API_PREFIX: &str = "/console/api/";
 /// The listener name in the audit log if the admin listener has no authentication.
-const OPEN_LISTENER: &str = "ADMIN";
+const UNAUTHENTICATED_LISTENER_NAME: &str = "ADMIN";
 /// Headers that indicate a proxied request.
 const PROXY_HEADERS: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
 
@@ -77,7 +77,7 @@ pub struct Console {
     worker_pool: WorkerPool,
     snapshot: Cached<snapshot::Snapshot>,
     lags: Cached<lag::Lags>,
-    history: Mutex<History>,
+    history: Mutex<LagHistory>,
 }
 
 /// Whether `path` belongs to the console, which does its own ACL checks.
@@ -160,7 +160,7 @@ impl Console {
         let caller = self
             .caller(&request)
             .ok_or_else(|| ConsoleError::forbidden("cannot identify the caller"))?;
-        let closed = self.exposure.check(caller.has_logged_in(), is_proxied(&request));
+        let closed = self.exposure.check_access(caller.has_logged_in(), is_proxied(&request));
         let access = self.context.access();
         let session = json!({
             "node": self.node_id,
@@ -195,8 +195,8 @@ impl Console {
             return Some(caller.clone());
         }
         let ConnectInfo(peer) = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
-        let info = ConnectionInfo::new(0, *peer, self.admin, OPEN_LISTENER.into());
-        let connection = IncomingConnection::new(Authenticator::open(OPEN_LISTENER), Port::Admin, info);
+        let info = ConnectionInfo::new(0, *peer, self.admin, UNAUTHENTICATED_LISTENER_NAME.into());
+        let connection = IncomingConnection::new(Authenticator::open(UNAUTHENTICATED_LISTENER_NAME), Port::Admin, info);
         connection.ok()?.as_it_comes()
     }
 }
@@ -214,11 +214,11 @@ async fn dispatch(request: &ConsoleRequest, endpoint: &str, params: &Params) -> 
         "topic" => topics::get(request, params).await,
         "groups" => groups::list(request, params).await,
         "group" => groups::get(request, params).await,
-        "records" => records::page(request, params).await,
+        "records" => records::read_page(request, params).await,
         "record" => records::get(request, params).await,
         "subjects" => subjects::list(request, params).await,
         "subject" => subjects::get(request, params).await,
-        "rows" => tables::rows(request, params).await,
+        "rows" => tables::query_rows(request, params).await,
         "views" => tables::views(request).await,
         _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "unknown console API path")),
     }

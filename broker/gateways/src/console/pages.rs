@@ -23,7 +23,7 @@ macro_rules! files {
     ($($name:literal),* $(,)?) => { &[$(($name, include_str!(concat!("pages/", $name)))),*] };
 }
 
-const FILES: &[(&str, &str)] = files![
+const STATIC_FILES: &[(&str, &str)] = files![
     "index.html",
     "icon.svg",
     "base.css",
@@ -51,7 +51,7 @@ const FILES: &[(&str, &str)] = files![
 
 /// Serves the named file, or `index.html` if the name is empty.
 pub(super) fn get(name: &str) -> Result<Response, ConsoleError> {
-    let file = FILES.iter().find(|(own, _)| *own == name || name.is_empty());
+    let file = STATIC_FILES.iter().find(|(own, _)| *own == name || name.is_empty());
     let (name, text) = file.ok_or_else(|| ConsoleError::not_found("page not found: the console is at /console/"))?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",

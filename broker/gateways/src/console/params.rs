@@ -34,7 +34,7 @@ impl Params {
     }
 
     /// The required `name` parameter, such as a topic or group name.
-    pub(super) fn name(&self) -> Result<&str, ConsoleError> {
+    pub(super) fn required_name(&self) -> Result<&str, ConsoleError> {
         self.text("name")
             .ok_or_else(|| ConsoleError::invalid("the parameter 'name' is missing"))
     }
@@ -57,7 +57,7 @@ impl Params {
     }
 
     /// Returns the requested page of a list, or the last page if the number is too high.
-    pub(super) fn page<T>(&self, all: &[T], row: impl FnMut(&T) -> Value) -> Result<Value, ConsoleError> {
+    pub(super) fn paginate<T>(&self, all: &[T], row: impl FnMut(&T) -> Value) -> Result<Value, ConsoleError> {
         let pages = all.len().div_ceil(ROWS_PER_PAGE).max(1);
         let page = self.number::<usize>("page")?.unwrap_or(1).clamp(1, pages);
         let rows: Vec<_> = all

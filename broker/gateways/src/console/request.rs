@@ -35,7 +35,7 @@ pub(super) struct ConsoleRequest {
 impl ConsoleRequest {
     pub(super) async fn begin(console: Arc<Console>, caller: Caller) -> Result<Self, ConsoleError> {
         Ok(ConsoleRequest {
-            client: console.client().await?,
+            client: console.acquire_client().await?,
             quota: console.context.quotas().of(caller.info().identity(), CLIENT_ID),
             console,
             caller,
@@ -84,7 +84,7 @@ impl ConsoleRequest {
 
     /// Looks up a topic. Authorizes `operation` first, so that unauthorized callers cannot learn whether the topic
     /// exists.
-    pub(super) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, ConsoleError> {
+    pub(super) async fn authorized_topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, ConsoleError> {
         self.authorize(operation, ResourceType::Topic, name)?;
         let context = &self.console.context;
         if context.node().image().topic(name).is_none()

@@ -14,12 +14,12 @@ use super::params::Params;
 use super::request::ConsoleRequest;
 
 /// The query parameters that the console supports. None of them writes or streams.
-const PARAMS: [&str; 8] = ["where", "order", "prefix", "after", "scan", "explain", "count", "stats"];
+const ALLOWED_QUERY_PARAMS: [&str; 8] = ["where", "order", "prefix", "after", "scan", "explain", "count", "stats"];
 const ROWS_PER_PAGE: usize = 50;
 
-pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
-    let name = params.name()?;
-    request.topic(Operation::Read, name).await?;
+pub(super) async fn query_rows(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let name = params.required_name()?;
+    request.authorized_topic(Operation::Read, name).await?;
     let Some(service) = request.console.service.as_ref().filter(|_| request.is_table(name)) else {
         return Err(ConsoleError::invalid(format!(
             "topic '{name}' is not a table: to make it one, run `weir config set cleanup.policy=compact kv.enable=true --topic {name}`. \
@@ -27,7 +27,7 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
         )));
     };
     request.check_quota()?;
-    let query = query(Table::named(name), params).map_err(ApiError::from)?;
+    let query = build_request(Table::named(name), params).map_err(ApiError::from)?;
     let reply = service.read(&request.caller, &query).await?.into_reply()?;
     request.charge_read(reply.size());
     // The permission may have been revoked during a long query.
@@ -56,12 +56,12 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
 }
 
 /// A lookup if there is a `key`, and otherwise a search.
-fn query(table: Table, params: &Params) -> model::Result<Request> {
+fn build_request(table: Table, params: &Params) -> model::Result<Request> {
     if let Some(key) = params.text("key") {
         let keys = vec![Bytes::from(key.to_owned())];
         return Ok(Request::Table(table, TableOperation::Get { keys, written: false }));
     }
-    let query = PARAMS
+    let query = ALLOWED_QUERY_PARAMS
         .iter()
         .filter_map(|name| Some((name.to_string(), params.text(name)?.to_owned())));
     let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS_PER_PAGE.to_string())));

@@ -31,7 +31,7 @@ pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Va
         Some("state") => topics.sort_by_key(|it| Reverse(it.impaired)),
         _ => {}
     }
-    let mut page = params.page(&topics, |it| {
+    let mut page = params.paginate(&topics, |it| {
         json!({
             "name": it.name,
             "is_internal": it.is_internal,
@@ -51,8 +51,8 @@ pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Va
 }
 
 pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
-    let (name, client) = (params.name()?, &request.client);
-    request.topic(Operation::Describe, name).await?;
+    let (name, client) = (params.required_name()?, &request.client);
+    request.authorized_topic(Operation::Describe, name).await?;
     let topic = client.topic(name).await?;
     let begins = offsets(client, partitions(&topic), OffsetSpec::Earliest).await?;
     let ends = offsets(client, partitions(&topic), OffsetSpec::Latest).await?;

@@ -18,7 +18,7 @@ use super::{Console, history, lag};
 /// Maximum concurrent requests that read records or rows.
 const MAX_READERS: usize = 2;
 /// Maximum concurrent requests of all other kinds.
-const MAX_OTHER_REQUESTS: usize = 4;
+const MAX_NON_READER_REQUESTS: usize = 4;
 /// Maximum requests running or queued.
 const MAX_REQUESTS: usize = 128;
 /// Includes the time spent queued.
@@ -26,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for one Kafka request to a node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lag sampling continues for this long after the last console request.
-const KEEP_SAMPLING: Duration = Duration::from_millis(history::RETENTION_MS as u64);
+const LAG_SAMPLING_IDLE_TIMEOUT: Duration = Duration::from_millis(history::RETENTION_MS as u64);
 /// The pause after a lag sample is at least this multiple of the time that the sample took.
 const SAMPLE_BACKOFF_FACTOR: u32 = 10;
 
@@ -50,7 +50,7 @@ impl Default for WorkerPool {
             request_arrived: Notify::new(),
             requests: Semaphore::new(MAX_REQUESTS),
             reader_permits: Arc::new(Semaphore::new(MAX_READERS)),
-            other_permits: Arc::new(Semaphore::new(MAX_OTHER_REQUESTS)),
+            other_permits: Arc::new(Semaphore::new(MAX_NON_READER_REQUESTS)),
             response_memory: Arc::new(Semaphore::new(storage::memory::Budget::Console.bytes())),
             idle_clients: Mutex::default(),
         }
@@ -119,7 +119,7 @@ impl WorkerPool {
         let mut state = self.runtime.lock();
         let runtime = match state.take() {
             Some((runtime, _)) => runtime,
-            None => start(console.clone())
+            None => start_runtime(console.clone())
                 .map_err(|error| ConsoleError::unavailable(format!("cannot start the console's thread: {error}")))?,
         };
         *state = Some((runtime.clone(), Instant::now()));
@@ -131,13 +131,13 @@ impl WorkerPool {
         self.runtime
             .lock()
             .as_ref()
-            .is_some_and(|(_, last)| last.elapsed() < KEEP_SAMPLING)
+            .is_some_and(|(_, last)| last.elapsed() < LAG_SAMPLING_IDLE_TIMEOUT)
     }
 }
 
 impl Console {
     /// Takes an idle Kafka client or connects a new one. It has a node's permissions.
-    pub(super) async fn client(&self) -> Result<Arc<Cluster>, ClientError> {
+    pub(super) async fn acquire_client(&self) -> Result<Arc<Cluster>, ClientError> {
         let kept = self.worker_pool.idle_clients.lock().pop();
         match kept {
             Some(client) => Ok(client),
@@ -151,39 +151,43 @@ impl Console {
     }
 }
 
-fn start(console: Arc<Console>) -> std::io::Result<Handle> {
-    const NAME: &str = "weir-console";
+fn start_runtime(console: Arc<Console>) -> std::io::Result<Handle> {
+    const THREAD_NAME: &str = "weir-console";
     let (sender, receiver) = std::sync::mpsc::channel();
     // The runtime is built on the new thread. Otherwise a failed spawn would drop it inside another runtime, which
     // panics.
-    let run = move || match Builder::new_current_thread().enable_all().thread_name(NAME).build() {
+    let run = move || match Builder::new_current_thread()
+        .enable_all()
+        .thread_name(THREAD_NAME)
+        .build()
+    {
         Ok(runtime) => {
             let _ = sender.send(Ok(runtime.handle().clone()));
             runtime.block_on(sample_lag(&console));
         }
         Err(error) => drop(sender.send(Err(error))),
     };
-    std::thread::Builder::new().name(NAME.to_owned()).spawn(run)?;
+    std::thread::Builder::new().name(THREAD_NAME.to_owned()).spawn(run)?;
     receiver.recv().map_err(std::io::Error::other)?
 }
 
 /// Samples group lag while the console is in use. Once it is idle, frees its clients and caches until the next request.
 async fn sample_lag(console: &Console) {
-    let interval = Duration::from_millis(history::STEP_MS as u64);
+    let interval = Duration::from_millis(history::SAMPLE_INTERVAL_MS as u64);
     let mut pause = interval;
     loop {
         sleep(pause).await;
         let next_request = console.worker_pool.request_arrived.notified();
         if !console.worker_pool.is_in_use() {
             console.worker_pool.idle_clients.lock().clear();
-            *console.history.lock() = history::History::default();
+            *console.history.lock() = history::LagHistory::default();
             console.snapshot.clear().await;
             console.lags.clear().await;
             next_request.await;
             continue;
         }
         let started = Instant::now();
-        if let Ok(client) = console.client().await
+        if let Ok(client) = console.acquire_client().await
             && lag::get(console, &client).await.is_ok()
         {
             console.release_client(client);

@@ -10,7 +10,8 @@ use super::Channel;
 use super::response::MessageSender;
 use crate::http::Login;
 use crate::service::{
-    Outcome, ReplyStream, RequestContext, idempotency, offload, offload_request, unexpected_reply, wait_for_memory,
+    Outcome, ReplyStream, RequestContext, idempotency, offload_if_large, offload_request, unexpected_reply,
+    wait_for_memory,
 };
 
 /// The client id for quotas.
@@ -59,8 +60,8 @@ impl Channel {
                 (Answer::Lines(lines), Outcome::Stream(stream)) => return self.stream(stream, lines, sender).await,
                 _ => return Err(status(unexpected_reply())),
             };
-            let rows = client.charge(reply.size());
-            let (messages, page) = offload(reply.size(), move || encoder.encode(reply))
+            let rows = client.charge_response_memory(reply.size());
+            let (messages, page) = offload_if_large(reply.size(), move || encoder.encode(reply))
                 .await
                 .map_err(status)??;
             drop(rows);

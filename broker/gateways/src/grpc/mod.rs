@@ -37,7 +37,7 @@ const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const MAX_METADATA_BYTES: u32 = 32 << 10;
 /// A connection that cancels more than this many calls in this period is closed: a cancelled call can cost the server
 /// more than the client.
-const MAX_RESETS: (u32, Duration) = (2_000, Duration::from_secs(10));
+const STREAM_RESET_RATE_LIMIT: (u32, Duration) = (2_000, Duration::from_secs(10));
 /// How long an idle client has to acknowledge a graceful shutdown.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
@@ -136,8 +136,8 @@ impl Channel {
     }
 
     /// Counts a call cancelled by the client.
-    fn record_reset(&self) {
-        let (max, period) = MAX_RESETS;
+    fn record_stream_reset(&self) {
+        let (max, period) = STREAM_RESET_RATE_LIMIT;
         let mut resets = self.resets.lock();
         if resets.1.elapsed() > period {
             *resets = (0, Instant::now());

@@ -57,7 +57,7 @@ pub(super) struct MessageSender {
 impl MessageSender {
     /// Sends messages, charging them to the response memory budget until the client has read them.
     pub(super) async fn send(&mut self, messages: Messages, client: &ClientConnection) -> Result<(), Status> {
-        let _share = client.charge(messages.bytes());
+        let _share = client.charge_response_memory(messages.bytes());
         for whole in messages.into_pieces() {
             // Chunks are copied, because one unread slice would keep the whole buffer alive.
             for chunk in whole.chunks(PIECE_BYTES) {
@@ -155,7 +155,7 @@ impl HttpBody for ResponseBody {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         if self.call.take().is_some() {
-            self.channel.record_reset();
+            self.channel.record_stream_reset();
         }
         self.channel.calls.send_modify(|calls| *calls -= 1);
     }

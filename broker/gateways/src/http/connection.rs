@@ -107,13 +107,14 @@ impl ClientConnection {
                 // client.
                 let wait_start = Instant::now();
                 let step = read.len().next_power_of_two().max(MIN_RESERVATION_BYTES);
-                self.reserve(&mut held, step.min(expected.max(read.len()))).await;
+                self.reserve_request_memory(&mut held, step.min(expected.max(read.len())))
+                    .await;
                 deadline += wait_start.elapsed();
             }
         }
     }
 
-    async fn reserve(&self, held: &mut Option<Held>, bytes: usize) {
+    async fn reserve_request_memory(&self, held: &mut Option<Held>, bytes: usize) {
         match held {
             Some(held) => held.grow(bytes).await,
             None => *held = Some(self.memory.requests.hold(self.address, bytes).await),
@@ -121,7 +122,7 @@ impl ClientConnection {
     }
 
     /// Charges bytes that are in memory until the share is dropped. It does not wait: later chunks may be holding the budget.
-    pub(crate) fn charge(&self, bytes: usize) -> ResponseShare {
+    pub(crate) fn charge_response_memory(&self, bytes: usize) -> ResponseShare {
         let mut share = self.responses.new_share();
         share.set(bytes as u64);
         share
@@ -132,7 +133,7 @@ impl ClientConnection {
         if bytes.len() <= MAX_UNCHARGED_BYTES {
             return Body::from(bytes);
         }
-        let _share = self.charge(bytes.len());
+        let _share = self.charge_response_memory(bytes.len());
         Body::new(ChargedBody { rest: bytes, _share })
     }
 }

@@ -180,7 +180,7 @@ impl Session {
     }
 
     async fn dispatch(&self, head: &Parts, body: Incoming, caller: Caller) -> Result<Response> {
-        const LATEST_ONLY_MESSAGE: &str = "is not supported by SQL or transactions: query /kv/TABLE";
+        const READ_OPTION_UNSUPPORTED: &str = "is not supported by SQL or transactions: query /kv/TABLE";
         let (service, client) = (&*self.gateway.service, &self.client);
         let path = Path::parse(head.uri.path())?;
         let max_bytes = match (&path, &head.method) {
@@ -196,28 +196,28 @@ impl Session {
         let reservation = reservation.as_ref();
         let request = match (path, &head.method) {
             (Path::Row(table, key), &Method::GET | &Method::HEAD | &Method::PUT | &Method::PATCH | &Method::DELETE) => {
-                request::row(table, key.into(), head, &body)?
+                request::parse_row_request(table, key.into(), head, &body)?
             }
-            (Path::Table(table), &Method::GET | &Method::HEAD) => request::search_or_watch(table, head)?,
+            (Path::Table(table), &Method::GET | &Method::HEAD) => request::parse_search_or_watch(table, head)?,
             (Path::Table(table), &Method::POST) => {
                 request::reject_read_options(head, "belongs in the body of a POST, next to get or find")?;
                 let body = body.clone();
                 offload_request(body.len(), reservation, move || Request::from_table_json(table, &body)).await??
             }
             (Path::Tables, &Method::POST) => {
-                request::reject_read_options(head, LATEST_ONLY_MESSAGE)?;
+                request::reject_read_options(head, READ_OPTION_UNSUPPORTED)?;
                 let body = body.clone();
                 offload_request(body.len(), reservation, move || Request::from_commit_json(&body)).await??
             }
             (Path::Sql, &Method::POST) => {
-                request::reject_read_options(head, LATEST_ONLY_MESSAGE)?;
+                request::reject_read_options(head, READ_OPTION_UNSUPPORTED)?;
                 let query = str::from_utf8(&body).map_err(|_| Error::invalid("the query is not valid UTF-8"))?;
                 wait_for_memory(&client.responses).await?;
                 // If the client disconnects, this future is dropped, which cancels the query.
                 let rows = self
                     .gateway
                     .sql
-                    .json(caller, query.trim_start_matches('\u{feff}'))
+                    .query_json(caller, query.trim_start_matches('\u{feff}'))
                     .await?;
                 return Ok(response::json(client.response_body(rows.into())));
             }

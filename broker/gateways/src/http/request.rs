@@ -65,7 +65,7 @@ impl Path {
 }
 
 /// Decodes `GET /kv/TABLE`: a query or a watch.
-pub(super) fn search_or_watch(name: String, head: &Parts) -> Result<Request> {
+pub(super) fn parse_search_or_watch(name: String, head: &Parts) -> Result<Request> {
     let (mut table, mut params) = (Table::named(name), parse_query(head.uri.query())?);
     if params.iter().any(|(name, _)| name == "watch") {
         // Browsers send `Last-Event-ID` when they reconnect.
@@ -87,7 +87,7 @@ pub(super) fn search_or_watch(name: String, head: &Parts) -> Result<Request> {
 }
 
 /// Decodes a GET, HEAD, PUT, PATCH or DELETE of `/kv/TABLE/KEY`.
-pub(super) fn row(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Result<Request> {
+pub(super) fn parse_row_request(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Result<Request> {
     let (mut table, mut params) = (Table::named(name), parse_query(head.uri.query())?);
     let change = match head.method {
         Method::PUT => Change::Put(Some(body.clone())),
@@ -95,7 +95,7 @@ pub(super) fn row(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Resul
         Method::DELETE => Change::Put(None),
         _ => {
             table.reading = take_read_options(&mut params)?;
-            reject_unknown(&params, "reading a row accepts follower and as_of")?;
+            reject_unknown_params(&params, "reading a row accepts follower and as_of")?;
             return Ok(Request::Table(table, Operation::GetRow(key)));
         }
     };
@@ -105,7 +105,7 @@ pub(super) fn row(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Resul
         let invalid = |_| Error::invalid(format!("'ttl' must be a positive number of seconds, not '{value}'"));
         end = Some(table_api::ttl(value.parse().map_err(invalid)?)?);
     }
-    reject_unknown(&params, "PUT and PATCH accept ttl, and DELETE accepts none")?;
+    reject_unknown_params(&params, "PUT and PATCH accept ttl, and DELETE accepts none")?;
     let content_type = head
         .headers
         .get(header::CONTENT_TYPE)
@@ -135,7 +135,7 @@ pub(super) fn reject_read_options(head: &Parts, reason: &str) -> Result<()> {
     }
 }
 
-fn reject_unknown(params: &Params, accepted: &str) -> Result<()> {
+fn reject_unknown_params(params: &Params, accepted: &str) -> Result<()> {
     match params.first() {
         Some((name, _)) => Err(Error::invalid(format!("unknown parameter '{name}'; {accepted}"))),
         None => Ok(()),
@@ -175,7 +175,7 @@ fn precondition(headers: &HeaderMap) -> Result<Precondition> {
     match (headers.get(header::IF_MATCH), headers.get(header::IF_NONE_MATCH)) {
         (None, None) => Ok(Precondition::None),
         (Some(tag), None) if tag == "*" => Ok(Precondition::Present),
-        (Some(tag), None) => Ok(Precondition::At(revision(tag)?)),
+        (Some(tag), None) => Ok(Precondition::At(parse_etag_revision(tag)?)),
         (None, Some(tag)) if tag == "*" => Ok(Precondition::Absent),
         (None, Some(_)) => Err(Error::invalid(
             "in a write, If-None-Match must be '*' (the row must not exist)",
@@ -197,7 +197,7 @@ pub(super) fn matches_etag(headers: &HeaderMap, header: HeaderName, tag: &Header
 }
 
 /// The revision in an entity tag, `"0:41"`.
-fn revision(tag: &HeaderValue) -> Result<Revision> {
+fn parse_etag_revision(tag: &HeaderValue) -> Result<Revision> {
     let text = String::from_utf8_lossy(tag.as_bytes());
     let named = text.trim().trim_start_matches("W/").trim_matches('"');
     named

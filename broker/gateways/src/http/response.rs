@@ -13,14 +13,14 @@ use table_api::{ApiError, Chunk, Reply};
 use tokio::sync::mpsc;
 
 use super::{ClientConnection, request};
-use crate::service::{Outcome, REQUEST_TIMEOUT, ReplyStream, Result, offload};
+use crate::service::{Outcome, REQUEST_TIMEOUT, ReplyStream, Result, offload_if_large};
 
 /// Encodes `outcome` as a response. `headers` are the request's headers.
 pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<ClientConnection>) -> Result<Response> {
     Ok(match outcome {
         Outcome::Relayed(response) => response,
-        Outcome::Stream(stream) => streamed(stream, client.clone()),
-        Outcome::Reply(Reply::Row(row, values)) => return value(row, values, headers, client),
+        Outcome::Stream(stream) => streaming_response(stream, client.clone()),
+        Outcome::Reply(Reply::Row(row, values)) => return row_value_response(row, values, headers, client),
         Outcome::Reply(Reply::RowDeleted) => empty(StatusCode::NO_CONTENT),
         Outcome::Reply(reply @ Reply::RowWritten(revision)) => {
             let mut response = json(reply.into_json().into());
@@ -28,8 +28,8 @@ pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<C
             response
         }
         Outcome::Reply(reply) => {
-            let _rows = client.charge(reply.size());
-            json(client.response_body(offload(reply.size(), || reply.into_json()).await?.into()))
+            let _rows = client.charge_response_memory(reply.size());
+            json(client.response_body(offload_if_large(reply.size(), || reply.into_json()).await?.into()))
         }
     })
 }
@@ -59,7 +59,7 @@ pub(super) fn json(body: Body) -> Response {
 }
 
 /// A row's value as it is stored, subject to `If-Match` and `If-None-Match`.
-fn value(row: KvRow, values: Values, headers: &HeaderMap, client: &ClientConnection) -> Result<Response> {
+fn row_value_response(row: KvRow, values: Values, headers: &HeaderMap, client: &ClientConnection) -> Result<Response> {
     let tag = etag(row.revision);
     if request::matches_etag(headers, header::IF_MATCH, &tag) == Some(false) {
         return Err(Precondition::At(row.revision)
@@ -86,12 +86,12 @@ fn value(row: KvRow, values: Values, headers: &HeaderMap, client: &ClientConnect
 }
 
 /// A separate task feeds the body, so that it can time out and free the stream if the client stops reading.
-fn streamed(mut stream: Box<ReplyStream>, client: Arc<ClientConnection>) -> Response {
+fn streaming_response(mut stream: Box<ReplyStream>, client: Arc<ClientConnection>) -> Response {
     let (is_watch, (sender, chunks)) = (stream.is_watch(), mpsc::channel(1));
     let task = tokio::spawn(async move {
         let feed = async {
             while let Some(text) = stream.next(Chunk::into_json).await.ok()? {
-                let sent = sender.send((client.charge(text.len()), text));
+                let sent = sender.send((client.charge_response_memory(text.len()), text));
                 match is_watch {
                     true => sent.await.ok()?,
                     false => tokio::time::timeout(REQUEST_TIMEOUT, sent).await.ok()?.ok()?,

@@ -18,7 +18,7 @@ use crate::TableAuthorizer;
 use crate::authorizer::{BLIND_WRITE, Denied, Permission, READ_WRITE};
 
 /// Maximum pipelined commands authorized ahead of execution.
-const MAX_LOOKAHEAD: usize = 1_000;
+const MAX_PREAUTHORIZED_COMMANDS: usize = 1_000;
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 /// The user name that clients send if they are configured with only a password.
@@ -65,7 +65,7 @@ impl AccessControl {
     }
 
     /// Authorizes and runs one or more commands, starting at `first`. Returns the index of the next command.
-    pub(super) async fn run(
+    pub(super) async fn authorize_and_run(
         &mut self,
         runner: &mut Runner,
         commands: &mut Commands,
@@ -124,7 +124,7 @@ impl AccessControl {
                 Err(NO_AUTH.into())
             };
         };
-        if self.authorizer.is_stale_for(caller) {
+        if self.authorizer.has_stale_acls_for(caller) {
             return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
         }
         let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
@@ -155,26 +155,26 @@ impl AccessControl {
             Handler::Flow(SessionCommand::Exec) => {
                 let queue = runner.session.queue.iter().filter(|queue| !queue.is_aborted);
                 let mut queued = queue.flat_map(|queue| &queue.commands);
-                if queued.any(|(command, args)| grant(permissions(command, args), true).is_err()) {
+                if queued.any(|(command, args)| grant(required_permissions(command, args), true).is_err()) {
                     runner.abort_multi();
                 }
                 return Ok(1);
             }
-            _ => grant(permissions(command, args), true).map_err(no_perm)?,
+            _ => grant(required_permissions(command, args), true).map_err(no_perm)?,
         }
         let mut can_join = |args: &[Bytes]| {
             Command::of(args).is_ok_and(|command| {
                 !matches!(command.name, "select" | "reset" | "exec" | "hello" | "auth")
-                    && grant(permissions(command, args), false).is_ok()
+                    && grant(required_permissions(command, args), false).is_ok()
             })
         };
-        let following = first + 1..commands.len().min(first + MAX_LOOKAHEAD);
+        let following = first + 1..commands.len().min(first + MAX_PREAUTHORIZED_COMMANDS);
         Ok(1 + following.take_while(|index| can_join(commands.get(*index))).count())
     }
 }
 
 /// The permissions that a command requires on the selected table.
-fn permissions(command: &Command, args: &[Bytes]) -> &'static [Permission] {
+fn required_permissions(command: &Command, args: &[Bytes]) -> &'static [Permission] {
     let reads_row = |arg: &Bytes| {
         [&b"nx"[..], b"xx", b"get"]
             .iter()

@@ -19,14 +19,14 @@ use super::priority::STARVED_AFTER;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::runner::{
-    BatchInput, COMMAND_TIMEOUT, MAX_BATCH_BYTES, PendingReplies, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, in_doubt,
-    resolve_claims, with_timeout,
+    BatchInput, COMMAND_TIMEOUT, MAX_BATCH_BYTES, PendingReplies, Runner, TOO_LARGE, TOO_MANY_CONFLICTS,
+    in_doubt_message, notify_served_waiters, with_timeout,
 };
 use super::script_pool::needs_pool;
 use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
-use super::{Inner, keyspace, staged, sweep};
+use super::{GatewayState, keyspace, staged, sweep};
 use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
 
 /// Maximum uncached keys loaded at a time.
@@ -42,11 +42,11 @@ impl Runner {
     /// Runs up to `at_most` commands as one batch and returns how many ran. Returns 0 if they must be forwarded to
     /// another node.
     pub(super) async fn run_batch(&mut self, input: &BatchInput<'_>, at_most: usize, out: &mut Replies) -> usize {
-        self.run_batch_for(None, input, at_most, out).await
+        self.run_batch_for_waiter(None, input, at_most, out).await
     }
 
     /// Like [`Self::run_batch`], but first serves the keys that `waiter` is blocked on.
-    pub(super) async fn run_batch_for(
+    pub(super) async fn run_batch_for_waiter(
         &mut self,
         waiter: Option<&Waiter>,
         input: &BatchInput<'_>,
@@ -71,7 +71,7 @@ impl Runner {
                 };
                 Ok((led, topic.turn(read_uncommitted, may_wait).await?))
             };
-            let beginning = self.timer.limit(pin!(beginning)).await;
+            let beginning = self.timer.with_timeout(pin!(beginning)).await;
             let (led, batch) = match beginning {
                 Ok((led, batch)) if is_wide => (led, batch.wide()),
                 Ok(started) => started,
@@ -117,8 +117,8 @@ impl Runner {
             }
             let claims = serving.take_claims();
             if batch.is_empty() {
-                resolve_claims(claims, Ok(()));
-                self.apply_effects(effects, begin);
+                notify_served_waiters(claims, Ok(()));
+                self.apply_side_effects(effects, begin);
                 break (done, None);
             }
             if started.is_none() {
@@ -133,7 +133,7 @@ impl Runner {
                         .sum::<usize>(),
             );
             let appended = match std::mem::take(&mut effects.staged) {
-                records if records.is_empty() => self.timer.limit(pin!(batch.decide())).await,
+                records if records.is_empty() => self.timer.with_timeout(pin!(batch.decide())).await,
                 records => {
                     started.get_or_insert_with(Instant::now);
                     Box::pin(staged::commit(&self.session.topic, batch, records)).await
@@ -149,7 +149,7 @@ impl Runner {
             match appended {
                 Ok(Some(commit)) => {
                     serving.wake_missed(self.session.topic.name(), &effects.heads);
-                    self.apply_effects(effects, begin);
+                    self.apply_side_effects(effects, begin);
                     self.uncommitted.push(PendingReplies {
                         range: begin..out.len(),
                         count: done,
@@ -162,14 +162,18 @@ impl Runner {
                 Ok(None) if started.get_or_insert_with(Instant::now).elapsed() < COMMAND_TIMEOUT => {
                     // Commands that run in the script pool get no priority, because they could block the table for
                     // seconds.
-                    if started.is_some_and(|started| started.elapsed() > STARVED_AFTER) && !input.any(needs_pool) {
+                    if started.is_some_and(|started| started.elapsed() > STARVED_AFTER)
+                        && !input.any_command(needs_pool)
+                    {
                         let table = self.session.topic.name();
-                        priority = Some(Box::pin(self.inner.priorities.renew(table, priority.take())).await);
+                        priority = Some(Box::pin(self.inner.priorities.keep_or_acquire(table, priority.take())).await);
                     }
                     yield_now().await;
                 }
                 Ok(None) => break (1, Some(TOO_MANY_CONFLICTS.to_owned())),
-                Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
+                Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => {
+                    break (1, Some(in_doubt_message(&error)));
+                }
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(error) if done == 1 => break (1, Some(told(&error))),
                 Err(_) => (self.unbatched, limit) = (done, 1),
@@ -199,7 +203,7 @@ impl Runner {
     ) -> (CommandBatch, Serving, BatchOutcome) {
         if let BatchInput::Exec(_, watched) = input {
             let has_heads = batch.is_of_bytes() && batch.is_in_one_piece();
-            match Box::pin(self.is_any_created(watched, has_heads)).await {
+            match Box::pin(self.was_absent_key_created(watched, has_heads)).await {
                 Ok(false) => {}
                 Ok(true) => {
                     out.null_array();
@@ -208,7 +212,7 @@ impl Runner {
                 Err(error) => return (batch, serving, (0, Some(error.into()), Effects::default())),
             }
         }
-        if !input.any(needs_pool) {
+        if !input.any_command(needs_pool) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
             let outcome = execute_commands(
                 &self.inner,
@@ -228,7 +232,7 @@ impl Runner {
                 Some((MultiQueue::clone(queue), WatchedKeys::clone(watched))),
             ),
         };
-        let writes = input.any(|command| command.flags.contains(&"write"));
+        let writes = input.any_command(|command| command.flags.contains(&"write"));
         Box::pin(self.run_in_script_pool(writes, out, move |inner, client, out| {
             let input = match &transaction {
                 Some((queue, watched)) => BatchInput::Exec(queue, watched),
@@ -249,7 +253,7 @@ impl Runner {
 
     /// After a batch is accepted, queues its Pub/Sub messages and registers the table with the sweeper. `begin` is the
     /// position of the batch's replies.
-    pub(super) fn apply_effects(&mut self, effects: Effects, begin: usize) {
+    pub(super) fn apply_side_effects(&mut self, effects: Effects, begin: usize) {
         let table = self.session.topic.name();
         self.published.add(begin, effects.messages);
         if self.swept_table != table && self.inner.authorizer.topic_exists(table) {
@@ -293,7 +297,7 @@ impl Runner {
 
 /// Executes up to `limit` commands against `batch`.
 fn execute_commands(
-    inner: &Inner,
+    inner: &GatewayState,
     (table, client): (&str, &mut Client),
     (batch, serving): (&mut CommandBatch, &mut Serving),
     input: &BatchInput<'_>,
@@ -303,7 +307,7 @@ fn execute_commands(
     let mut context = inner.context(client);
     let mut rows = BatchRows::new(batch, table, &inner.subscriptions, &inner.scripts);
     let list_keys = keyspace::key_lister(inner, table);
-    rows.list_keys = input.any(needs_pool).then_some(&list_keys);
+    rows.list_keys = input.any_command(needs_pool).then_some(&list_keys);
     rows.can_stage = true;
     rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
     let (commands, first) = match input {
@@ -333,7 +337,7 @@ fn execute_commands(
             Handler::Rows(handler) if args.len() > 2 && matches!(command.name, "mget" | "exists" | "touch") => {
                 let reply = out.len();
                 let read = rows.read_atomically(handler, args, out);
-                read.or_else(|halt| fail(halt, reply, out))
+                read.or_else(|halt| reply_error_or_pause(halt, reply, out))
             }
             _ => execute_one(&mut rows, command, args, &mut context, out),
         };
@@ -367,11 +371,11 @@ fn execute_one(
             Ok(())
         }
     };
-    done.or_else(|halt| fail(halt, begin, out))
+    done.or_else(|halt| reply_error_or_pause(halt, begin, out))
 }
 
 /// Replaces the replies from `begin` on with the error, or propagates a pause.
-fn fail(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), BatchPause> {
+fn reply_error_or_pause(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), BatchPause> {
     out.truncate(begin);
     match halt {
         Halt::Error(error) => out.error(&error),
@@ -396,7 +400,7 @@ fn exec(
                 out.null_array();
                 return Ok(());
             }
-            Err(halt) => return fail(halt, begin, out),
+            Err(halt) => return reply_error_or_pause(halt, begin, out),
         }
     }
     out.array(queue.commands.len());
@@ -418,11 +422,11 @@ fn exec(
         }
         Ok(())
     });
-    done.or_else(|halt| fail(halt, begin, out))
+    done.or_else(|halt| reply_error_or_pause(halt, begin, out))
 }
 
 /// The key of the collection head record for `key`, or `None` if it would be too long.
-pub(super) fn head_key(key: &[u8]) -> Option<Bytes> {
+pub(super) fn collection_head_key(key: &[u8]) -> Option<Bytes> {
     Some(layout::head(key)).filter(|head| head.len() <= tables::MAX_KEY_BYTES)
 }
 
@@ -449,7 +453,7 @@ fn keys_to_prefetch(input: &BatchInput<'_>, escapes: bool, has_heads: bool) -> (
         }
     }
     if escapes && has_heads {
-        let heads: Vec<_> = keys.iter().filter_map(|key| head_key(key)).collect();
+        let heads: Vec<_> = keys.iter().filter_map(|key| collection_head_key(key)).collect();
         keys.extend(heads);
     }
     (keys, count)

@@ -116,7 +116,7 @@ impl Runner {
         let keys = streams(command, &blocked.args);
         for index in keys.clone() {
             if blocked.args[index + keys.len()] == "$" {
-                match self.last_id(blocked.args[index].clone(), out).await {
+                match self.last_stream_id(blocked.args[index].clone(), out).await {
                     Ok(_) if self.session.is_closing => return true,
                     Ok(id) => blocked.args[index + keys.len()] = id,
                     Err(halt) => {
@@ -162,7 +162,7 @@ impl Runner {
             // The batch needs a command. Its reply matters only if it is an error, which the next attempt reports.
             let key = awaited_keys(command, &blocked.args).next().cloned().unwrap_or_default();
             let (probe, mut reply) = (Commands::single(vec!["TYPE".into(), key]), Replies::default());
-            self.run_batch_for(Some(&waiter), &BatchInput::Commands(&probe, 0), 1, &mut reply)
+            self.run_batch_for_waiter(Some(&waiter), &BatchInput::Commands(&probe, 0), 1, &mut reply)
                 .await;
             keep_waiting = self.await_internal_commits(&mut reply).await && reply.bytes().starts_with(b"+");
         }
@@ -174,7 +174,7 @@ impl Runner {
     }
 
     /// The id of a stream's last entry, which `$` stands for.
-    async fn last_id(&mut self, key: Bytes, out: &mut Replies) -> Result<Bytes, Halt> {
+    async fn last_stream_id(&mut self, key: Bytes, out: &mut Replies) -> Result<Bytes, Halt> {
         let mut args = vec!["XREVRANGE".into(), key];
         args.extend(["+", "-", "COUNT", "1"].map(Bytes::from));
         let begin = out.len();
@@ -191,7 +191,7 @@ impl Runner {
     }
 
     async fn run_single_command(&mut self, args: Vec<Bytes>, out: &mut Replies) {
-        self.run_on_rows(&Commands::single(args), 0, out).await;
+        self.run_key_commands(&Commands::single(args), 0, out).await;
         self.await_commits(out).await;
     }
 }

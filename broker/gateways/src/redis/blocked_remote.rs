@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::blocked::{BlockedCommand, WaitLocation};
 use super::commands::Command;
-use super::forward::{BLOCK, Connection, is_elsewhere};
+use super::forward::{BLOCK_COMMAND, Connection, is_wrong_node_error};
 use super::reply::Replies;
 use super::route::IN_DOUBT;
 use super::runner::Runner;
@@ -38,7 +38,7 @@ impl RemoteWait {
     }
 
     pub(super) fn into_reply(self) -> Option<Bytes> {
-        self.received?.ok().filter(|reply| !is_elsewhere(reply))
+        self.received?.ok().filter(|reply| !is_wrong_node_error(reply))
     }
 }
 
@@ -53,11 +53,18 @@ impl Runner {
     ) -> bool {
         let keys = self.watch_awaited_keys(command, &blocked.args).await;
         let ms = blocked.deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
-        let args = [&[Bytes::from_static(BLOCK), ms.to_string().into()], &blocked.args[..]].concat();
+        let args = [
+            &[Bytes::from_static(BLOCK_COMMAND), ms.to_string().into()],
+            &blocked.args[..],
+        ]
+        .concat();
         let mut result = self.send_to_node(node, &[&args], &Retry::start(), out).await;
         match result.replies.pop() {
             Some(reply) if reply == WAITING => {
-                let connection = self.forwarder.as_mut().and_then(|forwarder| forwarder.take(node));
+                let connection = self
+                    .forwarder
+                    .as_mut()
+                    .and_then(|forwarder| forwarder.take_connection(node));
                 blocked.location = WaitLocation::Remote(Box::new(RemoteWait {
                     node,
                     connection: connection.expect("a connection that has answered stays open"),
@@ -70,7 +77,7 @@ impl Runner {
                 out.append(&reply);
                 true
             }
-            None => result.is_in_doubt && self.fail_if_written(command, &keys, out).await,
+            None => result.is_in_doubt && self.fail_if_keys_changed(command, &keys, out).await,
         }
     }
 
@@ -92,15 +99,15 @@ impl Runner {
             received,
         } = *remote;
         match (received, &mut self.forwarder) {
-            (Some(Ok(reply)), _) if is_elsewhere(&reply) => false,
+            (Some(Ok(reply)), _) if is_wrong_node_error(&reply) => false,
             (Some(Ok(reply)), Some(forwarder)) => {
-                forwarder.put_back(node, connection);
+                forwarder.return_connection(node, connection);
                 out.append(&reply);
                 true
             }
             _ => {
                 drop(connection);
-                self.fail_if_written(command, &keys, out).await
+                self.fail_if_keys_changed(command, &keys, out).await
             }
         }
     }
@@ -117,7 +124,7 @@ impl Runner {
         std::mem::replace(&mut self.session.watched, saved)
     }
 
-    async fn fail_if_written(&mut self, command: &Command, keys: &WatchedKeys, out: &mut Replies) -> bool {
+    async fn fail_if_keys_changed(&mut self, command: &Command, keys: &WatchedKeys, out: &mut Replies) -> bool {
         if command.flags.contains(&"readonly") {
             return false;
         }

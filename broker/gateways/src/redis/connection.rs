@@ -21,7 +21,7 @@ use weir_network::connection::limits::{SLOWEST_BYTES_PER_SECOND, SMALL_FRAME as 
 use weir_network::connection::response_memory::ResponseShare;
 use weir_network::connection::{Control, Order};
 
-use super::Inner;
+use super::GatewayState;
 use super::auth::AccessControl;
 use super::parse::{Malformed, Parser};
 use super::reply::Replies;
@@ -58,7 +58,7 @@ enum CloseReason {
 }
 
 /// Serves a connection until it closes or the server shuts down.
-pub(super) async fn serve(inner: Arc<Inner>, stream: HandedOver, control: &Control) {
+pub(super) async fn serve(inner: Arc<GatewayState>, stream: HandedOver, control: &Control) {
     let mut connection = Connection::new(inner, stream);
     let mut work = pin!(connection.run(control));
     let ended = poll_fn(|cx| match control.order(cx) {
@@ -87,7 +87,7 @@ struct Connection {
 }
 
 impl Connection {
-    fn new(inner: Arc<Inner>, stream: HandedOver) -> Self {
+    fn new(inner: Arc<GatewayState>, stream: HandedOver) -> Self {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let client = Client::new(id, stream.address, "0".to_owned());
         let response_memory = ResponseShare::new(stream.memory.answers.clone(), stream.address);
@@ -134,10 +134,12 @@ impl Connection {
                 self.throttle(control).await;
                 self.response_memory.room().free().await;
                 next = match &mut self.access {
-                    Some(access) => Box::pin(access.run(&mut self.runner, &mut commands, next, &mut self.out)).await,
+                    Some(access) => {
+                        Box::pin(access.authorize_and_run(&mut self.runner, &mut commands, next, &mut self.out)).await
+                    }
                     None => self.runner.run(&commands, next, &mut self.out).await,
                 };
-                self.send().await?;
+                self.send_replies().await?;
                 if self.runner.waiting.is_some() {
                     let waited = self.wait_while_blocked(control).await;
                     if matches!(waited, Err(CloseReason::Stopped | CloseReason::Idle)) {
@@ -146,7 +148,7 @@ impl Connection {
                         if !self.runner.stop_waiting(&mut self.out).await && self.runner.session.is_forwarded {
                             self.runner.reject_misrouted(&mut self.out);
                         }
-                        self.send().await?;
+                        self.send_replies().await?;
                     }
                     waited?;
                     has_waited = true;
@@ -194,7 +196,7 @@ impl Connection {
         match &self.access {
             _ if self.out.is_empty() => Ok(()),
             Some(access) if !access.may_receive_messages(listener.table()) => Err(CloseReason::SubscriberDropped),
-            _ => self.send().await,
+            _ => self.send_replies().await,
         }
     }
 
@@ -341,7 +343,7 @@ impl Connection {
         self.runner.session.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 
-    async fn send(&mut self) -> Result<(), CloseReason> {
+    async fn send_replies(&mut self) -> Result<(), CloseReason> {
         let mut rest = self.out.bytes();
         if rest.len() <= CHUNK_BYTES {
             self.stream.write_all(rest).await?;
@@ -364,7 +366,7 @@ impl Connection {
     /// Sends a protocol error, then drains the input so that the client can read the error before the close.
     async fn send_protocol_error(&mut self, error: &Malformed, control: &Control) {
         self.out.error(&format!("ERR {error}"));
-        if self.send().await.is_err() || self.stream.shutdown().await.is_err() {
+        if self.send_replies().await.is_err() || self.stream.shutdown().await.is_err() {
             return;
         }
         let (max_bytes, timeout) = DRAIN_LIMITS;

@@ -10,7 +10,9 @@ use tables::{BatchPause, Snapshot};
 
 use super::reply::Replies;
 use super::rows::told;
-use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, in_doubt, with_timeout};
+use super::runner::{
+    BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, in_doubt_message, with_timeout,
+};
 
 impl Runner {
     /// Runs one command or transaction on `keys`. Returns false, without a reply, if it must be routed again.
@@ -62,12 +64,12 @@ impl Runner {
             match pause {
                 None => match with_timeout(batch.decide()).await {
                     Ok(Some(_)) => {
-                        self.apply_effects(effects, begin);
+                        self.apply_side_effects(effects, begin);
                         return Ok(None);
                     }
                     // Conflict with a concurrent write: retry.
                     Ok(None) => {}
-                    Err(Error::Timeout) => return Ok(Some(in_doubt(&Error::Timeout))),
+                    Err(Error::Timeout) => return Ok(Some(in_doubt_message(&Error::Timeout))),
                     Err(error) => return Err(error),
                 },
                 Some(BatchPause::Cold) if !reads => reads = true,

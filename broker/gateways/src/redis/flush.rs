@@ -15,7 +15,7 @@ use super::parse::reply::{parse_error, split_array, split_header};
 use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::runner::Runner;
-use super::{TOPIC, keyspace, number};
+use super::{DEFAULT_DATABASE_TOPIC, keyspace, number};
 use crate::authorizer::Permission;
 
 const AUDIT_EVENT: &str = "FlushTable";
@@ -90,7 +90,7 @@ impl Runner {
             let commands = Commands::from_arrays(keys.into_iter().map(|key| [delete.clone(), key]));
             let (mut done, mut replies) = (0, Replies::default());
             while done < commands.len() && !self.session.is_closing {
-                done += self.run_on_rows(&commands, done, &mut replies).await;
+                done += self.run_key_commands(&commands, done, &mut replies).await;
             }
             self.await_internal_commits(&mut replies).await;
             // Each reply is one line.
@@ -108,7 +108,10 @@ impl Runner {
         let args = ["SCAN".into(), cursor, "COUNT".into(), LARGEST_PAGE.to_string().into()];
         let mut reply = Replies::default();
         match self.forwarder.is_some() {
-            true => self.keyspace_in_cluster(KeyspaceCommand::Scan, &args, &mut reply).await,
+            true => {
+                self.route_keyspace_command(KeyspaceCommand::Scan, &args, &mut reply)
+                    .await
+            }
             false => keyspace::run(KeyspaceCommand::Scan, &args, &self.session.topic, &mut reply).await?,
         }
         let page = parse_page(reply.bytes());
@@ -118,7 +121,7 @@ impl Runner {
 
 /// The number of the database whose table has this name.
 fn database_of(table: &str) -> Option<i32> {
-    match table.strip_prefix(TOPIC)? {
+    match table.strip_prefix(DEFAULT_DATABASE_TOPIC)? {
         "" => Some(0),
         rest => i32::try_from(number::whole(rest.strip_prefix('-')?.as_bytes())?)
             .ok()

@@ -3,7 +3,7 @@
 //! Six commands are internal. `WEIR.PART` runs a command on some partitions, and `WEIR.BLOCK` queues a blocked client.
 //! `WEIR.PUBLISH` delivers a message. `WEIR.FOR` sets the database and protocol version of the forwarded
 //! commands that follow. `WEIR.OFFSET` returns the state of a key that a client is about to watch, and `WEIR.AT` passes on the watched
-//! state. A node that cannot serve a command replies with [`ELSEWHERE`] without executing it and closes the connection, so no later
+//! state. A node that cannot serve a command replies with [`WRONG_NODE_ERROR`] without executing it and closes the connection, so no later
 //! command is executed either.
 
 use std::collections::BTreeMap;
@@ -25,19 +25,19 @@ use super::commands::Command;
 use super::parse::reply::first_reply_len;
 
 /// Sets the database and RESP version for the commands that follow.
-pub(super) const FOR: &[u8] = b"WEIR.FOR";
+pub(super) const SET_SESSION_COMMAND: &[u8] = b"WEIR.FOR";
 /// Requests a key's [state](super::watched::KeyState).
-pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
+pub(super) const KEY_STATE_COMMAND: &[u8] = b"WEIR.OFFSET";
 /// Passes the state that a key had at `WATCH`.
-pub(super) const AT: &[u8] = b"WEIR.AT";
+pub(super) const WATCH_STATE_COMMAND: &[u8] = b"WEIR.AT";
 /// Runs `SCAN`, `KEYS` or `DBSIZE` on a set of partitions. Needs level 2 of `weir.version`.
-pub(super) const PART: &[u8] = b"WEIR.PART";
+pub(super) const PARTITION_QUERY_COMMAND: &[u8] = b"WEIR.PART";
 /// Runs a blocking command with a timeout in milliseconds, and waits if necessary. Needs level 2 of `weir.version`.
-pub(super) const BLOCK: &[u8] = b"WEIR.BLOCK";
+pub(super) const BLOCK_COMMAND: &[u8] = b"WEIR.BLOCK";
 /// Delivers a message to the receiving node's subscribers.
-pub(super) const PUBLISH: &[u8] = b"WEIR.PUBLISH";
+pub(super) const PUBLISH_COMMAND: &[u8] = b"WEIR.PUBLISH";
 /// Error prefix with which a node rejects a command that another node must serve.
-pub(super) const ELSEWHERE: &str = "ELSEWHERE";
+pub(super) const WRONG_NODE_ERROR: &str = "ELSEWHERE";
 /// Buffer capacity reserved for each read.
 const READ_BYTES: usize = 64 << 10;
 /// How often to check that a node still sends heartbeats while its reply is pending.
@@ -71,7 +71,7 @@ pub(super) struct ForwardOutcome {
 impl ForwardOutcome {
     /// Fails the commands whose replies do not fit in memory. Reads are forwarded again after the client has received
     /// the earlier replies.
-    fn out_of_memory(&mut self, commands: &[&[Bytes]]) {
+    fn fail_out_of_memory(&mut self, commands: &[&[Bytes]]) {
         let (count, doubt) = match commands[self.replies.len()..].iter().all(is_read_only) {
             true => (self.replies.len().max(1), ""),
             false if self.is_in_doubt => (
@@ -110,11 +110,11 @@ impl Forwarder {
     }
 
     /// Takes the connection to a node, on which a further reply is expected.
-    pub(super) fn take(&mut self, node: i32) -> Option<Connection> {
+    pub(super) fn take_connection(&mut self, node: i32) -> Option<Connection> {
         self.connections.remove(&node)
     }
 
-    pub(super) fn put_back(&mut self, node: i32, connection: Connection) {
+    pub(super) fn return_connection(&mut self, node: i32, connection: Connection) {
         self.connections.insert(node, connection);
     }
 
@@ -197,12 +197,12 @@ impl Connection {
             .is_some_and(|(known, of)| (known.as_str(), *of) == session);
         if !is_current {
             let version = if is_3 { "3" } else { "2" };
-            let args = [FOR, database.as_bytes(), version.as_bytes()].map(Bytes::copy_from_slice);
+            let args = [SET_SESSION_COMMAND, database.as_bytes(), version.as_bytes()].map(Bytes::copy_from_slice);
             encode_command(&args, &mut sent);
         }
         // This can be far more than the client has sent, because each `EVALSHA` has become its script.
         let Ok(_sent) = Charge::of(commands.iter().copied().flatten().map(Bytes::len).sum()) else {
-            outcome.out_of_memory(commands);
+            outcome.fail_out_of_memory(commands);
             return Some(self);
         };
         commands.iter().for_each(|args| encode_command(args, &mut sent));
@@ -229,11 +229,11 @@ impl Connection {
                     .as_ref()
                     .is_err_and(|error| error.kind() == io::ErrorKind::OutOfMemory)
                 {
-                    outcome.out_of_memory(commands);
+                    outcome.fail_out_of_memory(commands);
                 }
                 let reply = reply.ok()?;
                 bytes += reply.len();
-                if is_elsewhere(&reply) {
+                if is_wrong_node_error(&reply) {
                     outcome.is_in_doubt = false;
                     return None;
                 }
@@ -276,8 +276,8 @@ pub(super) fn is_read_only(args: &&[Bytes]) -> bool {
     Command::of(args).is_ok_and(|command| command.flags.contains(&"readonly"))
 }
 
-pub(super) fn is_elsewhere(reply: &[u8]) -> bool {
-    (reply.strip_prefix(b"-")).is_some_and(|error| error.starts_with(ELSEWHERE.as_bytes()))
+pub(super) fn is_wrong_node_error(reply: &[u8]) -> bool {
+    (reply.strip_prefix(b"-")).is_some_and(|error| error.starts_with(WRONG_NODE_ERROR.as_bytes()))
 }
 
 fn encode_command(args: &[Bytes], out: &mut BytesMut) {

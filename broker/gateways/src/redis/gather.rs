@@ -8,7 +8,7 @@ use redis_commands::scan::Scan;
 use tables::{Keys, PartitionSet, Preference, Route};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
-use super::forward::PART;
+use super::forward::PARTITION_QUERY_COMMAND;
 use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, to_halt};
 use super::parse::reply::{parse_error, split_header};
 use super::reply::{MAX_BYTES, Replies};
@@ -17,7 +17,7 @@ use super::runner::Runner;
 use crate::service::Retry;
 
 impl Runner {
-    pub(super) fn must_gather(&self, kind: KeyspaceCommand, args: &[Bytes]) -> bool {
+    pub(super) fn needs_scatter_gather(&self, kind: KeyspaceCommand, args: &[Bytes]) -> bool {
         let (tables, name) = (&self.inner.tables, self.session.topic.name());
         if self.session.is_forwarded || !tables.can_gather() || !self.inner.authorizer.topic_exists(name) {
             return false;
@@ -28,14 +28,19 @@ impl Runner {
     }
 
     pub(super) async fn gather(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) {
-        match self.merge_parts(kind, args, out).await {
+        match self.merge_partition_replies(kind, args, out).await {
             Ok(()) => {}
             Err(Halt::Error(error)) => out.error(&error),
             Err(Halt::Pause(_)) => out.error("ERR the table is unavailable; retry the command"),
         }
     }
 
-    async fn merge_parts(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
+    async fn merge_partition_replies(
+        &mut self,
+        kind: KeyspaceCommand,
+        args: &[Bytes],
+        out: &mut Replies,
+    ) -> Result<(), Halt> {
         Query::parse(kind, args)?;
         if kind == KeyspaceCommand::Scan {
             self.query_partitions(kind, args, out)
@@ -47,7 +52,7 @@ impl Runner {
         let sizes = self
             .query_partitions(KeyspaceCommand::Size, &["DBSIZE".into()], out)
             .await?;
-        let (size, _) = sum_of_first_lines(&sizes)?;
+        let (size, _) = sum_reply_counts(&sizes)?;
         if kind == KeyspaceCommand::Size {
             out.number(size);
             return Ok(());
@@ -56,7 +61,7 @@ impl Runner {
             return Err(to_halt(Error::invalid(TOO_MANY_KEYS)));
         }
         let arrays = self.query_partitions(kind, args, out).await?;
-        let (count, keys) = sum_of_first_lines(&arrays)?;
+        let (count, keys) = sum_reply_counts(&arrays)?;
         if keys.iter().map(|keys| keys.len()).sum::<usize>() > MAX_BYTES {
             return Err(to_halt(Error::invalid(TOO_MANY_BYTES)));
         }
@@ -94,9 +99,13 @@ impl Runner {
             };
             for (node, set) in shares {
                 let reply = if node == own {
-                    self.run_part(kind, args, set.clone()).await
+                    self.run_on_partitions(kind, args, set.clone()).await
                 } else {
-                    let part = [&[Bytes::from_static(PART), set.to_string().into()], args].concat();
+                    let part = [
+                        &[Bytes::from_static(PARTITION_QUERY_COMMAND), set.to_string().into()],
+                        args,
+                    ]
+                    .concat();
                     self.send_to_node(node, &[&part], &retry, out).await.replies.pop()
                 };
                 match reply {
@@ -121,7 +130,7 @@ impl Runner {
     }
 
     /// Handles `WEIR.PART`.
-    pub(super) async fn serve_part(&mut self, set: &[u8], args: &[Bytes], out: &mut Replies) {
+    pub(super) async fn serve_partition_query(&mut self, set: &[u8], args: &[Bytes], out: &mut Replies) {
         let set = str::from_utf8(set).ok().and_then(|set| set.parse().ok());
         let handler = args
             .first()
@@ -130,14 +139,14 @@ impl Runner {
         let (Some(set), Some(Handler::Whole(kind))) = (set, handler) else {
             return out.error("ERR invalid WEIR.PART");
         };
-        match self.run_part(kind, args, set).await {
+        match self.run_on_partitions(kind, args, set).await {
             Some(reply) => out.append(&reply),
             None => _ = self.reject_misrouted(out),
         }
     }
 
     /// Runs the command on the partitions in `set`. Returns `None` if this node lacks a replica of one of them.
-    async fn run_part(&mut self, kind: KeyspaceCommand, args: &[Bytes], set: PartitionSet) -> Option<Bytes> {
+    async fn run_on_partitions(&mut self, kind: KeyspaceCommand, args: &[Bytes], set: PartitionSet) -> Option<Bytes> {
         let (topic, mut reply) = (self.session.topic.clone().for_partitions(set, None), Replies::default());
         match Query::parse(kind, args) {
             Err(_) => reply.error("ERR invalid WEIR.PART"),
@@ -158,7 +167,7 @@ fn scan_cursor(kind: KeyspaceCommand, args: &[Bytes]) -> Option<u64> {
 }
 
 /// Sums integer replies or array lengths. Also returns the rest of each reply.
-fn sum_of_first_lines(replies: &[Bytes]) -> Result<(i64, Vec<&[u8]>), Halt> {
+fn sum_reply_counts(replies: &[Bytes]) -> Result<(i64, Vec<&[u8]>), Halt> {
     let (mut sum, mut rests) = (0, Vec::new());
     for reply in replies {
         let (number, rest) = split_header(reply).ok_or("ERR unexpected reply from another node")?;

@@ -11,7 +11,7 @@ use redis_commands::memory::{Charge, OUT_OF_MEMORY};
 use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{Keys, Topic, Values};
 
-use super::Inner;
+use super::GatewayState;
 use super::commands::KeyspaceCommand;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
@@ -43,12 +43,12 @@ impl Query {
         let begin = out.len();
         let keys = match self {
             Query::Size => {
-                out.number(blocking(async move { count_keys(&topic).await }).await? as i64);
+                out.number(run_blocking(async move { count_keys(&topic).await }).await? as i64);
                 return Ok(());
             }
-            Query::Keys(pattern) => blocking(async move { matching_keys(&topic, &pattern).await }).await?,
+            Query::Keys(pattern) => run_blocking(async move { matching_keys(&topic, &pattern).await }).await?,
             Query::Scan(request) => {
-                let page = blocking(async move { scan(&topic, request, &mut Matcher::default()).await }).await?;
+                let page = run_blocking(async move { scan(&topic, request, &mut Matcher::default()).await }).await?;
                 out.array(2);
                 out.bulk(page.next.to_string().as_bytes());
                 page.keys
@@ -71,7 +71,7 @@ pub(super) async fn run(kind: KeyspaceCommand, args: &[Bytes], topic: &Topic, ou
 }
 
 /// Lists a table's keys for commands within a batch. The function blocks, and sees all writes that were appended before its first call.
-pub(super) fn key_lister(inner: &Inner, table: &str) -> impl Fn(u64, usize) -> Result<Keys, Halt> {
+pub(super) fn key_lister(inner: &GatewayState, table: &str) -> impl Fn(u64, usize) -> Result<Keys, Halt> {
     let committed = OnceCell::new();
     move |cursor, count| {
         let topic = committed.get_or_init(|| {
@@ -178,13 +178,13 @@ async fn matching_keys(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
     }
 }
 
-pub(super) async fn off_thread<T: Send + 'static>(
+pub(super) async fn run_blocking_or_halt<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T, Halt> {
-    blocking(work).await.map_err(to_halt)
+    run_blocking(work).await.map_err(to_halt)
 }
 
-async fn blocking<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let done = tokio::task::spawn_blocking(move || tables::block_on(work)).await;
     let failed = || Error::Unavailable("the command failed; see the broker log".to_owned());
     done.unwrap_or_else(|_| Err(failed()))

@@ -49,14 +49,14 @@ use crate::TableAuthorizer;
 pub use redis_commands::parse;
 
 /// The topic of database 0. Database N uses `redis-N`.
-const TOPIC: &str = "redis";
+const DEFAULT_DATABASE_TOPIC: &str = "redis";
 
 /// The Redis gateway.
 pub struct Redis {
-    inner: Arc<Inner>,
+    inner: Arc<GatewayState>,
 }
 
-struct Inner {
+struct GatewayState {
     tables: Arc<Tables>,
     authorizer: Arc<TableAuthorizer>,
     /// Whether a write creates a missing topic.
@@ -66,7 +66,7 @@ struct Inner {
     node: Arc<Node>,
     subscriptions: Arc<Subscriptions>,
     waiters: Arc<Waiters>,
-    priorities: priority::Priorities,
+    priorities: priority::PriorityLocks,
     scripts: Scripts,
     script_pool: script_pool::ScriptPool,
     sweeper: sweep::Sweeper,
@@ -84,7 +84,7 @@ impl Redis {
         auto_create: bool,
         cluster: Option<Arc<Cluster>>,
     ) -> Self {
-        let inner = Inner {
+        let inner = GatewayState {
             tables,
             authorizer,
             auto_create,
@@ -92,7 +92,7 @@ impl Redis {
             node,
             subscriptions: Arc::default(),
             waiters: Arc::default(),
-            priorities: priority::Priorities::default(),
+            priorities: priority::PriorityLocks::default(),
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),
@@ -116,7 +116,7 @@ impl ProtocolHandler for Redis {
 }
 
 /// Counts a connection as open until it is dropped.
-struct ConnectionGuard(Arc<Inner>);
+struct ConnectionGuard(Arc<GatewayState>);
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
@@ -124,12 +124,12 @@ impl Drop for ConnectionGuard {
     }
 }
 
-impl Inner {
+impl GatewayState {
     /// Maps a database to its table: a number to `redis` or `redis-N`, anything else to the table of that name.
     fn topic(&self, database: &str) -> Topic {
         let name = match number::whole(database.as_bytes()) {
-            Some(0) => TOPIC.to_owned(),
-            Some(number) => format!("{TOPIC}-{number}"),
+            Some(0) => DEFAULT_DATABASE_TOPIC.to_owned(),
+            Some(number) => format!("{DEFAULT_DATABASE_TOPIC}-{number}"),
             None => database.to_owned(),
         };
         Topic::new(self.tables.clone(), &name, Values::Bytes, Vec::new())

@@ -18,20 +18,20 @@ pub(super) const STARVED_AFTER: Duration = Duration::from_millis(10);
 const MAX_PRIORITY_ATTEMPTS: u32 = 4;
 
 #[derive(Default)]
-pub(super) struct Priorities {
+pub(super) struct PriorityLocks {
     /// The number of locks held. While it is 0, batches skip the lookup in `locks`.
     held: Arc<AtomicUsize>,
     locks: Mutex<HashMap<String, Weak<AsyncMutex<()>>>>,
 }
 
 /// Holds a table's priority lock until dropped.
-pub(super) struct Priority {
+pub(super) struct PriorityGuard {
     held: Arc<AtomicUsize>,
     attempts_left: u32,
     _guard: OwnedMutexGuard<()>,
 }
 
-impl Priorities {
+impl PriorityLocks {
     pub(super) fn is_any_held(&self) -> bool {
         self.held.load(Relaxed) > 0
     }
@@ -45,14 +45,14 @@ impl Priorities {
     }
 
     /// Keeps or reacquires the priority lock for a starved batch's next attempt.
-    pub(super) async fn renew(&self, table: &str, current: Option<Priority>) -> Priority {
+    pub(super) async fn keep_or_acquire(&self, table: &str, current: Option<PriorityGuard>) -> PriorityGuard {
         if let Some(mut current) = current.filter(|it| it.attempts_left > 0) {
             current.attempts_left -= 1;
             return current;
         }
         let guard = self.lock_of(table).lock_owned().await;
         self.held.fetch_add(1, Relaxed);
-        Priority {
+        PriorityGuard {
             held: self.held.clone(),
             attempts_left: MAX_PRIORITY_ATTEMPTS - 1,
             _guard: guard,
@@ -68,7 +68,7 @@ impl Priorities {
     }
 }
 
-impl Drop for Priority {
+impl Drop for PriorityGuard {
     fn drop(&mut self) {
         self.held.fetch_sub(1, Relaxed);
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use redis_commands::subscriptions::{Listener, Message, Source};
 
 use super::commands::Command;
-use super::forward::PUBLISH;
+use super::forward::PUBLISH_COMMAND;
 use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::Runner;
@@ -44,7 +44,8 @@ impl Runner {
             self.inner.subscriptions.send(self.session.topic.name(), message);
         }
         let Some(forwarder) = &mut self.forwarder else { return };
-        let args = |(_, message): (usize, Message)| [Bytes::from_static(PUBLISH), message.channel, message.text];
+        let args =
+            |(_, message): (usize, Message)| [Bytes::from_static(PUBLISH_COMMAND), message.channel, message.text];
         let args: Vec<_> = messages.into_iter().map(args).collect();
         let commands: Vec<&[Bytes]> = args.iter().map(|args| &args[..]).collect();
         forwarder
@@ -58,7 +59,7 @@ impl Runner {
         let mut listener = session.subscriber.take().unwrap_or_else(new);
         let done = args[1..].iter().try_for_each(|name| {
             listener.add(source, name)?;
-            confirm(&args[0], Some(name), listener.count(), out);
+            reply_subscription_change(&args[0], Some(name), listener.count(), out);
             Ok(())
         });
         session.subscriber = Some(listener).filter(|listener| listener.count() > 0);
@@ -74,13 +75,13 @@ impl Runner {
             names => names.to_vec(),
         };
         if names.is_empty() {
-            confirm(&args[0], None, listener.count(), out);
+            reply_subscription_change(&args[0], None, listener.count(), out);
         }
         for name in &names {
             listener.remove(source, name);
             // Flushes pending messages first: none may follow the unsubscribe confirmation.
             session.is_closing |= !listener.tell(out);
-            confirm(&args[0], Some(name), listener.count(), out);
+            reply_subscription_change(&args[0], Some(name), listener.count(), out);
         }
         session.subscriber = Some(listener).filter(|listener| listener.count() > 0);
     }
@@ -103,7 +104,7 @@ impl Runner {
     }
 }
 
-fn confirm(command: &[u8], name: Option<&Bytes>, count: usize, out: &mut Replies) {
+fn reply_subscription_change(command: &[u8], name: Option<&Bytes>, count: usize, out: &mut Replies) {
     out.push(3);
     out.bulk(&command.to_ascii_lowercase());
     out.bulk_or_null(name.map(|name| &name[..]));

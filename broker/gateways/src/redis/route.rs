@@ -11,7 +11,7 @@ use redis_commands::layout::stored;
 use tables::{Route, Topic};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
-use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, is_read_only};
+use super::forward::{ForwardOutcome, KEY_STATE_COMMAND, WATCH_STATE_COMMAND, WRONG_NODE_ERROR, is_read_only};
 use super::parse::Commands;
 use super::parse::reply::split_array;
 use super::reply::{MAX_BYTES, Replies};
@@ -24,7 +24,7 @@ use super::{keyspace, number};
 use crate::service::Retry;
 
 /// Maximum commands routed together.
-const MAX_GROUP_SIZE: usize = 1_000;
+const MAX_COMMANDS_PER_GROUP: usize = 1_000;
 
 pub(super) const IN_DOUBT: &str =
     "ERR no response from the partition leader; the data may have been written, so check before retrying";
@@ -47,7 +47,7 @@ impl Runner {
     pub(super) async fn run_in_cluster(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         let mut retry = Retry::start();
         loop {
-            let group = match self.next_group(commands, first) {
+            let group = match self.next_command_group(commands, first) {
                 Ok(group) => group,
                 Err(error) => {
                     out.error(&told(&error));
@@ -127,7 +127,11 @@ impl Runner {
                     let mut args: Vec<Vec<Bytes>> = Vec::new();
                     for (_, key, state) in &watched.keys {
                         let offset = state.encode().to_string();
-                        args.push(vec![Bytes::from_static(AT), key.clone(), offset.into()]);
+                        args.push(vec![
+                            Bytes::from_static(WATCH_STATE_COMMAND),
+                            key.clone(),
+                            offset.into(),
+                        ]);
                     }
                     args.push(vec![Bytes::from_static(b"MULTI")]);
                     args.extend(queue.commands.iter().map(|(command, args)| match command.does {
@@ -161,12 +165,12 @@ impl Runner {
         let original = group
             .keys
             .filter(|keys| !keys.is_empty())
-            .map(|keys| self.limit_to(keys));
+            .map(|keys| self.restrict_to_keys(keys));
         let mut done = self.run_batch(input, group.count, out).await;
         if let Some(original) = original {
             self.session.topic = original;
         }
-        if done > 0 && !self.continues_here(input, done) && self.undo_if_leader_changed(begin, out).await {
+        if done > 0 && !self.is_next_command_local(input, done) && self.undo_if_leader_changed(begin, out).await {
             done = 0;
         }
         if let Some(earlier) = earlier {
@@ -176,7 +180,7 @@ impl Runner {
     }
 
     /// Whether this node also executes the command after the `done` ones, without waiting for their commit.
-    fn continues_here(&self, input: &BatchInput<'_>, done: usize) -> bool {
+    fn is_next_command_local(&self, input: &BatchInput<'_>, done: usize) -> bool {
         let BatchInput::Commands(commands, first) = input else {
             return false;
         };
@@ -190,14 +194,14 @@ impl Runner {
 
     /// Watches keys whose partitions have a replica on this node.
     async fn watch_locally(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
-        let original = self.limit_to(self.stored_keys(keys.iter()));
+        let original = self.restrict_to_keys(self.stored_keys(keys.iter()));
         let watched = self.watch(keys).await;
         self.session.topic = original;
         watched
     }
 
     /// Restricts the session's table handle to `keys`, and returns the original handle to restore afterwards.
-    fn limit_to(&mut self, keys: Vec<Bytes>) -> Topic {
+    fn restrict_to_keys(&mut self, keys: Vec<Bytes>) -> Topic {
         let limited = self.session.topic.clone().for_keys(keys);
         std::mem::replace(&mut self.session.topic, limited)
     }
@@ -233,10 +237,10 @@ impl Runner {
     }
 
     /// Runs `SCAN`, `KEYS` or `DBSIZE` on the nodes that have the table's partitions.
-    pub(super) async fn keyspace_in_cluster(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) {
+    pub(super) async fn route_keyspace_command(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) {
         let mut retry = Retry::start();
         loop {
-            if self.must_gather(kind, args) {
+            if self.needs_scatter_gather(kind, args) {
                 self.gather(kind, args, out).await;
                 return;
             }
@@ -272,10 +276,10 @@ impl Runner {
     /// Watches keys. If this node has no replica of their partitions, fetches their states from another node.
     pub(super) async fn watch_in_cluster(&mut self, keys: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
         let mut retry = Retry::start();
-        for keys in keys.chunks(MAX_GROUP_SIZE) {
+        for keys in keys.chunks(MAX_COMMANDS_PER_GROUP) {
             let requests: Vec<_> = keys
                 .iter()
-                .map(|key| [Bytes::from_static(OFFSET), key.clone()])
+                .map(|key| [Bytes::from_static(KEY_STATE_COMMAND), key.clone()])
                 .collect();
             let requests: Vec<&[Bytes]> = requests.iter().map(|args| &args[..]).collect();
             loop {
@@ -342,14 +346,14 @@ impl Runner {
     }
 
     /// The consecutive commands, starting at `first`, that route to the same node.
-    fn next_group(&self, commands: &Commands, first: usize) -> Result<CommandGroup, Error> {
+    fn next_command_group(&self, commands: &Commands, first: usize) -> Result<CommandGroup, Error> {
         let mut group = CommandGroup {
             route: Route::Here,
             count: 0,
             is_cross_partition: false,
             keys: Some(Vec::new()),
         };
-        for index in first..commands.len().min(first + MAX_GROUP_SIZE) {
+        for index in first..commands.len().min(first + MAX_COMMANDS_PER_GROUP) {
             let args = commands.get(index);
             let Ok(command) = Command::of(args) else { break };
             if !command.is_on_rows() || group.count > 0 && (command.blocks() || command.is_flush()) {
@@ -454,7 +458,7 @@ impl Runner {
             return ForwardOutcome::default();
         }
         let time_limit = retry.time_left();
-        let expanded: Vec<_> = commands.iter().map(|args| self.expand_script(args)).collect();
+        let expanded: Vec<_> = commands.iter().map(|args| self.evalsha_to_eval(args)).collect();
         let commands: &[&[Bytes]] = &expanded.iter().map(|args| &**args).collect::<Vec<_>>();
         let session = (&*self.session.client.database, out.is_3);
         match &mut self.forwarder {
@@ -464,7 +468,7 @@ impl Runner {
     }
 
     /// Rewrites `EVALSHA` as `EVAL`, because the other node may not have the script cached.
-    fn expand_script<'w>(&self, args: &'w [Bytes]) -> Cow<'w, [Bytes]> {
+    fn evalsha_to_eval<'w>(&self, args: &'w [Bytes]) -> Cow<'w, [Bytes]> {
         let (name, source) = match Command::of(args).map(|command| command.name) {
             Ok("evalsha") => ("eval", self.inner.scripts.get(&args[1])),
             Ok("evalsha_ro") => ("eval_ro", self.inner.scripts.get(&args[1])),
@@ -481,7 +485,7 @@ impl Runner {
 
     /// Replies `ELSEWHERE` to a forwarding node and closes the session, so that no later command runs.
     pub(super) fn reject_misrouted(&mut self, out: &mut Replies) -> usize {
-        out.error(&format!("{ELSEWHERE} another node serves the key"));
+        out.error(&format!("{WRONG_NODE_ERROR} another node serves the key"));
         self.session.is_closing = true;
         1
     }

@@ -30,7 +30,7 @@ use super::server_commands::Client;
 use super::session::{MultiQueue, Session};
 use super::timer::Timer;
 use super::watched::{KeyState, WatchedKeys};
-use super::{Inner, forward, keyspace, number};
+use super::{GatewayState, forward, keyspace, number};
 use crate::service::Retry;
 
 /// Timeout for each operation. A timeout does not roll back writes.
@@ -42,7 +42,7 @@ const MAX_BLOCK_MS: i64 = 1 << 42;
 
 /// Executes the commands of one connection.
 pub(super) struct Runner {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<GatewayState>,
     pub(super) session: Session,
     /// Appended batches whose replies are held back until they commit.
     pub(super) uncommitted: Vec<PendingReplies>,
@@ -81,12 +81,12 @@ pub(super) struct PendingReplies {
 }
 
 /// Tells blocked clients the outcome of the batch that has served them.
-pub(super) fn resolve_claims(claims: Vec<Claim>, outcome: Result<(), &Error>) {
+pub(super) fn notify_served_waiters(claims: Vec<Claim>, outcome: Result<(), &Error>) {
     for claim in claims {
         match outcome {
             Ok(()) => claim.deliver(),
             Err(Error::Elsewhere(_)) => claim.release(),
-            Err(error) => claim.fail(&in_doubt(error)),
+            Err(error) => claim.fail(&in_doubt_message(error)),
         }
     }
 }
@@ -100,7 +100,12 @@ pub(super) enum BatchInput<'c> {
 }
 
 impl Runner {
-    pub(super) fn new(inner: Arc<Inner>, client: Client, caller: Option<Caller>, throttle: Arc<ByteThrottle>) -> Self {
+    pub(super) fn new(
+        inner: Arc<GatewayState>,
+        client: Client,
+        caller: Option<Caller>,
+        throttle: Arc<ByteThrottle>,
+    ) -> Self {
         let topic = inner.topic(&client.database);
         let forwarder = inner.cluster.clone();
         let forwarder = forwarder.map(|cluster| Forwarder::new(cluster, inner.node.clone()));
@@ -165,20 +170,20 @@ impl Runner {
         let args = commands.get(first);
         if self.forwarder.is_some() {
             if let [name, key] = args
-                && name == forward::OFFSET
+                && name == forward::KEY_STATE_COMMAND
             {
                 Box::pin(self.serve_key_state(key, out)).await;
                 return 1;
             }
             if let [name, set, args @ ..] = args
-                && name == forward::PART
+                && name == forward::PARTITION_QUERY_COMMAND
                 && self.session.is_forwarded
             {
-                Box::pin(self.serve_part(set, args, out)).await;
+                Box::pin(self.serve_partition_query(set, args, out)).await;
                 return 1;
             }
             if let [name, ms, args @ ..] = args
-                && name == forward::BLOCK
+                && name == forward::BLOCK_COMMAND
                 && self.session.is_forwarded
                 && !args.is_empty()
                 && let (Some(ms @ 0..=MAX_BLOCK_MS), Ok(command)) = (number::whole(ms), Command::of(args))
@@ -246,7 +251,7 @@ impl Runner {
                     return 1;
                 }
                 if self.forwarder.is_some() {
-                    Box::pin(self.keyspace_in_cluster(kind, args, out)).await;
+                    Box::pin(self.route_keyspace_command(kind, args, out)).await;
                     return 1;
                 }
                 Box::pin(keyspace::run(kind, args, &self.session.topic, out)).await
@@ -261,7 +266,7 @@ impl Runner {
     }
 
     /// Runs key commands from `first`, locally or on another node. Returns how many were handled.
-    pub(super) async fn run_on_rows(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
+    pub(super) async fn run_key_commands(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         match self.forwarder.is_some() {
             true => self.run_in_cluster(commands, first, out).await,
             false => (self.run_batch(&BatchInput::Commands(commands, first), usize::MAX, out)).await,
@@ -283,19 +288,19 @@ impl Runner {
     fn handle_internal_command(&mut self, args: &[Bytes], out: &mut Replies) -> bool {
         let session = &mut self.session;
         match args {
-            [name, database, version] if name == forward::FOR => {
+            [name, database, version] if name == forward::SET_SESSION_COMMAND => {
                 let database = String::from_utf8_lossy(database).into_owned();
                 session.topic = self.inner.topic(&database);
                 session.client.database = database;
                 session.is_forwarded = true;
                 out.is_3 = version == "3";
             }
-            [name, key, state] if name == forward::AT => {
+            [name, key, state] if name == forward::WATCH_STATE_COMMAND => {
                 let push = |state| session.watched.push(&session.topic, key, KeyState::decode(state));
                 let is_watched = number::whole(state).map(push) == Some(Ok(()));
                 session.watched.is_incomplete |= !is_watched;
             }
-            [name, channel, text] if name == forward::PUBLISH => {
+            [name, channel, text] if name == forward::PUBLISH_COMMAND => {
                 self.inner
                     .subscriptions
                     .send(session.topic.name(), &Message::new(channel, text));
@@ -325,8 +330,8 @@ impl Runner {
     pub(super) async fn await_commits(&mut self, out: &mut Replies) {
         // Newest first: waiting for the last batch covers the earlier ones.
         while let Some(batch) = self.uncommitted.pop() {
-            let result = self.timer.limit(pin!(batch.commit.done())).await;
-            resolve_claims(batch.claims, result.as_ref().copied());
+            let result = self.timer.with_timeout(pin!(batch.commit.done())).await;
+            notify_served_waiters(batch.claims, result.as_ref().copied());
             if let Err(error) = result {
                 self.fail_replies(batch.range, batch.count, &error, out);
             }
@@ -361,8 +366,8 @@ impl Runner {
     /// replies and returns true, so that it can run again: Redis clients do not retry errors.
     pub(super) async fn undo_if_leader_changed(&mut self, begin: usize, out: &mut Replies) -> bool {
         if let Some(batch) = self.uncommitted.pop_if(|batch| batch.range.start == begin) {
-            let result = self.timer.limit(pin!(batch.commit.done())).await;
-            resolve_claims(batch.claims, result.as_ref().copied());
+            let result = self.timer.with_timeout(pin!(batch.commit.done())).await;
+            notify_served_waiters(batch.claims, result.as_ref().copied());
             match result {
                 Ok(()) => return false,
                 Err(Error::Elsewhere(_)) => self.leadership = None,
@@ -394,7 +399,7 @@ impl Runner {
         let message = match error {
             // A new leader discarded the batch, so it is known not to have been applied.
             Error::Elsewhere(_) => told(error),
-            _ => in_doubt(error),
+            _ => in_doubt_message(error),
         };
         let mut errors = Replies::default();
         (0..count).for_each(|_| errors.error(&message));
@@ -408,7 +413,7 @@ impl Runner {
         match error {
             // The error concerns only the reads. Writes may have committed before the leader change.
             Error::Elsewhere(_) => out.error(LEADER_CHANGED),
-            _ => out.error(&in_doubt(&error)),
+            _ => out.error(&in_doubt_message(&error)),
         }
         self.session.is_closing = true;
         self.unconfirmed = Some(error);
@@ -425,7 +430,7 @@ const LEADER_CHANGED: &str = "ERR the partition leader changed before the reply 
                          before retrying";
 
 /// The error message for an appended write, which may still commit.
-pub(super) fn in_doubt(error: &Error) -> String {
+pub(super) fn in_doubt_message(error: &Error) -> String {
     told(error) + "; the data may have been written, so check before retrying"
 }
 
@@ -434,7 +439,7 @@ fn is_retriable(args: &[Bytes]) -> bool {
     let is_read_only =
         |command: &Command| matches!(command.does, Handler::Talk(_)) || command.flags.contains(&"readonly");
     // Forwarded commands are preceded by `WEIR.FOR`, which is idempotent.
-    args[0] == forward::FOR || Command::of(args).is_ok_and(is_read_only)
+    args[0] == forward::SET_SESSION_COMMAND || Command::of(args).is_ok_and(is_read_only)
 }
 
 fn reply_if_error(result: Result<(), Halt>, out: &mut Replies) {

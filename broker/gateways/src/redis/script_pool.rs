@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::Inner;
+use super::GatewayState;
 use super::commands::{Command, ServerHandler};
 use super::reply::Replies;
 use super::rows::Done;
@@ -43,7 +43,7 @@ pub(super) fn needs_pool(command: &Command) -> bool {
 
 impl BatchInput<'_> {
     /// Whether the first command, or any command of a transaction, satisfies `test`.
-    pub(super) fn any(&self, test: impl Fn(&Command) -> bool) -> bool {
+    pub(super) fn any_command(&self, test: impl Fn(&Command) -> bool) -> bool {
         match self {
             BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(test),
             BatchInput::Exec(queue, _) => queue.commands.iter().any(|(command, _)| test(command)),
@@ -58,7 +58,7 @@ impl Runner {
         &mut self,
         writes: bool,
         out: &mut Replies,
-        work: impl FnOnce(&Inner, &mut Client, &mut Replies) -> T + Send + 'static,
+        work: impl FnOnce(&GatewayState, &mut Client, &mut Replies) -> T + Send + 'static,
     ) -> T {
         let (inner, mut client) = (self.inner.clone(), self.session.client.clone());
         let mut replies = Replies::default();

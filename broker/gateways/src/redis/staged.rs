@@ -8,7 +8,7 @@ use tables::{BatchPause, CommandBatch, Settling, Topic};
 use super::runner::with_timeout;
 
 /// After this time the sweeper removes what an interrupted command has staged.
-const HOLD_TTL_MS: i64 = 10 * 60 * 1_000;
+const STAGING_TTL_MS: i64 = 10 * 60 * 1_000;
 /// Bytes of one batch of staged records.
 const BATCH_BYTES: usize = 2 << 20;
 
@@ -16,7 +16,7 @@ const BATCH_BYTES: usize = 2 << 20;
 pub(super) async fn commit(topic: &Topic, mut batch: CommandBatch, staged: Staged) -> Result<Option<Settling>> {
     let Staged { owners, records } = staged;
     let holds: Vec<_> = owners.iter().map(|(key, _)| (key.clone(), Some(key.clone()))).collect();
-    write_all(topic, holds, Some(batch.now_ms() + HOLD_TTL_MS)).await?;
+    write_all(topic, holds, Some(batch.now_ms() + STAGING_TTL_MS)).await?;
     let mut is_held = true;
     for (key, head) in &owners {
         match batch.get_to_write(key) {

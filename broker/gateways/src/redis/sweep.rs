@@ -14,16 +14,16 @@ use redis_commands::collection::{collect_garbage, is_abandoned, is_garbage_recor
 use redis_commands::layout::{Id, part_of};
 use tables::{CommandBatch, Route, Topic, Values};
 
-use super::Inner;
-use super::keyspace::{has_collections, off_thread};
+use super::GatewayState;
+use super::keyspace::{has_collections, run_blocking_or_halt};
 use super::rows::{Halt, Rows};
 use super::runner::with_timeout;
 
 const LOG_TARGET: &str = "broker::doors::redis::sweep";
 
-/// The pause between rounds is [`PAUSE_FACTOR`] times the last round's scan time, but at least this.
+/// The pause between rounds is [`PAUSE_TO_SCAN_TIME_RATIO`] times the last round's scan time, but at least this.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_FACTOR: u32 = 20;
+const PAUSE_TO_SCAN_TIME_RATIO: u32 = 20;
 /// A table whose record count has not changed is swept again only after this long.
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 const RECORDS_PER_BATCH: usize = 1_000;
@@ -42,7 +42,7 @@ struct LastSweep {
 }
 
 /// Registers an existing table for sweeping.
-pub(super) fn register(inner: &Arc<Inner>, table: &str) {
+pub(super) fn register(inner: &Arc<GatewayState>, table: &str) {
     let mut tables = inner.sweeper.0.lock();
     if tables.is_empty() {
         tokio::spawn(sweep_loop(Arc::downgrade(inner)));
@@ -50,12 +50,12 @@ pub(super) fn register(inner: &Arc<Inner>, table: &str) {
     tables.entry(table.to_owned()).or_default();
 }
 
-async fn sweep_loop(inner: Weak<Inner>) {
+async fn sweep_loop(inner: Weak<GatewayState>) {
     let mut scan_time = Duration::ZERO;
     loop {
         tokio::time::sleep(
             MIN_PAUSE
-                .max(std::mem::take(&mut scan_time) * PAUSE_FACTOR)
+                .max(std::mem::take(&mut scan_time) * PAUSE_TO_SCAN_TIME_RATIO)
                 .min(MAX_SWEEP_INTERVAL),
         )
         .await;
@@ -82,7 +82,7 @@ async fn sweep_loop(inner: Weak<Inner>) {
 
 /// Sweeps a table if it is due, and adds the time spent scanning to `scan_time`.
 async fn sweep(
-    inner: &Arc<Inner>,
+    inner: &Arc<GatewayState>,
     name: &str,
     last: Option<LastSweep>,
     scan_time: &mut Duration,
@@ -92,7 +92,7 @@ async fn sweep(
     }
     let topic = Topic::new(inner.tables.clone(), name, Values::Bytes, Vec::new());
     let counted = topic.clone();
-    let len = off_thread(async move {
+    let len = run_blocking_or_halt(async move {
         match has_collections(&counted).await? {
             true => counted.len().await.map(Some),
             false => Ok(None),
@@ -107,7 +107,7 @@ async fn sweep(
     loop {
         let (started, handles) = (Instant::now(), (inner.clone(), topic.clone()));
         let (batch, deleted, trimmed, next) =
-            off_thread(async move { scan_page(&handles.0, &handles.1, cursor).await }).await?;
+            run_blocking_or_halt(async move { scan_page(&handles.0, &handles.1, cursor).await }).await?;
         *scan_time += started.elapsed();
         if deleted > 0 {
             // Conflict: a collection was renamed concurrently. Rescans the page.
@@ -118,7 +118,7 @@ async fn sweep(
             len = len.saturating_sub(deleted);
         }
         for id in trimmed {
-            is_complete &= delete_trimmed(inner, &topic, id).await?;
+            is_complete &= delete_trimmed_elements(inner, &topic, id).await?;
         }
         if next == 0 {
             return Ok(is_complete.then_some(LastSweep {
@@ -135,11 +135,11 @@ fn to_halt(error: Error) -> Halt {
 }
 
 /// Deletes the records trimmed off a collection. Returns whether all are gone.
-async fn delete_trimmed(inner: &Arc<Inner>, topic: &Topic, id: Id) -> Result<bool, Halt> {
+async fn delete_trimmed_elements(inner: &Arc<GatewayState>, topic: &Topic, id: Id) -> Result<bool, Halt> {
     let mut conflicts = 0;
     while conflicts < MAX_CONFLICTS {
         let (inner, topic) = (inner.clone(), topic.clone());
-        let collecting = off_thread(async move {
+        let collecting = run_blocking_or_halt(async move {
             let mut batch = topic.turn(false, true).await?;
             let mut rows = BatchRows::new(&mut batch, topic.name(), &inner.subscriptions, &inner.scripts);
             let deleted = collect_garbage(&mut rows, &id, RECORDS_PER_BATCH);
@@ -161,7 +161,7 @@ async fn delete_trimmed(inner: &Arc<Inner>, topic: &Topic, id: Id) -> Result<boo
 
 /// Scans one page of records. Returns a batch that deletes the orphans, their count, the collections with trimmed
 /// records, and the next cursor.
-async fn scan_page(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, Vec<Id>, u64)> {
+async fn scan_page(inner: &GatewayState, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, Vec<Id>, u64)> {
     let page = topic.keys(cursor, RECORDS_PER_BATCH).await?;
     let mut batch = topic.turn(false, true).await?;
     let mut rows = BatchRows::new(&mut batch, topic.name(), &inner.subscriptions, &inner.scripts);

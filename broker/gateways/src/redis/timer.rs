@@ -20,7 +20,7 @@ impl Timer {
     }
 
     /// Fails with [`Error::Timeout`] if `work` takes too long. The caller pins `work`, so that it is not copied.
-    pub(super) fn limit<T>(
+    pub(super) fn with_timeout<T>(
         &mut self,
         mut work: Pin<&mut impl Future<Output = Result<T>>>,
     ) -> impl Future<Output = Result<T>> {
@@ -58,10 +58,10 @@ mod tests {
                 tables::yield_now().await;
                 Ok(())
             };
-            assert_eq!(timer.limit(pin!(short)).await, Ok(()));
+            assert_eq!(timer.with_timeout(pin!(short)).await, Ok(()));
             tokio::time::sleep(timeout / 2).await;
             let began = Instant::now();
-            assert_eq!(timer.limit::<()>(pin!(pending())).await, Err(Error::Timeout));
+            assert_eq!(timer.with_timeout::<()>(pin!(pending())).await, Err(Error::Timeout));
             assert!(began.elapsed() >= timeout);
         }
     }

@@ -10,8 +10,8 @@ use model::{Error, Result};
 use redis_commands::layout::stored;
 use tables::{BatchPause, Route, Topic, Values};
 
-use super::batch::{head_key, prefetch};
-use super::forward::AT;
+use super::batch::{collection_head_key, prefetch};
+use super::forward::WATCH_STATE_COMMAND;
 use super::rows::Halt;
 use super::runner::{COMMAND_TIMEOUT, Runner, with_timeout};
 
@@ -85,7 +85,7 @@ impl WatchedKeys {
 
 impl Runner {
     /// Whether a watched key that was absent has been created since, even if it is gone again. The leader of its partition checks that.
-    pub(super) async fn is_any_created(&mut self, watched: &WatchedKeys, has_heads: bool) -> Result<bool> {
+    pub(super) async fn was_absent_key_created(&mut self, watched: &WatchedKeys, has_heads: bool) -> Result<bool> {
         let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for (topic, key, state) in &watched.keys {
             let KeyState::Absent { since: Some(since) } = *state else {
@@ -94,14 +94,14 @@ impl Runner {
             match self.inner.tables.written_at(topic.name(), key)? {
                 Route::Here => {
                     here.push((key.clone(), since));
-                    here.extend(head_key(key).filter(|_| has_heads).map(|head| (head, since)));
+                    here.extend(collection_head_key(key).filter(|_| has_heads).map(|head| (head, since)));
                 }
                 Route::Node(node) => elsewhere.entry(node).or_default().push((key.clone(), *state)),
                 Route::Nowhere => return Err(no_leader()),
             }
         }
         for (node, keys) in elsewhere {
-            if self.has_changed_at(node, keys).await? {
+            if self.keys_changed_on_node(node, keys).await? {
                 return Ok(true);
             }
         }
@@ -115,10 +115,14 @@ impl Runner {
     }
 
     /// Runs an empty transaction on `node` for each watched key. Returns whether any was aborted.
-    async fn has_changed_at(&mut self, node: i32, keys: Vec<(Bytes, KeyState)>) -> Result<bool> {
+    async fn keys_changed_on_node(&mut self, node: i32, keys: Vec<(Bytes, KeyState)>) -> Result<bool> {
         let mut args = Vec::new();
         for (key, state) in keys {
-            let at = vec![Bytes::from_static(AT), key, state.encode().to_string().into()];
+            let at = vec![
+                Bytes::from_static(WATCH_STATE_COMMAND),
+                key,
+                state.encode().to_string().into(),
+            ];
             args.extend([at, vec!["MULTI".into()], vec!["EXEC".into()]]);
         }
         let commands: Vec<&[Bytes]> = args.iter().map(Vec::as_slice).collect();
@@ -142,7 +146,7 @@ impl Runner {
     /// Adds keys to the watch set, with their states in the local table. The client's earlier writes must be committed.
     pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
         let topic = self.session.topic.clone();
-        let states = with_timeout(self.states(&topic, keys)).await;
+        let states = with_timeout(self.read_key_states(&topic, keys)).await;
         for (key, state) in states.map_err(super::keyspace::to_halt)? {
             if !self.session.watched.contains(&topic, &key) {
                 self.session.watched.push(&topic, &key, state)?;
@@ -152,7 +156,7 @@ impl Runner {
     }
 
     /// Returns each key in its stored form, with its state.
-    async fn states(&mut self, topic: &Topic, keys: &[Bytes]) -> Result<Vec<(Bytes, KeyState)>> {
+    async fn read_key_states(&mut self, topic: &Topic, keys: &[Bytes]) -> Result<Vec<(Bytes, KeyState)>> {
         let topic = topic.clone().as_of_now().await?;
         let escapes = topic.values() == Values::Bytes;
         let keys: Vec<_> = keys.iter().map(|key| stored(key, escapes).into_owned()).collect();
@@ -184,7 +188,9 @@ async fn read_offsets(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>>
     if topic.values() != Values::Bytes || topic.partitions()? > 1 || !topic.key_format().await?.is_plain() {
         return Ok(strings);
     }
-    let heads = keys.iter().map(|key| head_key(key).unwrap_or_else(|| key.clone()));
+    let heads = keys
+        .iter()
+        .map(|key| collection_head_key(key).unwrap_or_else(|| key.clone()));
     let heads = prefetch(topic, heads.collect()).await?;
     Ok(std::iter::zip(strings, heads)
         .map(|(string, head)| string.or(head))
@@ -196,7 +202,7 @@ async fn read_offsets_cached(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option
     let mut batch = topic.turn(false, false).await?;
     let has_heads = batch.is_of_bytes() && batch.is_in_one_piece();
     let offset = |key: &Bytes| -> Result<_, BatchPause> {
-        let row = match (batch.get(key)?, head_key(key).filter(|_| has_heads)) {
+        let row = match (batch.get(key)?, collection_head_key(key).filter(|_| has_heads)) {
             (None, Some(head)) => batch.get(&head)?,
             (row, _) => row,
         };

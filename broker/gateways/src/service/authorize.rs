@@ -92,7 +92,12 @@ impl TableService {
 
     /// Makes a stream fail as soon as its reader loses the permission. SQL checks its chunks itself, and its login only before
     /// each query.
-    pub(super) fn guard_stream(&self, context: RequestContext<'_>, request: &Request, outcome: Outcome) -> Outcome {
+    pub(super) fn with_stream_acl_check(
+        &self,
+        context: RequestContext<'_>,
+        request: &Request,
+        outcome: Outcome,
+    ) -> Outcome {
         let (Request::Table(table, _), Some(_)) = (request, context.connection) else {
             return outcome;
         };
@@ -124,7 +129,7 @@ impl TableService {
     }
 
     pub(super) fn check_acls_current(&self, caller: &Caller) -> Result<()> {
-        match self.authorizer.is_stale_for(caller) {
+        match self.authorizer.has_stale_acls_for(caller) {
             true => Err(ApiError::unavailable(STALE_ACLS)),
             false => Ok(()),
         }

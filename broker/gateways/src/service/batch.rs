@@ -37,7 +37,7 @@ pub(super) async fn write<'w>(topic: &Topic, writes: impl Iterator<Item = &'w Wr
                 .take_while(|it| as_put(it).is_none() && keys.insert(it.as_ref().ok().map(|it| &it.key)));
             let run: Vec<_> = run
                 .enumerate()
-                .map(|(index, write)| modify(topic.behind(done + index), write))
+                .map(|(index, write)| read_modify_write(topic.behind(done + index), write))
                 .collect();
             results.extend(join_all(run).await);
         }
@@ -47,7 +47,7 @@ pub(super) async fn write<'w>(topic: &Topic, writes: impl Iterator<Item = &'w Wr
 }
 
 /// If every write belongs to another node, the request fails as a whole and can be routed again.
-pub(super) fn reply(results: Vec<Result<Written>>) -> Result<Reply, ApiError> {
+pub(super) fn results_to_reply(results: Vec<Result<Written>>) -> Result<Reply, ApiError> {
     if let Some(Err(error)) = results.first()
         && results.iter().all(|result| matches!(result, Err(Error::Elsewhere(_))))
     {
@@ -74,7 +74,7 @@ fn as_put(write: &Result<RowChange>) -> Option<RowWrite> {
     })
 }
 
-async fn modify(topic: Topic, write: &Result<RowChange>) -> Result<Written> {
+async fn read_modify_write(topic: Topic, write: &Result<RowChange>) -> Result<Written> {
     let write = write.as_ref().map_err(Clone::clone)?;
     let change = |row: Option<&KvRow>| {
         write.only_if.check(&write.key, row.map(|row| row.revision))?;

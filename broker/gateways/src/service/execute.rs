@@ -8,7 +8,7 @@ use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction}
 use tables::{DeclaredIndexes, Topic, WriteId};
 use weir_network::table_conversion;
 
-use super::forward::HttpForm;
+use super::forward::LazyHttpRequest;
 use super::{CallOutput, Outcome, RequestContext, Result, TableService, idempotency, row, stream};
 
 impl TableService {
@@ -16,7 +16,7 @@ impl TableService {
         &self,
         context: RequestContext<'_>,
         request: &Request,
-        form: &HttpForm,
+        form: &LazyHttpRequest,
     ) -> Result<CallOutput> {
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
@@ -29,13 +29,17 @@ impl TableService {
                 return Ok((Outcome::Reply(self.commit(context, transaction, id).await?), None));
             }
         };
-        let (topic, declared) = self.open(table, operation)?;
+        let (topic, declared) = self.open_table(table, operation)?;
         let reply = match operation {
             Operation::Search(search) => return Ok((self.search(context, topic, search, None).await?, declared)),
             Operation::Watch(watch) => {
-                let from = self.with_timeout(self.groups.resume(&topic, None, watch)).await?;
-                let source = self.with_timeout(stream::watch(&topic, watch, &from)).await?;
-                return Ok((stream::outcome(source, context, self.slots.clone()), None));
+                let from = self
+                    .with_timeout(self.groups.start_position(&topic, None, watch))
+                    .await?;
+                let source = self
+                    .with_timeout(stream::open_watch_source(&topic, watch, &from))
+                    .await?;
+                return Ok((stream::stream_outcome(source, context, self.slots.clone()), None));
             }
             Operation::GetRow(key) => {
                 context.wait_for_memory().await?;
@@ -44,10 +48,10 @@ impl TableService {
                 let row = self
                     .read_by_key(context, 1, |_| row::get(topic.clone(), key.clone()))
                     .await;
-                row.map_err(|error| row::name_missing_table(error, &table.name, exists))?
+                row.map_err(|error| row::with_missing_table_hint(error, &table.name, exists))?
             }
             Operation::Get { keys, written } => {
-                if !self.with_timeout(topic.exists()).await? && requires_table(context) {
+                if !self.with_timeout(topic.exists()).await? && requires_existing_table(context) {
                     return Err(ApiError::no_table(&table.name));
                 }
                 context.wait_for_memory().await?;
@@ -60,20 +64,20 @@ impl TableService {
                     Change::Put(None) => {}
                     _ => _ = self.with_timeout(topic.exists()).await?,
                 }
-                let once = idempotency::row(topic, write.clone(), self.idempotency_key(context)?);
+                let once = idempotency::write_row_once(topic, write.clone(), self.idempotency_key(context)?);
                 let written = match write.change {
                     Change::Put(_) => self.with_timeout(once).await,
-                    _ => self.off_thread(context, once).await,
+                    _ => self.run_blocking(context, once).await,
                 };
                 written.map_err(|error| {
-                    row::name_missing_table(error, &table.name, self.authorizer.topic_exists(&table.name))
+                    row::with_missing_table_hint(error, &table.name, self.authorizer.topic_exists(&table.name))
                 })?
             }
             Operation::Batch(writes) => {
                 self.check_writable(&topic).await?;
-                self.off_thread(
+                self.run_blocking(
                     context,
-                    idempotency::batch(topic, writes.clone(), self.idempotency_key(context)?),
+                    idempotency::write_batch_once(topic, writes.clone(), self.idempotency_key(context)?),
                 )
                 .await?
             }
@@ -111,7 +115,11 @@ impl TableService {
     }
 
     /// The table, limited to the partitions of the keys that the operation uses.
-    pub(super) fn open(&self, table: &Table, operation: &Operation) -> Result<(Topic, Option<Arc<DeclaredIndexes>>)> {
+    pub(super) fn open_table(
+        &self,
+        table: &Table,
+        operation: &Operation,
+    ) -> Result<(Topic, Option<Arc<DeclaredIndexes>>)> {
         let indexes = Index::list(&table.indexes)?;
         let mut topic = Topic::new(self.tables.clone(), &table.name, table.values, indexes).reading(table.reading);
         if let Some(keys) = &table.keys {
@@ -162,12 +170,12 @@ impl TableService {
             self.check_writable(&topic).await?;
             topics.push(topic);
         }
-        self.off_thread(context, idempotency::transaction(topics, transaction.clone(), id))
+        self.run_blocking(context, idempotency::commit_once(topics, transaction.clone(), id))
             .await
     }
 
     fn idempotency_key(&self, context: RequestContext<'_>) -> model::Result<Option<WriteId>> {
-        idempotency::key(context.headers, &self.authorizer.node)
+        idempotency::parse_key(context.headers, &self.authorizer.node)
     }
 
     /// Rejects a write that would create a topic while that is disabled. Afterwards the table's value format is known.
@@ -186,7 +194,7 @@ impl TableService {
 
 /// Whether a multi-get fails on a missing table. The client libraries read a table as empty until their first write creates it: they use
 /// gRPC, or declare the table with `values`.
-fn requires_table(context: RequestContext<'_>) -> bool {
+fn requires_existing_table(context: RequestContext<'_>) -> bool {
     #[derive(serde::Deserialize)]
     struct Body {
         values: Option<serde::de::IgnoredAny>,

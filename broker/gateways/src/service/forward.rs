@@ -59,7 +59,7 @@ pub(super) struct ForwardError {
 
 /// The HTTP form of one request. It is encoded when it is first needed, and kept for retries.
 #[derive(Default)]
-pub(super) struct HttpForm(OnceCell<EncodedRequest>);
+pub(super) struct LazyHttpRequest(OnceCell<EncodedRequest>);
 
 pub(super) struct EncodedRequest {
     method: Method,
@@ -67,7 +67,7 @@ pub(super) struct EncodedRequest {
     pub(super) body: Bytes,
 }
 
-impl HttpForm {
+impl LazyHttpRequest {
     pub(super) async fn get(
         &self,
         context: RequestContext<'_>,

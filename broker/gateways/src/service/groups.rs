@@ -49,7 +49,7 @@ impl Default for WatchGroups {
 
 impl WatchGroups {
     /// Returns where a watch starts: at its explicit cursor, or else at its group's committed position.
-    pub(super) async fn resume(
+    pub(super) async fn start_position(
         self: &Arc<Self>,
         topic: &Topic,
         gather: Option<&Gather<'_>>,
@@ -65,7 +65,7 @@ impl WatchGroups {
         if position.is_none() && from == From::Now {
             // Otherwise a watcher that stops before its first commit would miss changes.
             let now = match gather {
-                Some(gather) => gather.locate(group, None).await?,
+                Some(gather) => gather.offsets_to_cursor(group, None).await?,
                 None => {
                     let watch = topic.watch_existing(&From::Now, b"").await?;
                     watch.ok_or_else(|| ApiError::no_table(topic.name()))?.place()
@@ -121,7 +121,7 @@ impl WatchGroups {
         match (stored.await.map_err(|_| super::panic_error())??, gather) {
             (Some(CommittedPosition::Cursor(position)), _) => Ok(Some(position)),
             (Some(CommittedPosition::Offsets(offsets)), Some(gather)) => {
-                gather.locate(name, Some(offsets)).await.map(Some)
+                gather.offsets_to_cursor(name, Some(offsets)).await.map(Some)
             }
             _ => Ok(None),
         }

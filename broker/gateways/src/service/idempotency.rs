@@ -17,12 +17,12 @@ use tables::{EarlierAttempt, Topic, WriteId};
 
 use super::{batch, row};
 
-const KEY: &str = "Idempotency-Key";
-const SEQUENCE: &str = "Weir-Sequence";
-const AGE: &str = "Weir-Age-Ms";
+const KEY_HEADER: &str = "Idempotency-Key";
+const SEQUENCE_HEADER: &str = "Weir-Sequence";
+const AGE_HEADER: &str = "Weir-Age-Ms";
 const MAX_KEY_BYTES: usize = 255;
 /// Maximum passes over a batch that races with another attempt of the same request.
-const MAX_ROUNDS: usize = 4;
+const MAX_BATCH_PASSES: usize = 4;
 
 /// Whether the cluster supports idempotency keys. An earlier release would apply a retry twice.
 pub(crate) fn is_supported(node: &Node) -> bool {
@@ -32,14 +32,14 @@ pub(crate) fn is_supported(node: &Node) -> bool {
 /// The headers that make up the idempotency key.
 pub(crate) fn headers(all: &HeaderMap) -> HeaderMap {
     let of_key = all.iter().filter(|(name, _)| {
-        [KEY, SEQUENCE, AGE]
+        [KEY_HEADER, SEQUENCE_HEADER, AGE_HEADER]
             .iter()
             .any(|it| it.eq_ignore_ascii_case(name.as_str()))
     });
     of_key.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
+pub(super) fn parse_key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
     let single = |name: &str| {
         let mut all = headers.get_all(name).iter();
         match (all.next(), all.next()) {
@@ -55,21 +55,25 @@ pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
             number => Ok(number),
         }
     };
-    let (sequence, age_ms) = (number(SEQUENCE, 1)?, number(AGE, 0)?);
-    let name = match single(KEY)?.map(HeaderValue::as_bytes) {
+    let (sequence, age_ms) = (number(SEQUENCE_HEADER, 1)?, number(AGE_HEADER, 0)?);
+    let name = match single(KEY_HEADER)?.map(HeaderValue::as_bytes) {
         None if sequence.is_none() && age_ms.is_none() => return Ok(None),
-        None => return Err(Error::invalid(format!("{SEQUENCE} and {AGE} need an {KEY}"))),
+        None => {
+            return Err(Error::invalid(format!(
+                "{SEQUENCE_HEADER} and {AGE_HEADER} need an {KEY_HEADER}"
+            )));
+        }
         Some([b'"', quoted @ .., b'"']) => quoted,
         Some(name) => name,
     };
     if name.is_empty() || name.len() > MAX_KEY_BYTES {
         return Err(Error::invalid(format!(
-            "an {KEY} must have 1 to {MAX_KEY_BYTES} bytes, such as a UUID"
+            "an {KEY_HEADER} must have 1 to {MAX_KEY_BYTES} bytes, such as a UUID"
         )));
     }
     if !is_supported(node) {
         return Err(Error::invalid(format!(
-            "{KEY} is not supported while the cluster may contain a node of an earlier release: upgrade all nodes, then run `weir \
+            "{KEY_HEADER} is not supported while the cluster may contain a node of an earlier release: upgrade all nodes, then run `weir \
              cluster upgrade`"
         )));
     }
@@ -78,7 +82,7 @@ pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
 }
 
 /// Writes one row, unless another attempt has already written it.
-pub(super) async fn row(topic: Topic, write: RowChange, id: Option<WriteId>) -> Result<Reply, ApiError> {
+pub(super) async fn write_row_once(topic: Topic, write: RowChange, id: Option<WriteId>) -> Result<Reply, ApiError> {
     let Some(id) = id else {
         return row::write(&topic, &write).await;
     };
@@ -104,12 +108,12 @@ pub(super) async fn row(topic: Topic, write: RowChange, id: Option<WriteId>) -> 
             Reply::RowWritten(revision)
         }
     };
-    let earlier = || async { Ok(earlier_revisions(&topic, slice::from_ref(&write.key)).await?[0].map(reply)) };
+    let earlier = || async { Ok(prior_attempt_revisions(&topic, slice::from_ref(&write.key)).await?[0].map(reply)) };
     at_most_once(id, earlier, row::write(&topic, &write)).await
 }
 
 /// Commits a transaction, unless another attempt has already committed it. `topics` are its tables, sorted by name.
-pub(super) async fn transaction(
+pub(super) async fn commit_once(
     mut topics: Vec<Topic>,
     transaction: Arc<Transaction>,
     id: Option<WriteId>,
@@ -135,7 +139,7 @@ pub(super) async fn transaction(
         // it in all.
         for _ in 0..2 {
             for (topic, (indexes, keys)) in topics.iter().zip(&written) {
-                for (index, revision) in indexes.iter().zip(earlier_revisions(topic, keys).await?) {
+                for (index, revision) in indexes.iter().zip(prior_attempt_revisions(topic, keys).await?) {
                     all[*index] = revision;
                 }
             }
@@ -172,7 +176,7 @@ async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
 }
 
 /// The revisions at which other attempts wrote these rows.
-async fn earlier_revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<Revision>>> {
+async fn prior_attempt_revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<Revision>>> {
     let revision = |earlier: Option<(i32, EarlierAttempt)>| match earlier? {
         (partition, EarlierAttempt::Written(offset, _)) => Some(Revision { partition, offset }),
         (_, EarlierAttempt::Passed) => None,
@@ -181,9 +185,13 @@ async fn earlier_revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<R
 }
 
 /// Applies the writes of a batch that no other attempt has applied.
-pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<WriteId>) -> Result<Reply, ApiError> {
+pub(super) async fn write_batch_once(
+    topic: Topic,
+    writes: Arc<Vec<Write>>,
+    id: Option<WriteId>,
+) -> Result<Reply, ApiError> {
     let Some(id) = id else {
-        return batch::reply(batch::write(&topic, writes.iter()).await?);
+        return batch::results_to_reply(batch::write(&topic, writes.iter()).await?);
     };
     let mut occurrences: HashMap<&[u8], u16> = HashMap::new();
     let mut ids = Vec::with_capacity(writes.len());
@@ -203,7 +211,7 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Writ
     let mut results = vec![Err(WriteId::overtaken()); writes.len()];
     // The writes that no attempt is known to have applied.
     let mut unapplied: Vec<_> = (0..writes.len()).collect();
-    for round in 0..MAX_ROUNDS {
+    for round in 0..MAX_BATCH_PASSES {
         if !id.is_first() {
             let keys: Vec<_> = unapplied.iter().map(|index| writes[*index].key.0.clone()).collect();
             let earlier = match with_ids(&unapplied).earlier(&keys).await {
@@ -218,7 +226,7 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Writ
                 match earlier {
                     // Keeps this attempt's own result, which says why the write was not applied.
                     Some((_, EarlierAttempt::Passed)) if !is_due(&results[index]) => {}
-                    Some(earlier) => results[index] = earlier_result(&writes[index], earlier),
+                    Some(earlier) => results[index] = prior_attempt_result(&writes[index], earlier),
                     None => unapplied.push(index),
                 }
             }
@@ -246,10 +254,10 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Writ
             )
         });
     }
-    batch::reply(results)
+    batch::results_to_reply(results)
 }
 
-fn earlier_result(write: &Write, (partition, earlier): (i32, EarlierAttempt)) -> Result<Written> {
+fn prior_attempt_result(write: &Write, (partition, earlier): (i32, EarlierAttempt)) -> Result<Written> {
     match earlier {
         EarlierAttempt::Written(offset, number) => Ok(Written {
             revision: Some(Revision { partition, offset }),

@@ -117,25 +117,25 @@ impl TableService {
 
     /// Removes the query slots and the timeout of local execution.
     #[cfg(feature = "sql")]
-    pub(crate) fn without_limits(self) -> Self {
+    pub(crate) fn without_query_limits(self) -> Self {
         TableService { slots: None, ..self }
     }
 
     /// Serves a request on whichever node has the rows. Dropping the future cancels it.
     pub(crate) async fn call(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         if !self.needs_authorization(context) {
-            self.check_view(context, request).await?;
+            self.await_view_readable(context, request).await?;
             return self.route(context, request).await;
         }
         let mut audit = self.authorize(context, request)?;
-        self.check_view(context, request).await?;
+        self.await_view_readable(context, request).await?;
         let served = self.route(context, request).await;
         audit.status = Some(match &served {
             Ok((Outcome::Relayed(response), _)) => response.status().as_u16(),
             Ok(_) => 200,
             Err(error) => error.status,
         });
-        served.map(|(outcome, declared)| (self.guard_stream(context, request, outcome), declared))
+        served.map(|(outcome, declared)| (self.with_stream_acl_check(context, request, outcome), declared))
     }
 
     /// [`call`](Self::call) for SQL and the console.
@@ -159,7 +159,7 @@ impl TableService {
     }
 
     /// Runs work that may wait for the disk on a blocking thread. If the caller is dropped, the work stops at its next await.
-    async fn off_thread<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         context: RequestContext<'_>,
         work: impl Future<Output = Result<T>> + Send + 'static,
@@ -209,21 +209,24 @@ pub(crate) async fn wait_for_memory(memory: &ResponseReservation) -> Result<()> 
 }
 
 /// Runs encoding or decoding work, on a blocking thread if `bytes` is large.
-pub(crate) async fn offload<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+pub(crate) async fn offload_if_large<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
     match bytes < OFFLOAD_MIN_BYTES {
         true => Ok(work()),
         false => tokio::task::spawn_blocking(work).await.map_err(|_| panic_error()),
     }
 }
 
-/// [`offload`] for a request, whose memory stays reserved until the work ends.
+/// [`offload_if_large`] for a request, whose memory stays reserved until the work ends.
 pub(crate) async fn offload_request<T: Send + 'static>(
     bytes: usize,
     reservation: Option<&Arc<Held>>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T> {
     let reservation = reservation.cloned();
-    offload(bytes, move || {
+    offload_if_large(bytes, move || {
         let _reservation = reservation;
         work()
     })

@@ -13,11 +13,11 @@ use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
 use tables::{Route, Tables};
 
-use super::forward::{EncodedRequest, FORWARDED, ForwardError, HttpForm};
-use super::gather::Part;
+use super::forward::{EncodedRequest, FORWARDED, ForwardError, LazyHttpRequest};
+use super::gather::SubRequest;
 use super::retry::{Retry, wait_for_node_failure};
 use super::stream::{self, Source};
-use super::{CallOutput, Outcome, RequestContext, Result, TableService, offload};
+use super::{CallOutput, Outcome, RequestContext, Result, TableService, offload_if_large};
 
 /// The maximum size of a response that is decoded. The largest is a sample of 32 MiB of binary keys, each sent both escaped (6 bytes
 /// per byte) and in base64. A page that ends with a row of 100 MiB, the default `socket.request.max.bytes`, is smaller.
@@ -26,25 +26,25 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 impl TableService {
     pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         if !self.is_clustered {
-            return self.execute(context, request, &HttpForm::default()).await;
+            return self.execute(context, request, &LazyHttpRequest::default()).await;
         }
-        if let Some(part) = Part::from_headers(context.headers)? {
-            return Ok((Box::pin(self.serve_part(context, request, part)).await?, None));
+        if let Some(part) = SubRequest::from_headers(context.headers)? {
+            return Ok((Box::pin(self.serve_sub_request(context, request, part)).await?, None));
         }
         self.route_in_cluster(context, request).await
     }
 
     pub(super) async fn route_in_cluster(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         let (mut retry, is_forwarded) = (Retry::start(), context.headers.contains_key(&FORWARDED));
-        let form = HttpForm::default();
+        let form = LazyHttpRequest::default();
         loop {
             if let Request::Table(table, operation) = request
                 && !is_forwarded
-                && self.must_gather(table, operation)
+                && self.needs_scatter_gather(table, operation)
             {
                 return Box::pin(self.gather(context, table, operation)).await;
             }
-            if let Some(reply) = self.split(context, request).await {
+            if let Some(reply) = self.split_across_nodes(context, request).await {
                 return Ok((Outcome::Reply(reply?), None));
             }
             let at = target_node(request, &self.tables)?;
@@ -85,7 +85,7 @@ impl TableService {
         &self,
         context: RequestContext<'_>,
         request: &Request,
-        form: &HttpForm,
+        form: &LazyHttpRequest,
     ) -> Result<CallOutput> {
         let mut served = self.execute(context, request, form).await?;
         if let Request::Table(table, Operation::Batch(writes)) = request
@@ -119,7 +119,7 @@ impl TableService {
                 ChunkBuffer::default(),
                 is_watch,
             );
-            return Ok(Ok(stream::outcome(source, context, self.slots.clone())));
+            return Ok(Ok(stream::stream_outcome(source, context, self.slots.clone())));
         }
         let body = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await;
         let unreadable = |problem: &dyn Display| ForwardError {
@@ -130,7 +130,7 @@ impl TableService {
         if !status.is_success() {
             return Ok(Err(ApiError::from_json(status.as_u16(), &body)));
         }
-        let decoded = offload(body.len(), move || Reply::from_json(&body)).await;
+        let decoded = offload_if_large(body.len(), move || Reply::from_json(&body)).await;
         let reply = decoded
             .and_then(|reply| Ok(reply?))
             .map_err(|error| unreadable(&error.reason()))?;

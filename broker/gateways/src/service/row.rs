@@ -80,7 +80,7 @@ pub(super) async fn write(topic: &Topic, write: &RowChange) -> Result<Reply> {
 }
 
 /// If a row is missing because its table does not exist, says so in the error message. The other fields are unchanged.
-pub(super) fn name_missing_table(error: ApiError, table: &str, exists: bool) -> ApiError {
+pub(super) fn with_missing_table_hint(error: ApiError, table: &str, exists: bool) -> ApiError {
     match !exists && error.field("error") == "not_found" {
         true => error.with("message", ApiError::no_table(table).field("message")),
         false => error,

@@ -11,7 +11,7 @@ use tables::Topic;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_network::connection::response_memory::ResponseReservation;
 
-use super::gather::{PartOptions, Step};
+use super::gather::{QueryPhase, SubRequestOptions};
 use super::stream::{self, Source};
 use super::{OFFLOAD_MIN_BYTES, Outcome, RequestContext, Result, TableService};
 
@@ -38,7 +38,7 @@ impl Default for SearchSlots {
 
 impl SearchSlots {
     /// A slot for reading one chunk of a stream, if there are slots.
-    pub(super) async fn for_chunk(slots: Option<&Self>) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn acquire_for_chunk(slots: Option<&Self>) -> Option<OwnedSemaphorePermit> {
         slots?.indexed.clone().acquire_owned().await.ok()
     }
 
@@ -87,9 +87,9 @@ impl TableService {
         F: Future<Output = Result<Reply>> + Send + 'static,
     {
         let (Some(slots), Some((memory, _))) = (&self.slots, context.connection) else {
-            return self.off_thread(context, read(PAGE_BYTES)).await;
+            return self.run_blocking(context, read(PAGE_BYTES)).await;
         };
-        let reply = self.off_thread(context, read(OFFLOAD_MIN_BYTES)).await?;
+        let reply = self.run_blocking(context, read(OFFLOAD_MIN_BYTES)).await?;
         let (is_complete, bytes) = match &reply {
             Reply::Rows(rows, _) => (rows.len() == keys, reply.size()),
             Reply::Row(row, _) => (true, row.value.len()),
@@ -101,7 +101,7 @@ impl TableService {
         drop(reply);
         let slot = acquire_with_memory(&slots.large_reads, Some(memory));
         let _slot = self.with_timeout(slot.map(Ok::<_, ApiError>)).await?;
-        self.off_thread(context, read(PAGE_BYTES)).await
+        self.run_blocking(context, read(PAGE_BYTES)).await
     }
 
     pub(super) async fn search(
@@ -109,7 +109,7 @@ impl TableService {
         context: RequestContext<'_>,
         topic: Topic,
         search: &Arc<Search>,
-        part: Option<PartOptions>,
+        part: Option<SubRequestOptions>,
     ) -> Result<Outcome> {
         // Waiting for a table to open needs no thread.
         self.with_timeout(topic.exists()).await?;
@@ -120,13 +120,13 @@ impl TableService {
             None => None,
         };
         let (read, search) = (topic.clone(), search.clone());
-        let found = self.off_thread(context, async move {
+        let found = self.run_blocking(context, async move {
             let _slot = slot;
             run(read, &search, part.as_ref()).await
         });
         match found.await {
             Ok(SearchResult::Reply(reply)) => Ok(Outcome::Reply(reply)),
-            Ok(SearchResult::Stream(source)) => Ok(stream::outcome(source, context, self.slots.clone())),
+            Ok(SearchResult::Stream(source)) => Ok(stream::stream_outcome(source, context, self.slots.clone())),
             Err(error) if error.status == 504 && topic.is_building() => Err(ApiError::new(
                 503,
                 "building",
@@ -144,7 +144,7 @@ enum SearchResult {
 
 /// Executes a query. With `part`, the result is mergeable: groups are partial, and the rows of a page are not
 /// projected.
-async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Result<SearchResult> {
+async fn run(topic: Topic, search: &Search, part: Option<&SubRequestOptions>) -> Result<SearchResult> {
     if !topic.exists().await? {
         return Err(ApiError::no_table(topic.name()));
     }
@@ -161,7 +161,7 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
     });
     let paged = started.as_ref().unwrap_or(find);
     let (page, seen) = match search.output {
-        _ if part.is_some_and(|part| part.step == Step::Terms) => {
+        _ if part.is_some_and(|part| part.step == QueryPhase::Terms) => {
             let terms = topic.term_statistics(find).await?.into_iter();
             let terms: Vec<_> = terms.map(|it| (it.rows, it.length, it.each)).collect();
             return Ok(SearchResult::Reply(Reply::Document(json!({ "terms": terms }))));
@@ -179,7 +179,11 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
             };
             (Page::new(rows, None), None)
         }
-        Output::All => return Ok(SearchResult::Stream(stream::rows(&topic, search, shape).await?)),
+        Output::All => {
+            return Ok(SearchResult::Stream(
+                stream::open_row_source(&topic, search, shape).await?,
+            ));
+        }
         Output::Summary => {
             let groups = topic.groups(find, shape, &search.summary).await?;
             let groups = if is_part {
@@ -193,13 +197,13 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
             let count = topic.count(find, shape).await?;
             return Ok(SearchResult::Reply(Reply::Count(
                 count,
-                warning(&topic, find, count == 0, is_part).await,
+                query_warning(&topic, find, count == 0, is_part).await,
             )));
         }
         Output::Stats => return Ok(SearchResult::Reply(Reply::Document(stats(&topic).await?))),
     };
     Ok(SearchResult::Reply(Reply::Page(table_api::Page {
-        warning: warning(&topic, find, page.rows.is_empty(), is_part).await,
+        warning: query_warning(&topic, find, page.rows.is_empty(), is_part).await,
         rows: match search.select.as_ref().filter(|_| !is_part) {
             Some(select) => page
                 .rows
@@ -221,7 +225,7 @@ async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Resul
 
 /// Diagnoses a query, ignoring errors. A scatter-gather part without rows has nothing to judge by, and returns an empty
 /// warning.
-async fn warning(topic: &Topic, find: &Find, is_empty: bool, is_part: bool) -> Option<String> {
+async fn query_warning(topic: &Topic, find: &Find, is_empty: bool, is_part: bool) -> Option<String> {
     if is_part && is_empty && find.key.is_none() && topic.past().is_none() && topic.is_empty().await == Ok(true) {
         return Some(String::new());
     }
@@ -248,7 +252,7 @@ async fn explain(topic: &Topic, search: &Search, is_part: bool) -> Result<Reply>
         scan: true,
         ..find.clone()
     };
-    Ok(Reply::Plan(plan, warning(topic, &scan, true, is_part).await))
+    Ok(Reply::Plan(plan, query_warning(topic, &scan, true, is_part).await))
 }
 
 async fn stats(topic: &Topic) -> Result<Value> {

@@ -17,7 +17,11 @@ use super::{RequestContext, Result, TableService, unexpected_reply};
 impl TableService {
     /// Returns `None` if the request needs no splitting. A forwarded batch is rejected instead of split, because its
     /// leaders have changed since it was routed.
-    pub(super) async fn split(&self, context: RequestContext<'_>, request: &Request) -> Option<Result<Reply>> {
+    pub(super) async fn split_across_nodes(
+        &self,
+        context: RequestContext<'_>,
+        request: &Request,
+    ) -> Option<Result<Reply>> {
         let Request::Table(table, operation) = request else {
             return None;
         };
@@ -32,7 +36,7 @@ impl TableService {
         match operation {
             Operation::Batch(writes) => {
                 let leader = |write: &Write| self.tables.written_at(&table.name, &write.key.0).unwrap_or(Route::Here);
-                let groups = by_node(writes.iter().map(leader));
+                let groups = group_by_node(writes.iter().map(leader));
                 if groups.len() < 2 {
                     return None;
                 }
@@ -46,7 +50,7 @@ impl TableService {
                     && !context.headers.contains_key(&FORWARDED)
                     && self.tables.keys_read_at(&table.name, keys) == Route::Nowhere =>
             {
-                let groups = by_node(
+                let groups = group_by_node(
                     keys.iter()
                         .map(|key| self.tables.keys_read_at(&table.name, slice::from_ref(key))),
                 );
@@ -67,7 +71,7 @@ impl TableService {
         (table, writes): (&Table, &[Write]),
         results: &mut [Result<Written>],
     ) -> Result<()> {
-        let indexes = resendable(writes.iter().map(|write| &write.key.0).zip(&*results));
+        let indexes = resendable_write_indexes(writes.iter().map(|write| &write.key.0).zip(&*results));
         if indexes.is_empty() {
             return Ok(());
         }
@@ -95,7 +99,7 @@ impl TableService {
 
 /// The indexes of the writes to resend. A key's writes are resent only if all of them were misdirected, which preserves
 /// their order and idempotency ids.
-fn resendable<'a>(results: impl Iterator<Item = (&'a Bytes, &'a Result<Written>)> + Clone) -> Vec<usize> {
+fn resendable_write_indexes<'a>(results: impl Iterator<Item = (&'a Bytes, &'a Result<Written>)> + Clone) -> Vec<usize> {
     let is_misdirected = |result: &Result<Written>| result.as_ref().is_err_and(ApiError::is_misdirected);
     if !results.clone().any(|(_, result)| is_misdirected(result)) {
         return Vec::new();
@@ -107,7 +111,7 @@ fn resendable<'a>(results: impl Iterator<Item = (&'a Bytes, &'a Result<Written>)
 }
 
 /// Groups row indexes by target node.
-fn by_node(nodes: impl Iterator<Item = Route>) -> Vec<Vec<usize>> {
+fn group_by_node(nodes: impl Iterator<Item = Route>) -> Vec<Vec<usize>> {
     let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     nodes
         .enumerate()
@@ -194,6 +198,6 @@ mod tests {
             Err(misdirected_error()),
             in_doubt,
         ];
-        assert_eq!(resendable(keys.iter().zip(&results)), [1, 3]);
+        assert_eq!(resendable_write_indexes(keys.iter().zip(&results)), [1, 3]);
     }
 }

@@ -17,9 +17,9 @@ use tables::{Matches, Rows, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
 use weir_network::connection::response_memory::ResponseReservation;
 
-use super::gather::Merged;
+use super::gather::MergedStream;
 use super::search::SearchSlots;
-use super::{Outcome, RequestContext, Result, offload, panic_error};
+use super::{Outcome, RequestContext, Result, offload_if_large, panic_error};
 
 /// A chunk of rows ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 #[cfg(feature = "sql")]
 const BLOCK_CHUNK_BYTES: usize = 768 << 10;
 /// Maximum time spent reading one chunk, so that other queries get the slot and a cancellation is noticed.
-const CHUNK_TIME: Duration = Duration::from_millis(100);
+const MAX_CHUNK_READ_TIME: Duration = Duration::from_millis(100);
 /// Reading the clock costs a tenth of reading a row.
 const ROWS_PER_CLOCK_READ: usize = 16;
 /// An idle watch sends an event this often, which keeps proxies from closing it and keeps its position fresh.
@@ -49,7 +49,7 @@ pub(super) enum Source {
     /// The body of another node's response, and whether it is a watch.
     Remote(BodyDataStream, ChunkBuffer, bool),
     /// The merged streams of several nodes.
-    Merged(Box<Merged>),
+    Merged(Box<MergedStream>),
 }
 
 pub(super) struct RowReader {
@@ -76,7 +76,7 @@ pub(super) struct Watcher {
     confirmed: Option<Instant>,
 }
 
-pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
+pub(super) async fn open_row_source(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
     let limit = search.find.limit.unwrap_or(usize::MAX);
     let is_full_scan = search.is_unfiltered && limit == usize::MAX && search.select.is_none() && shape.is_plain_json();
     let rows = if search.is_unfiltered && !is_full_scan {
@@ -99,7 +99,7 @@ pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Res
     })))
 }
 
-pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From) -> Result<Source> {
+pub(super) async fn open_watch_source(topic: &Topic, request: &table_api::Watch, from: &From) -> Result<Source> {
     let no_table = || ApiError::no_table(topic.name());
     if !topic.exists().await? {
         return Err(no_table());
@@ -125,7 +125,7 @@ pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From
     })))
 }
 
-pub(super) fn outcome(source: Source, context: RequestContext<'_>, slots: Option<Arc<SearchSlots>>) -> Outcome {
+pub(super) fn stream_outcome(source: Source, context: RequestContext<'_>, slots: Option<Arc<SearchSlots>>) -> Outcome {
     Outcome::Stream(Box::new(ReplyStream {
         is_watch: match &source {
             Source::Merged(merged) => merged.is_watch(),
@@ -151,10 +151,13 @@ impl ReplyStream {
                 None => return Ok(None),
                 Some(Source::Rows(mut reader)) => {
                     wait_for_memory(self.memory.as_ref()).await;
-                    let _slot = SearchSlots::for_chunk(self.slots.as_deref()).await;
+                    let _slot = SearchSlots::acquire_for_chunk(self.slots.as_deref()).await;
                     let read = spawn_blocking(move || {
                         let (items, is_end) = block_on(reader.read());
-                        ((!is_end).then_some(Source::Rows(reader)), encoded(items, encode))
+                        (
+                            (!is_end).then_some(Source::Rows(reader)),
+                            encode_non_empty(items, encode),
+                        )
                     });
                     let chunk;
                     (self.source, chunk) = read.await.map_err(|_| panic_error())?;
@@ -173,7 +176,7 @@ impl ReplyStream {
                     wait_for_memory(self.memory.as_ref()).await;
                     let Some(chunk) = merged.next().await? else { continue };
                     self.source = Some(Source::Merged(merged));
-                    break offload(chunk.size(), move || encode(chunk)).await?;
+                    break offload_if_large(chunk.size(), move || encode(chunk)).await?;
                 }
                 Some(Source::Remote(mut body, mut buffer, is_watch)) => {
                     let text = match body.next().await {
@@ -188,7 +191,7 @@ impl ReplyStream {
                     };
                     self.source = Some(Source::Remote(body, buffer, is_watch));
                     if !text.is_empty() {
-                        break offload(text.len(), move || encode(Chunk::from_json(&text, is_watch))).await?;
+                        break offload_if_large(text.len(), move || encode(Chunk::from_json(&text, is_watch))).await?;
                     }
                 }
             }
@@ -204,7 +207,7 @@ impl ReplyStream {
 #[cfg(feature = "sql")]
 impl ReplyStream {
     /// Whether [`ReplyStream::next_blocks`] can be used instead of [`ReplyStream::next`].
-    pub(crate) fn has_blocks(&mut self) -> bool {
+    pub(crate) fn supports_row_blocks(&mut self) -> bool {
         match &mut self.source {
             Some(Source::Rows(reader)) => reader.blocks().is_some(),
             _ => false,
@@ -216,10 +219,10 @@ impl ReplyStream {
         let Some(Source::Rows(mut reader)) = self.source.take() else {
             return Ok(None);
         };
-        let _slot = SearchSlots::for_chunk(self.slots.as_deref()).await;
+        let _slot = SearchSlots::acquire_for_chunk(self.slots.as_deref()).await;
         let read = spawn_blocking(move || {
             let (mut chunk, mut bytes, started) = (Vec::new(), 0, Instant::now());
-            while bytes < BLOCK_CHUNK_BYTES && started.elapsed() < CHUNK_TIME {
+            while bytes < BLOCK_CHUNK_BYTES && started.elapsed() < MAX_CHUNK_READ_TIME {
                 let blocks = reader.blocks().expect("the caller has checked `has_blocks`");
                 let Some((_, block)) = blocks.next_block()? else {
                     return Ok((None, chunk));
@@ -242,7 +245,7 @@ async fn wait_for_memory(memory: Option<&ResponseReservation>) {
     }
 }
 
-fn encoded<T>(items: Vec<Item>, encode: fn(Chunk) -> T) -> Option<T> {
+fn encode_non_empty<T>(items: Vec<Item>, encode: fn(Chunk) -> T) -> Option<T> {
     (!items.is_empty()).then(|| encode(Chunk(items)))
 }
 
@@ -267,11 +270,12 @@ impl RowReader {
     /// The next rows, and whether they are the last. An error is the last item.
     async fn read(&mut self) -> (Vec<Item>, bool) {
         let (mut items, mut bytes, started) = (Vec::new(), 0, Instant::now());
-        let is_late = |rows: usize| rows.is_multiple_of(ROWS_PER_CLOCK_READ) && started.elapsed() >= CHUNK_TIME;
+        let is_late =
+            |rows: usize| rows.is_multiple_of(ROWS_PER_CLOCK_READ) && started.elapsed() >= MAX_CHUNK_READ_TIME;
         while self.remaining > 0 && bytes < CHUNK_BYTES && !is_late(items.len()) {
             // `next` is pending only to yield.
             let next = poll_fn(|cx| match pin!(self.rows.next()).poll(cx) {
-                Poll::Pending if started.elapsed() < CHUNK_TIME => Poll::Pending,
+                Poll::Pending if started.elapsed() < MAX_CHUNK_READ_TIME => Poll::Pending,
                 next => Poll::Ready(next),
             });
             let Poll::Ready(row) = next.await else { break };
@@ -316,9 +320,9 @@ impl Watcher {
                 None => Some(encode(Chunk(vec![self.event(None)]))),
                 Some(waited) => {
                     waited.ok()?;
-                    let _slot = SearchSlots::for_chunk(slots).await;
+                    let _slot = SearchSlots::acquire_for_chunk(slots).await;
                     let read = spawn_blocking(move || {
-                        let chunk = self.watch.read().map(|()| encoded(self.take_events(), encode));
+                        let chunk = self.watch.read().map(|()| encode_non_empty(self.take_events(), encode));
                         (self, chunk)
                     });
                     let chunk;

@@ -34,7 +34,7 @@ pub(super) async fn commit(topics: &[Topic], transaction: &Transaction) -> Resul
     tables::check_together(read.chain(writes.iter().map(|(table, write)| (*table, &write.key))))?;
     let started = Instant::now();
     loop {
-        let (commits, modified) = plan(topics, &conditions, &writes).await?;
+        let (commits, modified) = plan_commits(topics, &conditions, &writes).await?;
         match tables::commit_all(commits, ()).await {
             Ok(revisions) => {
                 let mut revisions: Vec<_> = revisions.into_iter().map(Vec::into_iter).collect();
@@ -42,7 +42,7 @@ pub(super) async fn commit(topics: &[Topic], transaction: &Transaction) -> Resul
                 return Ok(Reply::Committed(revisions.collect()));
             }
             Err(Error::Conflict { key, .. } | Error::Exists { key, index: None })
-                if has_changed(topics, &modified, &key).await? =>
+                if has_row_changed(topics, &modified, &key).await? =>
             {
                 if started.elapsed() > REQUEST_TIMEOUT {
                     return Err(ApiError::unavailable(format!(
@@ -56,7 +56,7 @@ pub(super) async fn commit(topics: &[Topic], transaction: &Transaction) -> Resul
 }
 
 /// Adds the writes to each table's reads and predicates, given the current rows.
-async fn plan(
+async fn plan_commits(
     topics: &[Topic],
     conditions: &[Commit],
     writes: &[(usize, RowChange)],
@@ -97,7 +97,7 @@ async fn plan(
 }
 
 /// Whether a row with this key has been written since it was read.
-async fn has_changed(topics: &[Topic], modified: &[ModifiedRow], name: &str) -> Result<bool> {
+async fn has_row_changed(topics: &[Topic], modified: &[ModifiedRow], name: &str) -> Result<bool> {
     for (table, key, revision) in modified {
         if String::from_utf8_lossy(key) == name
             && topics[*table].newest(key).await?.map(|row| row.revision) != *revision

@@ -15,19 +15,19 @@ use super::forward::FORWARDED;
 use super::{REQUEST_TIMEOUT, RequestContext, Result, TableService};
 use crate::authorizer::Permission;
 
-/// The URL parameters that [`TableService::check_view`] handles.
+/// The URL parameters that [`TableService::await_view_readable`] handles.
 pub(crate) const VIEW_PARAMS: [&str; 4] = ["min_offset", "fresh", "stale", "timeout_ms"];
 
 impl TableService {
     /// Delays a read of a view until the view is fresh enough. Fails if the view is not running.
     ///
     /// Call it once, on the broker that has the client's request. That broker needs no replica of the view.
-    pub(super) async fn check_view(&self, context: RequestContext<'_>, request: &Request) -> Result<()> {
+    pub(super) async fn await_view_readable(&self, context: RequestContext<'_>, request: &Request) -> Result<()> {
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
             Request::Commit(transaction) => return self.check_views_read_by(transaction).await,
         };
-        let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
+        let freshness = parse_freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
         // A topic that this broker does not know may be a view that was just created.
         let is_plain =
             || self.authorizer.topic_exists(&table.name) && !is_view(&self.authorizer.node.image(), &table.name);
@@ -90,7 +90,7 @@ impl TableService {
         if !self.is_existing_view(name).await? {
             return Err(ApiError::new(404, "not_found", format!("view '{name}' does not exist")));
         }
-        if let Some(freshness) = freshness(query)? {
+        if let Some(freshness) = parse_freshness(query)? {
             self.views()?.await_readable(name.to_owned(), None, freshness).await?;
         }
         let json = self.views()?.describe(name.to_owned()).await?;
@@ -175,7 +175,7 @@ fn redact(view: &mut Value) {
 }
 
 /// Parses the [`VIEW_PARAMS`] of a URL. `None` if it has none.
-fn freshness(query: Option<&str>) -> Result<Option<Freshness>, Error> {
+fn parse_freshness(query: Option<&str>) -> Result<Option<Freshness>, Error> {
     let params = query.unwrap_or_default().split('&');
     let params = params.map(|param| param.split_once('=').unwrap_or((param, "")));
     let mut found = None;

@@ -38,7 +38,7 @@ impl Sql {
             time: Duration::from_millis(config.sql_timeout_ms),
         });
         let topics = Catalog {
-            service: Arc::new(TableService::new(tables, authorizer, false, client.clone()).without_limits()),
+            service: Arc::new(TableService::new(tables, authorizer, false, client.clone()).without_query_limits()),
             client,
             registry,
         };
@@ -46,7 +46,7 @@ impl Sql {
     }
 
     /// Runs one query and returns its result as JSON.
-    pub(crate) async fn json(&self, caller: Caller, query: &str) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn query_json(&self, caller: Caller, query: &str) -> Result<Vec<u8>, ApiError> {
         let source = CallerCatalog::new(self.topics.clone(), caller, None);
         self.engine.json(Arc::new(source), query).await.map_err(|error| {
             let (status, code) = match error.fault {

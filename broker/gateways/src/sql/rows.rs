@@ -50,7 +50,7 @@ impl Scan {
             let mut find = match next {
                 ScanState::End => return Ok(None),
                 ScanState::Stream(mut stream) => {
-                    let records = stream.next(records).await?.transpose()?;
+                    let records = stream.next(chunk_to_records).await?.transpose()?;
                     return Ok(records.map(|records| (records, ScanState::Stream(stream))));
                 }
                 ScanState::Blocks(mut stream) => {
@@ -72,14 +72,14 @@ impl Scan {
             let request = Request::Table(Table::named(&self.table), operation);
             match self.service.read(&self.caller, &request).await? {
                 Outcome::Stream(mut stream) => {
-                    next = match stream.has_blocks() {
+                    next = match stream.supports_row_blocks() {
                         true => ScanState::Blocks(stream),
                         false => ScanState::Stream(stream),
                     }
                 }
                 Outcome::Reply(Reply::Rows(rows, _)) => {
                     return Ok(Some((
-                        rows.into_iter().flatten().map(|(row, _)| record(row)).collect(),
+                        rows.into_iter().flatten().map(|(row, _)| row_to_record(row)).collect(),
                         ScanState::End,
                     )));
                 }
@@ -92,7 +92,7 @@ impl Scan {
                     } else {
                         ScanState::End
                     };
-                    return Ok(Some((page.rows.into_iter().map(record).collect(), next)));
+                    return Ok(Some((page.rows.into_iter().map(row_to_record).collect(), next)));
                 }
                 _ => return Err(unexpected_reply()),
             }
@@ -112,15 +112,15 @@ impl SharedRows for Blocks {
     }
 }
 
-fn records(chunk: Chunk) -> Result<Records, ApiError> {
+fn chunk_to_records(chunk: Chunk) -> Result<Records, ApiError> {
     let records = chunk.0.into_iter().map(|item| match item {
-        Item::Row(row, _) => Ok(record(row)),
+        Item::Row(row, _) => Ok(row_to_record(row)),
         Item::Error(error) => Err(error),
         Item::Event(_) => Err(unexpected_reply()),
     });
     records.collect()
 }
 
-fn record(row: KvRow) -> Record {
+fn row_to_record(row: KvRow) -> Record {
     Record::row(row.key, row.value)
 }

@@ -85,14 +85,14 @@ impl CallerCatalog {
         }
     }
 
-    async fn kafka(&self) -> Result<Arc<client::Cluster>> {
+    async fn kafka_client(&self) -> Result<Arc<client::Cluster>> {
         let connected = self
             .kafka
             .get_or_try_init(|| self.catalog.client.kafka("weir-sql", LEADER_TIMEOUT));
         connected.await.cloned().map_err(unavailable)
     }
 
-    async fn records(&self, topic: &str, offsets: Vec<(i32, Range<i64>)>) -> Result<Chunks> {
+    async fn read_records(&self, topic: &str, offsets: Vec<(i32, Range<i64>)>) -> Result<Chunks> {
         let position = |(partition, offsets): (i32, Range<i64>)| {
             let (next, end) = (offsets.start, Some(offsets.end));
             ((topic.to_owned(), partition), Position { next, end })
@@ -103,7 +103,7 @@ impl CallerCatalog {
             ..FetchOptions::default()
         };
         let consumer = Consumer::start(
-            self.kafka().await?,
+            self.kafka_client().await?,
             offsets.into_iter().map(position).collect(),
             options,
         );
@@ -163,7 +163,7 @@ impl Source for CallerCatalog {
         let request: Vec<_> = (0..topic.partitions)
             .map(|it| ((topic.name.clone(), it), wanted))
             .collect();
-        let (kafka, runtime) = (self.kafka().await?, Handle::current());
+        let (kafka, runtime) = (self.kafka_client().await?, Handle::current());
         // The Kafka client's retry future is not `Send`, so it runs on a blocking thread.
         let found = tokio::task::spawn_blocking(move || runtime.block_on(kafka.offsets(&request, true)));
         let found = found.await.map_err(unavailable)?.map_err(unavailable)?;
@@ -180,7 +180,7 @@ impl Source for CallerCatalog {
         let (service, caller, name) = (self.catalog.service.clone(), self.caller.clone(), topic.name.clone());
         let records = match wanted {
             Wanted::Rows(find) => rows::read(service.clone(), caller.clone(), name.clone(), *find).await?,
-            Wanted::Records(offsets) => self.records(&name, offsets).await?,
+            Wanted::Records(offsets) => self.read_records(&name, offsets).await?,
         };
         let allowed = records.map(move |chunk| may_read(&service.authorizer, &caller, &name, true).and(chunk));
         Ok(allowed.boxed())

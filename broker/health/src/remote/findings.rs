@@ -10,7 +10,7 @@ use crate::findings::broker_problem;
 use crate::{Finding, Severity, human_bytes};
 
 /// An upload that has waited this long is reported as lagging.
-const LAG_SECONDS: u64 = 600;
+const UPLOAD_LAG_WARNING_SECS: u64 = 600;
 const MAX_IDS_SHOWN: usize = 4;
 
 /// The findings, unsorted.
@@ -51,10 +51,14 @@ fn fault_finding(faults: &[&RemoteFault]) -> Finding {
         .iter()
         .flat_map(|it| it.partitions.iter().map(|index| (&it.topic, *index)));
     let partitions: BTreeSet<_> = partitions.collect();
-    let brokers = format!("broker{} {}", plural(nodes.len()), nodes.join(", "));
+    let brokers = format!("broker{} {}", plural_suffix(nodes.len()), nodes.join(", "));
     let detail = match partitions.len() {
         0 => format!("{} (on {brokers})", first.message),
-        count => format!("{} ({count} partition{} on {brokers})", first.message, plural(count)),
+        count => format!(
+            "{} ({count} partition{} on {brokers})",
+            first.message,
+            plural_suffix(count)
+        ),
     };
     let of_topic = |kind: &str, step: String| Finding {
         topic: first.topic.clone(),
@@ -92,7 +96,7 @@ fn fault_finding(faults: &[&RemoteFault]) -> Finding {
             "see docs/operating/tiered-recovery.md",
         ),
         FaultKind::NotConfigured => {
-            let (count, plural) = (partitions.len(), plural(partitions.len()));
+            let (count, plural) = (partitions.len(), plural_suffix(partitions.len()));
             let detail =
                 format!("it holds {count} tiered partition{plural}, but tiered storage is not configured on it");
             let step = "restart it with remote.log.storage.system.enable=true and the cluster's weir.remote.store";
@@ -120,12 +124,14 @@ fn fault_finding(faults: &[&RemoteFault]) -> Finding {
 fn lag_finding(report: &RemoteReport) -> Option<Finding> {
     let lagging = report.topics.iter().flat_map(|(name, topic)| {
         let all = topic.reported.iter();
-        all.filter(|(index, it)| it.upload_lag_seconds >= LAG_SECONDS && report.fault_of(name, **index).is_none())
+        all.filter(|(index, it)| {
+            it.upload_lag_seconds >= UPLOAD_LAG_WARNING_SECS && report.fault_of(name, **index).is_none()
+        })
     });
     let lagging: Vec<_> = lagging.map(|(_, tiers)| tiers).collect();
     let minutes = lagging.iter().map(|it| it.upload_lag_seconds).max()? / 60;
     let bytes = human_bytes(lagging.iter().map(|it| it.upload_lag_bytes).sum());
-    let (count, plural) = (lagging.len(), plural(lagging.len()));
+    let (count, plural) = (lagging.len(), plural_suffix(lagging.len()));
     Some(warning(
         "remote_upload_lag",
         format!("{bytes} of {count} partition{plural} have waited for upload for up to {minutes} minutes"),
@@ -162,6 +168,6 @@ fn warning(kind: &str, detail: String, step: &str) -> Finding {
     }
 }
 
-fn plural(count: usize) -> &'static str {
+fn plural_suffix(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }

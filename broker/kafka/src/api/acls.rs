@@ -25,7 +25,7 @@ use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeAclsRequest = or_close!(request.decode());
-    if let Err(error) = check_authorizer(context) {
+    if let Err(error) = check_authorizer_enabled(context) {
         let response = DescribeAclsResponse::default()
             .with_error_code(error.code())
             .with_error_message(error.text());
@@ -110,7 +110,7 @@ fn update_acls<R: Send + 'static>(
     respond: impl FnOnce(&Request, Vec<R>, Option<ApiError>) -> Outcome + Send + 'static,
 ) -> Outcome {
     or_close!(check_count(&context.limits, count));
-    if let Err(error) = check_authorizer(context) {
+    if let Err(error) = check_authorizer_enabled(context) {
         return respond(&request, Vec::new(), Some(error));
     }
     let context = context.clone();
@@ -121,7 +121,7 @@ fn update_acls<R: Send + 'static>(
         let Ok((update_acls, request)) = proposed.await else {
             return Outcome::Close("the ACL update was aborted".into());
         };
-        let (results, result) = update_acls.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (results, result) = update_acls.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         respond(&request, results, result.err())
     })
 }
@@ -136,7 +136,7 @@ fn check_enum_codes(context: &Context, codes: impl IntoIterator<Item = [i8; 4]>)
     }
 }
 
-fn check_authorizer(context: &Context) -> Result<(), ApiError> {
+fn check_authorizer_enabled(context: &Context) -> Result<(), ApiError> {
     let message = "No Authorizer is configured on the broker.";
     match context.access.is_on() {
         true => Ok(()),

@@ -16,7 +16,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let change = propose(context, &request, |decide| alter_client_quotas(decide.image, &body));
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         let failed = fail_remaining(&mut response.entries, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });

@@ -26,12 +26,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 .configs
                 .iter()
                 .map(|it| (it.name.as_str(), it.value.as_deref()));
-            authorizer.config_change((resource.resource_type, &resource.resource_name), settings)
+            authorizer.check_config_change((resource.resource_type, &resource.resource_name), settings)
         });
     let change = propose(context, &request, |decide| alter_configs(decide, &body));
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         fail_remaining(&mut response.responses, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });

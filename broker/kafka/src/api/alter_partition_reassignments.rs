@@ -16,7 +16,7 @@ use crate::controller::decide::reassign_partitions;
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterPartitionReassignmentsRequest = or_close!(request.decode());
     if body.unknown_tagged_fields.contains_key(&client::admin::REBALANCE_TAG) {
-        return rebalance::command(context, request, body);
+        return rebalance::handle_command(context, request, body);
     }
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     or_close!(check_count(&context.limits, count));
@@ -26,7 +26,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, timeout.min(DEFAULT_TIMEOUT)).await;
+        let (mut response, result) = change.await_applied(&context.node, timeout.min(DEFAULT_TIMEOUT)).await;
         if let Err(error) = result {
             response.error_code = error.code();
             response.error_message = error.text();

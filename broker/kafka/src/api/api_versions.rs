@@ -36,7 +36,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let (body, intended) = or_close!(api_versions::decode(&request.body, header.api_version));
     if header.api_version >= 3 {
         let (name, version) = (&*body.client_software_name, &*body.client_software_version);
-        let checked = match is_software_name(name) && is_software_name(version) {
+        let checked = match is_valid_software_name(name) && is_valid_software_name(version) {
             true => check_intended_broker(context, &intended),
             false => Err(ResponseError::InvalidRequest),
         };
@@ -53,13 +53,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let wants_metrics = context.telemetry.has_subscriptions();
     let is_clustered = context.cluster.is_some();
-    let is_controller = controller_listener::has_received(context, &request);
+    let is_controller = controller_listener::received_request(context, &request);
     let advertised = served_apis()
-        .filter(|spec| !is_controller || controller_listener::serves(spec))
+        .filter(|spec| !is_controller || controller_listener::serves_api(spec))
         .filter(|spec| wants_metrics || !is_telemetry_api(spec))
         .filter(|spec| is_clustered || !CLUSTER_ONLY_APIS.iter().any(|key| spec.is(*key)));
     response.api_keys = advertised.map(version_entry).collect();
-    if header.api_version >= FEATURES_VERSION {
+    if header.api_version >= FIRST_VERSION_WITH_FEATURES {
         let weir_feature = (is_clustered && *body.client_software_name == *"weir").then_some(&WEIR);
         add_features(&context.node.image(), header.api_version, weir_feature, &mut response);
     }
@@ -87,12 +87,12 @@ fn is_telemetry_api(spec: &ApiSpec) -> bool {
 }
 
 /// The first version whose response includes features.
-const FEATURES_VERSION: i16 = 3;
+const FIRST_VERSION_WITH_FEATURES: i16 = 3;
 /// Clients that use an earlier version fail on a feature whose minimum level is 0 (KAFKA-17011).
-const LEVEL_ZERO_VERSION: i16 = 4;
+const FIRST_VERSION_WITH_FEATURE_LEVEL_ZERO: i16 = 4;
 
 fn add_features(image: &Image, version: i16, extra: Option<&Feature>, response: &mut ApiVersionsResponse) {
-    let is_understood = |feature: &&Feature| feature.min > 0 || version >= LEVEL_ZERO_VERSION;
+    let is_understood = |feature: &&Feature| feature.min > 0 || version >= FIRST_VERSION_WITH_FEATURE_LEVEL_ZERO;
     for feature in SUPPORTED.iter().chain(extra).filter(is_understood) {
         let mut key = SupportedFeatureKey::default();
         key.name = StrBytes::from_static_str(feature.name);
@@ -120,7 +120,7 @@ fn version_entry(spec: &ApiSpec) -> ApiVersion {
 }
 
 /// Allows letters and digits, plus hyphens and dots except at either end.
-fn is_software_name(name: &str) -> bool {
+fn is_valid_software_name(name: &str) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
     let is_inner = |c: char| is_alphanumeric(c) || c == '-' || c == '.';
     name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric) && name.chars().all(is_inner)

@@ -41,7 +41,7 @@ impl Context {
             Ok(Ok(()))
         ) {
             while let Some(lines) = Some(self.audit.waiting(true)).filter(|lines| !lines.is_empty()) {
-                log(&lines);
+                write_to_broker_log(&lines);
                 self.audit.written(lines.len());
             }
         }
@@ -55,7 +55,7 @@ impl Context {
             let count = lines.len();
             match target {
                 AuditTarget::Topic(topic) => self.produce_lines(&topic, &lines).await?,
-                AuditTarget::Log => run_blocking(move || log(&lines)).await?,
+                AuditTarget::Log => run_blocking(move || write_to_broker_log(&lines)).await?,
                 AuditTarget::File(path) => {
                     let append = move || file::append(&path, &lines).map_err(|it| format!("{}: {it}", path.display()));
                     run_blocking(append).await??;
@@ -91,7 +91,7 @@ impl Context {
     }
 }
 
-fn log(lines: &[Arc<str>]) {
+fn write_to_broker_log(lines: &[Arc<str>]) {
     lines
         .iter()
         .for_each(|line| tracing::info!(target: LOG_TARGET, "audit {line}"));

@@ -26,7 +26,7 @@ fn no_leader(since: i32) -> LeaderAndEpoch {
 }
 
 /// Calls `describe` with the current cluster view, using the addresses of the request's listener.
-pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl FnOnce(&View<'_>) -> R) -> R {
+pub(super) fn with_cluster_view<R>(context: &Context, request: &Request, describe: impl FnOnce(&View<'_>) -> R) -> R {
     let config = context.config.load();
     let image = context.node.image();
     // Read the topics after the image: partitions are opened before they appear in the image.

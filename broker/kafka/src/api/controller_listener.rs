@@ -14,7 +14,7 @@ use weir_network::peers::PEER_LISTENER;
 use weir_wire::ApiSpec;
 
 use super::{Context, forward};
-use crate::controller::describe::describe_cluster::{BROKERS, CONTROLLERS, error_response};
+use crate::controller::describe::describe_cluster::{BROKER_ENDPOINT_TYPE, CONTROLLER_ENDPOINT_TYPE, error_response};
 
 /// The APIs of Kafka's controller listener, without those that its nodes use among themselves.
 const SERVED_APIS: [ApiKey; 28] = [
@@ -56,11 +56,11 @@ pub(super) fn name(config: &BrokerConfig) -> Option<String> {
 }
 
 /// Whether a request has arrived on this node's controller listener.
-pub(super) fn has_received(context: &Context, request: &Request) -> bool {
+pub(super) fn received_request(context: &Context, request: &Request) -> bool {
     context.controller_listener.as_deref() == Some(&*request.connection.listener) && !forward::is_forwarded(request)
 }
 
-pub(super) fn serves(api: &ApiSpec) -> bool {
+pub(super) fn serves_api(api: &ApiSpec) -> bool {
     SERVED_APIS.iter().any(|key| api.is(*key))
 }
 
@@ -78,8 +78,8 @@ pub(super) fn describe_cluster(
         );
     }
     match body.endpoint_type {
-        CONTROLLERS => {}
-        BROKERS => {
+        CONTROLLER_ENDPOINT_TYPE => {}
+        BROKER_ENDPOINT_TYPE => {
             let message = "This is an endpoint of type CONTROLLER. Use a broker's client listener to list the brokers.";
             return error_response(ResponseError::MismatchedEndpointType, message.to_owned());
         }
@@ -108,7 +108,7 @@ pub(super) fn describe_cluster(
     let leader = node.metadata_partition().known_leader().map(|(leader, _)| leader);
     let leader = leader.filter(|leader| controllers.iter().any(|it| it.broker_id.0 == *leader));
     DescribeClusterResponse::default()
-        .with_endpoint_type(CONTROLLERS)
+        .with_endpoint_type(CONTROLLER_ENDPOINT_TYPE)
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
         .with_controller_id(BrokerId(leader.unwrap_or(own)))
         .with_brokers(controllers)

@@ -54,7 +54,7 @@ impl Broker for Context {
     }
 
     async fn prepare_dead_letter_topic(self: &Arc<Self>, topic: &str) -> Result<(), weir_coordinator::share::Refused> {
-        super::dead_letter_topic::prepare(self, topic).await
+        super::dead_letter_topic::ensure_topic(self, topic).await
     }
 
     fn verifies_partitions(&self) -> bool {
@@ -74,7 +74,7 @@ impl Broker for Context {
     }
 
     async fn new_producer_id(&self) -> Result<i64, ResponseError> {
-        init_producer_id::new_id(self).await
+        init_producer_id::allocate_id_for_coordinator(self).await
     }
 
     async fn call(&self, node_id: i32, request: &PeerRequest) -> Option<Bytes> {

@@ -8,21 +8,23 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{expired_error, fail_remaining, propose, timeout_of};
+use super::metadata_change::{fail_remaining, negative_timeout_error, propose, timeout_of};
 use super::throttle::mutations::apply_quota;
 use super::{Context, reply};
 use crate::controller::decide::{create_partitions, partitions_result};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreatePartitionsRequest = or_close!(request.decode());
-    if let Some(error) = expired_error(body.timeout_ms) {
+    if let Some(error) = negative_timeout_error(body.timeout_ms) {
         let failed = |topic: &CreatePartitionsTopic| partitions_result(&topic.name, Some(error.clone()));
         let results = body.topics.iter().map(failed).collect();
         let response = CreatePartitionsResponse::default().with_results(results);
         return reply(&request, &response, true);
     }
     let authorizer = context.authorizer(&request);
-    let denied = authorizer.take_denied(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
+    let denied = authorizer.take_denied(&mut body.topics, |authorizer, topic| {
+        authorizer.check_topic(&topic.name)
+    });
     let denied: BTreeMap<_, _> = denied
         .into_iter()
         .map(|(topic, error)| (topic.name, error.code()))
@@ -32,7 +34,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, timeout_of(body.timeout_ms)).await;
+        let (mut response, result) = change.await_applied(&context.node, timeout_of(body.timeout_ms)).await;
         fail_remaining(&mut response.results, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });

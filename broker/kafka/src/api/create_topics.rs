@@ -14,17 +14,17 @@ use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::Authorizer;
-use super::metadata_change::{expired_error, propose, timeout_of};
+use super::metadata_change::{negative_timeout_error, propose, timeout_of};
 use super::throttle::mutations::apply_quota;
 use super::{Context, reply, view_owner};
 use crate::controller::decide::{ApiError, create_topics, failed_topic};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreateTopicsRequest = or_close!(request.decode());
-    if let Some(error) = expired_error(body.timeout_ms) {
+    if let Some(error) = negative_timeout_error(body.timeout_ms) {
         let named = |topic: &CreatableTopic| CreatableTopicResult::default().with_name(topic.name.clone());
         let mut response = CreateTopicsResponse::default().with_topics(body.topics.iter().map(named).collect());
-        fail_created(&mut response, &error);
+        fail_successful_results(&mut response, &error);
         return reply(&request, &response, true);
     }
     let authorizer = context.authorizer(&request);
@@ -38,9 +38,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, timeout_of(body.timeout_ms)).await;
+        let (mut response, result) = change.await_applied(&context.node, timeout_of(body.timeout_ms)).await;
         if let Err(error) = result {
-            fail_created(&mut response, &error);
+            fail_successful_results(&mut response, &error);
         }
         apply_authorization(context.authorizer(&request), &mut response, refused);
         for topic in &response.topics {
@@ -53,10 +53,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 
 /// A view's creator needs Read on its source. The controller refuses a malformed definition.
 fn authorize(authorizer: Authorizer<'_>, topic: &CreatableTopic) -> Result<(), ResponseError> {
-    authorizer.topic(&topic.name)?;
+    authorizer.check_topic(&topic.name)?;
     let definitions = topic.configs.iter().filter(|it| it.name.as_str() == weir_view::SETTING);
     let mut views = definitions.filter_map(|it| weir_view::Definition::parse(it.value.as_deref()?).ok());
-    views.try_for_each(|view| authorizer.as_api(ApiKey::Fetch).topic(&view.source))
+    views.try_for_each(|view| authorizer.with_permissions_of(ApiKey::Fetch).check_topic(&view.source))
 }
 
 /// Hides a new topic's settings from callers without DescribeConfigs, and adds one result per denied topic.
@@ -68,8 +68,8 @@ fn apply_authorization(
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
         if let Err(error) = authorizer
             .unaudited()
-            .as_api(ApiKey::DescribeConfigs)
-            .topic(&topic.name)
+            .with_permissions_of(ApiKey::DescribeConfigs)
+            .check_topic(&topic.name)
         {
             (topic.num_partitions, topic.replication_factor) = (-1, -1);
             (topic.configs, topic.topic_config_error_code) = (Some(Vec::new()), error.code());
@@ -81,7 +81,7 @@ fn apply_authorization(
 }
 
 /// Replaces every successful result with `error`.
-fn fail_created(response: &mut CreateTopicsResponse, error: &ApiError) {
+fn fail_successful_results(response: &mut CreateTopicsResponse, error: &ApiError) {
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
         *topic = failed_topic(&topic.name, error);
     }

@@ -14,13 +14,13 @@ use weir_coordinator::share::Refused;
 
 use super::{Context, own_topics};
 
-const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
-const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
-const OPT_IN: &str = "errors.deadletterqueue.group.enable";
+const TOPIC_PREFIX_SETTING: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE_SETTING: &str = "errors.deadletterqueue.auto.create.topics.enable";
+const TOPIC_OPT_IN_SETTING: &str = "errors.deadletterqueue.group.enable";
 const CREATE_TIMEOUT_MS: i32 = 30_000;
 
 /// Checks that a topic may receive dead letters, and creates it if it is missing and the settings say so.
-pub(super) async fn prepare(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
+pub(super) async fn ensure_topic(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
     match must_create(context, topic)? {
         true => create(context, topic).await,
         false => Ok(()),
@@ -29,20 +29,20 @@ pub(super) async fn prepare(context: &Arc<Context>, topic: &str) -> Result<(), R
 
 fn must_create(context: &Context, topic: &str) -> Result<bool, Refused> {
     let (config, image) = (context.config.load(), context.node.image());
-    let prefix = config.settings().text(PREFIX).unwrap_or_default();
-    let opt_in = image.overrides(ResourceType::Topic, topic).get(OPT_IN);
+    let prefix = config.settings().text(TOPIC_PREFIX_SETTING).unwrap_or_default();
+    let opt_in = image.overrides(ResourceType::Topic, topic).get(TOPIC_OPT_IN_SETTING);
     let message = if !topic.starts_with(&prefix) {
-        format!("the name of topic {topic} does not begin with {prefix} ({PREFIX})")
+        format!("the name of topic {topic} does not begin with {prefix} ({TOPIC_PREFIX_SETTING})")
     } else if opt_in.is_some_and(|text| text.trim().eq_ignore_ascii_case("false")) {
-        format!("topic {topic} has {OPT_IN}=false")
+        format!("topic {topic} has {TOPIC_OPT_IN_SETTING}=false")
     } else {
-        return Ok(image.topic(topic).is_none() && config.settings().bool(AUTO_CREATE));
+        return Ok(image.topic(topic).is_none() && config.settings().bool(AUTO_CREATE_SETTING));
     };
     Err(Refused::new(ResponseError::InvalidConfig, message))
 }
 
 async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
-    let opt_in = knows_kafka_4_4(&context.node.image()).then_some((OPT_IN, "true"));
+    let opt_in = knows_kafka_4_4(&context.node.image()).then_some((TOPIC_OPT_IN_SETTING, "true"));
     let configs = opt_in.into_iter().chain([("message.timestamp.type", "CreateTime")]);
     let configs = configs.map(|(name, value)| {
         CreatableTopicConfig::default()

@@ -67,7 +67,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
 fn authorize_create(context: &Context, request: &Request, spec: &NewToken) -> Result<(), ResponseError> {
     check_auth_method(request)?;
     if spec.owner != spec.requester {
-        context.authorizer(request).user(&spec.owner.to_string())?;
+        context.authorizer(request).check_user(&spec.owner.to_string())?;
     }
     let mut principals = spec.renewers.iter().chain([&spec.owner]);
     match principals.all(|it| it.kind == Principal::USER) {
@@ -195,8 +195,8 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                 .as_ref()
                 .is_none_or(|named| parties().any(|it| named.contains(it)))
                 && (parties().any(|it| *it == caller)
-                    || authorizer.delegation_token(&token.token_id).is_ok()
-                    || authorizer.user(&token.owner).is_ok())
+                    || authorizer.check_delegation_token(&token.token_id).is_ok()
+                    || authorizer.check_user(&token.owner).is_ok())
         };
         let tokens = context.node.image().delegation_tokens().clone();
         let version = request.header.api_version;
@@ -245,7 +245,7 @@ fn token_config(context: &Context) -> Result<TokenConfig, ResponseError> {
 }
 
 async fn await_change<T>(context: &Context, change: Change<Result<T, ResponseError>>) -> Result<T, ResponseError> {
-    let (decided, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+    let (decided, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
     result.map_err(|failure| failure.error).and(decided)
 }
 

@@ -13,7 +13,7 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::delete_groups;
 
 use super::Context;
-use super::group_response::{await_result, detached};
+use super::group_response::{await_result, without_client_id};
 use super::response_budget::check_count;
 use super::share_groups::change_offsets;
 
@@ -26,7 +26,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut by_coordinator: BTreeMap<i32, (Arc<Coordinator>, Vec<GroupId>)> = BTreeMap::new();
     let mut share_groups = Vec::new();
     for group_id in groups {
-        let allowed = context.authorizer(&request).group(&group_id);
+        let allowed = context.authorizer(&request).check_group(&group_id);
         match allowed.and_then(|()| context.coordinators.find(&group_id)) {
             Ok(coordinator) if coordinator.read(|shard| shard.is_share_group(&group_id)) == Ok(true) => {
                 share_groups.push((coordinator, group_id));
@@ -43,7 +43,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         (groups, answer)
     };
     let answers: Vec<_> = by_coordinator.into_values().map(delete).collect();
-    let header = detached(&request.header);
+    let header = without_client_id(&request.header);
     Outcome::later(async move {
         let mut outcomes = Vec::new();
         for (groups, answer) in answers {

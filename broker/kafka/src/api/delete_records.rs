@@ -22,14 +22,14 @@ use super::response_budget::check_count;
 use super::{Context, reply};
 
 /// The offset that deletes all records (`DeleteRecordsRequest.HIGH_WATERMARK`).
-const HIGH_WATERMARK: i64 = -1;
+const DELETE_TO_HIGH_WATERMARK: i64 = -1;
 /// The low watermark that accompanies an error.
 const NO_LOW_WATERMARK: i64 = -1;
 /// How long to wait for a flush before the deletion is tried again.
 const FLUSH_WAIT: Duration = Duration::from_millis(2);
 
 /// Each partition's new low watermark or error; `None` while pending.
-type Results = Vec<Option<Result<i64, ResponseError>>>;
+type LowWatermarkResults = Vec<Option<Result<i64, ResponseError>>>;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DeleteRecordsRequest = or_close!(request.decode());
@@ -38,12 +38,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let requested = requested_offsets(&body);
     let mut found = Vec::with_capacity(requested.len());
     for of_topic in requested.chunk_by(|one, next| one.0 == next.0) {
-        let allowed = context.authorizer(&request).topic(&of_topic[0].0);
+        let allowed = context.authorizer(&request).check_topic(&of_topic[0].0);
         for (topic, index, _) in of_topic {
             found.push(allowed.and_then(|()| find_partition(context, topic, *index)));
         }
     }
-    let mut results: Results = found
+    let mut results: LowWatermarkResults = found
         .iter()
         .map(|found| found.as_ref().err().map(|error| Err(*error)))
         .collect();
@@ -56,7 +56,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .iter()
         .zip(&requested)
         .map(|(found, (_, _, offset))| match found {
-            Ok(partition) if *offset == HIGH_WATERMARK => partition.reader().end_offset(),
+            Ok(partition) if *offset == DELETE_TO_HIGH_WATERMARK => partition.reader().end_offset(),
             _ => *offset,
         })
         .collect();
@@ -138,7 +138,7 @@ fn response_error(error: &DeleteRecordsError) -> ResponseError {
     }
 }
 
-fn respond(request: &Request, requested: &[(TopicName, i32, i64)], results: &Results) -> Outcome {
+fn respond(request: &Request, requested: &[(TopicName, i32, i64)], results: &LowWatermarkResults) -> Outcome {
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::new();
     let mut slots: BTreeMap<&str, usize> = BTreeMap::new();
     let mut failed = false;

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::{Authorizer, denial_message};
-use super::metadata_change::{expired_error, fail_remaining, propose, timeout_of};
+use super::metadata_change::{fail_remaining, negative_timeout_error, propose, timeout_of};
 use super::throttle::mutations::apply_quota;
 use super::{Context, reply};
 use crate::controller::decide::{delete_topics, fail_deletions};
@@ -18,7 +18,7 @@ use crate::controller::decide::{delete_topics, fail_deletions};
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: DeleteTopicsRequest = or_close!(request.decode());
     let version = request.header.api_version;
-    if let Some(error) = expired_error(body.timeout_ms) {
+    if let Some(error) = negative_timeout_error(body.timeout_ms) {
         let response = fail_deletions(&body, &error);
         return reply(&request, &response, true);
     }
@@ -34,7 +34,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, timeout_of(body.timeout_ms)).await;
+        let (mut response, result) = change.await_applied(&context.node, timeout_of(body.timeout_ms)).await;
         let failed = fail_remaining(&mut response.responses, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
@@ -45,17 +45,23 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 /// Removes the topics that the caller may not delete, and returns their results. Only a caller with Describe learns
 /// whether a topic exists, or which name an id has.
 fn take_denied(authorizer: Authorizer<'_>, image: &Image, body: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
-    let is_visible = |name: &str| authorizer.unaudited().as_api(ApiKey::Metadata).topic(name).is_ok();
+    let is_visible = |name: &str| {
+        authorizer
+            .unaudited()
+            .with_permissions_of(ApiKey::Metadata)
+            .check_topic(name)
+            .is_ok()
+    };
     let by_name = |authorizer: Authorizer<'_>, name: &TopicName| match image.topic(name) {
         None if is_visible(name) => Ok(()),
-        _ => authorizer.topic(name),
+        _ => authorizer.check_topic(name),
     };
     let named = authorizer.take_denied(&mut body.topic_names, by_name);
     let others = authorizer.take_denied(&mut body.topics, |authorizer, topic| match &topic.name {
         Some(name) => by_name(authorizer, name),
         None => image
             .topic_by_id(topic.topic_id)
-            .map_or(Ok(()), |known| authorizer.topic(&known.name)),
+            .map_or(Ok(()), |known| authorizer.check_topic(&known.name)),
     });
     let named = named
         .into_iter()

@@ -10,9 +10,9 @@ use crate::controller::describe::describe_cluster;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeClusterRequest = or_close!(request.decode());
-    let mut response = match controller_listener::has_received(context, &request) {
+    let mut response = match controller_listener::received_request(context, &request) {
         true => controller_listener::describe_cluster(context, &request, &body),
-        false => cluster_view::describe(context, &request, |view| describe_cluster(view, &body)),
+        false => cluster_view::with_cluster_view(context, &request, |view| describe_cluster(view, &body)),
     };
     if body.include_cluster_authorized_operations && response.error_code == 0 {
         response.cluster_authorized_operations = context.authorizer(&request).cluster_operations();

@@ -41,17 +41,17 @@ use crate::loggers::Level;
 const MAX_INLINE_RESOURCES: usize = 4;
 
 /// The first version with compact types.
-const FIRST_FLEXIBLE: i16 = 4;
+const FIRST_FLEXIBLE_VERSION: i16 = 4;
 
 /// The source of a logger's level (`DYNAMIC_BROKER_LOGGER_CONFIG`).
-const LOGGER_SOURCE: i8 = 6;
+const LOGGER_CONFIG_SOURCE: i8 = 6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeConfigsRequest = or_close!(request.decode());
     let keys = |resource: &DescribeConfigsResource| resource.configuration_keys.as_ref().map_or(0, Vec::len);
     let count = body.resources.iter().map(|resource| 1 + keys(resource)).sum();
     or_close!(check_count(&context.limits, count));
-    if !body.resources.iter().any(|it| is_link(it.resource_type))
+    if !body.resources.iter().any(|it| is_cluster_link(it.resource_type))
         || forward::is_forwarded(&request)
         || !has_dedicated_controller(context)
     {
@@ -64,7 +64,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-fn is_link(resource_type: i8) -> bool {
+fn is_cluster_link(resource_type: i8) -> bool {
     matches!(ResourceType::from_code(resource_type), Some(ResourceType::Link))
 }
 
@@ -76,7 +76,7 @@ fn has_dedicated_controller(context: &Context) -> bool {
 
 /// The links in the controller's response to the same request. `None` if it does not respond, or is this node.
 async fn links_from_controller(context: &Context, request: &Request) -> Option<Vec<DescribeConfigsResult>> {
-    let cluster = context.remote_controller()?;
+    let cluster = context.cluster_if_not_controller()?;
     let origin = RequestOrigin::on(&request.connection);
     let Forwarded::Answered(frame) = cluster.forward(origin, forward::encode_frame(request)).await else {
         return None;
@@ -84,7 +84,7 @@ async fn links_from_controller(context: &Context, request: &Request) -> Option<V
     let (mut bytes, version) = (frame.get(size_of::<i32>()..)?, request.header.api_version);
     ResponseHeader::decode(&mut bytes, DescribeConfigsResponse::header_version(version)).ok()?;
     let mut results = DescribeConfigsResponse::decode(&mut bytes, version).ok()?.results;
-    results.retain(|it| is_link(it.resource_type));
+    results.retain(|it| is_cluster_link(it.resource_type));
     Some(results)
 }
 
@@ -110,7 +110,7 @@ fn encode(
 ) -> Result<Response, EncodeError> {
     let (config, image) = (context.config.load(), context.node.image());
     let mut budget = ResponseBudget::new(&context.limits);
-    let mut out = BodyWriter::new(&request.header, request.header.api_version >= FIRST_FLEXIBLE);
+    let mut out = BodyWriter::new(&request.header, request.header.api_version >= FIRST_FLEXIBLE_VERSION);
     let no_throttle = 0;
     out.fields().i32(no_throttle);
     out.fields().length(body.resources.len());
@@ -120,7 +120,7 @@ fn encode(
             Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE))
         } else if let Err(error) = context
             .authorizer(request)
-            .config_resource(resource.resource_type, &resource.resource_name)
+            .check_config_resource(resource.resource_type, &resource.resource_name)
         {
             Err(ApiError::new(error, denial_message(error).to_string()))
         } else {
@@ -148,7 +148,7 @@ fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let name = resource.resource_name.as_str();
     if resource.resource_type == BROKER_LOGGER {
-        check_broker(config, name)?;
+        check_own_broker_id(config, name)?;
         return Ok(context.loggers.levels().into_iter().map(logger_entry).collect());
     }
     let Some(kind) = ResourceType::from_code(resource.resource_type) else {
@@ -174,7 +174,7 @@ fn describe(
         }
         ResourceType::Broker if name.is_empty() => describe_all_brokers(config),
         ResourceType::Broker => {
-            check_broker(config, name)?;
+            check_own_broker_id(config, name)?;
             describe_broker(config)
         }
         ResourceType::Group | ResourceType::ClientMetrics if name.is_empty() => {
@@ -215,7 +215,7 @@ fn describe_link(
     settings.iter().map(shown).chain(reported).collect()
 }
 
-fn check_broker(config: &BrokerConfig, name: &str) -> Result<(), ApiError> {
+fn check_own_broker_id(config: &BrokerConfig, name: &str) -> Result<(), ApiError> {
     match name.parse::<i32>() {
         Ok(id) if id == config.node_id => Ok(()),
         _ => Err(ApiError::invalid_request(format!(
@@ -248,7 +248,7 @@ fn logger_entry((name, level): (String, Level)) -> DescribeConfigsResourceResult
     DescribeConfigsResourceResult::default()
         .with_name(StrBytes::from_string(name))
         .with_value(Some(StrBytes::from_static_str(level.name())))
-        .with_config_source(LOGGER_SOURCE)
+        .with_config_source(LOGGER_CONFIG_SOURCE)
         // Kafka always sends empty documentation for loggers, even if none was requested.
         .with_documentation(Some(StrBytes::default()))
 }

@@ -24,7 +24,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeGroupsRequest = or_close!(request.decode());
     let version = request.header.api_version;
     let authorizer = context.authorizer(&request);
-    let describe = |id: &GroupId| authorizer.group(id).and_then(|()| describe(context, id, version));
+    let describe = |id: &GroupId| authorizer.check_group(id).and_then(|()| describe(context, id, version));
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         let message = message.filter(|_| version >= ERROR_MESSAGE_VERSION);
         DescribedGroup::default()
@@ -40,7 +40,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if version >= AUTHORIZED_OPERATIONS_VERSION && body.include_authorized_operations {
         let described = groups.iter_mut().filter(|group| group.error_code == 0);
         described.for_each(|group| {
-            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id)
+            group.authorized_operations = authorizer.authorized_operations(ResourceType::Group, &group.group_id)
         });
     }
     let failed = groups.iter().any(|group| group.error_code != 0);

@@ -120,7 +120,7 @@ fn describe(node: &Node, dir: &LogDir, content: DirContents) -> DescribeLogDirsR
             return result.with_error_code(failed);
         }
     };
-    let mut tagged_dir = fault_fields(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
+    let mut tagged_dir = fault_tagged_fields(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
     tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
     tagged_dir.extend(tagged_strays(space.strays));
     result
@@ -160,7 +160,7 @@ fn partitions_by_dir(
         let here = entry()
             .with_partition_size(saturating_i64(reader.size()))
             .with_offset_lag((reader.high_watermark().offset - reader.end_offset()).max(0))
-            .with_unknown_tagged_fields(fault_fields(partition.trouble().as_ref()));
+            .with_unknown_tagged_fields(fault_tagged_fields(partition.trouble().as_ref()));
         add(partition.dir(), &partition.topic, here);
         if let Some(moving) = moves
             .get(&partition.id)
@@ -179,14 +179,14 @@ fn partitions_by_dir(
         if is_requested(&topic, index) && group.is_none_or(is_listed) {
             let entry = DescribeLogDirsPartition::default()
                 .with_partition_index(index)
-                .with_unknown_tagged_fields(fault_fields(Some(&cause)));
+                .with_unknown_tagged_fields(fault_tagged_fields(Some(&cause)));
             add(&node.log_dirs()[0], &topic, entry);
         }
     }
     all
 }
 
-fn fault_fields(cause: Option<&PartitionFault>) -> BTreeMap<i32, Bytes> {
+fn fault_tagged_fields(cause: Option<&PartitionFault>) -> BTreeMap<i32, Bytes> {
     cause.map(|cause| (fault::TAG, cause.tagged())).into_iter().collect()
 }
 

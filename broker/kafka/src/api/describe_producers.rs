@@ -60,7 +60,7 @@ fn check_topic(context: &Context, request: &Request, topic: &str) -> Result<(), 
         .map_err(|error| ApiError::new(ResponseError::InvalidTopicException, error.to_string()))?;
     context
         .authorizer(request)
-        .topic(topic)
+        .check_topic(topic)
         .map_err(|error| ApiError::new(error, denial_message(error).to_string()))?;
     match context.node.image().topic(topic) {
         Some(_) => Ok(()),

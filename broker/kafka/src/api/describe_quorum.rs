@@ -35,7 +35,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let failed = partitions.any(|partition| partition.error_code != 0);
     let mut response = response.with_error_message(Some(StrBytes::default()));
-    if request.header.api_version < NODES_VERSION {
+    if request.header.api_version < FIRST_VERSION_WITH_NODES {
         response.nodes.clear();
         let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let members = partitions.flat_map(|it| it.current_voters.iter_mut().chain(&mut it.observers));
@@ -45,7 +45,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 /// The first version with error messages, voter addresses and directory ids.
-const NODES_VERSION: i16 = 2;
+const FIRST_VERSION_WITH_NODES: i16 = 2;
 
 fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
     let partition = context.node.metadata_partition();
@@ -55,7 +55,7 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
             ResponseError::NotLeaderOrFollower,
             "This node is not the leader of the metadata quorum.",
         );
-        return response(vec![topic(TopicName(METADATA_TOPIC.into()), vec![data])]);
+        return response(vec![topic_data(TopicName(METADATA_TOPIC.into()), vec![data])]);
     };
     let config = context.config.load();
     let (reader, image) = (partition.reader(), context.node.image());
@@ -93,7 +93,7 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
             .with_node_id(BrokerId(voter.node_id))
             .with_listeners(listeners.collect())
     });
-    response(vec![topic(TopicName(METADATA_TOPIC.into()), vec![data])]).with_nodes(nodes.collect())
+    response(vec![topic_data(TopicName(METADATA_TOPIC.into()), vec![data])]).with_nodes(nodes.collect())
 }
 
 fn reject_all(body: &DescribeQuorumRequest) -> DescribeQuorumResponse {
@@ -107,7 +107,7 @@ fn reject_all(body: &DescribeQuorumRequest) -> DescribeQuorumResponse {
                 "Not the metadata partition: this server does not host this topic-partition.",
             )
         });
-        topic(requested.topic_name.clone(), errors.collect())
+        topic_data(requested.topic_name.clone(), errors.collect())
     });
     response(topics.collect())
 }
@@ -116,7 +116,7 @@ fn response(topics: Vec<TopicData>) -> DescribeQuorumResponse {
     DescribeQuorumResponse::default().with_topics(topics)
 }
 
-fn topic(name: TopicName, partitions: Vec<PartitionData>) -> TopicData {
+fn topic_data(name: TopicName, partitions: Vec<PartitionData>) -> TopicData {
     TopicData::default().with_topic_name(name).with_partitions(partitions)
 }
 

@@ -19,9 +19,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let (authorizer, mut denied) = (context.authorizer(&request), Vec::new());
     let is_visible = |name: &str| {
         if body.topics.is_empty() {
-            return authorizer.unaudited().topic(name).is_ok();
+            return authorizer.unaudited().check_topic(name).is_ok();
         }
-        let error = authorizer.topic(name).err();
+        let error = authorizer.check_topic(name).err();
         denied.extend(error.map(|error| {
             DescribeTopicPartitionsResponseTopic::default()
                 .with_error_code(error.code())
@@ -29,7 +29,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         }));
         error.is_none()
     };
-    let mut response = cluster_view::describe(context, &request, |view| {
+    let mut response = cluster_view::with_cluster_view(context, &request, |view| {
         describe_some_topic_partitions(view, &body, limit, is_visible)
     });
     for topic in &mut response.topics {
@@ -38,7 +38,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .as_ref()
             .filter(|_| topic.error_code != ResponseError::InvalidRequest.code())
         {
-            topic.topic_authorized_operations = authorizer.operations(ResourceType::Topic, name);
+            topic.topic_authorized_operations = authorizer.authorized_operations(ResourceType::Topic, name);
         }
     }
     response.topics.extend(denied);

@@ -36,16 +36,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return remote_repair::route(context, request, field);
     }
     let Elections { mut response, wanted } =
-        cluster_view::describe(context, &request, |view| elect_leaders(view, &body));
+        cluster_view::with_cluster_view(context, &request, |view| elect_leaders(view, &body));
     if wanted.is_empty() {
-        return finish(&request, response);
+        return encode_response(&request, response);
     }
     let deadline = Instant::now() + Duration::from_millis(body.timeout_ms.max(0) as u64);
     let context = context.clone();
     Outcome::later(async move {
         let timed_out = transfer_leaders(&context, wanted, deadline).await;
         mark_timed_out(&mut response, &timed_out);
-        finish(&request, response)
+        encode_response(&request, response)
     })
 }
 
@@ -81,7 +81,7 @@ fn mark_timed_out(response: &mut ElectLeadersResponse, timed_out: &[Election]) {
     }
 }
 
-fn finish(request: &Request, mut response: ElectLeadersResponse) -> Outcome {
+fn encode_response(request: &Request, mut response: ElectLeadersResponse) -> Outcome {
     let mut partitions = response
         .replica_election_results
         .iter()

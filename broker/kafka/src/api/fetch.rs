@@ -42,7 +42,7 @@ use weir_wire::fetch_response::{FetchPartition, FetchResponse, FetchTopic, NodeE
 use weir_wire::{Part, RequestHeader};
 
 use super::fetch_interrupt::FetchInterrupt;
-use super::group_response::detached;
+use super::group_response::without_client_id;
 use super::guard::Authorizer;
 use super::partition_lookup::{self, isolation_of};
 use super::{Context, leader_hints};
@@ -77,7 +77,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         body.session_id = 0;
     }
     let exists = |key: &FetchKey| {
-        locate(&locator, key, version).exists() && authorizer.unaudited().topic_by_key(topic_key(key, version)).is_ok()
+        locate_partition(&locator, key, version).exists()
+            && authorizer
+                .unaudited()
+                .check_topic_by_key(topic_key(key, version))
+                .is_ok()
     };
     let began = context
         .fetch_sessions
@@ -123,8 +127,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     if !fetch.may_read_from_disk(context) {
         let reads = fetch.read(context, None);
-        let is_complete = (body.max_wait_ms <= 0 && !remote::is_pending(&reads))
-            || fetch.is_satisfied(&reads, &missing_flags(&reads));
+        let is_complete = (body.max_wait_ms <= 0 && !remote::is_awaiting_download(&reads))
+            || fetch.is_satisfied(&reads, &missing_partition_flags(&reads));
         if is_complete && !needs_leader_check(&reads) {
             return fetch.respond(context, reads);
         }
@@ -134,11 +138,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let interrupt = context.fetch_interrupter.subscribe(request.body.len() > SMALL_FRAME);
     let context = context.clone();
     let fetch = Arc::new(Fetch {
-        header: detached(&fetch.header),
+        header: without_client_id(&fetch.header),
         ..fetch
     });
     Outcome::later(async move {
-        let mut reads = fetch.wait(&context, deadline, interrupt).await;
+        let mut reads = fetch.wait_for_records(&context, deadline, interrupt).await;
         if needs_leader_check(&reads) {
             confirm_leadership(&mut reads).await;
         }
@@ -154,12 +158,14 @@ fn authorize(
     from_replica: bool,
 ) -> Vec<Option<ResponseError>> {
     if from_replica {
-        let is_denied = authorizer.cluster().is_err();
+        let is_denied = authorizer.check_cluster().is_err();
         return vec![is_denied.then_some(ResponseError::TopicAuthorizationFailed); requested.len()];
     }
     let mut auth_errors = Vec::with_capacity(requested.len());
     for of_topic in requested.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
-        let error = authorizer.topic_by_key(topic_key(&of_topic[0].key, version)).err();
+        let error = authorizer
+            .check_topic_by_key(topic_key(&of_topic[0].key, version))
+            .err();
         auth_errors.resize(auth_errors.len() + of_topic.len(), error);
     }
     auth_errors
@@ -180,7 +186,7 @@ async fn confirm_leadership(found: &mut [PartitionRead]) {
     });
     for (found, confirmed) in checks.collect::<Vec<_>>() {
         if !matches!(timeout_at(deadline, confirmed).await, Ok(Ok(()))) {
-            found.data = read_error(found.data.index, ResponseError::NotLeaderOrFollower);
+            found.data = partition_error(found.data.index, ResponseError::NotLeaderOrFollower);
         }
     }
 }
@@ -195,7 +201,7 @@ fn replica_id(request: &FetchRequest, version: i16) -> i32 {
 }
 
 /// Flags the unknown and unauthorized partitions, whose errors do not end the wait.
-fn missing_flags(found: &[PartitionRead]) -> Vec<bool> {
+fn missing_partition_flags(found: &[PartitionRead]) -> Vec<bool> {
     found.iter().map(|found| !found.exists).collect()
 }
 
@@ -266,7 +272,7 @@ struct ReadStats {
 
 impl Fetch {
     /// Rereads whenever a partition advances, until the fetch is satisfied, times out or is interrupted.
-    async fn wait(
+    async fn wait_for_records(
         self: &Arc<Self>,
         context: &Arc<Context>,
         deadline: Instant,
@@ -280,11 +286,11 @@ impl Fetch {
             }
             // Read after registering the watches, so that no update is missed.
             let reads = self.read_async(context, &wakeup).await;
-            let deadline = match remote::is_pending(&reads) {
+            let deadline = match remote::is_awaiting_download(&reads) {
                 true => deadline.max(began + remote::max_wait(context).min(MAX_WAIT)),
                 false => deadline,
             };
-            let missing = missing.get_or_insert_with(|| missing_flags(&reads));
+            let missing = missing.get_or_insert_with(|| missing_partition_flags(&reads));
             if self.is_satisfied(&reads, missing) || Instant::now() >= deadline {
                 return reads;
             }
@@ -310,7 +316,7 @@ impl Fetch {
     fn may_read_from_disk(&self, context: &Context) -> bool {
         let locator = context.node.locator();
         self.fetching.asked.iter().any(|requested| {
-            locate(&locator, &requested.key, self.header.api_version)
+            locate_partition(&locator, &requested.key, self.header.api_version)
                 .here()
                 .is_some_and(|partition| {
                     let from = requested.fetch_offset;
@@ -327,7 +333,7 @@ impl Fetch {
             .asked
             .iter()
             .filter_map(|requested| {
-                locate(&locator, &requested.key, self.header.api_version)
+                locate_partition(&locator, &requested.key, self.header.api_version)
                     .here()
                     .cloned()
             })
@@ -397,22 +403,22 @@ impl Fetch {
                     rack: broker.rack.clone().map(StrBytes::from_string),
                 }
             });
-        response.topics = by_topic(found);
+        response.topics = group_by_topic(found);
         response.into_response(&self.header).into()
     }
 }
 
 /// Looks up a partition by topic name or id, depending on the request version.
-fn locate<'t>(locator: &'t Locator<'_>, key: &FetchKey, version: i16) -> Located<'t> {
+fn locate_partition<'t>(locator: &'t Locator<'_>, key: &FetchKey, version: i16) -> Located<'t> {
     locator.find(topic_key(key, version), key.partition)
 }
 
 fn topic_key(key: &FetchKey, version: i16) -> TopicKey<'_> {
-    partition_lookup::key(&key.topic, key.topic_id, version >= TOPIC_ID_VERSION)
+    partition_lookup::topic_key(&key.topic, key.topic_id, version >= TOPIC_ID_VERSION)
 }
 
 /// An error result for a local partition.
-fn read_error(index: i32, error: ResponseError) -> FetchPartition {
+fn partition_error(index: i32, error: ResponseError) -> FetchPartition {
     let mut data = FetchPartition::error(index, error.code());
     // Kafka sends null aborted transactions after a failed read, unlike for an unknown partition.
     data.aborted_transactions = None;
@@ -431,7 +437,7 @@ fn reported_offsets(data: &FetchPartition) -> Option<ReportedOffsets> {
 }
 
 /// Groups adjacent partitions of the same topic.
-fn by_topic(reads: Vec<PartitionRead>) -> Vec<FetchTopic> {
+fn group_by_topic(reads: Vec<PartitionRead>) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for PartitionRead { key, data, .. } in reads {
         let FetchKey { topic, topic_id, .. } = key;

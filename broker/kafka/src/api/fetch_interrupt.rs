@@ -27,14 +27,14 @@ pub(super) struct FetchInterrupt {
 
 impl FetchInterrupter {
     /// Interrupts all fetches, for shutdown.
-    pub(super) fn drain(&self) {
+    pub(super) fn interrupt_all(&self) {
         for signals in self.0.iter() {
             signals.draining.send_replace(true);
         }
     }
 
     /// Interrupts the large fetches, to free request memory.
-    pub(super) fn signal_pressure(&self) {
+    pub(super) fn signal_memory_pressure(&self) {
         for signals in self.0.iter() {
             signals.pressure.send_modify(|times| *times += 1);
         }

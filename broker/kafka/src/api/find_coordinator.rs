@@ -30,9 +30,9 @@ use crate::controller::decide::{ApiError, auto_create_topics};
 
 const LOG_TARGET: &str = "broker::api::find_coordinator";
 
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
-pub(super) const SHARE: i8 = 2;
+const KEY_TYPE_GROUP: i8 = 0;
+const KEY_TYPE_TRANSACTION: i8 = 1;
+pub(super) const KEY_TYPE_SHARE: i8 = 2;
 /// The first version with share keys.
 pub(super) const SHARE_KEY_VERSION: i16 = 6;
 
@@ -40,9 +40,9 @@ pub(super) const SHARE_KEY_VERSION: i16 = 6;
 const BATCHED_VERSION: i16 = 4;
 /// How long a request waits for the internal topic. Clients retry after an error.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
-const NO_ERROR: StrBytes = StrBytes::from_static_str("NONE");
+const NO_ERROR_MESSAGE: StrBytes = StrBytes::from_static_str("NONE");
 /// The node id and port in an error result.
-const NONE: i32 = -1;
+const NO_NODE_OR_PORT: i32 = -1;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: FindCoordinatorRequest = or_close!(request.decode());
@@ -54,9 +54,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     or_close!(check_count(&context.limits, keys.len()));
     match body.key_type {
-        GROUP => find(context, request, keys, |context| &context.coordinators.groups),
-        TRANSACTION => find(context, request, keys, |context| &context.coordinators.transactions),
-        SHARE if request.header.api_version >= SHARE_KEY_VERSION => {
+        KEY_TYPE_GROUP => find(context, request, keys, |context| &context.coordinators.groups),
+        KEY_TYPE_TRANSACTION => find(context, request, keys, |context| &context.coordinators.transactions),
+        KEY_TYPE_SHARE if request.header.api_version >= SHARE_KEY_VERSION => {
             find(context, request, keys, |context| &context.coordinators.shares)
         }
         _ => {
@@ -70,20 +70,29 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 /// Selects the coordinators for one key type.
-type ShardsOf<M> = fn(&Context) -> &Shards<M>;
+type ShardSelector<M> = fn(&Context) -> &Shards<M>;
 
-fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, shards: ShardsOf<M>) -> Outcome {
+fn find<M: Machine>(
+    context: &Arc<Context>,
+    request: Request,
+    keys: Vec<StrBytes>,
+    shards: ShardSelector<M>,
+) -> Outcome {
     let authorizer = context.authorizer(&request).unaudited();
     let valid = keys
         .iter()
-        .filter(|key| is_valid::<M>(key) && authorize::<M>(authorizer, key).is_ok());
+        .filter(|key| is_valid_key::<M>(key) && authorize::<M>(authorizer, key).is_ok());
     let valid: Vec<StrBytes> = valid.cloned().collect();
-    if is_ready(context, shards, &valid) {
+    if can_answer_now(context, shards, &valid) {
         return respond(context, shards, &request, keys);
     }
     let context = Arc::clone(context);
     Outcome::later(async move {
-        let ready = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, shards, &request, &valid)).await;
+        let ready = tokio::time::timeout(
+            CREATE_TIMEOUT,
+            ensure_coordinator_partitions(&context, shards, &request, &valid),
+        )
+        .await;
         if ready.is_err() {
             tracing::warn!(target: LOG_TARGET, "timed out waiting for topic {} to become ready", M::TOPIC);
         }
@@ -93,13 +102,13 @@ fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes
 
 fn authorize<M: Machine>(authorizer: Authorizer<'_>, key: &str) -> Result<(), ResponseError> {
     match M::TOPIC {
-        CONSUMER_OFFSETS_TOPIC => authorizer.group(key),
-        TRANSACTION_STATE_TOPIC => authorizer.transactional_id(key),
-        _ => authorizer.cluster(),
+        CONSUMER_OFFSETS_TOPIC => authorizer.check_group(key),
+        TRANSACTION_STATE_TOPIC => authorizer.check_transactional_id(key),
+        _ => authorizer.check_cluster(),
     }
 }
 
-fn is_valid<M: Machine>(key: &str) -> bool {
+fn is_valid_key<M: Machine>(key: &str) -> bool {
     M::TOPIC != SHARE_GROUP_STATE_TOPIC || weir_coordinator::share::Key::parse(key).is_some()
 }
 
@@ -110,7 +119,7 @@ fn is_serving<M: Machine>(coordinator: &coordinator::Coordinator<M>) -> bool {
 }
 
 /// Whether all keys can be answered without waiting.
-fn is_ready<M: Machine>(context: &Context, shards: ShardsOf<M>, keys: &[StrBytes]) -> bool {
+fn can_answer_now<M: Machine>(context: &Context, shards: ShardSelector<M>, keys: &[StrBytes]) -> bool {
     keys.iter().all(|key| match shards(context).find(key) {
         Ok(coordinator) if coordinator.service() != Service::Elsewhere => {
             is_serving(&coordinator) && coordinator.is_writable()
@@ -126,7 +135,7 @@ struct RemoteLeader {
 }
 
 /// The other node that serves this key, if it is known.
-fn remote_leader<M: Machine>(context: &Context, shards: ShardsOf<M>, key: &str) -> Option<RemoteLeader> {
+fn remote_leader<M: Machine>(context: &Context, shards: ShardSelector<M>, key: &str) -> Option<RemoteLeader> {
     let index = shards(context).partition_of(key)?;
     let image = context.node.image();
     let group = GroupId {
@@ -147,7 +156,7 @@ fn remote_leader<M: Machine>(context: &Context, shards: ShardsOf<M>, key: &str) 
 
 /// Whether too few replicas of this key's partition run to elect a leader. An election is waited for, because librdkafka retries
 /// only a few times.
-fn lacks_majority<M: Machine>(context: &Context, shards: ShardsOf<M>, key: &str) -> bool {
+fn lacks_majority<M: Machine>(context: &Context, shards: ShardSelector<M>, key: &str) -> bool {
     let image = context.node.image();
     let partition = || image.topic(M::TOPIC)?.partition(shards(context).partition_of(key)?);
     partition().is_some_and(|partition| {
@@ -157,9 +166,14 @@ fn lacks_majority<M: Machine>(context: &Context, shards: ShardsOf<M>, key: &str)
 }
 
 /// Creates the internal topic if it is missing, and waits until the partitions of these keys are writable.
-async fn make_ready<M: Machine>(context: &Context, shards: ShardsOf<M>, request: &Request, keys: &[StrBytes]) {
+async fn ensure_coordinator_partitions<M: Machine>(
+    context: &Context,
+    shards: ShardSelector<M>,
+    request: &Request,
+    keys: &[StrBytes],
+) {
     context
-        .forward_if(context.node.image().topic(M::TOPIC).is_none(), request)
+        .forward_if_topics_missing(context.node.image().topic(M::TOPIC).is_none(), request)
         .await;
     if context.node.image().topic(M::TOPIC).is_none() {
         if context.node.lacks_controller() {
@@ -169,7 +183,7 @@ async fn make_ready<M: Machine>(context: &Context, shards: ShardsOf<M>, request:
         let change = propose(context, request, |decide| {
             auto_create_topics(decide, names, &mut Uuid::new_v4)
         });
-        let (created, result) = change.applied(&context.node, CREATE_TIMEOUT).await;
+        let (created, result) = change.await_applied(&context.node, CREATE_TIMEOUT).await;
         let refusal = created.into_iter().find_map(|topic| topic.result.err());
         if let Some(error) = refusal.or(result.err()) {
             tracing::warn!(target: LOG_TARGET, %error, "cannot create topic {}", M::TOPIC);
@@ -184,7 +198,7 @@ async fn make_ready<M: Machine>(context: &Context, shards: ShardsOf<M>, request:
     }
 }
 
-fn respond<M: Machine>(context: &Context, shards: ShardsOf<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
+fn respond<M: Machine>(context: &Context, shards: ShardSelector<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
     // In batched responses, Kafka sends no message for a denied group or transactional id.
     let has_message = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
     let coordinators = keys.into_iter().map(|key| {
@@ -199,7 +213,7 @@ fn respond<M: Machine>(context: &Context, shards: ShardsOf<M>, request: &Request
             )
         };
         let allowed = authorize::<M>(context.authorizer(request), &key).map_err(denied);
-        match allowed.and_then(|()| locate(context, shards, &request.connection.listener, &key)) {
+        match allowed.and_then(|()| locate_coordinator(context, shards, &request.connection.listener, &key)) {
             Ok(coordinator) => coordinator.with_key(key),
             Err(error) => error_result(key, &error),
         }
@@ -208,9 +222,9 @@ fn respond<M: Machine>(context: &Context, shards: ShardsOf<M>, request: &Request
 }
 
 /// The broker that leads the key's partition, at its address on the client's listener.
-fn locate<M: Machine>(
+fn locate_coordinator<M: Machine>(
     context: &Context,
-    shards: ShardsOf<M>,
+    shards: ShardSelector<M>,
     listener: &str,
     key: &str,
 ) -> Result<Coordinator, ApiError> {
@@ -218,7 +232,7 @@ fn locate<M: Machine>(
         let message = format!("The coordinator is not available: {reason}");
         ApiError::new(ResponseError::CoordinatorNotAvailable, message)
     };
-    if !is_valid::<M>(key) {
+    if !is_valid_key::<M>(key) {
         let message = "A share coordinator key must have the form GROUP:TOPIC_ID:PARTITION.";
         return Err(ApiError::invalid_request(message));
     }
@@ -250,8 +264,8 @@ fn locate<M: Machine>(
 fn error_result(key: StrBytes, error: &ApiError) -> Coordinator {
     Coordinator::default()
         .with_key(key)
-        .with_node_id(BrokerId(NONE))
-        .with_port(NONE)
+        .with_node_id(BrokerId(NO_NODE_OR_PORT))
+        .with_port(NO_NODE_OR_PORT)
         .with_error_code(error.code())
         .with_error_message(error.text())
 }
@@ -272,7 +286,7 @@ fn encode_response(request: &Request, mut coordinators: Vec<Coordinator>) -> Out
             .with_error_message(Some(
                 only.error_message
                     .filter(|message| !message.is_empty())
-                    .unwrap_or(NO_ERROR),
+                    .unwrap_or(NO_ERROR_MESSAGE),
             ))
     };
     encode(&request.header, &response, failed)

@@ -51,7 +51,7 @@ const SYNC_PROPAGATED_APIS: [ApiKey; 7] = [
     ApiKey::IncrementalAlterConfigs,
 ];
 /// The [`CONTROLLER_APIS`] that usually append nothing.
-const NEVER_DELAYED: [ApiKey; 3] = [
+const APIS_EXEMPT_FROM_TRANSFER_WAIT: [ApiKey; 3] = [
     ApiKey::ListPartitionReassignments,
     ApiKey::DescribeQuorum,
     ApiKey::InitProducerId,
@@ -60,19 +60,19 @@ const NEVER_DELAYED: [ApiKey; 3] = [
 const MAX_TRANSFER_WAIT: Duration = Duration::from_secs(3);
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
 /// The placeholder local address that marks a forwarded request.
-const FORWARDED_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+const FORWARDED_MARKER_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 impl Context {
     /// Returns the cluster, unless this node is the controller or standalone.
-    pub(super) fn remote_controller(&self) -> Option<&Arc<Cluster>> {
+    pub(super) fn cluster_if_not_controller(&self) -> Option<&Arc<Cluster>> {
         self.cluster.as_ref().filter(|_| !self.node.is_controller())
     }
 
     /// If `is_missing`, forwards the request so that the controller auto-creates its topics, and discards the response.
     /// Does not wait for a controller election, because other requests share the connection.
-    pub(super) async fn forward_if(&self, is_missing: bool, request: &Request) {
+    pub(super) async fn forward_if_topics_missing(&self, is_missing: bool, request: &Request) {
         let should_forward = is_missing && !self.node.lacks_controller();
-        if let Some(cluster) = self.remote_controller().filter(|_| should_forward) {
+        if let Some(cluster) = self.cluster_if_not_controller().filter(|_| should_forward) {
             let _ = cluster
                 .forward(RequestOrigin::on(&request.connection), encode_frame(request))
                 .await;
@@ -87,8 +87,8 @@ pub(super) fn route(context: &Arc<Context>, request: Request, handler: Handler) 
     };
     let cluster = context.cluster.as_ref().filter(must_propagate);
     let propagation = cluster.map(|cluster| (cluster.clone(), *context.node.applied().borrow()));
-    let outcome = match is_mid_transfer(context, &request) {
-        true => Outcome::later(after_transfer(context.clone(), request, handler)),
+    let outcome = match is_blocked_by_leader_transfer(context, &request) {
+        true => Outcome::later(dispatch_after_leader_transfer(context.clone(), request, handler)),
         false => dispatch(context, request, handler),
     };
     match propagation {
@@ -105,19 +105,19 @@ fn dispatch(context: &Arc<Context>, request: Request, handler: Handler) -> Outco
 }
 
 /// Whether a request would change the metadata while this node is the controller but cannot append, as during a leadership transfer.
-fn is_mid_transfer(context: &Context, request: &Request) -> bool {
+fn is_blocked_by_leader_transfer(context: &Context, request: &Request) -> bool {
     let is_any = |keys: &[ApiKey]| keys.iter().any(|key| request.header.api.is(*key));
     is_any(&CONTROLLER_APIS)
-        && !is_any(&NEVER_DELAYED)
+        && !is_any(&APIS_EXEMPT_FROM_TRANSFER_WAIT)
         && context.cluster.is_some()
         && context.node.is_controller()
         && !context.node.metadata_partition().is_writable()
 }
 
 /// Kafka's brokers retry in this case, so not every client retries `NOT_CONTROLLER`.
-async fn after_transfer(context: Arc<Context>, request: Request, handler: Handler) -> Outcome {
+async fn dispatch_after_leader_transfer(context: Arc<Context>, request: Request, handler: Handler) -> Outcome {
     let begun = Instant::now();
-    while is_mid_transfer(&context, &request) && begun.elapsed() < MAX_TRANSFER_WAIT {
+    while is_blocked_by_leader_transfer(&context, &request) && begun.elapsed() < MAX_TRANSFER_WAIT {
         tokio::time::sleep(TRANSFER_POLL).await;
     }
     dispatch(&context, request, handler)
@@ -136,16 +136,16 @@ async fn await_propagation(context: Arc<Context>, cluster: Arc<Cluster>, before:
 }
 
 pub(super) fn is_forwarded(request: &Request) -> bool {
-    request.connection.local == FORWARDED_ADDR
+    request.connection.local == FORWARDED_MARKER_ADDR
 }
 
 fn must_forward(context: &Context, request: &Request) -> bool {
     if request.header.api.key == weir_wire::versions::UNREGISTER_CONTROLLER {
         // A controller of an earlier release would close the connection.
-        return context.remote_controller().is_some() && super::unregister_controller::is_enabled(context);
+        return context.cluster_if_not_controller().is_some() && super::unregister_controller::is_enabled(context);
     }
     let controller_api = |_| CONTROLLER_APIS.iter().find(|key| request.header.api.is(**key));
-    let Some(key) = context.remote_controller().and_then(controller_api) else {
+    let Some(key) = context.cluster_if_not_controller().and_then(controller_api) else {
         return false;
     };
     let alters_loggers = || {
@@ -160,7 +160,9 @@ fn must_forward(context: &Context, request: &Request) -> bool {
         ApiKey::IncrementalAlterConfigs => !alters_loggers(),
         // A controller of an earlier release would close the connection.
         ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => has_level_2(&context.node.image()),
-        ApiKey::InitProducerId if context.with_id_reserves().is_some() || context.node.lacks_controller() => false,
+        ApiKey::InitProducerId if context.cluster_if_reserving_ids().is_some() || context.node.lacks_controller() => {
+            false
+        }
         // A request with a transactional id is handled by its transaction coordinator.
         ApiKey::InitProducerId => {
             let body = request.decode::<InitProducerIdRequest>();
@@ -174,7 +176,7 @@ fn must_forward(context: &Context, request: &Request) -> bool {
 pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
-        let Some(cluster) = context.remote_controller() else {
+        let Some(cluster) = context.cluster_if_not_controller() else {
             return handler(&context, request);
         };
         match cluster
@@ -220,15 +222,15 @@ impl ForwardedRequests for Api {
     }
 
     fn share_producer_ids(&self) -> Option<Range<i64>> {
-        self.context.share_producer_ids()
+        self.context.donate_producer_ids()
     }
 }
 
 impl Api {
     pub(super) async fn handle_forwarded(&self, origin: &RequestOrigin, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
-        let client = origin.client.parse().unwrap_or(FORWARDED_ADDR);
-        let connection = ConnectionInfo::new(0, client, FORWARDED_ADDR, origin.listener.as_str().into());
+        let client = origin.client.parse().unwrap_or(FORWARDED_MARKER_ADDR);
+        let connection = ConnectionInfo::new(0, client, FORWARDED_MARKER_ADDR, origin.listener.as_str().into());
         let request = Request {
             header,
             body: frame,
@@ -238,7 +240,7 @@ impl Api {
         let mut outcome = self.call(request);
         loop {
             outcome = match outcome {
-                Outcome::Ready(response) => return Ok(whole_frame(response)),
+                Outcome::Ready(response) => return Ok(response_to_bytes(response)),
                 Outcome::Later(later) | Outcome::Detached(later) => later.await,
                 Outcome::Large(build) => tokio::task::spawn_blocking(build)
                     .await
@@ -250,7 +252,7 @@ impl Api {
     }
 }
 
-fn whole_frame(response: Response) -> Bytes {
+fn response_to_bytes(response: Response) -> Bytes {
     let mut bytes = BytesMut::with_capacity(response.len() as usize);
     for part in response.into_parts() {
         // Controller responses contain no file ranges.

@@ -15,7 +15,7 @@ use super::{Context, reply};
 use crate::telemetry::ClientIdentity;
 
 /// The accepted compression types, in Kafka's order of preference.
-const COMPRESSION: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
+const ACCEPTED_CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: GetTelemetrySubscriptionsRequest = or_close!(request.decode());
@@ -34,7 +34,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(subscription) => GetTelemetrySubscriptionsResponse::default()
             .with_client_instance_id(subscription.instance_id)
             .with_subscription_id(subscription.subscription_id)
-            .with_accepted_compression_types(COMPRESSION.iter().map(|codec| codec.id() as i8).collect())
+            .with_accepted_compression_types(ACCEPTED_CODECS.iter().map(|codec| codec.id() as i8).collect())
             .with_push_interval_ms(subscription.interval_ms)
             .with_telemetry_max_bytes(i32::try_from(max_bytes).unwrap_or(i32::MAX))
             .with_delta_temporality(true)

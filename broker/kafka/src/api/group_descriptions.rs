@@ -10,7 +10,8 @@ use super::group_response::check_group_id;
 use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
 
 /// The error message that replaces a description that would reveal unauthorized topics.
-pub(super) const HIDDEN_TOPICS: &str = "The group has topics that this client is not authorized to describe.";
+pub(super) const UNAUTHORIZED_TOPICS_MESSAGE: &str =
+    "The group has topics that this client is not authorized to describe.";
 
 /// Describes each group. `refused` builds an entry from an error code and message; `bytes` returns an entry's cost in
 /// the response budget.

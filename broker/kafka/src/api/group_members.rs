@@ -8,12 +8,12 @@ use weir_network::connection::Request;
 use super::Context;
 
 /// The client that sent a request.
-pub(super) struct Sender<'a> {
+pub(super) struct RequestSender<'a> {
     request: &'a Request,
     host: String,
 }
 
-impl<'a> Sender<'a> {
+impl<'a> RequestSender<'a> {
     pub(super) fn of(request: &'a Request) -> Self {
         let host = format!("/{}", request.connection.peer.ip());
         Self { request, host }
@@ -52,7 +52,7 @@ pub(super) fn check_enabled(
 
 /// Returns the heartbeat response builder for [`respond`](super::group_response::respond), which also counts limit
 /// errors. `extract` takes the error code and response out of the coordinator's result.
-pub(super) fn heartbeat_response<R: From<GroupError>>(
+pub(super) fn heartbeat_response_builder<R: From<GroupError>>(
     context: &Context,
     extract: fn(Response) -> (i16, R),
 ) -> impl FnOnce(Result<Response, ResponseError>) -> (R, bool) + Send + use<R> {

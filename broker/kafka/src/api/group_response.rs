@@ -13,7 +13,7 @@ use weir_wire::RequestHeader;
 use super::Context;
 
 /// Copies a header without the client id, which would pin the request's frame during a long wait.
-pub(super) fn detached(header: &RequestHeader) -> RequestHeader {
+pub(super) fn without_client_id(header: &RequestHeader) -> RequestHeader {
     RequestHeader {
         client_id: None,
         ..header.clone()
@@ -41,7 +41,7 @@ pub(super) fn respond_detached<R: Encodable>(
     answer: Result<Answer, ResponseError>,
     response: impl FnOnce(Result<Response, ResponseError>) -> (R, bool) + Send + 'static,
 ) -> Outcome {
-    match respond(detached(header), answer, response) {
+    match respond(without_client_id(header), answer, response) {
         Outcome::Later(later) => Outcome::Detached(later),
         known => known,
     }
@@ -80,7 +80,7 @@ pub(super) fn coordinator_of(
     request: &Request,
     group_id: &str,
 ) -> Result<Arc<Coordinator>, ResponseError> {
-    context.authorizer(request).group(group_id)?;
+    context.authorizer(request).check_group(group_id)?;
     check_group_id(group_id)?;
     context.coordinators.find(group_id)
 }

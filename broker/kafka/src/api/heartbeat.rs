@@ -9,13 +9,13 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_response::{coordinator_of, detached, respond};
+use super::group_response::{coordinator_of, respond, without_client_id};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: HeartbeatRequest = or_close!(request.decode());
     let answer = coordinator_of(context, &request, &body.group_id)
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.heartbeat(token, &body, now)));
-    respond(detached(&request.header), answer, |answer| {
+    respond(without_client_id(&request.header), answer, |answer| {
         let response = match answer {
             Ok(Response::Heartbeat(response)) => response,
             Ok(other) => unreachable!("a Heartbeat is not answered by {other:?}"),

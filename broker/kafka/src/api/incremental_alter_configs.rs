@@ -22,7 +22,7 @@ use weir_network::connection::{Outcome, Request};
 use super::guard::denial_message;
 use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, log, propose};
 use super::response_budget::check_count;
-use super::view_owner::alter_with_takeovers;
+use super::view_owner::alter_with_owner_changes;
 use super::{Context, reply};
 use crate::controller::decide::{ApiError, occurrences, resource_response};
 use crate::controller::describe::BROKER_LOGGER;
@@ -38,7 +38,7 @@ pub(super) const SUBTRACT: i8 = 3;
 
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 /// The total time allowed for resolving host names.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+const DNS_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: IncrementalAlterConfigsRequest = or_close!(request.decode());
@@ -51,10 +51,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .partition(|resource| resource.resource_type == BROKER_LOGGER);
     body.resources = resources;
     resolved.extend(alter_loggers(context, &request, &loggers, body.validate_only));
-    if body.resources.iter().any(|it| hosts_of(it).next().is_some()) {
+    if body.resources.iter().any(|it| hosts_to_resolve(it).next().is_some()) {
         let context = context.clone();
         return Outcome::later(async move {
-            resolved.extend(take_unknown_hosts(&mut body).await);
+            resolved.extend(take_unresolvable_resources(&mut body).await);
             alter(&context, request, body, order, resolved).await
         });
     }
@@ -71,7 +71,7 @@ fn take_denied(
     let denied = authorizer.take_denied(&mut body.resources, |authorizer, resource| {
         let given = resource.configs.iter().filter(|it| it.config_operation != DELETE);
         let settings = given.map(|it| (it.name.as_str(), it.value.as_deref()));
-        authorizer.config_change((resource.resource_type, &resource.resource_name), settings)
+        authorizer.check_config_change((resource.resource_type, &resource.resource_name), settings)
     });
     let to_response = |(resource, error): (AlterConfigsResource, ResponseError)| {
         AlterConfigsResourceResponse::default()
@@ -92,11 +92,11 @@ fn alter(
     resolved: Vec<AlterConfigsResourceResponse>,
 ) -> impl Future<Output = Outcome> + Send + use<> {
     let change = propose(context, &request, |decide| {
-        alter_with_takeovers(context, &request, decide, body)
+        alter_with_owner_changes(context, &request, decide, body)
     });
     let context = context.clone();
     async move {
-        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         fail_remaining(&mut response.responses, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
@@ -104,14 +104,14 @@ fn alter(
             context.limits.named_in(resource.error_message.as_deref());
         }
         response.responses.extend(resolved);
-        order.restore(&mut response.responses);
+        order.sort_responses(&mut response.responses);
         let failed = response.responses.iter().any(|resource| resource.error_code != 0);
         reply(&request, &response, failed)
     }
 }
 
 /// The host names in a change to the per-IP connection limits, which must be resolved.
-fn hosts_of(resource: &AlterConfigsResource) -> impl Iterator<Item = String> {
+fn hosts_to_resolve(resource: &AlterConfigsResource) -> impl Iterator<Item = String> {
     let values = resource
         .configs
         .iter()
@@ -124,13 +124,13 @@ fn hosts_of(resource: &AlterConfigsResource) -> impl Iterator<Item = String> {
 
 /// Removes the resources that name an unresolvable host, and returns their error responses. A host whose lookup times
 /// out is accepted, but its override applies only once it resolves.
-async fn take_unknown_hosts(body: &mut IncrementalAlterConfigsRequest) -> Vec<AlterConfigsResourceResponse> {
-    let deadline = Instant::now() + LOOKUP_TIMEOUT;
+async fn take_unresolvable_resources(body: &mut IncrementalAlterConfigsRequest) -> Vec<AlterConfigsResourceResponse> {
+    let deadline = Instant::now() + DNS_LOOKUP_TIMEOUT;
     let mut refused = Vec::new();
     for resource in std::mem::take(&mut body.resources) {
         let mut problem = None;
         // Start no lookup after the deadline.
-        for host in hosts_of(&resource).take_while(|_| Instant::now() < deadline) {
+        for host in hosts_to_resolve(&resource).take_while(|_| Instant::now() < deadline) {
             match timeout_at(deadline, lookup_host((host.as_str(), 0))).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => {
@@ -167,7 +167,7 @@ impl ResourceOrder {
         ResourceOrder(positions)
     }
 
-    fn restore(&self, responses: &mut [AlterConfigsResourceResponse]) {
+    fn sort_responses(&self, responses: &mut [AlterConfigsResourceResponse]) {
         responses.sort_by_cached_key(|response| {
             let key = (response.resource_type, response.resource_name.clone());
             self.0.get(&key).copied()
@@ -236,7 +236,7 @@ fn alter_logger(
     let changes: Vec<_> = changes.collect::<Result<_, _>>()?;
     let altered = context.loggers.alter(&changes, validate_only);
     if altered.is_ok() && !validate_only {
-        log::log(&log::level_events(&resource.configs), request);
+        log::log(&log::log_level_events(&resource.configs), request);
     }
     altered.map_err(|error| {
         let code = match error {

@@ -23,7 +23,7 @@ use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::{Forwarded, RequestOrigin};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, committed};
+use super::metadata_change::{DEFAULT_TIMEOUT, await_committed};
 use super::{Context, reply};
 use crate::controller::decide::{
     Decision, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids,
@@ -35,16 +35,16 @@ const LOG_TARGET: &str = "broker::api::init_producer_id";
 const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 /// The first version whose clients understand PRODUCER_FENCED.
-const FENCED_VERSION: i16 = 4;
+const PRODUCER_FENCED_VERSION: i16 = 4;
 const SIZE_PREFIX_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: InitProducerIdRequest = or_close!(request.decode());
     let authorizer = context.authorizer(&request);
     let allowed = match &body.transactional_id {
-        Some(id) => authorizer.transactional_id(id),
+        Some(id) => authorizer.check_transactional_id(id),
         None if authorizer.allows_any_topic() => Ok(()),
-        None => authorizer.cluster(),
+        None => authorizer.check_cluster(),
     };
     if let Err(error) = allowed {
         return respond(&request, Err(error));
@@ -59,7 +59,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let granted = transaction::call_coordinator(&**context, id, TransactionRequest::Init { timeout_ms, known });
         return Outcome::later(async move { respond(&request, granted.await.map(|granted| granted.producer)) });
     }
-    if let Some(id) = context.producer_ids.take(context) {
+    if let Some(id) = context.producer_ids.try_take_id(context) {
         return respond(&request, Ok(Producer::first(id)));
     }
     let context = context.clone();
@@ -67,7 +67,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 async fn next_id(context: &Context) -> Result<i64, ResponseError> {
-    if context.with_id_reserves().is_some() {
+    if context.cluster_if_reserving_ids().is_some() {
         return context.next_reserved_id().await;
     }
     let id = tokio::time::timeout(DEFAULT_TIMEOUT, context.producer_ids.next(context)).await;
@@ -75,18 +75,18 @@ async fn next_id(context: &Context) -> Result<i64, ResponseError> {
 }
 
 /// Returns an unused producer id for a transaction coordinator. Without reserves, it must come from the controller.
-pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
-    let controller = context.remote_controller();
-    let Some(cluster) = controller.filter(|_| context.with_id_reserves().is_none()) else {
+pub(super) async fn allocate_id_for_coordinator(context: &Context) -> Result<i64, ResponseError> {
+    let controller = context.cluster_if_not_controller();
+    let Some(cluster) = controller.filter(|_| context.cluster_if_reserving_ids().is_none()) else {
         return next_id(context)
             .await
             .map_err(|_| ResponseError::CoordinatorLoadInProgress);
     };
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let call = PeerRequest::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
+    let call = PeerRequest::of(ApiKey::InitProducerId, PRODUCER_FENCED_VERSION, &request);
     let response = match cluster.forward(RequestOrigin::default(), call.frame.clone()).await {
         Forwarded::Answered(frame) if frame.len() > SIZE_PREFIX_BYTES => {
-            call.read(frame.slice(SIZE_PREFIX_BYTES..), FENCED_VERSION)
+            call.read(frame.slice(SIZE_PREFIX_BYTES..), PRODUCER_FENCED_VERSION)
         }
         _ => None,
     };
@@ -101,7 +101,7 @@ fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcom
         id: NO_ID,
         epoch: NO_EPOCH,
     });
-    let code = transaction::code_of(&result, request.header.api_version >= FENCED_VERSION);
+    let code = transaction::code_of(&result, request.header.api_version >= PRODUCER_FENCED_VERSION);
     let response = InitProducerIdResponse::default()
         .with_error_code(code)
         .with_producer_id(ProducerId(id))
@@ -115,7 +115,7 @@ fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcom
 /// block can be cancelled at any time without affecting other waiters.
 #[derive(Debug, Default)]
 pub(super) struct ProducerIds {
-    blocks: Mutex<Blocks>,
+    blocks: Mutex<ProducerIdBlocks>,
     reserve: Reserve,
     /// Ids that partitions use although the metadata has not allocated them, for example after a metadata repair.
     /// Collected only for the first block, because scanning all partitions is slow.
@@ -123,7 +123,7 @@ pub(super) struct ProducerIds {
 }
 
 #[derive(Debug, Default)]
-struct Blocks {
+struct ProducerIdBlocks {
     /// The unassigned ids are `next..end`.
     next: i64,
     end: i64,
@@ -133,10 +133,10 @@ struct Blocks {
 
 impl ProducerIds {
     /// Takes an id without waiting, if one is available.
-    fn take(&self, context: &Context) -> Option<i64> {
-        match context.with_id_reserves() {
+    fn try_take_id(&self, context: &Context) -> Option<i64> {
+        match context.cluster_if_reserving_ids() {
             Some(_) => context.take_reserved_id(),
-            None => self.blocks.lock().take(context),
+            None => self.blocks.lock().try_take_id(context),
         }
     }
 
@@ -157,7 +157,7 @@ impl ProducerIds {
         loop {
             let (block, end) = {
                 let mut blocks = self.blocks.lock();
-                if let Some(id) = blocks.take(context) {
+                if let Some(id) = blocks.try_take_id(context) {
                     return Ok(id);
                 }
                 match blocks.appended {
@@ -169,7 +169,7 @@ impl ProducerIds {
                     }
                 }
             };
-            let result = committed(&context.node, end).await;
+            let result = await_committed(&context.node, end).await;
             let mut blocks = self.blocks.lock();
             // Another waiter may already have installed the block, or even used it up.
             if blocks.appended == Some((block, end)) {
@@ -183,9 +183,9 @@ impl ProducerIds {
     }
 }
 
-impl Blocks {
+impl ProducerIdBlocks {
     /// Ignores a block that predates a cluster link, because the link's source may have assigned the same ids.
-    fn take(&mut self, context: &Context) -> Option<i64> {
+    fn try_take_id(&mut self, context: &Context) -> Option<i64> {
         let id = self.next;
         let is_stale = context.node.image().next_producer_id() - self.end >= SKIPPED_PRODUCER_IDS;
         (id < self.end && !is_stale).then(|| {

@@ -11,7 +11,7 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_members::Sender;
+use super::group_members::RequestSender;
 use super::group_response::{coordinator_of, respond_detached};
 
 /// The first version in which the protocol name is nullable.
@@ -19,7 +19,7 @@ const NULLABLE_PROTOCOL_VERSION: i16 = 7;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: JoinGroupRequest = or_close!(request.decode());
-    let (sender, version) = (Sender::of(&request), request.header.api_version);
+    let (sender, version) = (RequestSender::of(&request), request.header.api_version);
     let answer = coordinator_of(context, &request, &body.group_id).and_then(|coordinator| {
         coordinator.call_for(&body.group_id, |shard, token, now| {
             shard.join_group(token, sender.client(), &body, now)

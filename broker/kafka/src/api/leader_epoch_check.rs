@@ -27,16 +27,16 @@ pub(super) fn check_current_epoch(partition: &Partition, claimed: i32) -> Result
         }
         None => return Err(ResponseError::NotLeaderOrFollower),
     };
-    compare(claimed, current)
+    check_epoch_matches(claimed, current)
 }
 
 /// Checks the client's leader epoch for a fetch from a follower.
 pub(super) fn check_follower_epoch(partition: &Partition, claimed: i32) -> Result<i32, ResponseError> {
     let (_, current) = partition.known_leader().ok_or(ResponseError::NotLeaderOrFollower)?;
-    compare(claimed, current)
+    check_epoch_matches(claimed, current)
 }
 
-fn compare(claimed: i32, current: i32) -> Result<i32, ResponseError> {
+fn check_epoch_matches(claimed: i32, current: i32) -> Result<i32, ResponseError> {
     match claimed {
         claimed if claimed == NO_EPOCH || claimed == current => Ok(current),
         claimed if claimed < current => Err(ResponseError::FencedLeaderEpoch),

@@ -59,7 +59,7 @@ pub(super) fn add_to_produce(
 ) {
     let mut leaders = BTreeSet::new();
     for topic in &mut response.responses {
-        let key = partition_lookup::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_ID_VERSION);
+        let key = partition_lookup::topic_key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_ID_VERSION);
         for partition in &mut topic.partition_responses {
             if !is_leader_error(partition.error_code) {
                 continue;

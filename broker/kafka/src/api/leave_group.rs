@@ -7,14 +7,14 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_response::{coordinator_of, detached, respond};
+use super::group_response::{coordinator_of, respond, without_client_id};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: LeaveGroupRequest = or_close!(request.decode());
     let version = request.header.api_version;
     let answer = coordinator_of(context, &request, &body.group_id)
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.leave_group(token, version, &body, now)));
-    respond(detached(&request.header), answer, |answer| {
+    respond(without_client_id(&request.header), answer, |answer| {
         let response = match answer {
             Ok(Response::LeaveGroup(response)) => response,
             Ok(other) => unreachable!("a LeaveGroup is not answered by {other:?}"),

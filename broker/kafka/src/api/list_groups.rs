@@ -26,6 +26,6 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let authorizer = context.authorizer(&request).unaudited();
     response
         .groups
-        .retain(|group| authorizer.group(&group.group_id).is_ok());
+        .retain(|group| authorizer.check_group(&group.group_id).is_ok());
     encode(&request.header, &response, response.error_code != 0)
 }

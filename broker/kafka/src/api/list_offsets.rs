@@ -36,7 +36,7 @@ use remote::RemoteLookup;
 const LEADER_EPOCH_VERSION: i16 = 4;
 
 /// The first version whose clients understand OFFSET_NOT_AVAILABLE.
-const NOT_AVAILABLE_VERSION: i16 = 5;
+const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 
 /// How long a request waits for appended records to be synced.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,10 +52,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = or_close!(list_offsets::decode(&request.body, request.header.api_version));
     let (newly_led, unsynced) = (newly_led_partitions(context, &body), uncommitted_ends(context, &body));
     // A lookup by time reads from disk, so it must not run on the connection's task.
-    let by_time = queries(&body).any(|(_, query)| is_by_time(query));
+    let by_time = requested_partitions(&body).any(|(_, query)| is_timestamp_lookup(query));
     let context = context.clone();
     if !by_time && newly_led.is_empty() && unsynced.is_empty() {
-        return respond(&request, &resolve(&context, &request, &body).0);
+        return respond(&request, &resolve_local_offsets(&context, &request, &body).0);
     }
     Outcome::later(async move {
         let synced = async {
@@ -69,10 +69,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         };
         let _ = tokio::time::timeout(SYNC_TIMEOUT, synced).await;
         if !by_time {
-            return respond(&request, &resolve(&context, &request, &body).0);
+            return respond(&request, &resolve_local_offsets(&context, &request, &body).0);
         }
         let (reading, timeout_ms) = (context.clone(), body.timeout_ms);
-        let work = tokio::task::spawn_blocking(move || (resolve(&reading, &request, &body), request));
+        let work = tokio::task::spawn_blocking(move || (resolve_local_offsets(&reading, &request, &body), request));
         let ((mut response, lookups), request) = match work.await {
             Ok(answered) => answered,
             Err(error) => return Outcome::Close(error.to_string().into()),
@@ -97,7 +97,7 @@ fn respond(request: &Request, response: &ListOffsetsResponse) -> Outcome {
         .into()
 }
 
-fn queries(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOffsetsPartition)> {
+fn requested_partitions(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOffsetsPartition)> {
     request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|queries| (topic.name.as_str(), queries))
@@ -107,7 +107,7 @@ fn queries(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOff
 /// The partitions whose offsets are not yet known because this node has just become their leader.
 fn newly_led_partitions(context: &Context, request: &ListOffsetsRequest) -> Vec<Arc<Partition>> {
     let locator = context.node.locator();
-    let partitions = queries(request).filter_map(|(topic, query)| {
+    let partitions = requested_partitions(request).filter_map(|(topic, query)| {
         let partition = locator.find(TopicKey::Name(topic), query.partition_index).here()?;
         is_new_leader(partition).then(|| partition.clone())
     });
@@ -117,7 +117,8 @@ fn newly_led_partitions(context: &Context, request: &ListOffsetsRequest) -> Vec<
 /// The partitions with uncommitted records that the request depends on, each with its log end.
 fn uncommitted_ends(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, BatchEnd)> {
     let locator = context.node.locator();
-    let of_end = queries(request).filter(|(_, query)| query.timestamp == LATEST || is_by_time(query));
+    let of_end =
+        requested_partitions(request).filter(|(_, query)| query.timestamp == LATEST || is_timestamp_lookup(query));
     let partitions = of_end.filter_map(|(topic, query)| {
         let partition = locator.find(TopicKey::Name(topic), query.partition_index).here()?;
         let end = partition.uncommitted_end()?;
@@ -131,36 +132,36 @@ fn uncommitted_ends(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc
     partitions.into_values().collect()
 }
 
-fn is_by_time(partition: &ListOffsetsPartition) -> bool {
+fn is_timestamp_lookup(partition: &ListOffsetsPartition) -> bool {
     partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP
 }
 
 /// Returns the results from the local logs, and the lookups that still need the remote store.
-fn resolve(
+fn resolve_local_offsets(
     context: &Context,
     request: &Request,
     body: &ListOffsetsRequest,
 ) -> (ListOffsetsResponse, Vec<RemoteLookup>) {
     let mut response = ListOffsetsResponse::default();
     let mut lookups = Vec::new();
-    let repeated = duplicates(body);
+    let repeated = duplicate_partitions(body);
     let isolation = isolation_of(body.isolation_level);
     let mut refused = HashSet::new();
     for topic in &body.topics {
         let mut results = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
-        let allowed = context.authorizer(request).topic(&topic.name);
+        let allowed = context.authorizer(request).check_topic(&topic.name);
         for query in &topic.partitions {
             let key = (topic.name.as_str(), query.partition_index);
             let found = match isolation {
                 _ if allowed.is_err() => allowed.map(|()| None),
                 None => Err(ResponseError::UnknownServerError),
                 Some(isolation) if !repeated.contains(&key) => {
-                    find(context, key, query, isolation, request.header.api_version)
+                    find_offset(context, key, query, isolation, request.header.api_version)
                 }
                 Some(_) if refused.insert(key) => Err(ResponseError::InvalidRequest),
                 Some(_) => continue,
             };
-            if let (Ok(local), Some(isolation), true) = (found, isolation, is_by_time(query))
+            if let (Ok(local), Some(isolation), true) = (found, isolation, is_timestamp_lookup(query))
                 && let Some(partition) = context.node.topics().partition(key.0, key.1)
                 && partition.remote_pointer().is_some()
             {
@@ -186,32 +187,34 @@ fn resolve(
 }
 
 /// The partitions that a request names more than once.
-fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
-    let keys = queries(request).map(|(topic, query)| (topic, query.partition_index));
+fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
+    let keys = requested_partitions(request).map(|(topic, query)| (topic, query.partition_index));
     let mut seen = HashSet::new();
     keys.filter(|key| !seen.insert(*key)).collect()
 }
 
-fn find(
+fn find_offset(
     context: &Context,
     (topic, partition): (&str, i32),
     query: &ListOffsetsPartition,
     isolation: Isolation,
     version: i16,
 ) -> Result<Option<TimestampedOffset>, ResponseError> {
-    if !is_supported(query.timestamp, version) {
+    if !is_timestamp_supported(query.timestamp, version) {
         return Err(ResponseError::UnsupportedVersion);
     }
     let (locator, topic) = (context.node.locator(), TopicKey::Name(topic));
     let partition = require_local(locator.find(topic, partition), topic)?;
-    look_up(context, partition, query, isolation).map_err(|error| match error {
-        ResponseError::OffsetNotAvailable if version < NOT_AVAILABLE_VERSION => ResponseError::LeaderNotAvailable,
+    look_up_in_partition(context, partition, query, isolation).map_err(|error| match error {
+        ResponseError::OffsetNotAvailable if version < OFFSET_NOT_AVAILABLE_VERSION => {
+            ResponseError::LeaderNotAvailable
+        }
         error => errors::unless_deleted(error, &context.node, partition.id.topic_id),
     })
 }
 
 /// Whether a request of this version may ask for this timestamp (Kafka: `ReplicaManager.timestampMinSupportedVersion`).
-fn is_supported(timestamp: i64, version: i16) -> bool {
+fn is_timestamp_supported(timestamp: i64, version: i16) -> bool {
     let min_version = match timestamp {
         0.. | LATEST | EARLIEST => 1,
         MAX_TIMESTAMP => 7,
@@ -246,7 +249,7 @@ fn partition_response(
     }
 }
 
-fn look_up(
+fn look_up_in_partition(
     context: &Context,
     partition: &Arc<Partition>,
     query: &ListOffsetsPartition,
@@ -261,14 +264,14 @@ fn look_up(
     let limit = Visible::of(reader).end(isolation);
     let bound = context.config.load().node.log.max_decompressed_batch_bytes;
     let found = match query.timestamp {
-        LATEST => at_offset(reader, partition, limit.offset),
+        LATEST => offset_with_epoch(reader, partition, limit.offset),
         EARLIEST => match partition.log_start_offset() {
             start if start < reader.start_offset() => {
                 without_timestamp(start, remote_epochs::epoch_of(&context.node, partition, start))
             }
-            start => at_offset(reader, partition, start),
+            start => offset_with_epoch(reader, partition, start),
         },
-        EARLIEST_LOCAL => at_offset(reader, partition, partition.start_offset()),
+        EARLIEST_LOCAL => offset_with_epoch(reader, partition, partition.start_offset()),
         LATEST_TIERED => {
             let pointer = partition
                 .remote_pointer()
@@ -280,7 +283,7 @@ fn look_up(
                 .start_offset()
                 .max(partition.remote_pointer().map_or(0, |it| it.end()));
             let exists = partition.remote_rules().is_enabled && pending < reader.end_offset();
-            return Ok(at_offset(reader, partition, pending).filter(|_| exists));
+            return Ok(offset_with_epoch(reader, partition, pending).filter(|_| exists));
         }
         MAX_TIMESTAMP => reader
             .max_timestamp_from(partition.start_offset(), limit, bound)
@@ -301,7 +304,7 @@ fn look_up(
 }
 
 /// A result without a timestamp, with the epoch in which the record at `offset` was or will be written.
-fn at_offset(reader: &LogReader, partition: &Partition, offset: i64) -> Option<TimestampedOffset> {
+fn offset_with_epoch(reader: &LogReader, partition: &Partition, offset: i64) -> Option<TimestampedOffset> {
     let is_end = offset >= reader.end_offset();
     let epoch = if is_end {
         partition.leader_epoch()

@@ -11,7 +11,7 @@ use crate::controller::describe::list_partition_reassignments;
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ListPartitionReassignmentsRequest = or_close!(request.decode());
     if let Some(tagged) = body.unknown_tagged_fields.get(&client::admin::REBALANCE_TAG) {
-        return super::alter_partition_reassignments::rebalance::query(context, request, tagged);
+        return super::alter_partition_reassignments::rebalance::handle_query(context, request, tagged);
     }
     let response = list_partition_reassignments(&context.node.image(), &body);
     reply(&request, &response, false)

@@ -44,10 +44,10 @@ pub(super) fn change_to_validate(context: &Context, request: &Request) -> Option
     let is_allowed = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
     let alters_listeners = change.listener_changes().next().is_some();
     // Check the paths last, because a request may have millions.
-    let checks_broker = (alters_listeners || change.cordons(context).next().is_some())
+    let checks_broker = (alters_listeners || change.cordoned_dir_values(context).next().is_some())
         && is_allowed()
         && (alters_listeners || change.cordon_error(context).is_some());
-    (change.checks_broker, change.new_tables) = (checks_broker, change.conversions(context, request));
+    (change.checks_broker, change.new_tables) = (checks_broker, change.topics_becoming_tables(context, request));
     (checks_broker || !change.new_tables.is_empty()).then_some(change)
 }
 
@@ -65,7 +65,7 @@ pub(super) fn validate(context: &Arc<Context>, request: Request, change: ConfigC
             return forward::route(&context, request, handler);
         }
         let shared = context.clone();
-        match tokio::task::spawn_blocking(move || (change.find_problem(&shared), change)).await {
+        match tokio::task::spawn_blocking(move || (change.validation_error(&shared), change)).await {
             Ok((None, _)) => forward::route(&context, request, handler),
             Ok((Some(problem), change)) => change.reject(&request, &problem),
             Err(error) => Outcome::Close(error.to_string().into()),
@@ -103,7 +103,7 @@ impl ConfigChange {
     }
 
     /// The topics that the request converts to tables, among those that its sender may alter.
-    fn conversions(&self, context: &Context, request: &Request) -> Vec<String> {
+    fn topics_becoming_tables(&self, context: &Context, request: &Request) -> Vec<String> {
         // The `weir` CLI has its own check and prompt, and a link copies an existing table. Not access control.
         if matches!(request.header.client_id.as_deref(), Some("weir" | "weir-link")) {
             return Vec::new();
@@ -140,7 +140,7 @@ impl ConfigChange {
     }
 
     /// The values added to this broker's `cordoned.log.dirs`, if it has several log directories.
-    fn cordons(&self, context: &Context) -> impl Iterator<Item = &str> + use<'_> {
+    fn cordoned_dir_values(&self, context: &Context) -> impl Iterator<Item = &str> + use<'_> {
         let config = context.config.load();
         let (node_id, has_several) = (config.node_id, !config.further_dirs.is_empty());
         let is_own = move |it: &&Resource| {
@@ -153,11 +153,12 @@ impl ConfigChange {
 
     fn cordon_error(&self, context: &Context) -> Option<String> {
         let config = context.config.load();
-        self.cordons(context).find_map(|value| config.refuse_cordon(value))
+        self.cordoned_dir_values(context)
+            .find_map(|value| config.refuse_cordon(value))
     }
 
     /// Returns why the cordon or listener changes are invalid. The controller validates everything else.
-    fn find_problem(&self, context: &Context) -> Option<String> {
+    fn validation_error(&self, context: &Context) -> Option<String> {
         if let Some(find_problem) = self.cordon_error(context) {
             return Some(find_problem);
         }
@@ -174,7 +175,7 @@ impl ConfigChange {
             false => Overrides::new(),
         };
         let (_, broker) = self.listener_changes().next()?;
-        let overrides = broker.applied_to(overrides, |name| current.settings().list(name));
+        let overrides = broker.apply_to_overrides(overrides, |name| current.settings().list(name));
         let updated = current.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
         let checked = context.entrances.get()?.check(&current, &updated.ok()?);
         checked.err().map(|error| error.to_string())
@@ -206,7 +207,7 @@ impl ConfigChange {
 
 impl Resource {
     /// `list` returns the current elements of a list setting.
-    fn applied_to(&self, mut overrides: Overrides, list: impl Fn(&str) -> Vec<String>) -> Overrides {
+    fn apply_to_overrides(&self, mut overrides: Overrides, list: impl Fn(&str) -> Vec<String>) -> Overrides {
         for (name, operation, value) in &self.settings {
             let (name, value) = (name.to_string(), value.as_deref().unwrap_or_default());
             let named = || value.split(',').map(|element| element.trim().to_owned());

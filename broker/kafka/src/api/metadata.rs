@@ -42,12 +42,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let authorizer = context.authorizer(&request).unaudited();
     missing.retain(|name| may_create(authorizer, name).is_ok());
     if missing.is_empty() {
-        let response = cluster_view::describe(context, &request, |view| metadata(view, &body, version));
+        let response = cluster_view::with_cluster_view(context, &request, |view| metadata(view, &body, version));
         if pending_partitions(context, &response).is_empty() {
-            return finish(context, &request, &body, response, &[]);
+            return finish_response(context, &request, &body, response, &[]);
         }
     }
-    let is_controller = context.remote_controller().is_none();
+    let is_controller = context.cluster_if_not_controller().is_none();
     let change = is_controller.then(|| {
         let names = missing.iter().map(String::as_str);
         propose(context, &request, |decide| {
@@ -57,10 +57,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let describe = || cluster_view::describe(&context, &request, |view| metadata(view, &body, version));
+        let describe = || cluster_view::with_cluster_view(&context, &request, |view| metadata(view, &body, version));
         let mut created = Vec::new();
         if let Some(change) = change {
-            let (topics, result) = change.applied(&context.node, CREATE_TIMEOUT).await;
+            let (topics, result) = change.await_applied(&context.node, CREATE_TIMEOUT).await;
             created = topics;
             audit_created(&context, &request, &created, result.is_ok());
             if let Err(error) = result
@@ -70,7 +70,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
         context
-            .forward_if(!is_controller && !missing.is_empty(), &request)
+            .forward_if_topics_missing(!is_controller && !missing.is_empty(), &request)
             .await;
         let leading = async {
             for partition in pending_partitions(&context, &describe()) {
@@ -79,7 +79,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         };
         let _ = tokio::time::timeout(CREATE_TIMEOUT, leading).await;
-        finish(&context, &request, &body, describe(), &created)
+        finish_response(&context, &request, &body, describe(), &created)
     })
 }
 
@@ -118,7 +118,7 @@ fn has_invalid_null(body: &MetadataRequest, version: i16) -> bool {
     }
 }
 
-fn finish(
+fn finish_response(
     context: &Context,
     request: &Request,
     body: &MetadataRequest,
@@ -149,7 +149,7 @@ fn apply_authorization(context: &Context, request: &Request, body: &MetadataRequ
     let creates = body.allow_auto_topic_creation && context.config.load().topics.auto_create_topics_enable;
     let check = |name: &str| match creates && !is_by_id && image.topic(name).is_none() {
         true => may_create(authorizer, name),
-        false => authorizer.topic(name),
+        false => authorizer.check_topic(name),
     };
     response.topics.retain_mut(|topic| {
         let is_malformed = topic.error_code == ResponseError::InvalidRequest.code();
@@ -157,7 +157,7 @@ fn apply_authorization(context: &Context, request: &Request, body: &MetadataRequ
             return true;
         };
         let allowed = if lists_all {
-            authorizer.unaudited().topic(&name)
+            authorizer.unaudited().check_topic(&name)
         } else {
             check(&name)
         };
@@ -169,7 +169,7 @@ fn apply_authorization(context: &Context, request: &Request, body: &MetadataRequ
                     .with_topic_id(if is_by_id { topic.topic_id } else { Uuid::nil() });
             }
             Ok(()) if body.include_topic_authorized_operations => {
-                topic.topic_authorized_operations = authorizer.operations(ResourceType::Topic, &name);
+                topic.topic_authorized_operations = authorizer.authorized_operations(ResourceType::Topic, &name);
             }
             Ok(()) => {}
         }
@@ -211,8 +211,8 @@ fn report_creation_errors(response: &mut MetadataResponse, created: &[CreatedTop
 }
 
 fn may_create(authorizer: Authorizer<'_>, topic: &str) -> Result<(), ResponseError> {
-    authorizer.topic(topic)?;
-    authorizer.as_api(ApiKey::CreateTopics).topic(topic)
+    authorizer.check_topic(topic)?;
+    authorizer.with_permissions_of(ApiKey::CreateTopics).check_topic(topic)
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ pub(super) fn propose<R>(
             configs: &schema,
         });
         created = decision.records.iter().filter_map(created_partition).collect();
-        events = log::events(image, &decision.records);
+        events = log::events_from_records(image, &decision.records);
         seen = BatchEnd {
             offset: image.offset() + 1,
             epoch: image.epoch(),
@@ -104,7 +104,7 @@ fn created_partition(record: &Record) -> Option<GroupId> {
 impl<R> Change<R> {
     /// Waits until the change is committed and applied locally, and its new partitions are writable. Returns the
     /// response and, on failure, the error that must replace its successful results.
-    pub(super) async fn applied(self, node: &Node, timeout: Duration) -> (R, Result<(), ApiError>) {
+    pub(super) async fn await_applied(self, node: &Node, timeout: Duration) -> (R, Result<(), ApiError>) {
         let end = match self.appended {
             Ok(end) => end,
             Err(error) => return (self.response, Err(error)),
@@ -119,7 +119,7 @@ impl<R> Change<R> {
 }
 
 async fn wait_applied(node: &Node, end: BatchEnd, created: &[GroupId]) -> Result<(), ApiError> {
-    committed(node, end).await?;
+    await_committed(node, end).await?;
     let mut applied = node.applied();
     // Cannot fail: the sender lives as long as the node.
     _ = applied.wait_for(|applied| *applied >= end.offset).await;
@@ -167,7 +167,7 @@ async fn wait_for_leader(node: &Node, id: GroupId) {
 }
 
 /// Waits until the metadata log is committed up to `end`.
-pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError> {
+pub(super) async fn await_committed(node: &Node, end: BatchEnd) -> Result<(), ApiError> {
     match node.metadata_partition().committed(end).await {
         Ok(Committed::Yes) => Ok(()),
         Ok(Committed::Overruled) => Err(ApiError::new(
@@ -186,7 +186,7 @@ pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError
 }
 
 /// A negative timeout has already expired. As in Kafka's controller, all items fail unprocessed.
-pub(super) fn expired_error(timeout_ms: i32) -> Option<ApiError> {
+pub(super) fn negative_timeout_error(timeout_ms: i32) -> Option<ApiError> {
     (timeout_ms < 0).then_some(ApiError::code_only(ResponseError::RequestTimedOut))
 }
 

@@ -395,7 +395,7 @@ impl Api {
     pub fn new(context: Arc<Context>) -> Self {
         let mut handlers = [None; KEY_SLOTS];
         for (key, handler) in self::handlers() {
-            handlers[key as usize] = guard::wrap(&context, key, handler);
+            handlers[key as usize] = guard::guarded_handler(&context, key, handler);
         }
         Self { context, handlers }
     }
@@ -406,7 +406,7 @@ impl Api {
             // Clients treat an authorization error as fatal, but try another broker after a disconnect.
             return Outcome::Close(STALE_ACLS.into());
         }
-        if controller_listener::has_received(&self.context, &request) && !controller_listener::serves(api) {
+        if controller_listener::received_request(&self.context, &request) && !controller_listener::serves_api(api) {
             return Outcome::Close(format!("API {} is not served on the controller listener", api.name).into());
         }
         match self.handlers.get(api.key as usize).copied().flatten() {
@@ -423,16 +423,16 @@ impl Service for Api {
     fn call(&self, request: Request) -> Outcome {
         match self.context.quota_client(&request) {
             None => self.dispatch(request),
-            Some(client) => throttle::meter(client, request, |request| self.dispatch(request)),
+            Some(client) => throttle::handle_with_quotas(client, request, |request| self.dispatch(request)),
         }
     }
 
     fn drain(&self) {
-        self.context.fetch_interrupter.drain();
+        self.context.fetch_interrupter.interrupt_all();
     }
 
     fn press(&self) {
-        self.context.fetch_interrupter.signal_pressure();
+        self.context.fetch_interrupter.signal_memory_pressure();
     }
 }
 

@@ -19,7 +19,7 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::offset_commit;
 
 use super::Context;
-use super::group_response::{detached, encode, respond};
+use super::group_response::{encode, respond, without_client_id};
 use super::guard::Authorizer;
 
 /// The first version that identifies topics by id.
@@ -28,10 +28,10 @@ const TOPIC_ID_VERSION: i16 = 10;
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
     let mut body = or_close!(offset_commit::decode(&request.body, version));
-    let header = detached(&request.header);
+    let header = without_client_id(&request.header);
     let authorizer = context.authorizer(&request);
-    let allowed = authorizer.group(&body.group_id).map(|()| authorizer);
-    let mut response = take_invalid(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
+    let allowed = authorizer.check_group(&body.group_id).map(|()| authorizer);
+    let mut response = take_invalid_partitions(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
     if body.topics.is_empty() {
         let failed = has_error(&response);
         return encode(&header, &response, failed);
@@ -72,7 +72,7 @@ pub(super) fn merge_results(
 
 /// Removes unknown and unauthorized partitions from the request, and returns a response with their errors. `allowed` is
 /// the authorizer for the topics, or the error for all of them.
-pub(super) fn take_invalid(
+pub(super) fn take_invalid_partitions(
     request: &mut OffsetCommitRequest,
     image: &Image,
     is_by_id: bool,
@@ -86,7 +86,7 @@ pub(super) fn take_invalid(
         } else {
             (image.topic(&topic.name), Some(topic.name.as_str()))
         };
-        let denied = allowed.and_then(|authorizer| authorizer.topics(name)).err();
+        let denied = allowed.and_then(|authorizer| authorizer.check_topics(name)).err();
         let known = known.filter(|_| denied.is_none());
         if known.is_some() && topic.partitions.is_empty() {
             // As in Kafka, the response omits a topic without partitions.

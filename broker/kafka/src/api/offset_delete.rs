@@ -13,7 +13,7 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_response::{check_group_id, detached, respond};
+use super::group_response::{check_group_id, respond, without_client_id};
 use super::response_budget::check_count;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -21,17 +21,17 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     or_close!(check_count(&context.limits, count));
     let authorizer = context.authorizer(&request);
-    let allowed = authorizer.group(&body.group_id);
-    let rejected = take_unknown(&mut body, &context.node.image(), |name| {
-        allowed.and_then(|()| authorizer.topic(name))
+    let allowed = authorizer.check_group(&body.group_id);
+    let rejected = take_invalid_partitions(&mut body, &context.node.image(), |name| {
+        allowed.and_then(|()| authorizer.check_topic(name))
     });
     let answer = allowed
         .and_then(|()| check_group_id(&body.group_id))
         .and_then(|()| context.coordinators.find(&body.group_id))
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.offset_delete(token, &body, now)));
-    respond(detached(&request.header), answer, move |answer| {
+    respond(without_client_id(&request.header), answer, move |answer| {
         let response = match answer {
-            Ok(Response::OffsetDelete(response)) if response.error_code == 0 => merged(rejected, response),
+            Ok(Response::OffsetDelete(response)) if response.error_code == 0 => merge_results(rejected, response),
             Ok(Response::OffsetDelete(response)) => response,
             Ok(other) => unreachable!("an OffsetDelete is not answered by {other:?}"),
             Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
@@ -60,7 +60,7 @@ impl TopicResults {
 }
 
 /// Removes unknown and unauthorized partitions from the request, and returns their errors.
-fn take_unknown(
+fn take_invalid_partitions(
     request: &mut OffsetDeleteRequest,
     image: &Image,
     check: impl Fn(&str) -> Result<(), ResponseError>,
@@ -91,7 +91,7 @@ fn take_unknown(
     rejected
 }
 
-fn merged(mut rejected: TopicResults, response: OffsetDeleteResponse) -> OffsetDeleteResponse {
+fn merge_results(mut rejected: TopicResults, response: OffsetDeleteResponse) -> OffsetDeleteResponse {
     if rejected.topics.is_empty() {
         return response;
     }

@@ -27,17 +27,17 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::offset_fetch;
 
 use super::Context;
-use super::group_response::{await_result, detached, encode};
+use super::group_response::{await_result, encode, without_client_id};
 use super::response_budget::{ResponseBudget, TOO_LARGE, check_count};
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 /// The first version with multiple groups.
-const GROUPS_VERSION: i16 = 8;
+const MULTI_GROUP_VERSION: i16 = 8;
 /// The first version with a group-level error code.
 const GROUP_ERROR_VERSION: i16 = 2;
 /// The offset and epoch in an error result.
-const NONE: i32 = -1;
+const NO_OFFSET_OR_EPOCH: i32 = -1;
 
 /// How long to wait for a majority to confirm the coordinator's leadership.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,24 +55,24 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
     let body = or_close!(offset_fetch::decode(&request.body, version));
     let require_stable = body.require_stable;
-    let groups = if version >= GROUPS_VERSION {
+    let groups = if version >= MULTI_GROUP_VERSION {
         body.groups
     } else {
-        vec![single_group(body)]
+        vec![to_batched_group(body)]
     };
     or_close!(check_count(&context.limits, groups.len()));
     let image = context.node.image();
     let mut budget = ResponseBudget::new(&context.limits);
     let authorizer = context.authorizer(&request);
     let submit = |mut group: OffsetFetchRequestGroup| {
-        let allowed = authorizer.group(&group.group_id);
+        let allowed = authorizer.check_group(&group.group_id);
         let mut unknown = if version >= TOPIC_ID_VERSION {
             resolve_topic_ids(&mut group, &image)
         } else {
             Vec::new()
         };
         if let Some(topics) = group.topics.as_mut().filter(|_| allowed.is_ok()) {
-            let refused = authorizer.take_denied(topics, |authorizer, topic| authorizer.topic(&topic.name));
+            let refused = authorizer.take_denied(topics, |authorizer, topic| authorizer.check_topic(&topic.name));
             unknown.extend(refused.iter().map(|(topic, error)| failed_topic(topic, error.code())));
         }
         let mut confirmed = None;
@@ -100,7 +100,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let pending: Vec<RequestedGroup> = groups.into_iter().map(submit).collect();
     drop(image);
-    let (header, connection) = (detached(&request.header), request.connection);
+    let (header, connection) = (without_client_id(&request.header), request.connection);
     let context = Arc::clone(context);
     Outcome::later(async move {
         let mut groups = Vec::with_capacity(pending.len());
@@ -111,14 +111,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             let authorizer = context.authorizer_for(&connection, header.api).unaudited();
             group
                 .topics
-                .retain(|topic| !fetches_all || authorizer.topic(&topic.name).is_ok());
+                .retain(|topic| !fetches_all || authorizer.check_topic(&topic.name).is_ok());
             groups.push(group);
         }
         let failed = groups.iter().any(has_error);
-        let response = if version >= GROUPS_VERSION {
+        let response = if version >= MULTI_GROUP_VERSION {
             OffsetFetchResponse::default().with_groups(groups)
         } else {
-            single_response(groups.pop().unwrap_or_default(), version)
+            to_single_group_response(groups.pop().unwrap_or_default(), version)
         };
         encode(&header, &response, failed)
     })
@@ -185,8 +185,8 @@ fn failed_topic(topic: &OffsetFetchRequestTopics, error_code: i16) -> OffsetFetc
     let failed = |partition: &i32| {
         OffsetFetchResponsePartitions::default()
             .with_partition_index(*partition)
-            .with_committed_offset(NONE.into())
-            .with_committed_leader_epoch(NONE)
+            .with_committed_offset(NO_OFFSET_OR_EPOCH.into())
+            .with_committed_leader_epoch(NO_OFFSET_OR_EPOCH)
             .with_metadata(Some(StrBytes::new()))
             .with_error_code(error_code)
     };
@@ -197,7 +197,7 @@ fn failed_topic(topic: &OffsetFetchRequestTopics, error_code: i16) -> OffsetFetc
 }
 
 /// Converts a single-group request (before version 8) to the batched form.
-fn single_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
+fn to_batched_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = request.topics.map(|topics| {
         let topic = topics.into_iter().map(|topic| {
             OffsetFetchRequestTopics::default()
@@ -212,7 +212,7 @@ fn single_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
 }
 
 /// Converts a group's result to the single-group response (before version 8).
-fn single_response(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchResponse {
+fn to_single_group_response(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchResponse {
     let partition = |partition: OffsetFetchResponsePartitions| {
         OffsetFetchResponsePartition::default()
             .with_partition_index(partition.partition_index)

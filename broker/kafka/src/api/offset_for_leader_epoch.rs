@@ -48,7 +48,7 @@ async fn load_remote_epochs(context: &Context, request: &Request) {
     let query: Vec<_> = query.collect();
     let mut loads = Vec::new();
     for (partition, epoch) in &query {
-        loads.push(remote_epochs::load(&context.node, partition, *epoch));
+        loads.push(remote_epochs::load_manifest(&context.node, partition, *epoch));
     }
     futures_util::future::join_all(loads).await;
 }
@@ -59,7 +59,7 @@ fn respond(context: &Context, request: &Request) -> Outcome {
     let (mut failed, mut denied) = (false, Vec::new());
     for topic in &body.topics {
         let mut result = OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone());
-        let allowed = context.authorizer(request).topic(&topic.topic);
+        let allowed = context.authorizer(request).check_topic(&topic.topic);
         for query in &topic.partitions {
             let found = allowed.and_then(|()| end_offset(context, &topic.topic, query));
             failed |= found.is_err();

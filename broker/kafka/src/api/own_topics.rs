@@ -10,7 +10,7 @@ use weir_coordinator::service::{Broker, PeerRequest};
 
 use super::Context;
 
-const VERSION: i16 = 7;
+const CREATE_TOPICS_VERSION: i16 = 7;
 
 /// Sends CreateTopics to this broker, with the default partition and replica counts. `None` if there is no response.
 pub(super) async fn create(
@@ -27,7 +27,10 @@ pub(super) async fn create(
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(timeout_ms);
-    let request = PeerRequest::of(ApiKey::CreateTopics, VERSION, &request);
+    let request = PeerRequest::of(ApiKey::CreateTopics, CREATE_TOPICS_VERSION, &request);
     let frame = context.call_self(&request).await?;
-    request.read::<CreateTopicsResponse>(frame, VERSION)?.topics.pop()
+    request
+        .read::<CreateTopicsResponse>(frame, CREATE_TOPICS_VERSION)?
+        .topics
+        .pop()
 }

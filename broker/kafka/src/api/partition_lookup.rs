@@ -7,7 +7,7 @@ use node::{Isolation, Located, Partition, TopicKey};
 use uuid::Uuid;
 
 /// Identifies a topic by name or by id, depending on the request version.
-pub(super) fn key(name: &str, id: Uuid, is_by_id: bool) -> TopicKey<'_> {
+pub(super) fn topic_key(name: &str, id: Uuid, is_by_id: bool) -> TopicKey<'_> {
     match is_by_id {
         true => TopicKey::Id(id),
         false => TopicKey::Name(name),

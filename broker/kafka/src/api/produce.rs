@@ -40,8 +40,8 @@ use weir_wire::{ApiSpec, RequestHeader};
 
 use super::partition_lookup::{self, require_local};
 use super::{Context, leader_hints};
-use error::{ProduceError, depends_on, includes_log_start, rejected};
-use transactional::{Transactional, Verifications};
+use error::{ProduceError, commit_dependency, includes_log_start, rejection_response};
+use transactional::{TransactionalBatches, Verifications};
 
 const ACKS_ALL: i16 = -1;
 
@@ -74,7 +74,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let transactional = match (kind, body.transactional_id) {
         (Ok(BatchKind::Plain), _) => Ok(None),
         (Ok(BatchKind::Transactional), Some(id)) => {
-            Transactional::from_request(context, context.authorizer(&request), id, &job.topics, version)
+            TransactionalBatches::from_request(context, context.authorizer(&request), id, &job.topics, version)
         }
         (Ok(BatchKind::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
@@ -83,13 +83,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(transactional) => transactional,
         Err((error, message)) => {
             job.reject_remaining(error, message.as_deref());
-            return finish(request.header, job, timeout_ms);
+            return respond_after_commit(request.header, job, timeout_ms);
         }
     };
     let pool = &context.validation_pool;
     let mut weight = None;
     // If this connection has work in the pool, queue behind it to keep the batches in order.
-    if !pool.is_busy(connection) {
+    if !pool.has_requests_from(connection) {
         job.verifications = unverified
             .as_ref()
             .and_then(|unverified| unverified.verify_locally(context));
@@ -97,7 +97,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         if unverified.is_none() {
             weight = job.run(context, ValidationSite::Connection);
             if weight.is_none() {
-                return finish(request.header, job, timeout_ms);
+                return respond_after_commit(request.header, job, timeout_ms);
             }
         }
     }
@@ -107,7 +107,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let Some(slot) = pool.try_reserve(request.body.len()) else {
         job.reject_remaining(ResponseError::RequestTimedOut, None);
-        return finish(request.header, job, timeout_ms);
+        return respond_after_commit(request.header, job, timeout_ms);
     };
     job.request_flush();
     let done = match unverified {
@@ -117,13 +117,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 job.verifications = Some(unverified.verify(&job.context).await);
                 job
             };
-            pool.run_prepared(connection, slot, verified, ProduceJob::run_in_pool)
+            pool.prepare_and_run(connection, slot, verified, ProduceJob::run_in_pool)
         }
     };
     let header = request.header;
     Outcome::later(async move {
         match done.await {
-            Ok(job) => match finish(header, job, timeout_ms) {
+            Ok(job) => match respond_after_commit(header, job, timeout_ms) {
                 Outcome::Later(later) => later.await,
                 known => known,
             },
@@ -178,7 +178,7 @@ fn classify_batches(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
 }
 
 /// Responds after the pending batches are committed.
-fn finish(header: RequestHeader, job: ProduceJob, timeout_ms: i32) -> Outcome {
+fn respond_after_commit(header: RequestHeader, job: ProduceJob, timeout_ms: i32) -> Outcome {
     let ProduceJob {
         acks,
         responses,
@@ -219,9 +219,11 @@ fn finish(header: RequestHeader, job: ProduceJob, timeout_ms: i32) -> Outcome {
                 Ok(Committed::Never) => {
                     let error =
                         errors::unless_deleted(ResponseError::KafkaStorageError, &context.node, written.id.topic_id);
-                    *result = rejected(result.index, error, None);
+                    *result = rejection_response(result.index, error, None);
                 }
-                Ok(Committed::Overruled) => *result = rejected(result.index, ResponseError::NotLeaderOrFollower, None),
+                Ok(Committed::Overruled) => {
+                    *result = rejection_response(result.index, ResponseError::NotLeaderOrFollower, None)
+                }
                 Ok(Committed::Unknown) if written.leader_epoch().is_some() && written.lacks_replicas() => {
                     result.error_code = ResponseError::NotEnoughReplicasAfterAppend.code();
                 }
@@ -296,7 +298,7 @@ impl ProduceJob {
         while stopped.is_none()
             && let Some(topic) = topics.get(self.next.0)
         {
-            stopped = self.run_topic(context, topic, &mut site);
+            stopped = self.append_topic_batches(context, topic, &mut site);
             if stopped.is_none() {
                 self.next = (self.next.0 + 1, 0);
             }
@@ -322,7 +324,7 @@ impl ProduceJob {
         for topic in std::mem::take(&mut self.topics).iter().skip(self.next.0) {
             for produced in topic.partitions.iter().skip(self.responses_of(topic).len()) {
                 self.connection.sequence.note_refused(topic, produced, error);
-                let response = rejected(produced.index, error, message.map(String::from));
+                let response = rejection_response(produced.index, error, message.map(String::from));
                 self.responses_of(topic).push(response);
             }
             self.next.0 += 1;
@@ -341,20 +343,27 @@ impl ProduceJob {
         &mut self.responses[self.next.0].partition_responses
     }
 
-    fn run_topic(&mut self, context: &Context, run_topic: &ProduceTopic, site: &mut ValidationSite) -> Option<usize> {
+    fn append_topic_batches(
+        &mut self,
+        context: &Context,
+        run_topic: &ProduceTopic,
+        site: &mut ValidationSite,
+    ) -> Option<usize> {
         let locator = context.node.locator();
-        let key = partition_lookup::key(&run_topic.name, run_topic.id, self.version >= TOPIC_ID_VERSION);
-        let allowed = context.authorizer_for(&self.connection, self.api).topic_by_key(key);
+        let key = partition_lookup::topic_key(&run_topic.name, run_topic.id, self.version >= TOPIC_ID_VERSION);
+        let allowed = context
+            .authorizer_for(&self.connection, self.api)
+            .check_topic_by_key(key);
         self.responses_of(run_topic);
         for produced in &run_topic.partitions[self.next.1..] {
             let response = match allowed.and_then(|()| require_local(locator.find(key, produced.index), key)) {
-                Ok(partition) => match self.run_in_order(partition, run_topic, produced, *site) {
+                Ok(partition) => match self.append_in_order(partition, run_topic, produced, *site) {
                     Ok(response) => response,
                     Err(weight) => return Some(weight),
                 },
                 Err(error) => {
                     self.connection.sequence.note_refused(run_topic, produced, error);
-                    rejected(produced.index, error, None)
+                    rejection_response(produced.index, error, None)
                 }
             };
             *site = ValidationSite::Connection;
@@ -364,8 +373,8 @@ impl ProduceJob {
         None
     }
 
-    /// Like [`ProduceJob::run_partition`], but rejects a batch after one that was rejected or lost in an election.
-    fn run_in_order(
+    /// Like [`ProduceJob::append_partition_batch`], but rejects a batch after one that was rejected or lost in an election.
+    fn append_in_order(
         &mut self,
         partition: &Arc<Partition>,
         topic: &ProduceTopic,
@@ -386,20 +395,20 @@ impl ProduceJob {
             .sequence
             .error_behind(topic, produced, term_before, is_new)
         {
-            return Ok(rejected(produced.index, error, None));
+            return Ok(rejection_response(produced.index, error, None));
         }
-        let response = self.run_partition(partition, produced, site)?;
+        let response = self.append_partition_batch(partition, produced, site)?;
         let sequence = &self.connection.sequence;
         let is_gap = response.error_code == ResponseError::OutOfOrderSequenceNumber.code();
         if is_gap && let Some(error) = sequence.error_behind(topic, produced, term(), |_| true) {
-            return Ok(rejected(produced.index, error, None));
+            return Ok(rejection_response(produced.index, error, None));
         }
         sequence.note_answered(topic, produced, term_before.or_else(term), response.error_code);
         Ok(response)
     }
 
     /// Returns the partition's response, or the bytes that its batch may need if it is too heavy for `site`.
-    fn run_partition(
+    fn append_partition_batch(
         &mut self,
         run_partition: &Arc<Partition>,
         produced: &ProducePartition,
@@ -431,7 +440,7 @@ impl ProduceJob {
                     commit: Commit::new(run_partition.clone(), end),
                 }));
                 limit.inspect(|limit| self.context.limits.reached(*limit));
-                let mut response = rejected(produced.index, error, message);
+                let mut response = rejection_response(produced.index, error, message);
                 response.record_errors = records;
                 if !is_request_error && includes_log_start(error) {
                     response.log_start_offset = run_partition.log_start_offset();
@@ -537,7 +546,7 @@ impl ProduceJob {
                     records: row_validation::record_errors(&error),
                     limit: errors::limit_of_append(&error),
                     is_request_error: false,
-                    depends_on: depends_on(&error),
+                    depends_on: commit_dependency(&error),
                 }));
             }
         };

@@ -20,7 +20,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let now_ms = context.node.clock().monotonic_ms();
     let max_bytes = context.config.load().network.telemetry_max_bytes;
     let checked = {
-        let push = push_of(&body, max_bytes);
+        let push = push_from_request(&body, max_bytes);
         context
             .telemetry
             .check_push(&push, &client, &request.connection, now_ms)
@@ -38,7 +38,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         };
         let telemetry = context.telemetry.clone();
         let work = tokio::task::spawn_blocking(move || {
-            let push = push_of(&body, max_bytes);
+            let push = push_from_request(&body, max_bytes);
             telemetry.take(&push, &client, now_ms)
         });
         let result = match work.await {
@@ -49,7 +49,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-fn push_of(body: &PushTelemetryRequest, max_bytes: usize) -> Push<'_> {
+fn push_from_request(body: &PushTelemetryRequest, max_bytes: usize) -> Push<'_> {
     Push {
         instance_id: body.client_instance_id,
         subscription_id: body.subscription_id,

@@ -96,7 +96,7 @@ async fn apply_change(
         }
     });
     let changed = async {
-        let (decided, committed) = proposed.applied(node, DEFAULT_TIMEOUT).await;
+        let (decided, committed) = proposed.await_applied(node, DEFAULT_TIMEOUT).await;
         decided.and(committed)?;
         // A leader that removes itself learns the result as a learner.
         while node.metadata_voters().contains(&change.node_id) != change.votes || node.are_voters_changing() {

@@ -18,17 +18,17 @@ const MAX_SERIES: usize = 1000;
 
 /// Counts by topic and reason.
 #[derive(Debug, Default)]
-pub struct RejectedRecords(Mutex<BTreeMap<(Arc<str>, &'static str), Series>>);
+pub struct RejectedRecords(Mutex<BTreeMap<(Arc<str>, &'static str), RejectionCounter>>);
 
 #[derive(Debug, Default)]
-struct Series {
+struct RejectionCounter {
     records: u64,
     logged: Option<Instant>,
 }
 
 impl RejectedRecords {
     /// Counts one record. `fix` is called only if a warning is due.
-    pub(super) fn count(&self, topic: &Arc<str>, reason: &'static str, fix: impl FnOnce() -> String) {
+    pub(super) fn record_rejection(&self, topic: &Arc<str>, reason: &'static str, fix: impl FnOnce() -> String) {
         let key = (topic.clone(), reason);
         let mut all = self.0.lock();
         if all.len() >= MAX_SERIES

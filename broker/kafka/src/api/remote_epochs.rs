@@ -10,7 +10,7 @@ use node::{Node, Partition};
 /// ended in the remote log is reported to end at the local log start, which never makes a client truncate.
 pub(super) fn end_of_epoch(node: &Node, partition: &Partition, epoch: i32) -> (i32, i64) {
     let local = partition.reader().end_offset_for_epoch(epoch);
-    let manifest = is_remote(partition, epoch).then(|| cached_manifest(node, partition));
+    let manifest = is_remote_epoch(partition, epoch).then(|| cached_manifest(node, partition));
     let Some(Manifest { epochs, .. }) = manifest.as_ref().and_then(Option::as_deref) else {
         return local;
     };
@@ -30,8 +30,8 @@ pub(super) fn epoch_of(node: &Node, partition: &Partition, offset: i64) -> Optio
 }
 
 /// Brings the manifest into memory if [`end_of_epoch`] needs it.
-pub(super) async fn load(node: &Node, partition: &Partition, epoch: i32) {
-    if is_remote(partition, epoch)
+pub(super) async fn load_manifest(node: &Node, partition: &Partition, epoch: i32) {
+    if is_remote_epoch(partition, epoch)
         && let (Some(pointer), Ok(reader)) = (partition.remote_pointer(), node.remote_reader())
     {
         _ = reader.manifest(partition.id, &pointer).await;
@@ -39,7 +39,7 @@ pub(super) async fn load(node: &Node, partition: &Partition, epoch: i32) {
 }
 
 /// Whether there is a remote log and the epoch precedes the local log's first epoch.
-fn is_remote(partition: &Partition, epoch: i32) -> bool {
+fn is_remote_epoch(partition: &Partition, epoch: i32) -> bool {
     let reader = partition.reader();
     let is_older = || {
         reader

@@ -22,7 +22,7 @@ use weir_network::quotas::Client;
 use weir_wire::RequestHeader;
 
 use super::Context;
-use super::group_response::detached;
+use super::group_response::without_client_id;
 
 impl Context {
     /// The client of this request, if it has any quota.
@@ -38,24 +38,24 @@ impl Context {
 }
 
 /// Handles a request and charges it to the client's quotas.
-pub(super) fn meter(client: Client, request: Request, handle: impl FnOnce(Request) -> Outcome) -> Outcome {
-    let mut meter = Meter {
+pub(super) fn handle_with_quotas(client: Client, request: Request, handle: impl FnOnce(Request) -> Outcome) -> Outcome {
+    let mut meter = QuotaMeter {
         client,
-        header: detached(&request.header),
+        header: without_client_id(&request.header),
         connection: request.connection.clone(),
         busy_time: Duration::ZERO,
         pause_ms: 0,
     };
     if request.header.api.is(ApiKey::Produce) {
         meter.pause_ms = meter.client.charge(Kind::Produce, request.body.len() as f64);
-        meter.mute(meter.pause_ms);
+        meter.mute_connection(meter.pause_ms);
     }
-    let outcome = meter.time(|| handle(request));
-    meter.track(outcome)
+    let outcome = meter.measure_busy_time(|| handle(request));
+    meter.charge_outcome(outcome)
 }
 
 /// Tracks the quota usage of one request until its response.
-struct Meter {
+struct QuotaMeter {
     client: Client,
     header: RequestHeader,
     connection: Arc<ConnectionInfo>,
@@ -64,8 +64,8 @@ struct Meter {
     pause_ms: u64,
 }
 
-impl Meter {
-    fn track(mut self, outcome: Outcome) -> Outcome {
+impl QuotaMeter {
+    fn charge_outcome(mut self, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Ready(mut response) => {
                 let mut pause_ms = self.client.charge(Kind::Request, self.busy_time.as_secs_f64() * 100.0);
@@ -74,33 +74,33 @@ impl Meter {
                 }
                 let reported_ms = response.throttle(&self.header, pause_ms.max(self.pause_ms));
                 if reported_ms > self.pause_ms {
-                    self.mute(reported_ms);
+                    self.mute_connection(reported_ms);
                 }
                 Outcome::Ready(response)
             }
-            Outcome::Later(later) => Outcome::later(self.wait(later)),
-            Outcome::Detached(later) => Outcome::detached(self.wait(later)),
+            Outcome::Later(later) => Outcome::later(self.await_and_charge(later)),
+            Outcome::Detached(later) => Outcome::detached(self.await_and_charge(later)),
             Outcome::Large(build) => Outcome::large(move || {
-                let outcome = self.time(build);
-                self.track(outcome)
+                let outcome = self.measure_busy_time(build);
+                self.charge_outcome(outcome)
             }),
             Outcome::Silent | Outcome::Close(_) => outcome,
         }
     }
 
-    async fn wait(mut self, mut later: Pin<Box<dyn Future<Output = Outcome> + Send>>) -> Outcome {
-        let outcome = poll_fn(|cx| self.time(|| later.as_mut().poll(cx))).await;
-        self.track(outcome)
+    async fn await_and_charge(mut self, mut later: Pin<Box<dyn Future<Output = Outcome> + Send>>) -> Outcome {
+        let outcome = poll_fn(|cx| self.measure_busy_time(|| later.as_mut().poll(cx))).await;
+        self.charge_outcome(outcome)
     }
 
-    fn time<T>(&mut self, work: impl FnOnce() -> T) -> T {
+    fn measure_busy_time<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let done = work();
         self.busy_time += begun.elapsed();
         done
     }
 
-    fn mute(&self, pause_ms: u64) {
+    fn mute_connection(&self, pause_ms: u64) {
         if pause_ms > 0 {
             let pause_ms = pause_ms.min(i32::MAX as u64);
             self.connection.muting.ask(Duration::from_millis(pause_ms));

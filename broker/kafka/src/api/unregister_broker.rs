@@ -39,7 +39,7 @@ pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32)
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (decided, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (decided, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         let response = match decided.and(result) {
             Ok(()) => UnregisterBrokerResponse::default().with_error_message(None),
             Err(error) => UnregisterBrokerResponse::default()

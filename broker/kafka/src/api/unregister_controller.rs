@@ -21,7 +21,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     // The messages of both APIs have the same layout.
     let body: UnregisterBrokerRequest = or_close!(request.decode());
     let node_id = body.broker_id.0;
-    let Err(error) = check(context, node_id) else {
+    let Err(error) = check_can_unregister(context, node_id) else {
         return unregister(context, request, node_id);
     };
     let response = UnregisterBrokerResponse::default()
@@ -35,7 +35,7 @@ pub(super) fn is_enabled(context: &Context) -> bool {
     context.node.image().feature_level(METADATA_VERSION) >= CONTROLLER_UNREGISTRATION
 }
 
-fn check(context: &Context, node_id: i32) -> Result<(), ApiError> {
+fn check_can_unregister(context: &Context, node_id: i32) -> Result<(), ApiError> {
     let image = context.node.image();
     if !is_enabled(context) {
         let message =
@@ -66,7 +66,7 @@ mod tests {
     #[tokio::test]
     async fn rejects_active_controller_and_unknown_nodes() {
         let node = TestNode::start(&[]);
-        let code = |id| check(&node.context, id).unwrap_err().code();
+        let code = |id| check_can_unregister(&node.context, id).unwrap_err().code();
         assert_eq!((code(1), code(77)), (ResponseError::InvalidRequest.code(), 136));
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         if let Err(error) = result {
             response = response
                 .with_error_code(error.code())

@@ -71,7 +71,7 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         let failed = fail_remaining(&mut response.results, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });

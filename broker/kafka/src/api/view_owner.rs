@@ -30,13 +30,13 @@ pub(super) fn assign(request: &Request, topic: &mut CreatableTopic) {
 }
 
 /// Decides an IncrementalAlterConfigs request, in which a client that may read a view's source can name itself as the owner.
-pub(super) fn alter_with_takeovers(
+pub(super) fn alter_with_owner_changes(
     context: &Context,
     request: &Request,
     decide: &decide::Context<'_>,
     mut body: IncrementalAlterConfigsRequest,
 ) -> Decision<IncrementalAlterConfigsResponse> {
-    let take = |resource| extract_takeover(context, request, decide.image, resource);
+    let take = |resource| extract_owner_change(context, request, decide.image, resource);
     let takeovers: Vec<bool> = body.resources.iter_mut().map(take).collect();
     let mut decision = incremental_alter_configs(decide, &body);
     for (result, is_takeover) in decision.response.responses.iter().zip(takeovers) {
@@ -49,7 +49,12 @@ pub(super) fn alter_with_takeovers(
 }
 
 /// Removes a permitted change of the owner from `resource`, and returns whether there was one.
-fn extract_takeover(context: &Context, request: &Request, image: &Image, resource: &mut AlterConfigsResource) -> bool {
+fn extract_owner_change(
+    context: &Context,
+    request: &Request,
+    image: &Image,
+    resource: &mut AlterConfigsResource,
+) -> bool {
     let text = image
         .overrides(ResourceType::Topic, &resource.resource_name)
         .get(SETTING);
@@ -63,8 +68,8 @@ fn extract_takeover(context: &Context, request: &Request, image: &Image, resourc
             && principal.len() <= MAX_STRING_LEN
             && context
                 .authorizer(request)
-                .as_api(ApiKey::Fetch)
-                .topic(&view.source)
+                .with_permissions_of(ApiKey::Fetch)
+                .check_topic(&view.source)
                 .is_ok()
     };
     resource.configs.extract_if(.., is_takeover).count() > 0

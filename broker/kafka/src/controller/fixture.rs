@@ -16,9 +16,9 @@ use node::metadata::record::{BrokerEndpoint, Record};
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
 /// Knows `cleanup.policy` (a list), `retention.ms` (a number) and a few that internal topics set.
-pub(super) struct Schema;
+pub(super) struct TestConfigSchema;
 
-impl ConfigRules for Schema {
+impl ConfigRules for TestConfigSchema {
     fn validate(&self, _: ResourceType, _: &str, overrides: &Overrides, _: &Overrides) -> Result<(), Refusal> {
         let invalid = |message: String| Err(Refusal::new(RefusalKind::Config, message));
         for (name, value) in overrides {
@@ -38,7 +38,7 @@ impl ConfigRules for Schema {
     }
 }
 
-impl ConfigSchema for Schema {
+impl ConfigSchema for TestConfigSchema {
     fn is_list(&self, _: ResourceType, property: &str) -> bool {
         property == "cleanup.policy"
     }
@@ -107,7 +107,7 @@ impl Cluster {
         let context = Context {
             image: &self.image,
             settings: &self.settings,
-            configs: &Schema,
+            configs: &TestConfigSchema,
         };
         let ids = &mut self.ids;
         let decision = decide(&context, &mut || {

@@ -207,9 +207,9 @@ fn limits_unknown_partitions_per_request() {
         let began = sessions.begin(&request, 12, 0, |key| key.partition < 5, || 1);
         began.map(|fetching| (fetching.session.is_some(), fetching.asked.len()))
     };
-    let max = MAX_UNKNOWN as i32 + 5;
-    assert_eq!(begin(0, 0, max + 1), Ok((false, MAX_UNKNOWN + 6)));
-    assert_eq!(begin(0, 0, max), Ok((true, MAX_UNKNOWN + 5)));
+    let max = MAX_UNKNOWN_PARTITIONS as i32 + 5;
+    assert_eq!(begin(0, 0, max + 1), Ok((false, MAX_UNKNOWN_PARTITIONS + 6)));
+    assert_eq!(begin(0, 0, max), Ok((true, MAX_UNKNOWN_PARTITIONS + 5)));
     assert_eq!(begin(1, 1, max + 1), Err(ResponseError::FetchSessionIdNotFound));
     assert_eq!(sessions.partitions(), 0);
 }

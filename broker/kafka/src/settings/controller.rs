@@ -6,7 +6,7 @@ use node::metadata::quorum::topic_default;
 use weir_config::{BrokerConfig, Origin, Value};
 
 /// The replication factor if none is configured and there are this many brokers. It tolerates one broker failure.
-const AUTO_REPLICAS: usize = 3;
+const AUTO_REPLICATION_FACTOR: usize = 3;
 
 /// The controller settings that apply to this image.
 pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
@@ -15,11 +15,13 @@ pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
         let inherits = config.is_controller_only() && config.settings().origin(name) == Origin::Default;
         i32::try_from(inherits.then(|| topic_default(image, name))??).ok()
     };
-    let int = |name: &str| inherited(name).unwrap_or_else(|| int(config, name));
+    let int = |name: &str| inherited(name).unwrap_or_else(|| int_setting(config, name));
     let name = "default.replication.factor";
     let brokers = image.replica_hosts().filter(|broker| broker.has_registered());
     let default_replication_factor = match config.settings().origin(name) {
-        Origin::Default if inherited(name).is_none() && brokers.count() >= AUTO_REPLICAS => AUTO_REPLICAS as i16,
+        Origin::Default if inherited(name).is_none() && brokers.count() >= AUTO_REPLICATION_FACTOR => {
+            AUTO_REPLICATION_FACTOR as i16
+        }
         _ => saturating_i16(int(name)),
     };
     Settings {
@@ -51,7 +53,7 @@ pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
 }
 
 /// Reads an INT setting that has a default.
-fn int(config: &BrokerConfig, name: &str) -> i32 {
+fn int_setting(config: &BrokerConfig, name: &str) -> i32 {
     match config.settings().value(name) {
         Value::Int(value) => i32::try_from(value).unwrap_or(i32::MAX),
         value => unreachable!("{name} is a number with a default, not {value:?}: a test reads it"),

@@ -36,7 +36,7 @@ impl Instance {
             self.last_error,
             Some(ResponseError::UnknownSubscriptionId | ResponseError::UnsupportedCompressionType)
         );
-        if self.is_due(self.subscribed_ms.max(self.pushed_ms), now_ms) {
+        if self.has_interval_elapsed(self.subscribed_ms.max(self.pushed_ms), now_ms) {
             self.subscribed_ms = Some(now_ms);
         } else if !needs_refresh {
             return Err(ResponseError::ThrottlingQuotaExceeded);
@@ -46,24 +46,24 @@ impl Instance {
     }
 
     pub(super) fn on_push(&mut self, on_push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
-        let checked = self.check(on_push, now_ms);
+        let checked = self.validate_push(on_push, now_ms);
         self.is_terminating = on_push.terminating;
         self.last_error = checked.err();
         checked
     }
 
     /// Records that the last push could not be decoded.
-    pub(super) fn failed_to_export(&mut self) {
+    pub(super) fn record_decode_failure(&mut self) {
         self.last_error = Some(ResponseError::InvalidRecord);
     }
 
-    fn check(&mut self, push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
+    fn validate_push(&mut self, push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
         if self.is_terminating {
             return Err(ResponseError::InvalidRequest);
         }
         // The first push after subscribing is exempt from the interval, because clients add jitter.
         let is_first = self.subscribed_ms > self.pushed_ms;
-        if is_first || self.is_due(self.pushed_ms, now_ms) {
+        if is_first || self.has_interval_elapsed(self.pushed_ms, now_ms) {
             self.pushed_ms = Some(now_ms);
         } else if !push.terminating {
             return Err(ResponseError::ThrottlingQuotaExceeded);
@@ -84,7 +84,7 @@ impl Instance {
         Ok(())
     }
 
-    fn is_due(&self, last_ms: Option<u64>, now_ms: u64) -> bool {
+    fn has_interval_elapsed(&self, last_ms: Option<u64>, now_ms: u64) -> bool {
         let interval_ms = u64::from(self.interval_ms.unsigned_abs());
         last_ms.is_none_or(|last_ms| now_ms.saturating_sub(last_ms) >= interval_ms)
     }

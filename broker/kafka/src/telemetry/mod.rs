@@ -49,7 +49,7 @@ const MIN_EXPIRY_MS: u64 = 60_000;
 pub const MAX_DECOMPRESSED_BYTES: usize = 8 << 20;
 const ALL_METRICS: &str = "*";
 /// Kafka's placeholder for an unreported software name or version.
-const UNKNOWN: &str = "unknown";
+const UNKNOWN_SOFTWARE: &str = "unknown";
 
 /// A client's self-reported identity, and its address.
 #[derive(Debug, Clone)]
@@ -157,7 +157,7 @@ impl ClientTelemetry {
     ) -> Result<MetricsSubscription, ResponseError> {
         let instance_id = if instance_id.is_nil() { new_id() } else { instance_id };
         let mut state = self.state.lock();
-        let instance = state.instance(instance_id, client, connection, now_ms);
+        let instance = state.get_or_create_instance(instance_id, client, connection, now_ms);
         instance.on_get_subscription(now_ms)?;
         let (subscription_id, interval_ms) = (instance.subscription_id, instance.interval_ms);
         let matched = instance.matched.clone();
@@ -182,7 +182,7 @@ impl ClientTelemetry {
         }
         let mut state = self.state.lock();
         state
-            .instance(push.instance_id, client, connection, now_ms)
+            .get_or_create_instance(push.instance_id, client, connection, now_ms)
             .on_push(push, now_ms)
     }
 
@@ -191,16 +191,16 @@ impl ClientTelemetry {
         if push.metrics.is_empty() {
             return Ok(());
         }
-        let result = self.decode(push, client, now_ms);
+        let result = self.ingest_metrics(push, client, now_ms);
         if result.is_err()
             && let Some(instance) = self.state.lock().instances.get_mut(&push.instance_id)
         {
-            instance.failed_to_export();
+            instance.record_decode_failure();
         }
         result
     }
 
-    fn decode(&self, push: &Push<'_>, client: &ClientIdentity, now_ms: u64) -> Result<(), MalformedMetrics> {
+    fn ingest_metrics(&self, push: &Push<'_>, client: &ClientIdentity, now_ms: u64) -> Result<(), MalformedMetrics> {
         let codec = u8::try_from(push.compression_type).ok().and_then(Codec::from_id);
         let bytes = match codec.unwrap_or(Codec::None) {
             Codec::None => None,
@@ -271,14 +271,14 @@ fn expiry_ms(interval_ms: i32) -> u64 {
 
 impl State {
     /// Returns a client's instance, recreating it if it is missing, disconnected or has outdated subscriptions.
-    fn instance(
+    fn get_or_create_instance(
         &mut self,
         id: Uuid,
         client: &ClientIdentity,
         connection: &Arc<ConnectionInfo>,
         now_ms: u64,
     ) -> &mut Instance {
-        self.expire(now_ms);
+        self.expire_instances(now_ms);
         let known = self.instances.get(&id);
         let is_current = known.is_some_and(|known| known.version == self.version && known.is_connected());
         if !is_current {
@@ -292,7 +292,7 @@ impl State {
             {
                 self.remove(first);
             }
-            let instance = self.subscribe(id, client, connection);
+            let instance = self.new_subscribed_instance(id, client, connection);
             self.instances.insert(id, instance);
         }
         let instance = self
@@ -305,7 +305,7 @@ impl State {
         instance
     }
 
-    fn subscribe(&self, id: Uuid, client: &ClientIdentity, connection: Weak<ConnectionInfo>) -> Instance {
+    fn new_subscribed_instance(&self, id: Uuid, client: &ClientIdentity, connection: Weak<ConnectionInfo>) -> Instance {
         let known = self.subscriptions.iter().map(|stored| stored.subscription.as_ref());
         let (mut matched, mut interval_ms) = (Vec::new(), DEFAULT_INTERVAL_MS);
         for (index, subscription) in known.enumerate() {
@@ -344,7 +344,7 @@ impl State {
         }
     }
 
-    fn expire(&mut self, now_ms: u64) {
+    fn expire_instances(&mut self, now_ms: u64) {
         while let Some(&(expires_ms, id)) = self.expiries.first() {
             if expires_ms > now_ms {
                 break;
@@ -361,8 +361,8 @@ fn matches_client(subscription: &Subscription, id: Uuid, client: &ClientIdentity
         let value = match field {
             ClientField::InstanceId => topic_id::encode(id),
             ClientField::Id => client.client_id.clone(),
-            ClientField::SoftwareName => software.map_or(UNKNOWN, |(name, _)| name).to_owned(),
-            ClientField::SoftwareVersion => software.map_or(UNKNOWN, |(_, version)| version).to_owned(),
+            ClientField::SoftwareName => software.map_or(UNKNOWN_SOFTWARE, |(name, _)| name).to_owned(),
+            ClientField::SoftwareVersion => software.map_or(UNKNOWN_SOFTWARE, |(_, version)| version).to_owned(),
             ClientField::SourceAddress => client.source.ip().to_string(),
             ClientField::SourcePort => client.source.port().to_string(),
         };

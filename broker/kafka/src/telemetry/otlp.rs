@@ -102,18 +102,18 @@ impl<'a> Point<'a, '_> {
 
 /// Visits every data point. May fail after some have been visited.
 pub fn for_each_point<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Point<'a, '_>)) -> Result<(), MalformedMetrics> {
-    fields(bytes, &mut |field| match field {
+    for_each_field(bytes, &mut |field| match field {
         (1, Field::Bytes(resource_metrics)) => {
             let mut resource: &[u8] = &[];
-            fields(resource_metrics, &mut |field| {
+            for_each_field(resource_metrics, &mut |field| {
                 if let (1, Field::Bytes(found)) = field {
                     resource = found;
                 }
                 Ok(())
             })?;
             let resource = Resource::read(resource)?;
-            fields(resource_metrics, &mut |field| match field {
-                (2, Field::Bytes(scope_metrics)) => fields(scope_metrics, &mut |field| match field {
+            for_each_field(resource_metrics, &mut |field| match field {
+                (2, Field::Bytes(scope_metrics)) => for_each_field(scope_metrics, &mut |field| match field {
                     (2, Field::Bytes(metric)) => read_metric(metric, &resource, visit),
                     _ => Ok(()),
                 }),
@@ -130,17 +130,17 @@ fn read_metric<'a>(
     visit: &mut dyn FnMut(Point<'a, '_>),
 ) -> Result<(), MalformedMetrics> {
     let (mut name, mut data) = ("", None);
-    fields(metric, &mut |field| {
+    for_each_field(metric, &mut |field| {
         match field {
-            (1, Field::Bytes(bytes)) => name = text(bytes)?,
+            (1, Field::Bytes(bytes)) => name = parse_utf8(bytes)?,
             (5, Field::Bytes(gauge)) => data = Some((gauge, NumberKind::Gauge)),
-            (7, Field::Bytes(sum)) => data = Some((sum, kind_of(sum)?)),
+            (7, Field::Bytes(sum)) => data = Some((sum, read_sum_kind(sum)?)),
             _ => {}
         }
         Ok(())
     })?;
     let Some((data, kind)) = data else { return Ok(()) };
-    fields(data, &mut |field| {
+    for_each_field(data, &mut |field| {
         if let (1, Field::Bytes(point)) = field {
             read_attributes(point, 7, &mut |_, _| {})?;
             if let Some(value) = point_value(point)? {
@@ -158,10 +158,10 @@ fn read_metric<'a>(
 }
 
 /// A non-monotonic sum is treated as a gauge.
-fn kind_of(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
-    const DELTA: u64 = 1;
+fn read_sum_kind(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
+    const DELTA_TEMPORALITY: u64 = 1;
     let (mut temporality, mut is_monotonic) = (0, false);
-    fields(sum, &mut |field| {
+    for_each_field(sum, &mut |field| {
         match field {
             (2, Field::Varint(value)) => temporality = value,
             (3, Field::Varint(value)) => is_monotonic = value != 0,
@@ -171,14 +171,14 @@ fn kind_of(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
     })?;
     Ok(match (temporality, is_monotonic) {
         (_, false) => NumberKind::Gauge,
-        (DELTA, true) => NumberKind::Delta,
+        (DELTA_TEMPORALITY, true) => NumberKind::Delta,
         (_, true) => NumberKind::Cumulative,
     })
 }
 
 fn point_value(point: &[u8]) -> Result<Option<f64>, MalformedMetrics> {
     let mut point_value = None;
-    fields(point, &mut |field| {
+    for_each_field(point, &mut |field| {
         match field {
             (4, Field::Fixed64(bits)) => point_value = Some(f64::from_bits(bits)),
             (6, Field::Fixed64(bits)) => point_value = Some(bits as i64 as f64),
@@ -194,7 +194,7 @@ fn read_attributes<'a>(
     number: u64,
     visit: &mut dyn FnMut(&'a str, AttributeValue<'a>),
 ) -> Result<(), MalformedMetrics> {
-    fields(message, &mut |field| {
+    for_each_field(message, &mut |field| {
         let (found, Field::Bytes(attribute)) = field else {
             return Ok(());
         };
@@ -202,10 +202,10 @@ fn read_attributes<'a>(
             return Ok(());
         }
         let (mut key, mut value) = ("", None);
-        fields(attribute, &mut |field| {
+        for_each_field(attribute, &mut |field| {
             match field {
-                (1, Field::Bytes(bytes)) => key = text(bytes)?,
-                (2, Field::Bytes(any)) => value = any_value(any)?,
+                (1, Field::Bytes(bytes)) => key = parse_utf8(bytes)?,
+                (2, Field::Bytes(any)) => value = read_any_value(any)?,
                 _ => {}
             }
             Ok(())
@@ -218,11 +218,11 @@ fn read_attributes<'a>(
 }
 
 /// `None` for lists, maps and bytes.
-fn any_value(any: &[u8]) -> Result<Option<AttributeValue<'_>>, MalformedMetrics> {
+fn read_any_value(any: &[u8]) -> Result<Option<AttributeValue<'_>>, MalformedMetrics> {
     let mut value = None;
-    fields(any, &mut |field| {
+    for_each_field(any, &mut |field| {
         match field {
-            (1, Field::Bytes(bytes)) => value = Some(AttributeValue::Text(text(bytes)?)),
+            (1, Field::Bytes(bytes)) => value = Some(AttributeValue::Text(parse_utf8(bytes)?)),
             (2, Field::Varint(bits)) => value = Some(AttributeValue::Bool(bits != 0)),
             (3, Field::Varint(bits)) => value = Some(AttributeValue::Int(bits as i64)),
             (4, Field::Fixed64(bits)) => value = Some(AttributeValue::Double(f64::from_bits(bits))),
@@ -233,7 +233,7 @@ fn any_value(any: &[u8]) -> Result<Option<AttributeValue<'_>>, MalformedMetrics>
     Ok(value)
 }
 
-fn text(bytes: &[u8]) -> Result<&str, MalformedMetrics> {
+fn parse_utf8(bytes: &[u8]) -> Result<&str, MalformedMetrics> {
     str::from_utf8(bytes).map_err(|_| MalformedMetrics)
 }
 
@@ -247,19 +247,19 @@ enum Field<'a> {
 }
 
 /// Visits each field of a message with its field number.
-fn fields<'a>(
+fn for_each_field<'a>(
     mut message: &'a [u8],
     visit: &mut dyn FnMut((u64, Field<'a>)) -> Result<(), MalformedMetrics>,
 ) -> Result<(), MalformedMetrics> {
     while !message.is_empty() {
-        let key = varint(&mut message)?;
+        let key = read_varint(&mut message)?;
         let field = match key & 7 {
-            0 => Field::Varint(varint(&mut message)?),
+            0 => Field::Varint(read_varint(&mut message)?),
             1 => Field::Fixed64(u64::from_le_bytes(
                 take(&mut message, 8)?.try_into().map_err(|_| MalformedMetrics)?,
             )),
             2 => {
-                let len = usize::try_from(varint(&mut message)?).map_err(|_| MalformedMetrics)?;
+                let len = usize::try_from(read_varint(&mut message)?).map_err(|_| MalformedMetrics)?;
                 Field::Bytes(take(&mut message, len)?)
             }
             5 => {
@@ -277,7 +277,7 @@ fn fields<'a>(
     Ok(())
 }
 
-fn varint(message: &mut &[u8]) -> Result<u64, MalformedMetrics> {
+fn read_varint(message: &mut &[u8]) -> Result<u64, MalformedMetrics> {
     let mut value = 0;
     for i in 0..10 {
         let (&byte, rest) = message.split_first().ok_or(MalformedMetrics)?;

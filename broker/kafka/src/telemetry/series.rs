@@ -21,9 +21,9 @@ const MAX_ATTRIBUTES: usize = 16;
 /// Longer names and label values are truncated.
 const MAX_TEXT_BYTES: usize = 255;
 /// The approximate size of a series without its strings.
-const SERIES_BYTES: usize = 128;
+const SERIES_OVERHEAD_BYTES: usize = 128;
 /// The approximate size of a client entry without its strings.
-const CLIENT_BYTES: usize = 512;
+const CLIENT_OVERHEAD_BYTES: usize = 512;
 
 /// The labels that every series has in addition to its attributes.
 const FIXED_LABELS: [&str; 5] = [
@@ -145,7 +145,7 @@ impl SeriesWriter<'_> {
     fn add(&mut self, kind: NumberKind, key: Key, value: f64) -> bool {
         let all = &mut *self.all;
         let attributes = key.1.iter().map(|(name, value)| name.len() + value.len());
-        let series_bytes = SERIES_BYTES + key.0.len() + attributes.sum::<usize>();
+        let series_bytes = SERIES_OVERHEAD_BYTES + key.0.len() + attributes.sum::<usize>();
         let known = all.clients.get(&self.id);
         let count = known.map_or(0, |client| client.gauges.len() + client.sums.len());
         let new = known.is_none().then(|| ClientSeries::new(self.client, self.expires_ms));
@@ -179,7 +179,7 @@ impl ClientSeries {
             software: (name.to_owned(), version.to_owned()),
             gauges: BTreeMap::new(),
             sums: BTreeMap::new(),
-            bytes: CLIENT_BYTES + client_id.len() + name.len() + version.len(),
+            bytes: CLIENT_OVERHEAD_BYTES + client_id.len() + name.len() + version.len(),
             expires_ms,
         }
     }
@@ -210,7 +210,7 @@ fn key_of(point: &Point<'_, '_>) -> Key {
     let mut attributes = BTreeMap::new();
     let seen = point.for_each_attribute(&mut |name, value| {
         if attributes.len() < MAX_ATTRIBUTES {
-            attributes.insert(label(name), truncate(&value.to_string()).to_owned());
+            attributes.insert(sanitize_label(name), truncate(&value.to_string()).to_owned());
         }
     });
     debug_assert!(seen.is_ok(), "a point is handed out once its attributes were read");
@@ -218,7 +218,7 @@ fn key_of(point: &Point<'_, '_>) -> Key {
 }
 
 /// Converts an attribute name to a valid Prometheus label that does not collide with [`FIXED_LABELS`].
-fn label(name: &str) -> String {
+fn sanitize_label(name: &str) -> String {
     let is_good = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let name: String = truncate(name)
         .chars()

@@ -37,10 +37,10 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
         return Ok(());
     };
     if has_users(context) {
-        if config.admin.is_some() && !exists(context, user) {
+        if config.admin.is_some() && !user_exists(context, user) {
             tracing::warn!(target: LOG_TARGET, "super user {user} has no stored password, and was not created because other users exist");
         }
-        for (name, _) in config.initial.iter().filter(|(name, _)| !exists(context, name)) {
+        for (name, _) in config.initial.iter().filter(|(name, _)| !user_exists(context, name)) {
             tracing::warn!(target: LOG_TARGET, "initial user {name} has no stored password, and was not created because other users exist");
         }
         return Ok(());
@@ -105,7 +105,7 @@ async fn create_with_retries(context: Arc<Context>, users: Vec<(String, Zeroizin
             sleep(RETRY_INTERVAL).await;
         }
     }
-    for (user, _) in users.into_iter().filter(|(user, _)| exists(&context, user)) {
+    for (user, _) in users.into_iter().filter(|(user, _)| user_exists(&context, user)) {
         tracing::info!(target: LOG_TARGET, user, "user created; later starts do not read its password");
     }
     Ok(())
@@ -115,7 +115,7 @@ fn has_users(context: &Context) -> bool {
     !context.node.image().credentials().is_empty()
 }
 
-fn exists(context: &Context, user: &str) -> bool {
+fn user_exists(context: &Context, user: &str) -> bool {
     context.node.image().credentials().of_user(user).next().is_some()
 }
 

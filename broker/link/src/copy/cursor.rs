@@ -12,7 +12,7 @@ use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, Produce
 const MAX_BATCH_OFFSETS: i64 = i32::MAX as i64;
 /// About 17 trillion offsets. A gap occupies one segment per [`MAX_BATCH_OFFSETS`] until the log start offset passes
 /// it.
-const MAX_GAP: i64 = 1 << 44;
+const MAX_OFFSET_GAP: i64 = 1 << 44;
 /// Byte position of the magic (format version) in a batch.
 const MAGIC_AT: usize = 16;
 
@@ -68,7 +68,7 @@ impl Cursor {
     }
 
     /// Like `new`, for a last batch that is only in the remote store.
-    pub(crate) fn after_remote(end: i64, crc: Option<u32>) -> Self {
+    pub(crate) fn after_remote_batch(end: i64, crc: Option<u32>) -> Self {
         Cursor {
             last: Some(LastBatch::Remote(crc)),
             ..Cursor::new(end, None)
@@ -76,7 +76,7 @@ impl Cursor {
     }
 
     /// For a log that was not copied from this source: it counts as diverged unless the source has its last batch.
-    pub(crate) fn require_match(self) -> Self {
+    pub(crate) fn require_last_batch_match(self) -> Self {
         Cursor {
             must_match: self.last.is_some(),
             ..self
@@ -89,7 +89,7 @@ impl Cursor {
     }
 
     /// Whether the local log has been verified to be a prefix of the source's.
-    pub(crate) fn is_compared(&self) -> bool {
+    pub(crate) fn is_verified_against_source(&self) -> bool {
         self.is_compared
     }
 
@@ -97,7 +97,7 @@ impl Cursor {
     ///
     /// A gap may have fewer offsets than there are open transactions. Those that get no abort marker take the outcome
     /// of their producer's next marker, so their records, which the source has deleted, must be deleted here first.
-    pub(crate) fn required_start(&self) -> i64 {
+    pub(crate) fn required_log_start(&self) -> i64 {
         self.required_start
     }
 
@@ -138,7 +138,7 @@ impl Cursor {
                 Ok(None) | Err(_) => break,
             };
             let header = batch.header;
-            if std::mem::take(&mut self.must_match) && !self.ends_with(&header) {
+            if std::mem::take(&mut self.must_match) && !self.matches_last_batch(&header) {
                 return Err(CursorError::Diverged(self.end));
             }
             if header.base_offset >= self.end {
@@ -150,7 +150,7 @@ impl Cursor {
                 self.fill_gap(header.next_offset(), &mut aborts, &mut batches)?;
             } else if has_seen {
                 return Err(CursorError::Unreadable(self.end, "its offsets decrease".to_owned()));
-            } else if !self.ends_with(&header) {
+            } else if !self.matches_last_batch(&header) {
                 return Err(CursorError::Diverged(self.end));
             }
             has_seen = true;
@@ -169,7 +169,7 @@ impl Cursor {
     }
 
     /// Whether a source batch matches the last local batch.
-    fn ends_with(&self, source: &BatchHeader) -> bool {
+    fn matches_last_batch(&self, source: &BatchHeader) -> bool {
         match self.last {
             None => false,
             Some(LastBatch::Local(local)) => is_same_batch(&local, source),
@@ -186,7 +186,7 @@ impl Cursor {
         aborts: &mut Vec<Marker>,
         batches: &mut Vec<ProducedBatch>,
     ) -> Result<(), CursorError> {
-        if until - self.end > MAX_GAP {
+        if until - self.end > MAX_OFFSET_GAP {
             return Err(CursorError::Unreadable(
                 self.end,
                 format!("its log resumes only at offset {until}"),

@@ -22,9 +22,9 @@ const MAX_PARTITION_BYTES: u64 = 2 << 20;
 /// The `max_wait_ms` of a fetch.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// Replaces [`MAX_WAIT`] while a partition is paused, so that it resumes promptly.
-const SHORT_WAIT: Duration = Duration::from_millis(5);
+const MAX_WAIT_WHILE_PAUSED: Duration = Duration::from_millis(5);
 /// A topic cannot be deleted, recreated and written to in less time than this.
-const MIN_RECREATE_TIME: Duration = Duration::from_millis(10);
+const MIN_TOPIC_RECREATE_TIME: Duration = Duration::from_millis(10);
 /// With `max.rate`, one second's bytes are spread over at least this many fetches.
 const FETCHES_PER_SECOND: u64 = 10;
 /// FETCH_SESSION_ID_NOT_FOUND and INVALID_FETCH_SESSION_EPOCH.
@@ -40,7 +40,7 @@ pub(super) async fn run(copier: Rc<Copier>, source: Arc<Cluster>, broker: i32) {
 }
 
 fn is_led_by(mirror: &MirroredPartition, broker: i32) -> bool {
-    mirror.route().is_some_and(|route| route.broker == broker)
+    mirror.source_leader().is_some_and(|route| route.broker == broker)
 }
 
 async fn fetch_loop(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), String> {
@@ -62,12 +62,12 @@ async fn fetch_loop(copier: &Copier, source: &Cluster, broker: i32) -> Result<()
             (true, false) => return Ok(()),
             (true, true) => {
                 last_sent = None;
-                sleep(SHORT_WAIT).await;
+                sleep(MAX_WAIT_WHILE_PAUSED).await;
                 continue;
             }
             _ => {}
         }
-        let wait = if has_paused { SHORT_WAIT } else { MAX_WAIT };
+        let wait = if has_paused { MAX_WAIT_WHILE_PAUSED } else { MAX_WAIT };
         let request = (session.request(wanted, max_bytes.min(MAX_PARTITION_BYTES) as i32))
             .with_min_bytes(1)
             .with_max_bytes(max_bytes as i32)
@@ -75,8 +75,8 @@ async fn fetch_loop(copier: &Copier, source: &Cluster, broker: i32) -> Result<()
         let began = Instant::now();
         let response = connection.call_within(&request, wait).await;
         let response = response.map_err(|it| it.to_string())?;
-        if last_sent.is_none_or(|since| since.elapsed() > MIN_RECREATE_TIME) {
-            check_origins(copier, &connection, &response).await?;
+        if last_sent.is_none_or(|since| since.elapsed() > MIN_TOPIC_RECREATE_TIME) {
+            check_source_topic_ids(copier, &connection, &response).await?;
         }
         last_sent = (!has_paused).then_some(began);
         let throttled = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
@@ -100,7 +100,11 @@ async fn fetch_loop(copier: &Copier, source: &Cluster, broker: i32) -> Result<()
 
 /// Fetches identify topics by name, so a topic may have been recreated between two of them. Fails the topics that
 /// returned records but have a new id.
-async fn check_origins(copier: &Copier, connection: &Connection, response: &FetchResponse) -> Result<(), String> {
+async fn check_source_topic_ids(
+    copier: &Copier,
+    connection: &Connection,
+    response: &FetchResponse,
+) -> Result<(), String> {
     let has_records = |it: &PartitionData| it.records.as_ref().is_some_and(|records| !records.is_empty());
     let topics = response
         .responses
@@ -115,7 +119,7 @@ async fn check_origins(copier: &Copier, connection: &Connection, response: &Fetc
     let request = MetadataRequest::default()
         .with_topics(Some(topics))
         .with_allow_auto_topic_creation(false);
-    let routes = copier.routes(&connection.call(&request).await.map_err(|it| it.to_string())?);
+    let routes = copier.source_leaders(&connection.call(&request).await.map_err(|it| it.to_string())?);
     for (key, mirror) in copier.mirrors.borrow_mut().iter_mut() {
         if let Some(Err(problem)) = routes.get(&key.0) {
             mirror.fail(problem.clone());

@@ -24,7 +24,7 @@ impl LocalPartition {
 
     /// Creates a cursor at the log end, reading the last batch from disk. Reads the remote store only to verify a
     /// taken-over log whose pointer has no CRC.
-    pub(super) fn cursor(&self, node: &Node, is_unverified: bool) -> Result<Cursor, String> {
+    pub(super) fn cursor_at_log_end(&self, node: &Node, is_unverified: bool) -> Result<Cursor, String> {
         let reader = self.partition.reader();
         let end = reader.end();
         if end.offset <= self.partition.log_start_offset() {
@@ -41,7 +41,7 @@ impl LocalPartition {
                 slice.map(|it| it.read()).transpose().map_err(|it| read_error(&it))?
             }
             Some(pointer) if pointer.last_batch.crc.is_some() || !is_unverified => {
-                return Ok(Cursor::after_remote(end.offset, pointer.last_batch.crc));
+                return Ok(Cursor::after_remote_batch(end.offset, pointer.last_batch.crc));
             }
             Some(_) => {
                 let read = node.fetch_tiered(
@@ -62,9 +62,9 @@ impl LocalPartition {
         Ok(Cursor::new(end.offset, last.transpose().map_err(|it| read_error(&it))?))
     }
 
-    /// Whether the log still has records below [`Cursor::required_start`].
-    pub(super) fn awaits_deletion(&self, cursor: &Cursor) -> bool {
-        cursor.required_start() > 0 && self.partition.log_start_offset() < cursor.required_start()
+    /// Whether the log still has records below [`Cursor::required_log_start`].
+    pub(super) fn awaits_log_start_advance(&self, cursor: &Cursor) -> bool {
+        cursor.required_log_start() > 0 && self.partition.log_start_offset() < cursor.required_log_start()
     }
 
     /// Appends batches at their own offsets, up to the first error, and returns the bytes appended. Does not wait for

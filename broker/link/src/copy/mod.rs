@@ -27,7 +27,7 @@ use crate::links::Link;
 use crate::report::Report;
 use crate::topic_settings;
 use local::LocalPartition;
-use partition::{MirroredPartition, Route};
+use partition::{MirroredPartition, SourceLeader};
 
 /// How often the set of mirrored partitions and their fetchers is refreshed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,7 +62,7 @@ pub(crate) async fn run(copier: Rc<Copier>) {
     let maintenance = async {
         loop {
             copier.sync_log_starts().await;
-            copier.stop_diverged().await;
+            copier.stop_diverged_topics().await;
             tokio::time::sleep(LOG_START_INTERVAL).await;
         }
     };
@@ -74,21 +74,27 @@ async fn supervise_fetchers(copier: &Rc<Copier>) {
     let (mut source, mut routed) = (None, Instant::now());
     let mut fetchers: BTreeMap<i32, JoinHandle<()>> = BTreeMap::new();
     loop {
-        let is_due =
-            |it: &MirroredPartition| needs_route(it) || (it.route().is_some() && routed.elapsed() >= METADATA_INTERVAL);
+        let is_due = |it: &MirroredPartition| {
+            needs_leader_lookup(it) || (it.source_leader().is_some() && routed.elapsed() >= METADATA_INTERVAL)
+        };
         if copier.mirrors.borrow().values().any(is_due) {
-            if let Err(problem) = copier.refresh_routes(&mut source).await {
+            if let Err(problem) = copier.refresh_source_leaders(&mut source).await {
                 let mut mirrors = copier.mirrors.borrow_mut();
-                let waiting = mirrors.values_mut().filter(|it| needs_route(it));
+                let waiting = mirrors.values_mut().filter(|it| needs_leader_lookup(it));
                 waiting.for_each(|it| it.fail(problem.clone()));
                 // Drop the client if no partition has a route, so that reconnecting reloads keys and certificates.
-                source = source.filter(|_| mirrors.values().any(|it| it.route().is_some()));
+                source = source.filter(|_| mirrors.values().any(|it| it.source_leader().is_some()));
             }
             routed = Instant::now();
         }
         if let Some(source) = &source {
             fetchers.retain(|_, task| !task.is_finished());
-            for Route { broker, .. } in copier.mirrors.borrow().values().filter_map(MirroredPartition::route) {
+            for SourceLeader { broker, .. } in copier
+                .mirrors
+                .borrow()
+                .values()
+                .filter_map(MirroredPartition::source_leader)
+            {
                 let begin = || tokio::task::spawn_local(fetcher::run(copier.clone(), source.clone(), broker));
                 fetchers.entry(broker).or_insert_with(begin);
             }
@@ -98,8 +104,8 @@ async fn supervise_fetchers(copier: &Rc<Copier>) {
     }
 }
 
-fn needs_route(mirror: &MirroredPartition) -> bool {
-    mirror.route().is_none() && !mirror.has_diverged && mirror.retry_at <= Instant::now()
+fn needs_leader_lookup(mirror: &MirroredPartition) -> bool {
+    mirror.source_leader().is_none() && !mirror.has_diverged && mirror.retry_at <= Instant::now()
 }
 
 /// The partitions that this node leads among the link's topics that match `wanted`.
@@ -147,9 +153,11 @@ impl Copier {
                 report.topics.entry(key.0.to_string()).or_default(),
                 mirror.local.partition.reader(),
             );
-            topic.compared.extend(mirror.is_compared().then_some(key.1));
+            topic
+                .compared
+                .extend(mirror.is_verified_against_source().then_some(key.1));
             topic.in_transaction += usize::from(reader.is_in_transaction());
-            let is_settled = mirror.is_compared() && !reader.is_in_transaction();
+            let is_settled = mirror.is_verified_against_source() && !reader.is_in_transaction();
             topic.settled.extend(is_settled.then_some(key.1));
             let missing = mirror
                 .source
@@ -171,7 +179,7 @@ impl Copier {
     }
 
     /// Refreshes the partition leaders from the source's metadata.
-    async fn refresh_routes(&self, source: &mut Option<Arc<Cluster>>) -> Result<(), String> {
+    async fn refresh_source_leaders(&self, source: &mut Option<Arc<Cluster>>) -> Result<(), String> {
         let source = match source {
             Some(source) => source,
             None => source.insert(self.link.connect_source().await?),
@@ -179,16 +187,16 @@ impl Copier {
         let topics: BTreeSet<Arc<str>> = self.mirrors.borrow().keys().map(|key| key.0.clone()).collect();
         let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
         let response = source.metadata(Some(&names), false).await;
-        let routes = self.routes(&response.map_err(|it| it.to_string())?);
+        let routes = self.source_leaders(&response.map_err(|it| it.to_string())?);
         for (key, mirror) in self.mirrors.borrow_mut().iter_mut() {
-            if !topics.contains(&key.0) || !(mirror.route().is_some() || needs_route(mirror)) {
+            if !topics.contains(&key.0) || !(mirror.source_leader().is_some() || needs_leader_lookup(mirror)) {
                 continue;
             }
             match routes
                 .get(&key.0)
                 .map(|of_topic| of_topic.as_ref().map(|it| it.get(&key.1)))
             {
-                Some(Ok(Some(route))) if mirror.route() == Some(*route) => {}
+                Some(Ok(Some(route))) if mirror.source_leader() == Some(*route) => {}
                 Some(Ok(Some(route))) => {
                     let is_unverified =
                         topic_settings::is_unverified(self.link.node.image().overrides(ResourceType::Topic, &key.0));
@@ -203,7 +211,10 @@ impl Copier {
     }
 
     /// Returns each topic's partition leaders, or an error if the source topic is unavailable or was recreated.
-    fn routes(&self, response: &MetadataResponse) -> BTreeMap<Arc<str>, Result<BTreeMap<i32, Route>, String>> {
+    fn source_leaders(
+        &self,
+        response: &MetadataResponse,
+    ) -> BTreeMap<Arc<str>, Result<BTreeMap<i32, SourceLeader>, String>> {
         let (image, cluster_id) = (
             self.link.node.image(),
             response.cluster_id.as_deref().unwrap_or_default(),
@@ -211,15 +222,15 @@ impl Copier {
         let topics = response.topics.iter().filter_map(|topic| {
             let name = topic.name.as_ref()?.as_str();
             let checked = match topic.error_code {
-                0 => topic_settings::check_origin(
+                0 => topic_settings::check_source_identity(
                     image.overrides(ResourceType::Topic, name),
-                    &topic_settings::origin(cluster_id, topic.topic_id),
+                    &topic_settings::source_identity(cluster_id, topic.topic_id),
                 ),
                 code => Err(format!("the source responded with {}", ErrorCode(code))),
             };
             let led = topic.partitions.iter().filter(|it| it.leader_id.0 >= 0).map(|it| {
                 let (broker, leader_epoch) = (it.leader_id.0, it.leader_epoch);
-                (it.partition_index, Route { broker, leader_epoch })
+                (it.partition_index, SourceLeader { broker, leader_epoch })
             });
             Some((name.into(), checked.map(|()| led.collect())))
         });
@@ -256,7 +267,8 @@ impl Copier {
         let target = |it: &MirroredPartition| {
             let partition = &it.local.partition;
             let start = it.source.start.min(partition.reader().committed());
-            (it.is_compared() && start > partition.log_start_offset()).then(|| (partition.clone(), start))
+            (it.is_verified_against_source() && start > partition.log_start_offset())
+                .then(|| (partition.clone(), start))
         };
         let targets: Vec<_> = self.mirrors.borrow().values().filter_map(target).collect();
         if !targets.is_empty() {
@@ -267,7 +279,7 @@ impl Copier {
 
     /// Persists a divergence in the topic's config, because compaction or retention at the source may remove the
     /// evidence.
-    async fn stop_diverged(&self) {
+    async fn stop_diverged_topics(&self) {
         let stop = |((topic, index), it): (&PartitionKey, &MirroredPartition)| {
             let problem = it.problem.as_ref().filter(|_| it.has_diverged)?;
             Some((topic.to_string(), format!("partition {index}: {problem}")))

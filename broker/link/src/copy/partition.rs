@@ -18,7 +18,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The source's leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Route {
+pub(super) struct SourceLeader {
     pub(super) broker: i32,
     pub(super) leader_epoch: i32,
 }
@@ -28,7 +28,7 @@ pub(super) struct MirroredPartition {
     pub(super) local: LocalPartition,
     /// The source leader, the cursor and the cursor's id. They are replaced together, because a new leader's log must
     /// be compared first.
-    state: Option<(Route, Cursor, u64)>,
+    state: Option<(SourceLeader, Cursor, u64)>,
     /// The end of the backoff after a failure.
     pub(super) retry_at: Instant,
     backoff: Duration,
@@ -58,22 +58,26 @@ impl MirroredPartition {
         }
     }
 
-    pub(super) fn route(&self) -> Option<Route> {
+    pub(super) fn source_leader(&self) -> Option<SourceLeader> {
         self.state.as_ref().map(|(route, ..)| *route)
     }
 
     /// Whether the local log has been verified against the current source leader.
-    pub(super) fn is_compared(&self) -> bool {
-        self.state.as_ref().is_some_and(|(_, cursor, _)| cursor.is_compared())
+    pub(super) fn is_verified_against_source(&self) -> bool {
+        self.state
+            .as_ref()
+            .is_some_and(|(_, cursor, _)| cursor.is_verified_against_source())
     }
 
     /// Starts fetching from `route` with a new cursor.
-    pub(super) fn start(&mut self, node: &Node, route: Route, id: u64, is_unverified: bool) {
-        match self
-            .local
-            .cursor(node, is_unverified)
-            .map(|cursor| if is_unverified { cursor.require_match() } else { cursor })
-        {
+    pub(super) fn start(&mut self, node: &Node, route: SourceLeader, id: u64, is_unverified: bool) {
+        match self.local.cursor_at_log_end(node, is_unverified).map(|cursor| {
+            if is_unverified {
+                cursor.require_last_batch_match()
+            } else {
+                cursor
+            }
+        }) {
             Ok(cursor) => (self.state, self.needs_log_start) = (Some((route, cursor, id)), false),
             Err(problem) => self.fail(problem),
         }
@@ -86,7 +90,7 @@ impl MirroredPartition {
         self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
     }
 
-    fn error(&mut self, error: &CursorError) {
+    fn on_cursor_error(&mut self, error: &CursorError) {
         self.has_diverged = matches!(error, CursorError::Diverged(_));
         self.fail(error.to_string());
     }
@@ -105,7 +109,7 @@ impl MirroredPartition {
         let awaits_deletion = self
             .state
             .as_ref()
-            .is_some_and(|(_, cursor, _)| self.local.awaits_deletion(cursor));
+            .is_some_and(|(_, cursor, _)| self.local.awaits_log_start_advance(cursor));
         !self.is_backlogged && !self.needs_log_start && !awaits_deletion
     }
 
@@ -113,7 +117,7 @@ impl MirroredPartition {
     pub(super) fn on_log_start(&mut self, start: i64) {
         self.needs_log_start = false;
         if let Some(Err(fault)) = self.state.as_mut().map(|(_, cursor, _)| cursor.on_out_of_range(start)) {
-            self.error(&fault);
+            self.on_cursor_error(&fault);
         }
     }
 
@@ -146,10 +150,10 @@ impl MirroredPartition {
         };
         let (bytes, appended) = match taken {
             // The batches are fetched again after `Copier::sync_log_starts` has deleted the records.
-            Ok(_) if self.local.awaits_deletion(cursor) => (0, Err(AppendError::NotReady)),
+            Ok(_) if self.local.awaits_log_start_advance(cursor) => (0, Err(AppendError::NotReady)),
             Ok(batches) => self.local.append(node, batches),
             Err(fault) => {
-                self.error(&fault);
+                self.on_cursor_error(&fault);
                 return 0;
             }
         };

@@ -1,4 +1,4 @@
-//! Compares the topics of both clusters: applies [`topics::plan`] and measures each mirror's lag.
+//! Compares the topics of both clusters: applies [`topics::plan_topic_changes`] and measures each mirror's lag.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::groups::Offsets;
 use super::topics::{self, LocalCluster, Plan, SourceTopic};
 use crate::links::Link;
 use crate::report::{Comparison, TopicComparison, reports};
-use crate::status::abbreviate;
+use crate::status::abbreviate_list;
 use crate::topic_settings;
 
 /// Creates and updates the link's topics to match the source. Returns the mirrored partitions.
@@ -57,7 +57,10 @@ pub(super) async fn sync_topics(
     };
     // The partition count of a topic that is a mirror already.
     let mirrored = |name: &str, topic: &MetadataResponseTopic| {
-        let (image, origin) = (link.node.image(), topic_settings::origin(cluster_id, topic.topic_id));
+        let (image, origin) = (
+            link.node.image(),
+            topic_settings::source_identity(cluster_id, topic.topic_id),
+        );
         let is_mirror = topic_settings::is_mirror(
             image.overrides(ResourceType::Topic, name),
             &link.definition.name,
@@ -87,7 +90,7 @@ pub(super) async fn sync_topics(
             let image = link.node.image();
             let ours = image.topic(name).map(|it| it.partitions.len());
             let ours = ours.map(|partitions| (partitions, image.overrides(ResourceType::Topic, name)));
-            topics::plan(&link.definition, &theirs, ours, cluster)?
+            topics::plan_topic_changes(&link.definition, &theirs, ours, cluster)?
         };
         apply_plan(local, name, &plan)
             .await
@@ -119,7 +122,7 @@ pub(super) async fn sync_topics(
         result.topics.insert(name.to_owned(), found);
     }
     let message = |(setting, names): (&String, &Vec<&str>)| {
-        format!("cannot set {setting} on this cluster: {}", abbreviate(names))
+        format!("cannot set {setting} on this cluster: {}", abbreviate_list(names))
     };
     result.differences.extend(unsupported.iter().map(message));
     let image = link.node.image();
@@ -180,7 +183,7 @@ fn source_topic(name: &str, topic: &MetadataResponseTopic, cluster_id: &str) -> 
     };
     Ok(SourceTopic {
         name: name.to_owned(),
-        origin: topic_settings::origin(cluster_id, topic.topic_id),
+        origin: topic_settings::source_identity(cluster_id, topic.topic_id),
         partitions: topic.partitions.len(),
         replicas: first.replica_nodes.len(),
         settings: Vec::new(),

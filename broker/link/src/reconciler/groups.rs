@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use super::CONCURRENCY;
 use crate::Definition;
 use crate::report::Comparison;
-use crate::status::abbreviate;
+use crate::status::abbreviate_list;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 type Commits = BTreeMap<TopicPartition, Committed>;
@@ -17,7 +17,12 @@ type Commits = BTreeMap<TopicPartition, Committed>;
 /// Returns the offsets to commit for a group, and whether it is ahead of the source. `ends` has the mirrored partitions
 /// and `synced` the link's last commits. A group that has advanced beyond those is not rewound. If they are unknown,
 /// the source wins, because rereading records is safer than skipping them.
-pub(crate) fn plan(source: &Commits, local: &Commits, ends: &Offsets, synced: &mut Offsets) -> (Commits, bool) {
+pub(crate) fn plan_offset_commits(
+    source: &Commits,
+    local: &Commits,
+    ends: &Offsets,
+    synced: &mut Offsets,
+) -> (Commits, bool) {
     let (mut commits, mut is_ahead) = (Commits::new(), false);
     for (at, source) in source {
         let Some(end) = ends.get(at) else { continue };
@@ -37,7 +42,7 @@ pub(crate) fn plan(source: &Commits, local: &Commits, ends: &Offsets, synced: &m
 }
 
 /// The result of syncing one group's offsets.
-enum Outcome {
+enum GroupSyncOutcome {
     Synced,
     /// The group has members on this cluster, or is ahead of the source.
     Ahead,
@@ -45,9 +50,9 @@ enum Outcome {
 
 /// The offsets that the link last committed for each group.
 #[derive(Debug, Default)]
-pub(super) struct Groups(BTreeMap<String, Offsets>);
+pub(super) struct SyncedGroupOffsets(BTreeMap<String, Offsets>);
 
-impl Groups {
+impl SyncedGroupOffsets {
     /// Runs one round of group offset synchronization.
     pub(super) async fn sync(
         &mut self,
@@ -79,8 +84,8 @@ impl Groups {
         for (group, synced, outcome) in stream::iter(each).buffered(CONCURRENCY).collect::<Vec<_>>().await {
             match outcome {
                 Ok(None) => continue,
-                Ok(Some(Outcome::Synced)) => result.groups += 1,
-                Ok(Some(Outcome::Ahead)) => moved.push(group.name.clone()),
+                Ok(Some(GroupSyncOutcome::Synced)) => result.groups += 1,
+                Ok(Some(GroupSyncOutcome::Ahead)) => moved.push(group.name.clone()),
                 Err(problem) => failed.push(problem.to_string()),
             }
             busy.extend(has_members(&group).then(|| group.name.clone()));
@@ -89,7 +94,7 @@ impl Groups {
         result.has_failed_groups = !failed.is_empty();
         let shared: Vec<_> = shared.into_iter().map(|group| group.name).collect();
         let message =
-            |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", abbreviate(names)));
+            |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", abbreviate_list(names)));
         result
             .obstacles
             .extend(message("groups have active members at the source", &busy));
@@ -113,12 +118,12 @@ async fn sync_group(
     (source, local): (&Cluster, &Cluster),
     ends: &Offsets,
     synced: &mut Offsets,
-) -> Result<Option<Outcome>, ClientError> {
+) -> Result<Option<GroupSyncOutcome>, ClientError> {
     let theirs = source.committed(group).await?;
     if !theirs.keys().any(|at| ends.contains_key(at)) {
         return Ok(None);
     }
-    let (commits, mut has_moved) = plan(&theirs, &local.committed(group).await?, ends, synced);
+    let (commits, mut has_moved) = plan_offset_commits(&theirs, &local.committed(group).await?, ends, synced);
     if !commits.is_empty() {
         for (at, outcome) in local.commit_with_texts(group, &commits).await? {
             match outcome {
@@ -136,5 +141,9 @@ async fn sync_group(
             }
         }
     }
-    Ok(Some(if has_moved { Outcome::Ahead } else { Outcome::Synced }))
+    Ok(Some(if has_moved {
+        GroupSyncOutcome::Ahead
+    } else {
+        GroupSyncOutcome::Synced
+    }))
 }

@@ -18,8 +18,8 @@ use tokio::time::sleep;
 
 use crate::links::Link;
 use crate::report::{Comparison, reports};
-use groups::{Groups, Offsets};
-use tombstones::Tombstones;
+use groups::{Offsets, SyncedGroupOffsets};
+use tombstones::TombstoneLossDetector;
 
 const LOG_TARGET: &str = "link::steward";
 
@@ -28,7 +28,7 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum pause between rounds, and the interval for checking whether this node is the controller.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// After a slow round, pause for this multiple of its duration, up to [`MAX_PAUSE`].
-const PAUSE_FACTOR: u32 = 4;
+const SLOW_ROUND_PAUSE_FACTOR: u32 = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
@@ -38,19 +38,19 @@ const CONCURRENCY: usize = 16;
 struct Reconciler {
     source: Option<Arc<Cluster>>,
     local: Option<Arc<Cluster>>,
-    groups: Groups,
-    tombstones: Tombstones,
+    groups: SyncedGroupOffsets,
+    tombstones: TombstoneLossDetector,
     /// The source's end offsets, and when they last changed.
     ends: Option<(Offsets, Instant)>,
 }
 
 /// Runs reconciliation rounds whenever this node is the controller, until the future is dropped.
 pub(crate) async fn run(link: Arc<Link>) {
-    tokio::join!(reconcile(&link), relay_comparison(&link));
+    tokio::join!(reconcile(&link), poll_controller_comparison(&link));
 }
 
 /// Health checks reach only brokers, so the broker with the lowest id fetches a dedicated controller's comparison.
-async fn relay_comparison(link: &Link) {
+async fn poll_controller_comparison(link: &Link) {
     loop {
         sleep(INTERVAL).await;
         let (image, controller) = (link.node.image().clone(), link.node.metadata_partition().known_leader());
@@ -75,7 +75,7 @@ async fn reconcile(link: &Link) {
             continue;
         }
         let (began, mut result) = (Instant::now(), Comparison::default());
-        result.failure = reconciler.round(link, &mut result).await.err();
+        result.failure = reconciler.run_round(link, &mut result).await.err();
         let failed_before = link
             .comparison
             .lock()
@@ -94,14 +94,14 @@ async fn reconcile(link: &Link) {
         let is_promoting = link.definition.is_promoted && !result.topics.is_empty();
         *link.comparison.lock() = Some((result, began));
         if !is_promoting {
-            let pause = (began.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, MAX_PAUSE);
+            let pause = (began.elapsed() * SLOW_ROUND_PAUSE_FACTOR).clamp(INTERVAL, MAX_PAUSE);
             let _ = tokio::time::timeout(pause, link.status_requested.notified()).await;
         }
     }
 }
 
 impl Reconciler {
-    async fn round(&mut self, link: &Link, result: &mut Comparison) -> Result<(), String> {
+    async fn run_round(&mut self, link: &Link, result: &mut Comparison) -> Result<(), String> {
         let local_error = |problem| format!("cannot query this cluster: {problem}");
         let local = match &self.local {
             Some(local) => local.clone(),
@@ -111,7 +111,7 @@ impl Reconciler {
                 .clone(),
         };
         if link.definition.is_promoted {
-            return promote::round(link, &local, result).await.map_err(local_error);
+            return promote::run_round(link, &local, result).await.map_err(local_error);
         }
         let source_error = |problem| format!("cannot mirror the source: {problem}");
         let source = match &self.source {

@@ -11,7 +11,7 @@ use crate::report::{Comparison, TopicComparison, reports};
 use crate::{status, topic_settings};
 
 /// Runs one round, and adds the topics that are not writable yet to `result`.
-pub(super) async fn round(link: &Link, local: &Cluster, result: &mut Comparison) -> Result<(), ClientError> {
+pub(super) async fn run_round(link: &Link, local: &Cluster, result: &mut Comparison) -> Result<(), ClientError> {
     let image = std::sync::Arc::clone(&link.node.image());
     let marked: Vec<_> = topic_settings::topics_of(&image, &link.definition.name).collect();
     if marked.is_empty() {

@@ -21,11 +21,11 @@ const LOG_TARGET: &str = "link::steward::tombstones";
 /// A lower bound on the assumed tombstone retention. Without it, every restart could trigger the warning.
 const MIN_RETENTION_MS: i64 = 600_000;
 /// How often the checkpoint is renewed per retention period.
-const RENEWALS_PER_PERIOD: i64 = 16;
+const CHECKPOINTS_PER_RETENTION: i64 = 16;
 
 /// A time at which a mirror had all of the source's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct CaughtUp {
+pub(crate) struct CaughtUpCheckpoint {
     pub(crate) at_ms: i64,
     /// The sum of the end offsets. While the source's sum is equal, it has received no new records.
     pub(crate) offsets: i64,
@@ -33,10 +33,10 @@ pub(crate) struct CaughtUp {
     pub(crate) retention_ms: i64,
 }
 
-impl CaughtUp {
+impl CaughtUpCheckpoint {
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('/').map(|number| number.parse().ok());
-        Some(CaughtUp {
+        Some(CaughtUpCheckpoint {
             at_ms: numbers.next()??,
             offsets: numbers.next()??,
             retention_ms: numbers.next()??,
@@ -50,11 +50,11 @@ fn sum(ends: &[i64]) -> i64 {
 
 /// The state of a compacted topic in one round.
 #[derive(Debug, Clone)]
-pub(crate) struct Observation {
+pub(crate) struct CompactedTopicState {
     pub(crate) now_ms: i64,
     /// The topic's `delete.retention.ms`.
     pub(crate) retention_ms: i64,
-    pub(crate) stored: Option<CaughtUp>,
+    pub(crate) stored: Option<CaughtUpCheckpoint>,
     /// The source's end offsets; `None` unless all are known.
     pub(crate) source_ends: Option<Vec<i64>>,
     pub(crate) local_ends: Option<Vec<i64>>,
@@ -62,37 +62,37 @@ pub(crate) struct Observation {
 
 /// In-memory progress since the stored checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct History {
-    stored: CaughtUp,
-    latest: CaughtUp,
+pub(crate) struct CatchUpHistory {
+    stored: CaughtUpCheckpoint,
+    latest: CaughtUpCheckpoint,
     /// A time and the source's end offsets at that time. A mirror that reaches them is caught up as of that time.
     goal: Option<(i64, Vec<i64>)>,
 }
 
 /// The action for a topic after one round.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    Remember(History),
-    Persist(CaughtUp),
+pub(crate) enum CheckpointAction {
+    Remember(CatchUpHistory),
+    Persist(CaughtUpCheckpoint),
     Warn,
 }
 
 /// Decides the action from this round's observation and the previous round's history. No I/O.
-pub(crate) fn step(seen: Observation, known: Option<History>) -> Step {
+pub(crate) fn decide_checkpoint_action(seen: CompactedTopicState, known: Option<CatchUpHistory>) -> CheckpointAction {
     let (now_ms, retention_ms) = (seen.now_ms, seen.retention_ms.max(MIN_RETENTION_MS));
-    let caught_up_at = |at_ms, ends: &[i64]| CaughtUp {
+    let caught_up_at = |at_ms, ends: &[i64]| CaughtUpCheckpoint {
         at_ms,
         offsets: sum(ends),
         retention_ms,
     };
     let Some(stored) = seen.stored else {
-        return Step::Persist(caught_up_at(now_ms, &seen.local_ends.unwrap_or_default()));
+        return CheckpointAction::Persist(caught_up_at(now_ms, &seen.local_ends.unwrap_or_default()));
     };
     let known = known.filter(|known| known.stored == stored);
     let (mut latest, goal) = known.map_or((stored, None), |known| (known.latest, known.goal));
     let is_unwritten = (seen.source_ends.as_ref()).is_some_and(|ends| sum(ends) == latest.offsets);
     if now_ms.saturating_sub(latest.at_ms) > retention_ms.min(latest.retention_ms) && !is_unwritten {
-        return Step::Warn;
+        return CheckpointAction::Warn;
     }
     let mut goal = goal.or(seen.source_ends.map(|ends| (now_ms, ends)));
     let is_reached = |ends: &[i64]| {
@@ -102,17 +102,18 @@ pub(crate) fn step(seen: Observation, known: Option<History>) -> Step {
     if let Some((at_ms, ends)) = goal.take_if(|(_, ends)| is_reached(ends)) {
         latest = caught_up_at(at_ms, &ends);
     }
-    match latest.at_ms.saturating_sub(stored.at_ms) >= retention_ms.min(stored.retention_ms) / RENEWALS_PER_PERIOD {
-        true => Step::Persist(latest),
-        false => Step::Remember(History { stored, latest, goal }),
+    match latest.at_ms.saturating_sub(stored.at_ms) >= retention_ms.min(stored.retention_ms) / CHECKPOINTS_PER_RETENTION
+    {
+        true => CheckpointAction::Persist(latest),
+        false => CheckpointAction::Remember(CatchUpHistory { stored, latest, goal }),
     }
 }
 
 /// The history of each compacted topic, by name.
 #[derive(Default)]
-pub(super) struct Tombstones(BTreeMap<String, History>);
+pub(super) struct TombstoneLossDetector(BTreeMap<String, CatchUpHistory>);
 
-impl Tombstones {
+impl TombstoneLossDetector {
     /// Runs one round and adds warnings to `result`. The end offsets must have been fetched after `now_ms`.
     pub(super) async fn check(
         &mut self,
@@ -129,17 +130,21 @@ impl Tombstones {
             let config = TopicConfig::resolve(&broker, settings, TopicKind::User);
             let stored = settings.get(topic_settings::CAUGHT_UP);
             let ends = |all: &Offsets| partitions.iter().map(|at| all.get(at).copied()).collect();
-            let seen = Observation {
+            let seen = CompactedTopicState {
                 now_ms,
                 retention_ms: config.delete_retention_ms,
-                stored: stored.and_then(|text| CaughtUp::parse(text)),
+                stored: stored.and_then(|text| CaughtUpCheckpoint::parse(text)),
                 source_ends: ends(theirs),
                 local_ends: ends(ours),
             };
-            let change = match config.cleanup_policy.compact.then(|| step(seen, known.remove(name))) {
+            let change = match config
+                .cleanup_policy
+                .compact
+                .then(|| decide_checkpoint_action(seen, known.remove(name)))
+            {
                 None if stored.is_none() => continue,
                 None => ConfigChange::Unset(topic_settings::CAUGHT_UP.to_owned()),
-                Some(Step::Persist(CaughtUp {
+                Some(CheckpointAction::Persist(CaughtUpCheckpoint {
                     at_ms,
                     offsets,
                     retention_ms,
@@ -147,13 +152,13 @@ impl Tombstones {
                     topic_settings::CAUGHT_UP.to_owned(),
                     format!("{at_ms}/{offsets}/{retention_ms}"),
                 ),
-                Some(Step::Remember(known)) => {
+                Some(CheckpointAction::Remember(known)) => {
                     self.0.insert(name.clone(), known);
                     continue;
                 }
-                Some(Step::Warn) => {
+                Some(CheckpointAction::Warn) => {
                     let found = result.topics.entry(name.clone()).or_default();
-                    (found.is_in_doubt, found.problem) = (true, Some(warning(name)));
+                    (found.is_in_doubt, found.problem) = (true, Some(missed_tombstones_warning(name)));
                     continue;
                 }
             };
@@ -164,7 +169,7 @@ impl Tombstones {
     }
 }
 
-fn warning(topic: &str) -> String {
+fn missed_tombstones_warning(topic: &str) -> String {
     format!(
         "the mirror lagged for longer than delete.retention.ms and may contain keys that were deleted at the source: {}; or accept \
          that with `weir config set --unset {} --topic {topic}`",

@@ -47,14 +47,14 @@ const COUPLED_SETTINGS: [&str; 6] = [
     "weir.link",
 ];
 /// Special values of retention settings.
-const UNLIMITED: i64 = -1;
-const SAME_AS_TOTAL: i64 = -2;
+const UNLIMITED_RETENTION: i64 = -1;
+const SAME_AS_TOTAL_RETENTION: i64 = -2;
 
 /// A topic of the source.
 #[derive(Debug, Clone)]
 pub(crate) struct SourceTopic {
     pub(crate) name: String,
-    /// See [`topic_settings::origin`].
+    /// See [`topic_settings::source_identity`].
     pub(crate) origin: String,
     pub(crate) partitions: usize,
     pub(crate) replicas: usize,
@@ -86,7 +86,7 @@ pub(crate) struct Plan {
 
 /// `existing` is the local topic's partition count and settings, if it exists. The error says why the topic cannot be
 /// mirrored.
-pub(crate) fn plan(
+pub(crate) fn plan_topic_changes(
     link: &Definition,
     source: &SourceTopic,
     existing: Option<(usize, &Overrides)>,
@@ -112,7 +112,7 @@ pub(crate) fn plan(
     };
     match settings.get(topic_settings::LINK) {
         Some(other) if *other != link.name => return Err(format!("link {other} already mirrors a topic of that name")),
-        Some(_) => topic_settings::check_origin(settings, &source.origin)?,
+        Some(_) => topic_settings::check_source_identity(settings, &source.origin)?,
         None if link.takes_over && partitions <= source.partitions => {
             let unproven = format!("{}{}", source.origin, topic_settings::UNVERIFIED_SUFFIX);
             let marks = [
@@ -148,7 +148,7 @@ pub(crate) fn plan(
     }
     plan.grow_to = (partitions < source.partitions).then_some(source.partitions as i32);
     wanted.retain(|(name, value)| settings.get(name) != value.as_ref());
-    wanted.extend(fit_local_retention(&source.name, settings, &wanted, local.settings));
+    wanted.extend(clamp_local_retention(&source.name, settings, &wanted, local.settings));
     let change = |(name, value)| match value {
         Some(value) => ConfigChange::Set(name, value),
         None => ConfigChange::Unset(name),
@@ -166,7 +166,7 @@ pub(crate) fn split_changes(changes: &[ConfigChange]) -> Vec<Vec<ConfigChange>> 
 }
 
 /// Lowers a tiered mirror's local retention and upload lag to the source's retention, if `changes` are invalid without that.
-fn fit_local_retention(
+fn clamp_local_retention(
     topic: &str,
     current: &Overrides,
     changes: &[(String, Option<String>)],
@@ -190,15 +190,15 @@ fn fit_local_retention(
     };
     let number = |name: &str| match value(name) {
         Some(Value::Int(number)) => number,
-        _ => UNLIMITED,
+        _ => UNLIMITED_RETENTION,
     };
     let is_copy_disabled = value("remote.log.copy.disable") == Some(Value::Bool(true));
     for unit in ["ms", "bytes"] {
         let [total, local, lag] = ["retention", "local.retention", "remote.copy.lag"].map(|it| format!("{it}.{unit}"));
         let total = number(&total);
-        let exceeds = |name| total != UNLIMITED && number(name) > total;
-        if is_copy_disabled || (total != UNLIMITED && number(&local) == UNLIMITED) {
-            fitted.push((local.clone(), Some(SAME_AS_TOTAL.to_string())));
+        let exceeds = |name| total != UNLIMITED_RETENTION && number(name) > total;
+        if is_copy_disabled || (total != UNLIMITED_RETENTION && number(&local) == UNLIMITED_RETENTION) {
+            fitted.push((local.clone(), Some(SAME_AS_TOTAL_RETENTION.to_string())));
         } else if exceeds(&local) {
             // An explicit limit, so that the disks do not fill if the source raises its retention again.
             fitted.push((local.clone(), Some(total.to_string())));

@@ -10,7 +10,9 @@ use security::acl::{Operation, Pattern, Permission, ResourceType, Rule};
 use crate::copy::session::{PartitionFetch, Session};
 use crate::definition::is_secret;
 use crate::patterns::Patterns;
-use crate::reconciler::tombstones::{CaughtUp, Observation, Step, step};
+use crate::reconciler::tombstones::{
+    CaughtUpCheckpoint, CheckpointAction, CompactedTopicState, decide_checkpoint_action,
+};
 use crate::reconciler::topics::{self, LocalCluster, SourceTopic};
 use crate::reconciler::{acls, groups};
 use crate::report::{Comparison, MirrorProgress, TopicComparison};
@@ -102,7 +104,7 @@ fn plan_on(
     };
     let (settings, ours) = (&Settings::default(), ours.map(|(count, set)| (count, overrides(set))));
     let ours = ours.as_ref().map(|(count, settings)| (*count, settings));
-    topics::plan(
+    topics::plan_topic_changes(
         link,
         &theirs,
         ours,
@@ -192,7 +194,8 @@ fn group_offsets_are_capped_at_log_end_and_keep_local_progress() {
             ours.map(commit).into_iter().collect(),
             placed.map(|it| (at(), it)).into_iter().collect(),
         );
-        let (commits, is_further) = groups::plan(&[commit(theirs)].into(), &ours, &[(at(), 50)].into(), &mut placed);
+        let (commits, is_further) =
+            groups::plan_offset_commits(&[commit(theirs)].into(), &ours, &[(at(), 50)].into(), &mut placed);
         (commits.get(&at()).map(|it| it.offset), is_further)
     };
     assert_eq!(planned(70, None, None), (Some(50), false));
@@ -324,12 +327,12 @@ fn each_unsafe_condition_blocks_promotion() {
 #[test]
 fn warns_if_mirror_lags_longer_than_tombstone_retention() {
     const HOUR: i64 = 3_600_000;
-    let caught_up = |hour: i64, offsets| CaughtUp {
+    let caught_up = |hour: i64, offsets| CaughtUpCheckpoint {
         at_ms: hour * HOUR,
         offsets,
         retention_ms: 24 * HOUR,
     };
-    let seen = |hour: i64, theirs: i64, ours: i64| Observation {
+    let seen = |hour: i64, theirs: i64, ours: i64| CompactedTopicState {
         now_ms: hour * HOUR,
         retention_ms: 24 * HOUR,
         stored: Some(caught_up(0, 6)),
@@ -337,22 +340,25 @@ fn warns_if_mirror_lags_longer_than_tombstone_retention() {
         local_ends: Some(vec![5, ours]),
     };
     let known = |step| match step {
-        Step::Remember(known) => Some(known),
+        CheckpointAction::Remember(known) => Some(known),
         other => panic!("{other:?}"),
     };
     assert_eq!(
-        step(
-            Observation {
+        decide_checkpoint_action(
+            CompactedTopicState {
                 stored: None,
                 ..seen(1, 9, 0)
             },
             None
         ),
-        Step::Persist(caught_up(1, 5))
+        CheckpointAction::Persist(caught_up(1, 5))
     );
-    assert_eq!(step(seen(2, 9, 9), None), Step::Persist(caught_up(2, 14)));
-    known(step(
-        Observation {
+    assert_eq!(
+        decide_checkpoint_action(seen(2, 9, 9), None),
+        CheckpointAction::Persist(caught_up(2, 14))
+    );
+    known(decide_checkpoint_action(
+        CompactedTopicState {
             local_ends: None,
             ..seen(2, 9, 9)
         },
@@ -360,36 +366,48 @@ fn warns_if_mirror_lags_longer_than_tombstone_retention() {
     ));
 
     // Under load the mirror never reaches the current end, but it does reach the end offsets of an earlier round.
-    let behind = known(step(seen(3, 20, 8), known(step(seen(2, 9, 8), None))));
-    assert_eq!(step(seen(4, 30, 9), behind.clone()), Step::Persist(caught_up(2, 14)));
-    assert_eq!(step(seen(25, 30, 30), behind), Step::Warn);
+    let behind = known(decide_checkpoint_action(
+        seen(3, 20, 8),
+        known(decide_checkpoint_action(seen(2, 9, 8), None)),
+    ));
+    assert_eq!(
+        decide_checkpoint_action(seen(4, 30, 9), behind.clone()),
+        CheckpointAction::Persist(caught_up(2, 14))
+    );
+    assert_eq!(
+        decide_checkpoint_action(seen(25, 30, 30), behind),
+        CheckpointAction::Warn
+    );
     // The source received no records while the link was down.
-    assert_eq!(step(seen(25, 1, 1), None), Step::Persist(caught_up(25, 6)));
+    assert_eq!(
+        decide_checkpoint_action(seen(25, 1, 1), None),
+        CheckpointAction::Persist(caught_up(25, 6))
+    );
 
     // The retention drops below the checkpoint's age.
-    let shortened = Observation {
+    let shortened = CompactedTopicState {
         retention_ms: 0,
         ..seen(1, 9, 9)
     };
-    let renewed = CaughtUp {
+    let renewed = CaughtUpCheckpoint {
         retention_ms: 600_000,
         ..caught_up(1, 14)
     };
     assert_eq!(
-        step(shortened.clone(), known(step(seen(1, 8, 8), None))),
-        Step::Persist(renewed)
+        decide_checkpoint_action(shortened.clone(), known(decide_checkpoint_action(seen(1, 8, 8), None))),
+        CheckpointAction::Persist(renewed)
     );
-    assert_eq!(step(shortened, None), Step::Warn);
+    assert_eq!(decide_checkpoint_action(shortened, None), CheckpointAction::Warn);
     // Raising the retention afterwards does not clear the warning.
     assert_eq!(
-        step(
-            Observation {
+        decide_checkpoint_action(
+            CompactedTopicState {
                 retention_ms: 99 * HOUR,
                 ..seen(25, 9, 9)
             },
             None
         ),
-        Step::Warn
+        CheckpointAction::Warn
     );
 }
 

@@ -157,7 +157,7 @@ fn run(seed: u64) -> bool {
     );
     if !sim.has_diverged {
         assert_eq!(sim.end(), sim.source.end);
-        assert!(sim.cursor.is_some_and(|cursor| cursor.is_compared()));
+        assert!(sim.cursor.is_some_and(|cursor| cursor.is_verified_against_source()));
         let is_here = |theirs: &NumberedBatch| sim.log.iter().any(|ours| ours.number == theirs.number);
         assert!(sim.source.batches.iter().all(is_here));
     }
@@ -209,11 +209,11 @@ fn requires_deletion_if_gap_is_too_small_for_all_abort_markers() {
             assert_eq!(taken[0].header.base_offset, 10);
             cursor.rewind(10);
             assert_eq!(
-                (cursor.required_start(), cursor.offset()),
+                (cursor.required_log_start(), cursor.offset()),
                 (required_start, source_start)
             );
             assert!(
-                cursor.is_compared(),
+                cursor.is_verified_against_source(),
                 "the copier deletes records only from a compared log"
             );
         }
@@ -223,7 +223,7 @@ fn requires_deletion_if_gap_is_too_small_for_all_abort_markers() {
 #[test]
 fn take_over_requires_matching_last_batch() {
     let last = at_offset(&records(1, 2, None), 0, 2);
-    let cursor = || Cursor::new(2, Some(last.header)).require_match();
+    let cursor = || Cursor::new(2, Some(last.header)).require_last_batch_match();
     assert_eq!(cursor().on_out_of_range(5), Err(CursorError::Diverged(2)));
     let later = at_offset(&records(2, 2, None), 5, 2).bytes;
     assert_eq!(
@@ -239,23 +239,29 @@ fn remote_last_batch_is_compared_by_crc_and_end_offset() {
         at_offset(&records(1, 2, None), 0, 2),
         at_offset(&records(2, 2, None), 0, 2),
     );
-    let mut cursor = Cursor::after_remote(2, Some(last.header.crc));
+    let mut cursor = Cursor::after_remote_batch(2, Some(last.header.crc));
     assert_eq!(
         cursor.clone().advance(other.bytes, 2, Vec::new).unwrap_err(),
         CursorError::Diverged(2)
     );
     // An empty response, while the source downloads from its remote store, does not verify the log.
     assert!(cursor.advance(Vec::new().into(), 9, Vec::new).unwrap().is_empty());
-    assert_eq!((cursor.is_compared(), cursor.offset()), (false, 1));
+    assert_eq!((cursor.is_verified_against_source(), cursor.offset()), (false, 1));
     assert!(cursor.advance(last.bytes.clone(), 2, Vec::new).unwrap().is_empty());
-    assert_eq!((cursor.is_compared(), cursor.offset()), (true, 2));
+    assert_eq!((cursor.is_verified_against_source(), cursor.offset()), (true, 2));
 
     let longer = at_offset(&records(1, 3, None), 0, 3).bytes;
     assert_eq!(
-        Cursor::after_remote(2, None).advance(longer, 3, Vec::new).unwrap_err(),
+        Cursor::after_remote_batch(2, None)
+            .advance(longer, 3, Vec::new)
+            .unwrap_err(),
         CursorError::Diverged(2)
     );
-    assert!(Cursor::after_remote(2, None).advance(last.bytes, 2, Vec::new).is_ok());
+    assert!(
+        Cursor::after_remote_batch(2, None)
+            .advance(last.bytes, 2, Vec::new)
+            .is_ok()
+    );
 }
 
 #[test]

@@ -18,12 +18,12 @@ impl Line {
     pub(super) fn new(wall_ms: i64, event: &str) -> Self {
         let time = Timestamp::from_millisecond(wall_ms).unwrap_or_default();
         let mut line = Line(format!("{{\"time\":\"{time:.3}\""));
-        line.text("event", event);
+        line.add_string("event", event);
         line
     }
 
-    pub(super) fn text(&mut self, name: &'static str, text: &str) {
-        self.put(format_args!(",\"{name}\":\""));
+    pub(super) fn add_string(&mut self, name: &'static str, text: &str) {
+        self.append_raw(format_args!(",\"{name}\":\""));
         for (count, character) in text.chars().enumerate() {
             match character {
                 _ if count == MAX_CHARACTERS => {
@@ -32,7 +32,7 @@ impl Line {
                 }
                 '"' | '\\' => self.0.extend(['\\', character]),
                 '\0'..='\x1f' | '\x7f'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-                    self.put(format_args!("\\u{:04x}", u32::from(character)));
+                    self.append_raw(format_args!("\\u{:04x}", u32::from(character)));
                 }
                 _ => self.0.push(character),
             }
@@ -40,14 +40,14 @@ impl Line {
         self.0.push('"');
     }
 
-    pub(super) fn optional_text(&mut self, name: &'static str, text: Option<&str>) {
+    pub(super) fn add_optional_string(&mut self, name: &'static str, text: Option<&str>) {
         if let Some(text) = text {
-            self.text(name, text);
+            self.add_string(name, text);
         }
     }
 
-    pub(super) fn number(&mut self, name: &'static str, number: u64) {
-        self.put(format_args!(",\"{name}\":{number}"));
+    pub(super) fn add_number(&mut self, name: &'static str, number: u64) {
+        self.append_raw(format_args!(",\"{name}\":{number}"));
     }
 
     pub(super) fn finish(mut self) -> Arc<str> {
@@ -55,7 +55,7 @@ impl Line {
         self.0.into()
     }
 
-    fn put(&mut self, text: std::fmt::Arguments<'_>) {
+    fn append_raw(&mut self, text: std::fmt::Arguments<'_>) {
         self.0.write_fmt(text).expect("a String takes any text");
     }
 }

@@ -77,8 +77,8 @@ impl Audit {
     /// Records a failed login. `user` is the name that the client claimed.
     pub fn login_refused(&self, connection: &ConnectionInfo, user: Option<&str>, reason: &str) {
         self.record(Kind::Login, connection, |line| {
-            line.optional_text("user", user);
-            line.text("reason", reason);
+            line.add_optional_string("user", user);
+            line.add_string("reason", reason);
         });
     }
 
@@ -91,12 +91,12 @@ impl Audit {
             Ending::Unknown => (Kind::Unfinished, "unknown", None),
         };
         self.record(kind, connection, |line| {
-            line.optional_text("client_id", act.client_id);
-            line.text("what", act.what);
-            line.text("resource", act.resource);
-            line.optional_text("detail", act.detail);
-            line.text("outcome", outcome);
-            line.optional_text("error", error);
+            line.add_optional_string("client_id", act.client_id);
+            line.add_string("what", act.what);
+            line.add_string("resource", act.resource);
+            line.add_optional_string("detail", act.detail);
+            line.add_string("outcome", outcome);
+            line.add_optional_string("error", error);
         });
     }
 
@@ -110,10 +110,10 @@ impl Audit {
         verdict: Verdict<'_>,
     ) {
         self.record(Kind::Refusal, connection, |line| {
-            line.optional_text("what", api);
-            line.text("operation", operation.name());
-            line.text("resource", &format!("{resource}:{name}"));
-            line.text("reason", &verdict.to_string());
+            line.add_optional_string("what", api);
+            line.add_string("operation", operation.name());
+            line.add_string("resource", &format!("{resource}:{name}"));
+            line.add_string("reason", &verdict.to_string());
         });
     }
 
@@ -122,8 +122,8 @@ impl Audit {
         let mut queue = self.queue.lock();
         for (kind, count) in queue.take_drop_counts(self.clock.monotonic_ms(), force) {
             let mut line = Line::new(self.clock.wall_ms(), "left_out");
-            line.text("kind", kind.name());
-            line.number("count", count);
+            line.add_string("kind", kind.name());
+            line.add_number("count", count);
             queue.push(None, line.finish());
         }
         queue.next_batch()
@@ -147,9 +147,9 @@ impl Audit {
             return;
         }
         let mut line = Line::new(self.clock.wall_ms(), kind.event());
-        line.text("principal", &identity.principal.to_string());
-        line.text("address", &connection.peer.ip().to_canonical().to_string());
-        line.text("listener", &connection.listener);
+        line.add_string("principal", &identity.principal.to_string());
+        line.add_string("address", &connection.peer.ip().to_canonical().to_string());
+        line.add_string("listener", &connection.listener);
         fill_in(&mut line);
         self.queue.lock().push(Some(kind), line.finish());
     }

@@ -124,7 +124,7 @@ proptest! {
     #[test]
     fn escaped_text_round_trips_as_json(text in "(?s)[\\x00-\\xa0\"\\\\\u{2028}\u{202e}😀]{0,40}") {
         let mut line = Line::new(0, "act");
-        line.text("user", &text);
+        line.add_string("user", &text);
         let line = line.finish();
         let is_plain = |it: char| !it.is_control() && !['\u{2028}', '\u{202e}'].contains(&it);
         prop_assert!(line.chars().all(is_plain));

@@ -21,15 +21,15 @@ use crate::connection::postgres::{self, Opening};
 use crate::connection::stream::{ReadAhead, Stream};
 
 /// The first byte of every TLS handshake.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 const TOO_MANY_HANDSHAKES: &str = "too many unauthenticated connections (weir.max.handshakes)";
 const LISTENER_DISABLED: &str =
     "the listener is disabled until its dynamic settings can be applied: see the error logged at startup";
 const TIMED_OUT: &str = "authentication timed out (weir.handshake.timeout.ms)";
-const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 36\r\nConnection: close\r\n\r\n\
+const HTTP_TLS_REQUIRED_RESPONSE: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 36\r\nConnection: close\r\n\r\n\
                          This port speaks TLS: use https://.\n";
-const USE_REDISS: &str = "-ERR this port speaks TLS: use rediss://, or --tls\r\n";
-const USE_SSLMODE: &str = "this port speaks TLS: use sslmode=verify-full, or require";
+const REDIS_TLS_REQUIRED_RESPONSE: &str = "-ERR this port speaks TLS: use rediss://, or --tls\r\n";
+const POSTGRES_TLS_REQUIRED_MESSAGE: &str = "this port speaks TLS: use sslmode=verify-full, or require";
 
 /// The connection was rejected. The reason has been logged if it matters.
 #[derive(Debug)]
@@ -129,7 +129,9 @@ impl IncomingConnection {
     /// Whether the client sends plaintext to a TLS listener.
     pub async fn comes_unencrypted(&self, socket: &TcpStream) -> bool {
         let mut first = [0];
-        self.authenticator.tls().is_some() && matches!(socket.peek(&mut first).await, Ok(1)) && first != [HANDSHAKE]
+        self.authenticator.tls().is_some()
+            && matches!(socket.peek(&mut first).await, Ok(1))
+            && first != [TLS_HANDSHAKE_BYTE]
     }
 
     async fn tls_handshake(&self, tls: &tls::Server, mut socket: TcpStream) -> Result<Stream, ConnectionRejected> {
@@ -145,12 +147,12 @@ impl IncomingConnection {
             ConnectionRejected
         };
         let hint = match Foreign::of(first) {
-            Some(Foreign::Http) => Some(USE_HTTPS.into()),
-            Some(Foreign::Redis) => Some(USE_REDISS.into()),
+            Some(Foreign::Http) => Some(HTTP_TLS_REQUIRED_RESPONSE.into()),
+            Some(Foreign::Redis) => Some(REDIS_TLS_REQUIRED_RESPONSE.into()),
             _ => match Opening::of(first) {
                 // PostgreSQL clients send CancelRequest without TLS. Such a connection can do nothing else.
                 Some(Opening::Cancel(_)) => return Ok(Stream::Plain(socket)),
-                Some(_) => Some(postgres::fatal("28000", USE_SSLMODE)),
+                Some(_) => Some(postgres::fatal("28000", POSTGRES_TLS_REQUIRED_MESSAGE)),
                 None => None,
             },
         };
@@ -190,7 +192,7 @@ impl IncomingConnection {
     fn explain_tls_error(&self, first: &[u8], error: &io::Error) -> String {
         let protocol = if self.asks_for_login() { "SASL_SSL" } else { "SSL" };
         match Foreign::of(first) {
-            _ if first[0] == HANDSHAKE => tls::explain(error),
+            _ if first[0] == TLS_HANDSHAKE_BYTE => tls::explain(error),
             Some(foreign @ Foreign::Proxy(_)) => foreign.at_kafka_port(),
             _ => format!(
                 "the client does not use TLS, but this listener is {protocol}: set the client's security.protocol to match"

@@ -36,7 +36,7 @@ pub use self::{
 };
 
 /// The setting that limits the lifetime of a SASL session.
-const MAX_REAUTH: &str = "connections.max.reauth.ms";
+const MAX_REAUTH_PROPERTY: &str = "connections.max.reauth.ms";
 
 /// A listener's security settings cannot be applied.
 #[derive(Debug, thiserror::Error)]
@@ -148,11 +148,11 @@ impl SaslState {
 
     /// The lifetime of a session that starts now, or `None` if it never expires.
     fn session_lifetime(&self, mechanism: &str, login: &sasl::Login) -> Option<Duration> {
-        let mechanism_key = format!("{}.{MAX_REAUTH}", mechanism.to_ascii_lowercase());
+        let mechanism_key = format!("{}.{MAX_REAUTH_PROPERTY}", mechanism.to_ascii_lowercase());
         let max_ms = self
             .properties
             .get(&mechanism_key)
-            .or_else(|| self.properties.get(MAX_REAUTH));
+            .or_else(|| self.properties.get(MAX_REAUTH_PROPERTY));
         let max_ms = max_ms
             .and_then(|max_ms| max_ms.parse::<i64>().ok())
             .filter(|max_ms| *max_ms > 0);

@@ -22,7 +22,7 @@ use crate::connection::ConnectionInfo;
 const LOG_TARGET: &str = "broker::entrance::hall";
 
 /// Memory for large frames of unauthenticated connections: (total, per network).
-const LARGE_FRAME_BYTES: (u32, u32) = (16 << 20, 2 << 20);
+const LARGE_FRAME_MEMORY_LIMITS: (u32, u32) = (16 << 20, 2 << 20);
 /// The admin listener has separate slots, so a flood on client listeners cannot fail a health probe.
 const MAX_ADMIN_HANDSHAKES: usize = 256;
 
@@ -72,7 +72,7 @@ impl PreAuthLimits {
         Arc::new(PreAuthLimits {
             slots: [config.max_handshakes, MAX_ADMIN_HANDSHAKES].map(|max| Mutex::new(PreAuthTable::new(max))),
             config,
-            large_frames: FairSemaphore::new(LARGE_FRAME_BYTES.0, LARGE_FRAME_BYTES.1),
+            large_frames: FairSemaphore::new(LARGE_FRAME_MEMORY_LIMITS.0, LARGE_FRAME_MEMORY_LIMITS.1),
             cpu_permits: [2, 4]
                 .map(|divisor| (processors / divisor).max(1) as u32)
                 .map(|permits| FairSemaphore::new(permits, permits)),

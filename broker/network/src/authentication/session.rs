@@ -33,14 +33,14 @@ pub struct Session {
 }
 
 struct State {
-    stage: Stage,
+    stage: SaslStage,
     /// Fixed by the first login.
     mechanism: &'static str,
     expires_at: Option<Instant>,
     last_reauth: Option<Instant>,
 }
 
-enum Stage {
+enum SaslStage {
     New,
     /// SASL tokens are being exchanged. After SaslHandshake v0 they are raw, without Kafka request headers.
     Exchanging {
@@ -68,7 +68,7 @@ impl Session {
             Arc::new(Session {
                 incoming: incoming.clone(),
                 state: Mutex::new(State {
-                    stage: Stage::New,
+                    stage: SaslStage::New,
                     mechanism: "",
                     expires_at: None,
                     last_reauth: None,
@@ -79,22 +79,22 @@ impl Session {
 
     /// Whether the client has not chosen a mechanism yet.
     pub fn is_new(&self) -> bool {
-        matches!(self.state.lock().stage, Stage::New)
+        matches!(self.state.lock().stage, SaslStage::New)
     }
 
     /// Whether the client is authenticated and not re-authenticating.
     pub fn is_logged_in(&self) -> bool {
-        matches!(self.state.lock().stage, Stage::LoggedIn)
+        matches!(self.state.lock().stage, SaslStage::LoggedIn)
     }
 
     /// Whether the connection must close after its responses are sent.
     pub fn has_failed(&self) -> bool {
-        matches!(self.state.lock().stage, Stage::Failed)
+        matches!(self.state.lock().stage, SaslStage::Failed)
     }
 
     /// Whether the next frame is a raw SASL token for [`Session::step`] instead of a request.
     pub fn takes_bare_tokens(&self) -> bool {
-        matches!(self.state.lock().stage, Stage::Exchanging { is_raw: true, .. })
+        matches!(self.state.lock().stage, SaslStage::Exchanging { is_raw: true, .. })
     }
 
     /// Handles SASL requests, and rejects others without a valid session. `None` means: dispatch the request.
@@ -109,16 +109,16 @@ impl Session {
             state.expires_at.is_some() && interval_passed && request.header.api_version > 0
         };
         Some(match state.stage {
-            Stage::LoggedIn if is_handshake && may_reauth(&state) => {
+            SaslStage::LoggedIn if is_handshake && may_reauth(&state) => {
                 state.last_reauth = Some(now);
                 self.handle_handshake(&mut state, request)
             }
-            Stage::LoggedIn if state.expires_at.is_some_and(|expires_at| now >= expires_at) => {
+            SaslStage::LoggedIn if state.expires_at.is_some_and(|expires_at| now >= expires_at) => {
                 let reason = "its login has run out, and the client has not renewed it (connections.max.reauth.ms, or its token's end)";
                 Outcome::Close(reason.into())
             }
-            Stage::LoggedIn if is_handshake => illegal_sasl_state(&request.header),
-            Stage::LoggedIn if is_step => {
+            SaslStage::LoggedIn if is_handshake => illegal_sasl_state(&request.header),
+            SaslStage::LoggedIn if is_step => {
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ILLEGAL_STATE)
                     .with_error_message(Some(StrBytes::from_static_str(
@@ -126,9 +126,9 @@ impl Session {
                     )));
                 error_response(&request.header, &response)
             }
-            Stage::LoggedIn => return None,
-            Stage::New if is_handshake => self.handle_handshake(&mut state, request),
-            Stage::New => {
+            SaslStage::LoggedIn => return None,
+            SaslStage::New if is_handshake => self.handle_handshake(&mut state, request),
+            SaslStage::New => {
                 let reason = format!(
                     "received {} before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT to match this \
                      listener",
@@ -136,12 +136,12 @@ impl Session {
                 );
                 Outcome::Close(reason.into())
             }
-            Stage::Exchanging { .. } if is_step => self.handle_authenticate(request),
-            Stage::Exchanging { .. } if is_handshake => {
-                state.stage = Stage::Failed;
+            SaslStage::Exchanging { .. } if is_step => self.handle_authenticate(request),
+            SaslStage::Exchanging { .. } if is_handshake => {
+                state.stage = SaslStage::Failed;
                 illegal_sasl_state(&request.header)
             }
-            Stage::Exchanging { .. } | Stage::Verifying | Stage::Failed => {
+            SaslStage::Exchanging { .. } | SaslStage::Verifying | SaslStage::Failed => {
                 Outcome::Close(format!("received {} during authentication", api.name).into())
             }
         })
@@ -160,7 +160,7 @@ impl Session {
         let (code, reason) = match named.zip(logins.sasl.begin(&requested)) {
             Some((name, exchange)) if state.mechanism.is_empty() || state.mechanism == name => {
                 let is_raw = request.header.api_version == 0;
-                (state.stage, state.mechanism) = (Stage::Exchanging { exchange, is_raw }, name);
+                (state.stage, state.mechanism) = (SaslStage::Exchanging { exchange, is_raw }, name);
                 return request.answer(&response);
             }
             Some((name, _)) => (
@@ -179,7 +179,7 @@ impl Session {
                 (ResponseError::UnsupportedSaslMechanism.code(), reason)
             }
         };
-        state.stage = Stage::Verifying;
+        state.stage = SaslStage::Verifying;
         let (session, header) = (self.clone(), request.header.clone());
         Outcome::later(async move {
             session.fail(&refusal(reason, None)).await;
@@ -222,17 +222,19 @@ impl Session {
 
     /// Processes a SASL token. The error is the message for the client.
     pub async fn step(&self, token: Bytes) -> Result<SaslStep, String> {
-        let stage = mem::replace(&mut self.state.lock().stage, Stage::Verifying);
-        let Stage::Exchanging { mut exchange, is_raw } = stage else {
+        let stage = mem::replace(&mut self.state.lock().stage, SaslStage::Verifying);
+        let SaslStage::Exchanging { mut exchange, is_raw } = stage else {
             unreachable!("a step is answered before the next request is looked at");
         };
         let work = move || exchange.step(&token, now_ms()).map(|step| (step, exchange));
         let stepped = match self.incoming.pre_auth().check_credentials(&self.incoming, work).await {
             Ok((Step::Challenge(reply), exchange)) => {
-                self.state.lock().stage = Stage::Exchanging { exchange, is_raw };
+                self.state.lock().stage = SaslStage::Exchanging { exchange, is_raw };
                 Ok(SaslStep { reply, lifetime: None })
             }
-            Ok((Step::Done { reply, login }, _)) => self.accept(&login).map(|lifetime| SaslStep { reply, lifetime }),
+            Ok((Step::Done { reply, login }, _)) => {
+                self.complete_login(&login).map(|lifetime| SaslStep { reply, lifetime })
+            }
             Err(refusal) => Err(refusal),
         };
         if let Err(refusal) = &stepped {
@@ -242,7 +244,7 @@ impl Session {
     }
 
     /// Completes a login and returns the session lifetime. Fails if re-authentication changed the identity.
-    fn accept(&self, login: &Login) -> Result<Option<Duration>, Refusal> {
+    fn complete_login(&self, login: &Login) -> Result<Option<Duration>, Refusal> {
         let known = self.incoming.info().shown.get_or_init(|| login.identity.clone());
         if *known != login.identity {
             let (before, now) = (&known.principal, &login.identity.principal);
@@ -254,7 +256,7 @@ impl Session {
         let mut state = self.state.lock();
         let lifetime = self.sasl_state().session_lifetime(state.mechanism, login);
         state.expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        state.stage = Stage::LoggedIn;
+        state.stage = SaslStage::LoggedIn;
         self.incoming.pre_auth().record_login();
         self.incoming.mark_authenticated();
         Ok(lifetime)
@@ -265,7 +267,7 @@ impl Session {
             .pre_auth()
             .login_failed(self.incoming.info(), refusal)
             .await;
-        self.state.lock().stage = Stage::Failed;
+        self.state.lock().stage = SaslStage::Failed;
     }
 
     fn sasl_state(&self) -> Arc<SaslState> {

@@ -26,14 +26,14 @@ pub const STALE_ACLS: &str = "this node cannot reach the controller, so its ACLs
 /// Authorizes operations against the ACLs.
 pub struct Access {
     /// `None` without an authorizer.
-    loaded: Option<Shards>,
+    loaded: Option<ShardedAcls>,
     node: Arc<Node>,
     audit: Arc<Audit>,
 }
 
 /// One read lock per thread over the same ACLs, so that readers share no cache line. An update takes every lock in
 /// order and empties the shards while it runs.
-type Shards = Sharded<RwLock<Option<Arc<LoadedAcls>>>>;
+type ShardedAcls = Sharded<RwLock<Option<Arc<LoadedAcls>>>>;
 
 struct LoadedAcls {
     authorizer: Authorizer,
@@ -151,7 +151,7 @@ impl Access {
         identity.is_node() || (!self.node.is_metadata_stale() && check(&self.current_acls(loaded).authorizer, caller))
     }
 
-    fn current_acls<'a>(&self, shards: &'a Shards) -> MappedRwLockReadGuard<'a, LoadedAcls> {
+    fn current_acls<'a>(&self, shards: &'a ShardedAcls) -> MappedRwLockReadGuard<'a, LoadedAcls> {
         let read = || {
             RwLockReadGuard::map(shards.local().read(), |it| {
                 it.as_deref().expect("a change refills each shard")
@@ -162,12 +162,12 @@ impl Access {
             return loaded;
         }
         drop(loaded);
-        self.refresh(shards);
+        self.refresh_acls(shards);
         read()
     }
 
     #[cold]
-    fn refresh(&self, shards: &Shards) {
+    fn refresh_acls(&self, shards: &ShardedAcls) {
         let mut locked: Vec<_> = shards.iter().map(RwLock::write).collect();
         let taken = locked.iter_mut().filter_map(|shard| shard.take());
         let mut loaded = taken.reduce(|first, _| first).expect("there is a shard");

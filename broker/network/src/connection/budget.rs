@@ -80,8 +80,8 @@ pub(super) struct Pool {
 }
 
 /// Indexes into `last_grant`: fairness is tracked separately for bytes and for the overdraft.
-const BYTES: usize = 0;
-const OVERDRAFT: usize = 1;
+const BYTES_GRANT_INDEX: usize = 0;
+const OVERDRAFT_GRANT_INDEX: usize = 1;
 
 #[derive(Debug, Default)]
 struct State {
@@ -131,7 +131,7 @@ impl Pool {
 
     /// The maximum charge while a frame that needs `needed` bytes is received or decoded. A frame above the per-address
     /// limit is charged only a little, and needs the overdraft for the rest.
-    pub(super) fn frame_cap(&self, needed: usize) -> usize {
+    pub(super) fn max_frame_charge(&self, needed: usize) -> usize {
         if needed <= self.address_limit {
             needed
         } else {
@@ -170,13 +170,14 @@ impl Pool {
     }
 
     /// Serves waiters, least recently served address first. An address at its limit does not block others.
-    fn grant(&self, state: &mut State) {
+    fn grant_to_waiters(&self, state: &mut State) {
         if state.waiters.is_empty() {
             return;
         }
-        while let Some(index) = state.next_waiter(BYTES, |waiter| {
+        while let Some(index) = state.next_waiter(BYTES_GRANT_INDEX, |waiter| {
             let bytes = waiter.bytes?;
-            (!self.has_address_limit() || state.held(waiter.address) + bytes <= self.address_limit).then_some(())
+            (!self.has_address_limit() || state.bytes_held_by(waiter.address) + bytes <= self.address_limit)
+                .then_some(())
         }) {
             let waiter = &mut state.waiters[index];
             let (address, bytes) = (waiter.address, waiter.bytes.unwrap_or(0));
@@ -187,15 +188,15 @@ impl Pool {
             state.used += bytes;
             if self.has_address_limit() {
                 *state.by_address.entry(address).or_default() += bytes;
-                state.record_grant(BYTES, address);
+                state.record_grant(BYTES_GRANT_INDEX, address);
             }
         }
         if state.overdrawn || state.used > self.total {
             return;
         }
-        let next = state.next_waiter(OVERDRAFT, |waiter| {
+        let next = state.next_waiter(OVERDRAFT_GRANT_INDEX, |waiter| {
             let eligible = waiter.holds_memory || waiter.bytes.is_none();
-            (eligible && state.held(waiter.address) <= self.address_limit).then_some(())
+            (eligible && state.bytes_held_by(waiter.address) <= self.address_limit).then_some(())
         });
         if let Some(index) = next {
             let waiter = &mut state.waiters[index];
@@ -203,7 +204,7 @@ impl Pool {
             waiter.grant(Grant::Overdraft);
             state.overdrawn = true;
             if self.has_address_limit() {
-                state.record_grant(OVERDRAFT, address);
+                state.record_grant(OVERDRAFT_GRANT_INDEX, address);
             }
         }
     }
@@ -218,12 +219,12 @@ impl Pool {
         if let Some(address) = address {
             state.release_for_address(address, bytes);
         }
-        self.grant(state);
+        self.grant_to_waiters(state);
     }
 }
 
 impl State {
-    fn held(&self, address: IpAddr) -> usize {
+    fn bytes_held_by(&self, address: IpAddr) -> usize {
         self.by_address.get(&address).copied().unwrap_or(0)
     }
 
@@ -279,7 +280,7 @@ impl Waiter {
 
 /// One frame's memory reservation; released on drop.
 #[derive(Debug)]
-pub(super) struct Charge {
+pub(super) struct MemoryCharge {
     pool: Arc<Pool>,
     address: IpAddr,
     /// Whether the charge counts against the per-address limit.
@@ -288,7 +289,7 @@ pub(super) struct Charge {
     overdrawn: bool,
 }
 
-impl Charge {
+impl MemoryCharge {
     pub(super) fn new(pool: &Arc<Pool>, address: IpAddr) -> Self {
         Self {
             pool: pool.clone(),
@@ -315,7 +316,11 @@ impl Charge {
     /// Reserves bytes if they are available and no other request is waiting.
     pub(super) fn try_take(&mut self, bytes: usize) -> bool {
         let mut state = self.pool.state.lock();
-        let held = if self.per_address { state.held(self.address) } else { 0 };
+        let held = if self.per_address {
+            state.bytes_held_by(self.address)
+        } else {
+            0
+        };
         if state.used + bytes > self.pool.total
             || held + bytes > self.pool.address_limit
             || self.pool.has_pending_waiters(&state)
@@ -332,7 +337,7 @@ impl Charge {
     }
 
     /// Queues for `bytes`, or for the overdraft if that is `None`. Returns `None` if granted immediately.
-    pub(super) fn wait(&mut self, bytes: Option<usize>) -> Option<Wait> {
+    pub(super) fn wait(&mut self, bytes: Option<usize>) -> Option<PendingGrant> {
         let pool = self.pool.clone();
         let mut state = pool.state.lock();
         let ticket = state.next_ticket;
@@ -346,13 +351,13 @@ impl Charge {
             granted: None,
         });
         pool.update_low_flag(&state);
-        pool.grant(&mut state);
+        pool.grant_to_waiters(&mut state);
         if let Some(grant) = state.waiters.pop_back_if(|waiter| waiter.granted.is_some()) {
             self.add_grant(grant.granted?);
             return None;
         }
         drop(state);
-        Some(Wait {
+        Some(PendingGrant {
             pool,
             address: self.address,
             ticket,
@@ -360,7 +365,7 @@ impl Charge {
         })
     }
 
-    /// Adds the grant from a completed [`Wait`].
+    /// Adds the grant from a completed [`PendingGrant`].
     pub(super) fn add_grant(&mut self, grant: Grant) {
         match grant {
             Grant::Bytes(bytes) => self.bytes += bytes,
@@ -388,11 +393,11 @@ impl Charge {
         }
         (self.bytes, self.per_address, self.overdrawn) = (len, per_address, false);
         self.pool.update_low_flag(&state);
-        self.pool.grant(&mut state);
+        self.pool.grant_to_waiters(&mut state);
     }
 }
 
-impl Drop for Charge {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
         if self.bytes == 0 && !self.overdrawn {
             return;
@@ -408,14 +413,14 @@ impl Drop for Charge {
 
 /// An entry in a pool's wait queue; cancelled on drop.
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(super) struct PendingGrant {
     pool: Arc<Pool>,
     address: IpAddr,
     ticket: u64,
     done: bool,
 }
 
-impl Wait {
+impl PendingGrant {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Grant> {
         let mut state = self.pool.state.lock();
         // The queue is sorted by ticket.
@@ -431,7 +436,7 @@ impl Wait {
     }
 }
 
-impl Drop for Wait {
+impl Drop for PendingGrant {
     fn drop(&mut self) {
         if self.done {
             return;

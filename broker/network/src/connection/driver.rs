@@ -26,7 +26,7 @@ use tokio::time::Sleep;
 use weir_metrics::{Limit, Metrics};
 use weir_wire::{Part, Response};
 
-use super::budget::{Budget, Charge, Wait};
+use super::budget::{Budget, MemoryCharge, PendingGrant};
 use super::fault_in::FaultIn;
 use super::frames::FrameReader;
 use super::handover::{HandedOver, ProtocolHandler, ProtocolHandlers, SharedMemory};
@@ -128,9 +128,9 @@ pub enum Ended {
 /// A busy connection yields the thread after this long.
 const TIME_SLICE: Duration = Duration::from_millis(2);
 
-const RUN: u8 = 0;
-const DRAIN: u8 = 1;
-const ABORT: u8 = 2;
+const STATE_RUN: u8 = 0;
+const STATE_DRAIN: u8 = 1;
+const STATE_ABORT: u8 = 2;
 
 /// The shutdown state requested through [`Control`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,8 +155,8 @@ impl Control {
     pub fn order(&self, cx: &mut Context<'_>) -> Order {
         self.waker.register(cx.waker());
         match self.state.load(SeqCst) {
-            RUN => Order::GoOn,
-            DRAIN => Order::Drain,
+            STATE_RUN => Order::GoOn,
+            STATE_DRAIN => Order::Drain,
             _ => Order::Abort,
         }
     }
@@ -171,25 +171,25 @@ impl Control {
 
     /// Stops reading requests, finishes those in flight, then closes the connection.
     pub fn drain(&self) {
-        self.state.fetch_max(DRAIN, SeqCst);
+        self.state.fetch_max(STATE_DRAIN, SeqCst);
         self.waker.wake();
     }
 
     /// Closes the connection immediately.
     pub fn abort(&self) {
-        self.state.store(ABORT, SeqCst);
+        self.state.store(STATE_ABORT, SeqCst);
         self.waker.wake();
     }
 }
 
 /// A dispatched request whose response is not in the output yet.
-struct Pending {
+struct PendingResponse {
     outcome: Outcome,
     /// Index into the API table; `usize::MAX` if the frame was not a valid request.
     api: usize,
     received_at: Instant,
     /// The frame's memory reservation, held until the response is ready.
-    charge: Option<Charge>,
+    charge: Option<MemoryCharge>,
     is_produce: bool,
     /// No later request is dispatched until this one completes.
     is_barrier: bool,
@@ -211,16 +211,16 @@ pub struct Connection<S> {
     frames: FrameReader,
     address: IpAddr,
     /// The reservation for the current frame, which is incomplete or waiting for more memory.
-    charge: Option<Charge>,
+    charge: Option<MemoryCharge>,
     parked_frame: Option<Bytes>,
-    budget_wait: Option<Wait>,
+    budget_wait: Option<PendingGrant>,
     wait_since: Instant,
     /// The limit that paused reading, as of the last check.
     paused_by: Option<Limit>,
     /// When this client began to stall while response memory was exhausted, and `bytes_sent` at that time.
     stalled_since: Option<(Instant, u64)>,
     bytes_sent: u64,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingResponse>,
     /// In-memory size of completed responses queued behind an incomplete one.
     ready_memory: u64,
     /// Total size of pending small requests that are not charged to the budget.
@@ -396,7 +396,7 @@ impl<S: Service> Connection<S> {
             self.bytes_sent += written;
             self.active_at = Instant::now();
         }
-        self.responses.set(self.output.memory() + self.ready_memory);
+        self.responses.set(self.output.buffered_bytes() + self.ready_memory);
         match wrote {
             Poll::Ready(result) => result?,
             Poll::Pending if self.responses.must_drain() => self.watch_slow_reader(),
@@ -407,7 +407,7 @@ impl<S: Service> Connection<S> {
 
     fn end_reason(&mut self) -> Option<Ended> {
         let state = self.control.state.load(SeqCst);
-        if state == ABORT {
+        if state == STATE_ABORT {
             return Some(Ended::Aborted);
         }
         if !self.output.is_empty() {
@@ -423,14 +423,14 @@ impl<S: Service> Connection<S> {
         if self.eof {
             return Some(Ended::ByClient);
         }
-        (state == DRAIN && self.pending.is_empty()).then_some(Ended::Stopped)
+        (state == STATE_DRAIN && self.pending.is_empty()).then_some(Ended::Stopped)
     }
 
     fn may_read(&self) -> bool {
         !self.eof
             && !self.refused
             && self.muted.is_none()
-            && self.control.state.load(SeqCst) == RUN
+            && self.control.state.load(SeqCst) == STATE_RUN
             && self.blocking_limit().is_none()
     }
 
@@ -494,7 +494,7 @@ impl<S: Service> Connection<S> {
             {
                 produce.outcome = outcome;
                 produce.charge = None;
-                produce.response_bytes = ready_bytes(&produce.outcome);
+                produce.response_bytes = ready_response_bytes(&produce.outcome);
                 self.ready_memory += produce.response_bytes;
                 released = true;
             }
@@ -511,7 +511,7 @@ fn defer_if_large(outcome: Outcome, responses: &ResponseShare) -> Outcome {
     }
 }
 
-fn ready_bytes(outcome: &Outcome) -> u64 {
+fn ready_response_bytes(outcome: &Outcome) -> u64 {
     match outcome {
         Outcome::Ready(response) => memory_size(response),
         _ => 0,

@@ -29,7 +29,7 @@ pub enum Foreign {
     Text,
 }
 
-const PREFIXES: &[(&[u8], Foreign)] = &[
+const PROTOCOL_PREFIXES: &[(&[u8], Foreign)] = &[
     (b"GET ", Foreign::Http),
     (b"POST", Foreign::Http),
     (b"PUT ", Foreign::Http),
@@ -54,7 +54,7 @@ const PREFIXES: &[(&[u8], Foreign)] = &[
 impl Foreign {
     /// Detects the protocol from a connection's first bytes. Needs at least four.
     pub fn of(bytes: &[u8]) -> Option<Self> {
-        let known = PREFIXES.iter().find(|(prefix, _)| bytes.starts_with(prefix));
+        let known = PROTOCOL_PREFIXES.iter().find(|(prefix, _)| bytes.starts_with(prefix));
         if let Some((_, foreign)) = known {
             return Some(*foreign);
         }
@@ -195,7 +195,7 @@ mod tests {
     /// This is why valid frames can skip protocol detection.
     #[test]
     fn prefixes_are_invalid_frame_sizes() {
-        let all = PREFIXES.iter().map(|(prefix, _)| *prefix);
+        let all = PROTOCOL_PREFIXES.iter().map(|(prefix, _)| *prefix);
         let others: [&[u8]; 4] = [&[0x16, 3, 0, 0], b"*1\r\n", &[0x10, 0, 0, 4], b"    "];
         for prefix in all.chain(others) {
             let size = i32::from_be_bytes(*prefix.first_chunk().unwrap());

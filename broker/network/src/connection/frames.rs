@@ -16,7 +16,7 @@ use super::limits::{FREE_BYTES, SMALL_FRAME};
 use super::postgres::Opening;
 
 /// Minimum and maximum read size outside a large frame.
-const READ_SIZES: (usize, usize) = (4 * 1024, SMALL_FRAME);
+const READ_SIZE_BOUNDS: (usize, usize) = (4 * 1024, SMALL_FRAME);
 
 /// Largest frame for which the whole buffer is reserved at once.
 const MAX_PREALLOCATION: usize = 4 * 1024 * 1024;
@@ -56,7 +56,7 @@ pub struct FrameReader {
 impl FrameReader {
     /// `max_frame` limits all frames and `max_request` those other than Produce, in bytes.
     pub fn new(max_frame: usize, max_request: usize) -> Self {
-        let read_size = READ_SIZES.0;
+        let read_size = READ_SIZE_BOUNDS.0;
         Self {
             buffer: BytesMut::new(),
             is_new: true,
@@ -103,13 +103,13 @@ impl FrameReader {
         let len = usize::try_from(size)
             .ok()
             .filter(|len| *len <= limit)
-            .ok_or_else(|| self.foreign_or(FrameError::Size { size, limit }))?;
+            .ok_or_else(|| self.refine_protocol_error(FrameError::Size { size, limit }))?;
         if len > self.max_request
             && let Some(key) = rest.first_chunk()
         {
             let key = i16::from_be_bytes(*key);
             if key != ApiKey::Produce as i16 {
-                return Err(self.foreign_or(FrameError::Request {
+                return Err(self.refine_protocol_error(FrameError::Request {
                     key,
                     size: len,
                     limit: self.max_request,
@@ -120,7 +120,7 @@ impl FrameReader {
     }
 
     /// Replaces `error` with the detected protocol if this is the first frame, which gives a more useful message.
-    fn foreign_or(&self, error: FrameError) -> FrameError {
+    fn refine_protocol_error(&self, error: FrameError) -> FrameError {
         let foreign = self.is_new.then(|| Foreign::of(&self.buffer)).flatten();
         foreign.map_or(error, FrameError::Foreign)
     }
@@ -162,7 +162,7 @@ impl FrameReader {
     }
 
     /// Frees the buffer if it is empty.
-    pub(super) fn release(&mut self) {
+    pub(super) fn free_empty_buffer(&mut self) {
         if self.buffer.is_empty() {
             drop(mem::take(&mut self.buffer));
             self.allocated = 0;
@@ -203,12 +203,12 @@ impl FrameReader {
     /// Doubles the read size after a read fills the buffer, and halves it after several short reads.
     fn adapt_read_size(&mut self, n: usize, available: usize) {
         if n >= available {
-            self.read_size = (2 * self.read_size).min(READ_SIZES.1);
+            self.read_size = (2 * self.read_size).min(READ_SIZE_BOUNDS.1);
             self.short_reads = 0;
         } else if n < self.read_size / 4 {
             self.short_reads += 1;
             if self.short_reads == 8 {
-                self.read_size = (self.read_size / 2).max(READ_SIZES.0);
+                self.read_size = (self.read_size / 2).max(READ_SIZE_BOUNDS.0);
                 self.short_reads = 0;
             }
         } else {

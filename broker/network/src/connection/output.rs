@@ -27,21 +27,21 @@ use super::stream::{Encrypted, Stream, WRITE_BATCH};
 const MAX_IO_SLICES: usize = 64;
 
 /// A file is checked for page cache residency, and sent, in chunks of this size.
-const FILE_STEP: u64 = 512 * 1024;
+const FILE_CHUNK_BYTES: u64 = 512 * 1024;
 
 /// Bytes copied at a time from a file that has no descriptor.
-const COPY_STEP: u64 = 64 * 1024;
+const COPY_CHUNK_BYTES: u64 = 64 * 1024;
 
 /// Ranges up to this size are copied into a shared write, because each `sendfile` sends its own packet.
-const SMALL_RANGE: u64 = 8 * 1024;
+const MAX_INLINED_RANGE_BYTES: u64 = 8 * 1024;
 
 /// File data for TLS is read at this offset. TLS copies it after a 5-byte header into page-aligned blocks, and AMD CPUs
 /// copy many times slower if the destination's page offset is slightly above the source's.
-const READ_OFFSET: usize = 2048;
+const TLS_BUFFER_OFFSET: usize = 2048;
 
 thread_local! {
     /// Scratch buffer for file data to be encrypted.
-    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_OFFSET + WRITE_BATCH]);
+    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; TLS_BUFFER_OFFSET + WRITE_BATCH]);
 }
 
 #[derive(Default)]
@@ -75,7 +75,7 @@ impl Output {
         let Part::File { file, position, len } = part else {
             return None;
         };
-        let is_small = *len <= SMALL_RANGE && self.memory + len <= COPY_STEP;
+        let is_small = *len <= MAX_INLINED_RANGE_BYTES && self.memory + len <= COPY_CHUNK_BYTES;
         let mut bytes =
             (is_small && file.is_resident(*position, *len as usize).ok()?).then(|| vec![0; *len as usize])?;
         read_exact_at(&**file, &mut bytes, *position).ok()?;
@@ -93,7 +93,7 @@ impl Output {
     }
 
     /// Bytes in memory that wait to be written.
-    pub(super) fn memory(&self) -> u64 {
+    pub(super) fn buffered_bytes(&self) -> u64 {
         self.memory
     }
 
@@ -136,7 +136,7 @@ impl Output {
                 }
                 Some(Part::File { file, position, len }) => {
                     let (file, position, len) = (file.clone(), *position, *len);
-                    ready!(self.poll_cached(&file, position, len, fault_in, metrics, cx))?;
+                    ready!(self.poll_page_in(&file, position, len, fault_in, metrics, cx))?;
                     let step = len.min(self.cached_to - position);
                     ready!(match stream {
                         Stream::Plain(socket) => self.poll_write_file(socket, file, position, step, cx),
@@ -183,7 +183,7 @@ impl Output {
     }
 
     /// Loads the next chunk of the first part's file into the page cache.
-    fn poll_cached(
+    fn poll_page_in(
         &mut self,
         file: &Arc<dyn DiskFile>,
         position: u64,
@@ -196,7 +196,7 @@ impl Output {
             ready!(reading.as_mut().poll(cx))?;
             self.reading = None;
         } else if self.cached_to <= position {
-            let step = len.min(FILE_STEP);
+            let step = len.min(FILE_CHUNK_BYTES);
             self.cached_to = position + step;
             if !file.is_resident(position, step as usize).unwrap_or(false) {
                 metrics.cold_reads.increment(1);
@@ -255,7 +255,7 @@ impl Output {
     ) -> Poll<io::Result<()>> {
         ready!(encrypted.poll_writable(cx))?;
         let taken = READ.with_borrow_mut(|buffer| {
-            let buffer = &mut buffer[READ_OFFSET..][..WRITE_BATCH.min(step as usize)];
+            let buffer = &mut buffer[TLS_BUFFER_OFFSET..][..WRITE_BATCH.min(step as usize)];
             match file.read_at(buffer, position)? {
                 0 => Err(io::ErrorKind::UnexpectedEof.into()),
                 read => encrypted.encrypt(&[IoSlice::new(&buffer[..read])]),
@@ -268,7 +268,7 @@ impl Output {
 
     /// Copies the next cached chunk of the first part's file, and queues it at the front.
     fn copy_file_chunk(&mut self, file: &dyn DiskFile, position: u64, step: u64) -> io::Result<()> {
-        let mut buffer = vec![0; step.min(COPY_STEP) as usize];
+        let mut buffer = vec![0; step.min(COPY_CHUNK_BYTES) as usize];
         let n = file.read_at(&mut buffer, position)?;
         if n == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -1,7 +1,7 @@
 //! The response memory budget shared by all connections (`weir.max.response.bytes`).
 //!
 //! Invariant: at the limit, a connection with unsent responses is not read, and a request that may have a large
-//! response ([`may_be_large`]) is dispatched only if its address has none unsent. Memory is thus bounded by the limit,
+//! response ([`may_have_large_response`]) is dispatched only if its address has none unsent. Memory is thus bounded by the limit,
 //! plus one large response per address, plus small responses. An address resumes when its own responses are sent, and
 //! slow readers are closed soon, so no client waits long for another.
 //!
@@ -24,9 +24,9 @@ use super::service::{Build, Outcome};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Usage is counted in whole steps, so that small responses write no shared cache line. A step is the limit divided by
-/// this, and at most [`MAX_STEP`] bytes.
-const STEPS: u64 = 1 << 16;
-const MAX_STEP: u64 = 1024;
+/// this, and at most [`MAX_ACCOUNTING_UNIT_BYTES`] bytes.
+const ACCOUNTING_UNITS_PER_LIMIT: u64 = 1 << 16;
+const MAX_ACCOUNTING_UNIT_BYTES: u64 = 1024;
 
 /// Tracks the unsent response bytes of all connections.
 #[derive(Debug)]
@@ -87,13 +87,13 @@ impl ResponseShare {
             })
         };
         let usage = global.addresses.lock().entry(address).or_insert_with(new).clone();
-        ResponseReservation(Arc::new(Handles { global, address, usage })).new_share()
+        ResponseReservation(Arc::new(UsageHandles { global, address, usage })).new_share()
     }
 
     /// Updates the connection's unsent bytes.
     pub fn set(&mut self, bytes: u64) {
-        let Handles { global, usage, .. } = &*self.reservation.0;
-        let step = (global.limit / STEPS).clamp(1, MAX_STEP);
+        let UsageHandles { global, usage, .. } = &*self.reservation.0;
+        let step = (global.limit / ACCOUNTING_UNITS_PER_LIMIT).clamp(1, MAX_ACCOUNTING_UNIT_BYTES);
         let [before, now] = [self.bytes, bytes].map(|bytes| bytes - bytes % step);
         for sum in [&global.bytes, &usage.bytes] {
             if now > before {
@@ -122,7 +122,7 @@ impl Drop for ResponseShare {
     }
 }
 
-impl Drop for Handles {
+impl Drop for UsageHandles {
     fn drop(&mut self) {
         let mut addresses = self.global.addresses.lock();
         // Only the map and this handle remain, so this was the address's last connection. The lock keeps new ones out.
@@ -134,11 +134,11 @@ impl Drop for Handles {
 
 /// The memory available to a client address for a response that may be large.
 #[derive(Debug, Clone)]
-pub struct ResponseReservation(Arc<Handles>);
+pub struct ResponseReservation(Arc<UsageHandles>);
 
 /// Allocated per connection, so that requests do not touch a shared reference count.
 #[derive(Debug)]
-struct Handles {
+struct UsageHandles {
     global: Arc<ResponseMemory>,
     address: IpAddr,
     usage: Arc<AddressUsage>,
@@ -191,8 +191,8 @@ impl ResponseReservation {
 }
 
 /// Whether this API's response may be far larger than its request. True for unknown keys.
-pub(super) fn may_be_large(key: i16) -> bool {
-    const BOUNDED_APIS: [ApiKey; 16] = [
+pub(super) fn may_have_large_response(key: i16) -> bool {
+    const BOUNDED_RESPONSE_APIS: [ApiKey; 16] = [
         ApiKey::Produce,
         ApiKey::Fetch,
         ApiKey::ListOffsets,
@@ -210,7 +210,7 @@ pub(super) fn may_be_large(key: i16) -> bool {
         ApiKey::WriteTxnMarkers,
         ApiKey::TxnOffsetCommit,
     ];
-    !BOUNDED_APIS.iter().any(|known| *known as i16 == key)
+    !BOUNDED_RESPONSE_APIS.iter().any(|known| *known as i16 == key)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use accepted::AcceptedBatches;
 use rejected::RejectedBatches;
 
 /// Up to this many batches can be in flight after a given one. A gap that persists beyond them is real.
-const MAX_FOLLOWING: u8 = 4;
+const MAX_FOLLOWING_BATCHES: u8 = 4;
 
 /// The outcomes of a connection's recent idempotent batches.
 #[derive(Debug, Default)]

@@ -28,7 +28,7 @@ const MAX_HELLO_BYTES: usize = 5 + (16 << 10);
 const KAFKA_FIRST_BYTE: u8 = 0;
 const TLS_HANDSHAKE: u8 = 0x16;
 
-const NOT_SERVED: &str = "a Kafka client connected, but this node does not serve admin requests on its peer port: see \
+const ADMIN_NOT_SERVED_MESSAGE: &str = "a Kafka client connected, but this node does not serve admin requests on its peer port: see \
     docs/operating/controllers.md";
 
 /// Serves an admin client's connection.
@@ -60,7 +60,10 @@ impl Cluster {
             }
             (KAFKA_FIRST_BYTE, Some((_, handler))) => Ok(Some(handler)),
             (KAFKA_FIRST_BYTE, None) if config.is_none() => Err(io::Error::other("the node is still starting")),
-            (KAFKA_FIRST_BYTE, None) => Err(io::Error::new(io::ErrorKind::PermissionDenied, NOT_SERVED)),
+            (KAFKA_FIRST_BYTE, None) => Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                ADMIN_NOT_SERVED_MESSAGE,
+            )),
             (TLS_HANDSHAKE, Some((listener, handler))) if listener.protocol.has_tls() => {
                 Ok((is_level_2 && !is_peer_hello(socket, deadline)?).then_some(handler))
             }

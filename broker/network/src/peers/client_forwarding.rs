@@ -55,7 +55,7 @@ impl Cluster {
         let handler = handler.ok_or_else(|| io::Error::other("the node is not ready for clients yet"))?;
         wire.socket().set_read_timeout(Some(FIRST_BYTE_TIMEOUT))?;
         let first = wire.peek()?;
-        let (stream, session) = self.auth.split_accepted(wire);
+        let (stream, session) = self.auth.split_accepted_socket(wire);
         stream.set_read_timeout(None)?;
         match (first, self.services.table_rpc.get(), self.services.tables.get()) {
             (Some(MAGIC), Some(table_rpc), Some(tables)) => table_rpc.serve(stream, session, tables.clone()),

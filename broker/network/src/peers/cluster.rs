@@ -37,7 +37,7 @@ use super::bootstrap::NodeState;
 use super::credentials::PeerAuth;
 use super::handshake::Identity;
 use super::listen::Streams;
-use super::relay::Relayed;
+use super::relay::RelayedConnectionCount;
 use super::secret::{self, SecretError};
 use super::{ForwardedRequests, client_forwarding, dial, file_transfer, listen, pool, stalls};
 
@@ -47,7 +47,7 @@ const LOG_TARGET: &str = "broker::peers::cluster";
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum concurrent requests forwarded to the controller.
-const MAX_FORWARDED: usize = 24;
+const MAX_FORWARDED_REQUESTS: usize = 24;
 /// The listener name under which the metadata stores a node's peer address.
 pub const PEER_LISTENER: &str = node::metadata::quorum::PEER_LISTENER;
 
@@ -108,7 +108,7 @@ pub struct Cluster {
     pub(super) auth: PeerAuth,
     pub(super) node_id: i32,
     incarnation: Uuid,
-    peer_port: peer_port::Handle,
+    peer_port: peer_port::ListenerHandle,
     /// This node's peer address.
     own_address: Mutex<HostPort>,
     /// Whether this node has reached itself at an address in the bootstrap list.
@@ -129,7 +129,7 @@ pub struct Cluster {
     addresses: Mutex<BTreeMap<i32, HostPort>>,
     streams: Streams,
     departures: Mutex<leave::Departures>,
-    pub(super) relayed: Relayed,
+    pub(super) relayed: RelayedConnectionCount,
     pub(super) transfers: file_transfer::Transfers,
     runtime: Handle,
     pub(super) services: client_forwarding::PeerServices,
@@ -161,12 +161,12 @@ impl Cluster {
             auth,
             node_id,
             incarnation: Uuid::new_v4(),
-            peer_port: peer_port::Handle::new(&listener).map_err(ClusterError::Threads)?,
+            peer_port: peer_port::ListenerHandle::new(&listener).map_err(ClusterError::Threads)?,
             is_listed: AtomicBool::new(false),
             controller_hints: Mutex::default(),
             admin_clients: OnceLock::new(),
             own_address: Mutex::new(own_address),
-            forward_permits: Semaphore::new(MAX_FORWARDED),
+            forward_permits: Semaphore::new(MAX_FORWARDED_REQUESTS),
             changing_tables: tokio::sync::Mutex::default(),
             cluster_id: ArcSwap::from_pointee(String::new()),
             node: OnceLock::new(),
@@ -175,7 +175,7 @@ impl Cluster {
             addresses: Mutex::new(known.collect()),
             streams: Streams::default(),
             departures: Mutex::default(),
-            relayed: Relayed::default(),
+            relayed: RelayedConnectionCount::default(),
             transfers: file_transfer::Transfers::default(),
             runtime: Handle::current(),
             services: client_forwarding::PeerServices::default(),
@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     /// The bootstrap state that this node reports to others.
-    fn own_state(&self) -> NodeState {
+    fn own_bootstrap_state(&self) -> NodeState {
         let addresses: BTreeSet<String> = self.config.founders.iter().map(|it| it.address.to_string()).collect();
         let list: Vec<String> = addresses.into_iter().collect();
         let cluster_id = self.cluster_id();
@@ -207,7 +207,7 @@ impl Cluster {
     pub fn connect(self: &Arc<Self>, node: &Arc<Node>) -> Result<(), ClusterError> {
         _ = self.node.set(node.clone());
         node.sessions().set_timeout(self.config.session_timeout_ms);
-        for (number, class) in file_transfer::WORKERS.into_iter().enumerate() {
+        for (number, class) in file_transfer::WORKER_CLASSES.into_iter().enumerate() {
             let (cluster, node) = (self.clone(), node.clone());
 
             let install = move || file_transfer::run_installer(&cluster, &node, class);
@@ -219,7 +219,7 @@ impl Cluster {
         let discover_peers = move || {
             let mut dialled = BTreeSet::new();
             while !cluster.is_stopping() {
-                if !cluster.knows_all_ids() {
+                if !cluster.knows_all_bootstrap_ids() {
                     _ = cluster.poll_bootstrap_nodes();
                 }
                 for id in cluster.peer_ids() {
@@ -234,7 +234,7 @@ impl Cluster {
                         }
                     }
                 }
-                cluster.pause(RETRY_INTERVAL);
+                cluster.sleep_unless_stopping(RETRY_INTERVAL);
             }
         };
         spawn("weir-nodes", discover_peers).map_err(ClusterError::Threads)?;
@@ -243,7 +243,7 @@ impl Cluster {
     }
 
     /// Whether the node id of every bootstrap address is known. The list itself may omit ids.
-    fn knows_all_ids(&self) -> bool {
+    fn knows_all_bootstrap_ids(&self) -> bool {
         let own = usize::from(self.is_listed.load(Ordering::Relaxed));
         self.config.founders.iter().all(|founder| founder.id.is_some())
             || self.addresses.lock().len() + own >= self.config.founders.len()
@@ -370,7 +370,7 @@ impl Cluster {
     }
 
     /// Sleeps, but wakes early at shutdown.
-    pub(super) fn pause(&self, pause: Duration) {
+    pub(super) fn sleep_unless_stopping(&self, pause: Duration) {
         let mut guard = self.stop_signal.0.lock();
         if !self.is_stopping() {
             self.stop_signal.1.wait_for(&mut guard, pause);

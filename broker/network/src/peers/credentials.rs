@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Covers both the TLS handshake and the peer handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// The cluster secrets and TLS configuration for peer connections.
 pub(super) struct PeerAuth {
@@ -64,18 +64,18 @@ impl PeerAuth {
         own: &Identity,
         purpose: Purpose,
     ) -> io::Result<(PeerSocket, Identity)> {
-        self.dial_over(&|| connect(address), address, own, purpose)
+        self.dial_with_connector(&|| connect(address), address, own, purpose)
     }
 
     /// Like [`Self::dial`], with the socket opened by `connect`.
-    pub(super) fn dial_over(
+    pub(super) fn dial_with_connector(
         &self,
         connect: &dyn Fn() -> io::Result<TcpStream>,
         address: &HostPort,
         own: &Identity,
         purpose: Purpose,
     ) -> io::Result<(PeerSocket, Identity)> {
-        let result = self.open(connect, address).and_then(|mut wire| {
+        let result = self.open_transport(connect, address).and_then(|mut wire| {
             let peer = handshake::dial(&mut wire, own, purpose, &self.secrets)?;
             wire.set_deadline(None)?;
             Ok((wire, peer))
@@ -96,7 +96,7 @@ impl PeerAuth {
     ) -> io::Result<(Identity, Purpose)> {
         wire.set_deadline(Some(Instant::now() + HANDSHAKE_TIMEOUT))?;
         if let Some(tls) = &self.tls
-            && (!self.allows_plaintext || wire.peek()? == Some(HANDSHAKE))
+            && (!self.allows_plaintext || wire.peek()? == Some(TLS_HANDSHAKE_BYTE))
         {
             wire.start_tls(ServerConnection::new(tls.config()).map_err(io::Error::other)?.into())?;
         }
@@ -121,7 +121,7 @@ impl PeerAuth {
     }
 
     /// Splits an accepted connection into its socket and TLS session.
-    pub(super) fn split_accepted(&self, wire: PeerSocket) -> (TcpStream, Option<Session>) {
+    pub(super) fn split_accepted_socket(&self, wire: PeerSocket) -> (TcpStream, Option<Session>) {
         match (wire.into_parts(), &self.tls) {
             ((socket, None), _) => (socket, None),
             ((socket, Some(Connection::Server(session))), Some(tls)) => {
@@ -133,7 +133,11 @@ impl PeerAuth {
     }
 
     /// Connects and performs the TLS handshake, if enabled. The peer handshake comes next.
-    fn open(&self, connect: &dyn Fn() -> io::Result<TcpStream>, address: &HostPort) -> io::Result<PeerSocket> {
+    fn open_transport(
+        &self,
+        connect: &dyn Fn() -> io::Result<TcpStream>,
+        address: &HostPort,
+    ) -> io::Result<PeerSocket> {
         let new_wire = || {
             let mut wire = PeerSocket::new(connect()?);
             wire.set_deadline(Some(Instant::now() + HANDSHAKE_TIMEOUT))

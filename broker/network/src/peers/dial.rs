@@ -30,11 +30,11 @@ const MAX_FAST_RETRIES: u32 = 20;
 pub(super) const UNREACHABLE_GRACE: Duration = Duration::from_secs(30);
 /// `TCP_USER_TIMEOUT`: the connection closes if sent data stays unacknowledged for this long.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
-const UNACKNOWLEDGED_MS: u32 = 3_000;
+const TCP_USER_TIMEOUT_MS: u32 = 3_000;
 /// How often a relayed stream checks that its relay is alive.
-const RELAY_CHECK: Duration = Duration::from_millis(500);
+const RELAY_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a relayed stream retries the direct link.
-const DIRECT_RETRY: Duration = Duration::from_secs(2);
+const DIRECT_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maintains the stream to a peer until shutdown. All other connections to that peer follow its route.
 pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
@@ -50,7 +50,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     let mut down_since = Instant::now();
     while !cluster.is_stopping() {
         let Some(address) = cluster.address_of(peer) else {
-            cluster.pause(RECONNECT_BACKOFF);
+            cluster.sleep_unless_stopping(RECONNECT_BACKOFF);
             continue;
         };
         let opened = open_stream(cluster, relay, peer);
@@ -68,7 +68,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 let outbox = node.connect_peer(peer);
                 let ended = match relay {
                     None => {
-                        tracing::info!(target: LOG_TARGET, peer, %address, tls = stream.plain().is_none(), "connected to another node");
+                        tracing::info!(target: LOG_TARGET, peer, %address, tls = stream.plaintext_socket().is_none(), "connected to another node");
                         send(cluster, stream, &outbox, peer)
                     }
                     Some(through) => {
@@ -90,7 +90,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 // Reconnect at once to see if the peer exited, but back off after two short-lived connections.
                 let is_brief = started.elapsed() < RECONNECT_BACKOFF;
                 if std::mem::replace(&mut was_brief, is_brief) && is_brief {
-                    cluster.pause(RECONNECT_BACKOFF);
+                    cluster.sleep_unless_stopping(RECONNECT_BACKOFF);
                 }
                 // After a stall a relay is tried first: a direct handshake would only time out.
                 if !cluster.has_stalled_since(peer, started) {
@@ -102,7 +102,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             Err(error) if relay.is_some() => {
                 tracing::debug!(target: LOG_TARGET, peer, through = relay, %error, "cannot relay through a node");
                 relay = None;
-                cluster.pause(RECONNECT_BACKOFF);
+                cluster.sleep_unless_stopping(RECONNECT_BACKOFF);
                 continue;
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && last_seen.is_some() => {
@@ -119,11 +119,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             // An exiting process still accepts connections and then drops them.
             Err(error) if !is_timeout(&error) && last_seen.is_some() && fast_retries < MAX_FAST_RETRIES => {
                 fast_retries += 1;
-                cluster.pause(FAST_RETRY_BACKOFF);
+                cluster.sleep_unless_stopping(FAST_RETRY_BACKOFF);
                 continue;
             }
             Err(error) => {
-                if let Some(error) = warning(&error, down_since.elapsed())
+                if let Some(error) = dial_failure_warning(&error, down_since.elapsed())
                     && let Some(repeated) = node.may_say(&format!("connecting to node {peer}"), &error)
                 {
                     tracing::warn!(target: LOG_TARGET, peer, %address, %error, repeated, "cannot connect to another node");
@@ -137,14 +137,14 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             relay = Some(relays[relay_attempts % relays.len()]);
             relay_attempts += 1;
         } else {
-            cluster.pause(RECONNECT_BACKOFF);
+            cluster.sleep_unless_stopping(RECONNECT_BACKOFF);
         }
     }
 }
 
 /// What to warn about after a failed attempt. A misconfiguration is reported at once. Other failures also happen while a node starts
 /// or restarts (it closes replication streams until its logs are open), so they are reported only if they last.
-fn warning(error: &io::Error, down_for: Duration) -> Option<String> {
+fn dial_failure_warning(error: &io::Error, down_for: Duration) -> Option<String> {
     use io::ErrorKind::{ConnectionReset, InvalidData, Other, PermissionDenied, UnexpectedEof};
     let cause = match error.kind() {
         PermissionDenied | InvalidData | Other => return Some(error.to_string()),
@@ -181,8 +181,8 @@ fn send_relayed(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, relay: i
     let (sending, is_sending) = mpsc::channel::<()>();
     let watch_route = move || {
         let mut tried = Instant::now();
-        while is_sending.recv_timeout(RELAY_CHECK) == Err(RecvTimeoutError::Timeout) {
-            let is_direct = tried.elapsed() >= DIRECT_RETRY && {
+        while is_sending.recv_timeout(RELAY_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let is_direct = tried.elapsed() >= DIRECT_RETRY_INTERVAL && {
                 let dialled = cluster.dial_via(None, peer, Purpose::Call);
                 tried = Instant::now();
                 dialled.is_ok_and(|(_, identity)| identity.node_id == peer)
@@ -209,7 +209,7 @@ fn send_relayed(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, relay: i
 
 fn send(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, peer: i32) -> io::Result<()> {
     #[cfg(all(target_os = "linux", not(weir_portable)))]
-    rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), UNACKNOWLEDGED_MS)?;
+    rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), TCP_USER_TIMEOUT_MS)?;
     let sender = Arc::new(PeerSender::new(stream));
     outbox.set_courier(sender.clone());
     let connected = Instant::now();
@@ -218,7 +218,7 @@ fn send(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, peer: i32) -> io
         if checked.elapsed() >= KEEPALIVE_INTERVAL {
             checked = Instant::now();
             if cluster.has_stalled_since(peer, connected) {
-                return Err(stalls::error());
+                return Err(stalls::stall_error());
             }
             if let Some(node) = cluster.node() {
                 node.push_keepalive(outbox);
@@ -238,8 +238,8 @@ mod tests {
     fn warns_about_unreachable_node_only_after_grace_period() {
         let closed = io::Read::read_exact(&mut io::empty(), &mut [0]).unwrap_err();
         for error in [closed, ConnectionRefused.into(), TimedOut.into()] {
-            assert_eq!(warning(&error, Duration::from_secs(5)), None);
-            let text = warning(&error, UNREACHABLE_GRACE).unwrap();
+            assert_eq!(dial_failure_warning(&error, Duration::from_secs(5)), None);
+            let text = dial_failure_warning(&error, UNREACHABLE_GRACE).unwrap();
             assert!(text.contains("--cluster") && !text.contains("whole buffer"), "{text}");
         }
     }
@@ -248,7 +248,7 @@ mod tests {
     fn warns_about_misconfiguration_immediately() {
         for kind in [PermissionDenied, InvalidData, UnexpectedEof] {
             let error = io::Error::new(kind, "advice");
-            assert_eq!(warning(&error, Duration::ZERO).as_deref(), Some("advice"));
+            assert_eq!(dial_failure_warning(&error, Duration::ZERO).as_deref(), Some("advice"));
         }
     }
 }

@@ -29,7 +29,7 @@ const LOG_TARGET: &str = "broker::peers::files";
 /// Concurrent unthrottled transfers per node, in each direction.
 const MAX_TRANSFERS: usize = 2;
 /// One thread each. Throttled transfers (which may take days) and the essential metadata log get their own.
-pub(super) const WORKERS: [TransferClass; MAX_TRANSFERS + 2] = [
+pub(super) const WORKER_CLASSES: [TransferClass; MAX_TRANSFERS + 2] = [
     TransferClass::Unthrottled,
     TransferClass::Unthrottled,
     TransferClass::Throttled,
@@ -99,8 +99,8 @@ pub(super) fn run_installer(cluster: &Arc<Cluster>, node: &Arc<Node>, class: Tra
     while !cluster.is_stopping() {
         backoff.retain(|_, since| since.elapsed() < POLL_INTERVAL);
         let is_eligible = |group: GroupId, leader| {
-            let is_throttled = Side::Leader.throttles(node, group, leader)
-                || Side::Follower.throttles(node, group, cluster.node_id)
+            let is_throttled = Side::Leader.is_replica_throttled(node, group, leader)
+                || Side::Follower.is_replica_throttled(node, group, cluster.node_id)
                 || is_moving(&node.image(), group);
             !backoff.contains_key(&leader) && TransferClass::of(group, is_throttled) == class
         };
@@ -108,7 +108,7 @@ pub(super) fn run_installer(cluster: &Arc<Cluster>, node: &Arc<Node>, class: Tra
             node.await_lacking(POLL_INTERVAL);
             continue;
         };
-        let is_served = install(cluster, node, group, leader).unwrap_or_else(|error| {
+        let is_served = download_and_install(cluster, node, group, leader).unwrap_or_else(|error| {
             if let Some(repeated) = node.may_say("taking over a replica", &error) {
                 tracing::warn!(target: LOG_TARGET, ?group, leader, %error, repeated, "retrying the transfer of a replica's files");
             }
@@ -121,7 +121,7 @@ pub(super) fn run_installer(cluster: &Arc<Cluster>, node: &Arc<Node>, class: Tra
 }
 
 /// Downloads and installs a replica's files. Returns whether the leader offered any.
-fn install(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<bool, InstallError> {
+fn download_and_install(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<bool, InstallError> {
     let Some((manifest, stream)) = fetch_manifest(cluster, group, leader)? else {
         node.note_transfer_activity();
         return Ok(false);
@@ -226,7 +226,7 @@ impl Source for LeaderSource<'_> {
 }
 
 /// Serves a replica's file requests until it disconnects.
-pub(super) fn send(cluster: &Cluster, stream: &mut PeerSocket, group: GroupId) -> io::Result<()> {
+pub(super) fn serve_file_requests(cluster: &Cluster, stream: &mut PeerSocket, group: GroupId) -> io::Result<()> {
     let permits = match TransferClass::of(group, cluster.transfers.upload.has_throttle(cluster, group)) {
         TransferClass::Unthrottled => &cluster.transfers.sending,
         TransferClass::Throttled => &cluster.transfers.sending_throttled,
@@ -261,14 +261,14 @@ pub(super) fn send(cluster: &Cluster, stream: &mut PeerSocket, group: GroupId) -
                 let len = cluster.transfers.upload.acquire(cluster, group, len)?;
                 cluster.transfers.upload.record(cluster, group, len);
                 cluster.node().inspect(|node| node.note_transfer_activity());
-                send_range(stream, range_of(&offer, segment, position, len)?)?;
+                send_range(stream, segment_slice(&offer, segment, position, len)?)?;
             }
             (segment, SegmentRequest::Doubt) => offer.doubt(segment),
         }
     }
 }
 
-fn range_of(offer: &Offer, segment: usize, position: u64, len: u64) -> io::Result<Slice> {
+fn segment_slice(offer: &Offer, segment: usize, position: u64, len: u64) -> io::Result<Slice> {
     let segment = offer.segments.get(segment);
     let segment = segment.filter(|(outline, _)| position.saturating_add(len) <= outline.size);
     let file = segment.ok_or(io::ErrorKind::InvalidInput)?.1.clone();

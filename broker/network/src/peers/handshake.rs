@@ -26,7 +26,7 @@ const MAGIC: &[u8; 8] = b"WEIRPEER";
 /// The peer protocol version, which must match on all nodes.
 const VERSION: u8 = 4;
 /// Marks a nonce that starts with the node's `weir.version`.
-const LEVEL_PREFIX: &[u8; 6] = b"level=";
+const FEATURE_LEVEL_PREFIX: &[u8; 6] = b"level=";
 /// Size of a greeting without the cluster id.
 const HEADER_LEN: usize = 8 + 1 + 1 + 32 + 4 + 16 + 16 + 4 + 1;
 const MAC_LEN: usize = 32;
@@ -66,7 +66,7 @@ impl Identity {
             Purpose::Call => 2,
             Purpose::Client => 3,
         });
-        greeting.extend_from_slice(LEVEL_PREFIX);
+        greeting.extend_from_slice(FEATURE_LEVEL_PREFIX);
         greeting.extend_from_slice(&self.level.to_be_bytes());
         greeting.extend_from_slice(&rand::random::<[u8; 24]>());
         greeting.extend_from_slice(&self.node_id.to_be_bytes());
@@ -133,7 +133,7 @@ fn read_greeting(wire: &mut PeerSocket) -> io::Result<(Vec<u8>, Identity, Purpos
         3 => Purpose::Client,
         _ => return Err(invalid("the peer requested an unknown connection type")),
     };
-    let level = match &bytes[10..16] == LEVEL_PREFIX {
+    let level = match &bytes[10..16] == FEATURE_LEVEL_PREFIX {
         true => i16::from_be_bytes([bytes[16], bytes[17]]),
         false => 0,
     };

@@ -21,7 +21,7 @@ use super::cluster::Cluster;
 use super::file_transfer;
 use super::handshake::{Identity, Purpose};
 use super::socket::PeerSocket;
-use super::stalls::{MAX_GAP, STALL_TIMEOUT};
+use super::stalls::{MAX_HEALTHY_SILENCE, STALL_TIMEOUT};
 use buffer_pool::BufferPool;
 use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
@@ -33,10 +33,10 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// The latest incoming stream of each peer.
 #[derive(Debug, Default)]
-pub(super) struct Streams(Mutex<BTreeMap<i32, Arc<Incoming>>>);
+pub(super) struct Streams(Mutex<BTreeMap<i32, Arc<IncomingStream>>>);
 
 #[derive(Debug)]
-struct Incoming {
+struct IncomingStream {
     stream: TcpStream,
     incarnation: Uuid,
     /// The highest `weir.version` that the peer supports.
@@ -49,7 +49,7 @@ struct Incoming {
 
 impl Streams {
     /// The highest `weir.version` that a node supports, or `None` if it is not alive.
-    pub(super) fn level_of(&self, node_id: i32) -> Option<i16> {
+    pub(super) fn feature_level_of(&self, node_id: i32) -> Option<i16> {
         let known = self.0.lock().get(&node_id).cloned()?;
         let is_alive = known
             .last_seen
@@ -59,7 +59,7 @@ impl Streams {
     }
 
     pub(super) fn is_alive(&self, node_id: i32) -> bool {
-        self.level_of(node_id).is_some()
+        self.feature_level_of(node_id).is_some()
     }
 
     /// Returns an error message if another live process has the peer's node id.
@@ -86,7 +86,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
     let handshakes = Arc::<PendingHandshakes>::default();
     for stream in listener.incoming().take_while(|_| !cluster.is_stopping()) {
         let Ok(stream) = stream else {
-            cluster.pause(Duration::from_millis(50));
+            cluster.sleep_unless_stopping(Duration::from_millis(50));
             continue;
         };
         let Ok(slot) = handshakes.admit(&stream) else { continue };
@@ -143,7 +143,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
             return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
         if let PeerRequest::Files { topic_id, partition } = request {
-            return file_transfer::send(cluster, &mut stream, GroupId { topic_id, partition });
+            return file_transfer::serve_file_requests(cluster, &mut stream, GroupId { topic_id, partition });
         }
         if let PeerRequest::Relay { node_id } = request {
             return cluster.relay(stream, node_id);
@@ -166,7 +166,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         return Err(io::Error::other("the node is not ready for replication yet"));
     };
     stream.socket().set_read_timeout(Some(STALL_TIMEOUT))?;
-    let incoming = Arc::new(Incoming {
+    let incoming = Arc::new(IncomingStream {
         stream: stream.socket().try_clone()?,
         incarnation: peer.incarnation,
         level: peer.level,
@@ -192,7 +192,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         if let Some(last_seen) = older
             .last_seen
             .lock()
-            .filter(|last_seen| last_seen.elapsed() >= MAX_GAP)
+            .filter(|last_seen| last_seen.elapsed() >= MAX_HEALTHY_SILENCE)
         {
             cluster.record_stall(peer.node_id, last_seen);
         }
@@ -200,7 +200,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         *older.is_current.lock() = false;
         _ = older.stream.shutdown(Shutdown::Both);
     }
-    let ended = match stream.plain() {
+    let ended = match stream.plaintext_socket() {
         // Reading directly from the socket avoids zeroing the buffer.
         Some(socket) => receive(&node, peer.node_id, socket, &incoming),
         None => receive(&node, peer.node_id, stream.read_ahead(), &incoming),
@@ -218,7 +218,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
     ended
 }
 
-fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) -> io::Result<()> {
+fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &IncomingStream) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
     let (mut frames, mut pool) = (Vec::new(), BufferPool::default());
     loop {

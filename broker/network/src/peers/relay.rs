@@ -21,14 +21,14 @@ use super::handshake::{Identity, Purpose};
 use super::socket::PeerSocket;
 
 /// Connections that one node relays at a time. Each takes two threads.
-const MAX_RELAYED: usize = 512;
+const MAX_RELAYED_CONNECTIONS: usize = 512;
 /// How long a relay may take to connect to the target.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// The number of connections that this node relays.
 #[derive(Debug, Default)]
-pub(super) struct Relayed(AtomicUsize);
+pub(super) struct RelayedConnectionCount(AtomicUsize);
 
 impl Cluster {
     /// Connects to a peer over the same route, direct or relayed, as its message stream.
@@ -50,7 +50,7 @@ impl Cluster {
             None => self.auth.dial(&address, &own, purpose),
             Some(relay) => self
                 .auth
-                .dial_over(&|| self.open_tunnel(relay, peer), &address, &own, purpose),
+                .dial_with_connector(&|| self.open_tunnel(relay, peer), &address, &own, purpose),
         }
     }
 
@@ -91,8 +91,10 @@ impl Cluster {
         if !self.config().relays {
             return Err(io::Error::other("weir.peer.relay.enable is false"));
         }
-        if relayed >= MAX_RELAYED {
-            return Err(io::Error::other(format!("it already relays {MAX_RELAYED} connections")));
+        if relayed >= MAX_RELAYED_CONNECTIONS {
+            return Err(io::Error::other(format!(
+                "it already relays {MAX_RELAYED_CONNECTIONS} connections"
+            )));
         }
         let is_direct = self
             .node()

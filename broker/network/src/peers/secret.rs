@@ -17,7 +17,7 @@ const LOG_TARGET: &str = "broker::peers::secret";
 /// The default secret file in the data directory.
 const FILE: &str = "cluster.secret";
 /// File name suffix of the second secret during a rotation.
-const ACCEPTED_SUFFIX: &str = ".accepted";
+const ROTATION_FILE_SUFFIX: &str = ".accepted";
 /// Random bytes in a generated secret.
 const GENERATED_LEN: usize = 32;
 const MIN_LEN: usize = 16;
@@ -56,24 +56,24 @@ pub enum SecretError {
 /// machine, they share a generated one.
 pub(super) fn load(config: &ClusterConfig, data_dir: &Path) -> Result<Secrets, SecretError> {
     if let Some(path) = &config.secret_file {
-        return read_with_accepted(path);
+        return read_with_rotation_secret(path);
     }
     let own = data_dir.join(FILE);
     if own.exists() {
-        return read_with_accepted(&own);
+        return read_with_rotation_secret(&own);
     }
     let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
     let all_local = config.founders.iter().all(|founder| is_local(&founder.address.host));
     match all_local.then(state_dir).flatten() {
-        Some(dir) => read_or_generate(&dir).and_then(|_| read_with_accepted(&dir.join(FILE))),
+        Some(dir) => read_or_generate(&dir).and_then(|_| read_with_rotation_secret(&dir.join(FILE))),
         None => Err(SecretError::Missing),
     }
 }
 
-fn read_with_accepted(path: &Path) -> Result<Secrets, SecretError> {
+fn read_with_rotation_secret(path: &Path) -> Result<Secrets, SecretError> {
     let current = read(path)?;
     let mut second = path.as_os_str().to_owned();
-    second.push(ACCEPTED_SUFFIX);
+    second.push(ROTATION_FILE_SUFFIX);
     let accepted = match read(Path::new(&second)) {
         Err(SecretError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
         accepted => Some(accepted?),
@@ -154,7 +154,7 @@ mod tests {
     fn reads_whole_file_as_secret_and_second_from_accepted_file() {
         let dir = tempfile::tempdir().unwrap();
         let (path, second) = (dir.path().join("s"), dir.path().join("s.accepted"));
-        let all = || read_with_accepted(&path).map(|secrets| Vec::from_iter(secrets.all().map(<[u8]>::to_vec)));
+        let all = || read_with_rotation_secret(&path).map(|secrets| Vec::from_iter(secrets.all().map(<[u8]>::to_vec)));
         let two_lines = b"the first line of it\nthe second line of it".to_vec();
         fs::write(&path, &two_lines).unwrap();
         assert_eq!(all().unwrap(), std::slice::from_ref(&two_lines));

@@ -63,7 +63,7 @@ impl PeerSocket {
     }
 
     /// The raw socket for direct I/O; `None` with TLS.
-    pub(super) fn plain(&self) -> Option<&TcpStream> {
+    pub(super) fn plaintext_socket(&self) -> Option<&TcpStream> {
         self.tls.is_none().then(|| self.socket())
     }
 
@@ -95,7 +95,7 @@ impl PeerSocket {
             let mut first = [0];
             return Ok((self.socket().peek(&mut first)? > 0).then_some(first[0]));
         };
-        self.socket.fill(tls)?;
+        self.socket.fill_plaintext_buffer(tls)?;
         Ok(tls.reader().fill_buf()?.first().copied())
     }
 
@@ -122,7 +122,7 @@ impl Read for PeerSocket {
         let Some(tls) = &mut self.tls else {
             return self.socket.read(buffer);
         };
-        self.socket.fill(tls)?;
+        self.socket.fill_plaintext_buffer(tls)?;
         match tls.reader().read(buffer) {
             // Nodes omit `close_notify`. All messages are length-prefixed, so truncation is still detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
@@ -148,7 +148,7 @@ impl Write for PeerSocket {
 
 impl Socket {
     /// Reads until something is decrypted, or the connection has ended.
-    fn fill(&mut self, tls: &mut Connection) -> io::Result<()> {
+    fn fill_plaintext_buffer(&mut self, tls: &mut Connection) -> io::Result<()> {
         while tls.wants_read() && self.receive(tls)? > 0 {}
         Ok(())
     }

@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest silence on a healthy stream.
-pub(super) const MAX_GAP: Duration = Duration::from_secs(2);
+pub(super) const MAX_HEALTHY_SILENCE: Duration = Duration::from_secs(2);
 /// A stream that is silent for this long is closed.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,7 +26,7 @@ impl Cluster {
     pub(super) fn record_stall(&self, peer: i32, last_heard: Instant) {
         self.stalls
             .0
-            .send_modify(|it| _ = it.insert(peer, last_heard + MAX_GAP));
+            .send_modify(|it| _ = it.insert(peer, last_heard + MAX_HEALTHY_SILENCE));
         self.pools.close_idle(peer);
     }
 
@@ -35,13 +35,13 @@ impl Cluster {
     }
 
     /// Completes when the link to `peer` stalls after this call.
-    pub(crate) async fn stalled(&self, peer: i32) -> io::Error {
+    pub(crate) async fn wait_for_stall(&self, peer: i32) -> io::Error {
         let (connected, mut stalls) = (Instant::now(), self.stalls.0.subscribe());
         while !self.has_stalled_since(peer, connected) && stalls.changed().await.is_ok() {}
-        error()
+        stall_error()
     }
 }
 
-pub(super) fn error() -> io::Error {
+pub(super) fn stall_error() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "nothing arrives from that node")
 }

@@ -168,7 +168,7 @@ async fn run_client(cluster: Arc<Cluster>, node: i32, mut queued: mpsc::Receiver
         let ended = match cluster.reach(node).await {
             Ok(stream) => tokio::select! {
                 ended = send_requests(stream, first, &mut queued) => ended,
-                error = cluster.stalled(node) => Err(error),
+                error = cluster.wait_for_stall(node) => Err(error),
             },
             Err(error) => {
                 let waiting = std::iter::from_fn(|| queued.try_recv().ok()).chain([first]);

@@ -68,7 +68,7 @@ impl ConnectionLimits {
     }
 
     /// The shutdown handles of all open connections.
-    pub(super) fn controls(&self) -> Vec<Arc<Control>> {
+    pub(super) fn shutdown_handles(&self) -> Vec<Arc<Control>> {
         self.controls.iter().map(|control| control.clone()).collect()
     }
 }
@@ -97,7 +97,10 @@ mod tests {
             let listeners = [1, 1, 2, 2, 3].map(|last| scope.spawn(move || accept(last)));
             listeners.into_iter().flat_map(|it| it.join().unwrap()).collect()
         });
-        assert_eq!((open.len(), limits.open_count(), limits.controls().len()), (30, 30, 30));
+        assert_eq!(
+            (open.len(), limits.open_count(), limits.shutdown_handles().len()),
+            (30, 30, 30)
+        );
         for (last, limit) in [(1, 3), (2, 20), (3, 20)] {
             let ip = IpAddr::from([10, 0, 0, last]);
             assert!(open.iter().filter(|(_, of)| *of == ip).count() <= limit);

@@ -18,7 +18,7 @@ use weir_metrics::{Limit, LimitCounters};
 use crate::quotas::Quotas;
 
 /// Maximum rejected connections held open for their throttle time; further ones are closed immediately.
-const MAX_HELD: usize = 256;
+const MAX_THROTTLED_CONNECTIONS: usize = 256;
 
 /// Counts new connections.
 pub(super) struct ConnectionRate {
@@ -43,7 +43,7 @@ impl Default for ConnectionRate {
             started: Instant::now(),
             broker_rate: Mutex::default(),
             listeners: Mutex::default(),
-            held: Arc::new(Semaphore::new(MAX_HELD)),
+            held: Arc::new(Semaphore::new(MAX_THROTTLED_CONNECTIONS)),
         }
     }
 }

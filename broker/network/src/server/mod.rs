@@ -115,7 +115,7 @@ impl<S: Service> Server<S> {
         let mut stopping = self.stopping.subscribe();
         tokio::spawn(async move {
             tokio::select! {
-                () = server.accept_all(socket, authenticator) => {}
+                () = server.accept_loop(socket, authenticator) => {}
                 // An error means that the server was dropped.
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
@@ -209,15 +209,15 @@ impl<S: Service> Server<S> {
     /// number of connections that had to be aborted.
     pub async fn stop(&self, deadline: Duration) -> usize {
         self.stopping.send_replace(true);
-        self.slots.controls().iter().for_each(|control| control.drain());
+        self.slots.shutdown_handles().iter().for_each(|control| control.drain());
         self.shared.service.drain();
-        if tokio::time::timeout(deadline, self.all_closed()).await.is_ok() {
+        if tokio::time::timeout(deadline, self.wait_all_closed()).await.is_ok() {
             return 0;
         }
-        let aborted = self.slots.controls();
+        let aborted = self.slots.shutdown_handles();
         aborted.iter().for_each(|control| control.abort());
         // Aborted tasks end at their next poll, unless they are blocked on a hung disk.
-        let _ = tokio::time::timeout(ABORT_TIMEOUT, self.all_closed()).await;
+        let _ = tokio::time::timeout(ABORT_TIMEOUT, self.wait_all_closed()).await;
         aborted.len()
     }
 
@@ -226,7 +226,7 @@ impl<S: Service> Server<S> {
         self.workers.end();
     }
 
-    async fn all_closed(&self) {
+    async fn wait_all_closed(&self) {
         loop {
             let closed = self.changed.notified();
             if self.connections() == 0 {
@@ -236,7 +236,7 @@ impl<S: Service> Server<S> {
         }
     }
 
-    async fn accept_all(self: &Arc<Self>, socket: TcpListener, authenticator: Arc<Authenticator>) {
+    async fn accept_loop(self: &Arc<Self>, socket: TcpListener, authenticator: Arc<Authenticator>) {
         let (network, name) = (&self.shared.metrics.network, authenticator.name());
         loop {
             self.wait_for_capacity(name).await;
@@ -305,10 +305,12 @@ impl<S: Service> Server<S> {
                 Err(LimitReached::Address) => {
                     self.shared.metrics.network.refused_per_ip.increment(1);
                     self.shared.metrics.limits.reached(Limit::MaxConnectionsPerIp);
-                    const REASON: &str = "max.connections.per.ip is reached";
-                    match self.log_limiter.lock().say(ip, REASON, Instant::now()) {
-                        Some(repeated) => info!(target: LOGGER, %peer, repeated, "connection closed: {REASON}"),
-                        None => debug!(target: LOGGER, %peer, "connection closed: {REASON}"),
+                    const PER_IP_LIMIT_MESSAGE: &str = "max.connections.per.ip is reached";
+                    match self.log_limiter.lock().say(ip, PER_IP_LIMIT_MESSAGE, Instant::now()) {
+                        Some(repeated) => {
+                            info!(target: LOGGER, %peer, repeated, "connection closed: {PER_IP_LIMIT_MESSAGE}")
+                        }
+                        None => debug!(target: LOGGER, %peer, "connection closed: {PER_IP_LIMIT_MESSAGE}"),
                     }
                     return;
                 }

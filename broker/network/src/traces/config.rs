@@ -44,7 +44,7 @@ pub(super) struct TraceConfig {
 }
 
 /// Name and value.
-type Variable = (String, String);
+type NamedSetting = (String, String);
 
 impl TraceConfig {
     /// Returns `None` if tracing is disabled.
@@ -92,7 +92,7 @@ impl TraceConfig {
         ];
         let mut resource: BTreeMap<String, String> = built_in.map(|(key, value)| (key.to_owned(), value)).into();
         if let Some(attributes) = named("OTEL_RESOURCE_ATTRIBUTES".to_owned()) {
-            resource.extend(pairs(&attributes)?);
+            resource.extend(parse_key_value_pairs(&attributes)?);
         }
         resource.extend(variable("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name)));
         let set = settings.text(ENDPOINT).filter(|text| !text.is_empty());
@@ -101,10 +101,10 @@ impl TraceConfig {
             threshold: Duration::from_millis(slow_ms.max(0) as u64),
             ratio: settings.double("weir.traces.sample.ratio"),
             per_second: settings.count("weir.traces.per.second"),
-            endpoint: endpoint(set.or_else(|| exporter_var("ENDPOINT")))?,
+            endpoint: parse_endpoint(set.or_else(|| exporter_var("ENDPOINT")))?,
             headers: exporter_var("HEADERS")
                 .as_ref()
-                .map(headers)
+                .map(parse_headers)
                 .transpose()?
                 .unwrap_or_default(),
             timeout: timeout.transpose()?.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
@@ -116,7 +116,7 @@ impl TraceConfig {
 }
 
 /// The trace-specific variable is a full URL. The other settings are base URLs, to which [`PATH`] is appended.
-fn endpoint(named: Option<Variable>) -> Result<Uri, TraceError> {
+fn parse_endpoint(named: Option<NamedSetting>) -> Result<Uri, TraceError> {
     let (name, text) = named.unwrap_or_else(|| (ENDPOINT.to_owned(), DEFAULT_COLLECTOR.to_owned()));
     let url = match name.contains("_TRACES_") || text.ends_with(PATH) {
         true => text,
@@ -134,18 +134,18 @@ fn endpoint(named: Option<Variable>) -> Result<Uri, TraceError> {
     }
 }
 
-fn headers(named: &Variable) -> Result<HeaderMap, TraceError> {
+fn parse_headers(named: &NamedSetting) -> Result<HeaderMap, TraceError> {
     let header = |(key, value): (String, String)| {
         let mut value = HeaderValue::try_from(value).ok()?;
         value.set_sensitive(true);
         Some((HeaderName::try_from(key).ok()?, value))
     };
-    let all: Option<HeaderMap> = pairs(named)?.into_iter().map(header).collect();
+    let all: Option<HeaderMap> = parse_key_value_pairs(named)?.into_iter().map(header).collect();
     all.ok_or_else(|| invalid(&named.0, "contains characters that are invalid in an HTTP header"))
 }
 
 /// `key=value,key=value`, the values percent-encoded.
-fn pairs((name, text): &Variable) -> Result<Vec<(String, String)>, TraceError> {
+fn parse_key_value_pairs((name, text): &NamedSetting) -> Result<Vec<(String, String)>, TraceError> {
     let pair = |pair: &str| {
         let (key, value) = pair.split_once('=')?;
         let value = percent_decode_str(value.trim()).decode_utf8().ok()?;

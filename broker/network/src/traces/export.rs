@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::config::{TraceConfig, TraceError, invalid};
 use super::request_timer::Trace;
-use super::{Counts, MAX_QUEUED, encode};
+use super::{MAX_QUEUED, TraceCounters, encode};
 
 const LOG_TARGET: &str = "broker::traces::export";
 
@@ -33,12 +33,12 @@ type ExportError = Box<dyn Error + Send + Sync>;
 pub(super) struct Exporter {
     config: TraceConfig,
     client: http_client::Client,
-    counts: Arc<Counts>,
+    counts: Arc<TraceCounters>,
 }
 
 impl Exporter {
     /// Loads the TLS certificates if the endpoint uses HTTPS.
-    pub(super) fn new(config: TraceConfig, counts: Arc<Counts>) -> Result<Self, TraceError> {
+    pub(super) fn new(config: TraceConfig, counts: Arc<TraceCounters>) -> Result<Self, TraceError> {
         let is_secured = config.endpoint.scheme_str() == Some("https");
         let tls = is_secured.then(|| tls_config(&config)).transpose()?;
         let client = http_client::new(tls).map_err(|error| invalid(CA_VAR, format!("cannot be used: {error}")))?;
@@ -52,7 +52,7 @@ impl Exporter {
             tokio::time::sleep(BATCH_DELAY).await;
             let more = std::iter::from_fn(|| queued.try_recv().ok()).take(MAX_QUEUED);
             let traces: Vec<Trace> = std::iter::once(first).chain(more).collect();
-            let body = encode::request(&self.config.resource, &traces, rand::random);
+            let body = encode::encode_export_request(&self.config.resource, &traces, rand::random);
             let sent = tokio::time::timeout(self.config.timeout, self.send(body)).await;
             let sent = sent.unwrap_or_else(|_| Err("the request timed out".into()));
             let collector = self.authority();

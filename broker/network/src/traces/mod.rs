@@ -38,12 +38,12 @@ pub struct Traces {
     threshold: Duration,
     sampler: Mutex<Sampler>,
     queue: mpsc::Sender<Trace>,
-    counts: Arc<Counts>,
+    counts: Arc<TraceCounters>,
 }
 
 /// Slow requests by the outcome of their trace.
 #[derive(Debug, Default)]
-struct Counts {
+struct TraceCounters {
     sent: AtomicU64,
     not_sampled: AtomicU64,
     dropped: AtomicU64,
@@ -74,7 +74,7 @@ impl Traces {
     }
 
     /// Queues the trace of a slow request, if it is sampled and the queue is not full.
-    fn offer(&self, now: Instant, trace: impl FnOnce() -> Trace) {
+    fn enqueue_if_sampled(&self, now: Instant, trace: impl FnOnce() -> Trace) {
         if !self.sampler.lock().sample(now, rand::random()) {
             self.counts.not_sampled.fetch_add(1, Relaxed);
         } else if self.queue.try_send(trace()).is_err() {

@@ -14,7 +14,7 @@ use super::Traces;
 use crate::connection::{ConnectionInfo, Outcome, Request};
 
 /// Client ids are truncated to this many characters.
-const MAX_CLIENT_ID: usize = 128;
+const MAX_CLIENT_ID_CHARS: usize = 128;
 /// From this version on a Fetch starts with `max_wait_ms`; earlier versions have `replica_id` first.
 const FETCH_WITHOUT_REPLICA_ID: i16 = 15;
 
@@ -88,7 +88,7 @@ impl Traces {
                 api: header.api.name,
                 version: header.api_version,
                 correlation_id: header.correlation_id,
-                client_id: client_id.chars().take(MAX_CLIENT_ID).collect(),
+                client_id: client_id.chars().take(MAX_CLIENT_ID_CHARS).collect(),
                 bytes,
             },
             connection,
@@ -99,13 +99,13 @@ impl Traces {
             },
             phases: vec![(Phase::Queue, queued), (Phase::Handle, handled)],
         };
-        watch.wrap(outcome)
+        watch.time_outcome(outcome)
     }
 }
 
 impl RequestTimer {
     /// Wraps a deferred outcome so that it is timed until completion.
-    fn wrap(mut self, outcome: Outcome) -> Outcome {
+    fn time_outcome(mut self, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Later(future) => Outcome::later(self.time_future(future)),
             Outcome::Detached(future) => Outcome::detached(self.time_future(future)),
@@ -113,7 +113,7 @@ impl RequestTimer {
                 self.end_phase(Phase::HeadOfLine);
                 let outcome = build();
                 self.end_phase(Phase::Build);
-                self.wrap(outcome)
+                self.time_outcome(outcome)
             }),
             Outcome::Ready(_) | Outcome::Silent | Outcome::Close(_) => {
                 let has_error = matches!(&outcome, Outcome::Ready(response) if response.has_failed());
@@ -128,7 +128,7 @@ impl RequestTimer {
         self.end_phase(Phase::HeadOfLine);
         let outcome = future.await;
         self.end_phase(Phase::Wait);
-        self.wrap(outcome)
+        self.time_outcome(outcome)
     }
 
     /// A repeated phase extends the latest span instead of adding one, which bounds the number of spans.
@@ -145,7 +145,7 @@ impl RequestTimer {
         if took < self.threshold {
             return;
         }
-        self.traces.offer(self.received_at + took, || Trace {
+        self.traces.enqueue_if_sampled(self.received_at + took, || Trace {
             request: self.request,
             peer: self.connection.peer,
             listener: self.connection.listener.clone(),

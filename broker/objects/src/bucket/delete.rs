@@ -51,7 +51,7 @@ async fn delete_one(bucket: Bucket, path: Result<Path>) -> Result<Path> {
     let delete = || async {
         match &bucket.0.backend.deleter {
             Some(deleter) => deleter.delete(&path).await,
-            None => bucket.basic().delete(&path).await,
+            None => bucket.basic_client().delete(&path).await,
         }
     };
     match bucket.0.retry.run(&path, delete).await {

@@ -12,7 +12,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetResult, GetResultPayload, ObjectMeta, Result};
 
 use super::Bucket;
-use crate::failure::{Failure, Kind, generic};
+use crate::failure::{Failure, Kind, generic_error};
 use crate::retry::Failures;
 
 struct Download {
@@ -27,7 +27,7 @@ struct Download {
 }
 
 pub(super) async fn get(bucket: &Bucket, path: &Path, options: GetOptions) -> Result<GetResult> {
-    let request = || bucket.basic().get_opts(path, options.clone());
+    let request = || bucket.basic_client().get_opts(path, options.clone());
     let first = bucket.0.retry.run(path, request).await?;
     if options.head {
         return Ok(first);
@@ -76,15 +76,15 @@ impl Download {
         };
         let chunk = body.next().await.transpose()?;
         match &chunk {
-            Some(chunk) if chunk.len() as u64 > self.remaining.end - self.remaining.start => {
-                Err(generic(format!("the store sent more of {} than requested", self.path)))
-            }
+            Some(chunk) if chunk.len() as u64 > self.remaining.end - self.remaining.start => Err(generic_error(
+                format!("the store sent more of {} than requested", self.path),
+            )),
             Some(bytes) => {
                 self.remaining.start += bytes.len() as u64;
                 Ok(chunk)
             }
             None if self.remaining.is_empty() => Ok(None),
-            None => Err(generic(Failure {
+            None => Err(generic_error(Failure {
                 kind: Kind::Transient(Duration::ZERO),
                 message: format!(
                     "the download of {} ended early, at byte {}",
@@ -98,7 +98,7 @@ impl Download {
     async fn resume(&mut self) -> Result<BoxStream<'static, Result<Bytes>>> {
         let failed = |reason: &str| {
             let (path, reached) = (&self.path, self.remaining.start);
-            generic(format!(
+            generic_error(format!(
                 "the download of {path} was interrupted at byte {reached}, and {reason}"
             ))
         };
@@ -109,7 +109,7 @@ impl Download {
             range: Some(self.remaining.clone().into()),
             ..self.options.clone()
         };
-        let (store, changed) = (self.bucket.basic(), failed("the object has changed since"));
+        let (store, changed) = (self.bucket.basic_client(), failed("the object has changed since"));
         let rest = store.get_opts(&self.path, options).await?;
         match (&rest.meta.e_tag, rest.meta.size) == (&self.meta.e_tag, self.meta.size) {
             true => Ok(rest.into_stream()),

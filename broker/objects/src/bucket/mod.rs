@@ -37,9 +37,9 @@ pub(crate) struct Backend {
 }
 
 #[derive(Clone)]
-pub(crate) struct Bucket(Arc<Shared>);
+pub(crate) struct Bucket(Arc<BucketState>);
 
-struct Shared {
+struct BucketState {
     backend: Backend,
     retry: Retry,
     accepts_checksums: OnceLock<bool>,
@@ -48,7 +48,7 @@ struct Shared {
 
 impl Bucket {
     pub(crate) fn new(backend: Backend, retry: Retry) -> Self {
-        Bucket(Arc::new(Shared {
+        Bucket(Arc::new(BucketState {
             backend,
             retry,
             accepts_checksums: OnceLock::new(),
@@ -56,7 +56,7 @@ impl Bucket {
         }))
     }
 
-    fn basic(&self) -> &dyn Client {
+    fn basic_client(&self) -> &dyn Client {
         &*self.0.backend.basic
     }
 
@@ -70,7 +70,7 @@ impl Bucket {
         payload: &PutPayload,
         options: &PutOptions,
     ) -> Result<PutResult> {
-        let basic = || self.basic().put_opts(path, payload.clone(), options.clone());
+        let basic = || self.basic_client().put_opts(path, payload.clone(), options.clone());
         let is_wanted = self
             .0
             .accepts_checksums
@@ -97,7 +97,11 @@ impl Bucket {
     }
 
     /// Each page is retried separately.
-    fn pages(&self, prefix: Option<&Path>, delimiter: Option<&'static str>) -> BoxStream<'static, Result<ListResult>> {
+    fn list_pages(
+        &self,
+        prefix: Option<&Path>,
+        delimiter: Option<&'static str>,
+    ) -> BoxStream<'static, Result<ListResult>> {
         let first = PaginatedListOptions {
             delimiter: delimiter.map(Into::into),
             ..PaginatedListOptions::default()
@@ -106,7 +110,7 @@ impl Bucket {
         let pages = stream::try_unfold(start, |(bucket, path, options)| async move {
             let Some(options) = options else { return Ok(None) };
             let prefix = (!path.as_ref().is_empty()).then(|| format!("{path}/"));
-            let list = || bucket.basic().list_paginated(prefix.as_deref(), options.clone());
+            let list = || bucket.basic_client().list_paginated(prefix.as_deref(), options.clone());
             let page = bucket.0.retry.run(&path, list).await?;
             let page_token = page.page_token.filter(|it| !it.is_empty());
             let next = page_token
@@ -145,11 +149,11 @@ impl ObjectStore for Bucket {
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let objects = |page: ListResult| stream::iter(page.objects).map(Ok);
-        self.pages(prefix, None).map_ok(objects).try_flatten().boxed()
+        self.list_pages(prefix, None).map_ok(objects).try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        let mut pages = self.pages(prefix, Some("/"));
+        let mut pages = self.list_pages(prefix, Some("/"));
         let mut all = pages.try_next().await?.expect("a listing has a first page");
         while let Some(page) = pages.try_next().await? {
             all.objects.extend(page.objects);
@@ -163,14 +167,14 @@ impl ObjectStore for Bucket {
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         self.0
             .retry
-            .run(from, || self.basic().copy_opts(from, to, options.clone()))
+            .run(from, || self.basic_client().copy_opts(from, to, options.clone()))
             .await
     }
 }
 
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self.basic(), f)
+        fmt::Display::fmt(self.basic_client(), f)
     }
 }
 

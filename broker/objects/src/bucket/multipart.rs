@@ -13,16 +13,16 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{Bucket, Client, is_refused};
-use crate::failure::generic;
+use crate::failure::generic_error;
 
 #[derive(Debug)]
 pub(super) struct Upload {
-    shared: Arc<Shared>,
+    shared: Arc<UploadState>,
     started_parts: usize,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct UploadState {
     bucket: Bucket,
     path: Path,
     options: PutMultipartOptions,
@@ -36,9 +36,9 @@ struct Shared {
 
 impl Upload {
     pub(super) async fn begin(bucket: &Bucket, path: &Path, options: PutMultipartOptions) -> Result<Self> {
-        let create = || bucket.basic().create_multipart_opts(path, options.clone());
+        let create = || bucket.basic_client().create_multipart_opts(path, options.clone());
         let created = bucket.0.retry.run(path, create).await;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(UploadState {
             bucket: bucket.clone(),
             path: path.clone(),
             options,
@@ -57,12 +57,12 @@ impl Upload {
     }
 }
 
-impl Shared {
-    fn current(&self) -> (&dyn Client, &MultipartId) {
+impl UploadState {
+    fn client_and_upload_id(&self) -> (&dyn Client, &MultipartId) {
         let checksummed = self.bucket.0.backend.extended.as_deref().zip(self.checksummed_id.get());
         checksummed.unwrap_or_else(|| {
             (
-                self.bucket.basic(),
+                self.bucket.basic_client(),
                 self.basic_id.as_ref().expect("the upload has begun"),
             )
         })
@@ -70,7 +70,7 @@ impl Shared {
 
     /// Returns whether the upload was restarted.
     async fn restart_with_checksums(&self) -> bool {
-        let Shared { bucket, path, .. } = self;
+        let UploadState { bucket, path, .. } = self;
         let (Some(client), None) = (&bucket.0.backend.extended, self.checksummed_id.get()) else {
             return false;
         };
@@ -80,7 +80,7 @@ impl Shared {
         };
         if let Some(abandoned) = self.basic_id.as_ref().filter(|it| **it != id) {
             // The abandoned upload has no parts, so a failed abort wastes no space.
-            let _ = bucket.basic().abort_multipart(path, abandoned).await;
+            let _ = bucket.basic_client().abort_multipart(path, abandoned).await;
         }
         self.checksummed_id.set(id).is_ok()
     }
@@ -110,7 +110,7 @@ impl MultipartUpload for Upload {
         self.started_parts += 1;
         Box::pin(async move {
             let put = || {
-                let (client, id) = shared.current();
+                let (client, id) = shared.client_and_upload_id();
                 client.put_part(&shared.path, id, index, data.clone())
             };
             let part = shared.send(put).await?;
@@ -124,17 +124,17 @@ impl MultipartUpload for Upload {
         let (shared, path) = (&*self.shared, &self.shared.path);
         let parts: Vec<_> = shared.finished_parts.lock().values().cloned().collect();
         if parts.len() != self.started_parts {
-            return Err(generic(format!("a part of {path} has not been uploaded")));
+            return Err(generic_error(format!("a part of {path} has not been uploaded")));
         }
         let complete = || {
-            let (client, id) = shared.current();
+            let (client, id) = shared.client_and_upload_id();
             client.complete_multipart(path, id, parts.clone())
         };
         shared.send(complete).await
     }
 
     async fn abort(&mut self) -> Result<()> {
-        let (Shared { bucket, path, .. }, (client, id)) = (&*self.shared, self.shared.current());
+        let (UploadState { bucket, path, .. }, (client, id)) = (&*self.shared, self.shared.client_and_upload_id());
         bucket.0.retry.run(path, || client.abort_multipart(path, id)).await
     }
 }

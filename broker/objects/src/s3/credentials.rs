@@ -10,25 +10,25 @@ use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use tokio::sync::Mutex;
 
-use super::profile::{Profile, Source};
+use super::profile::{CredentialSource, Profile};
 use crate::LocationError;
-use crate::failure::generic;
+use crate::failure::generic_error;
 use crate::variables::Variables;
 
 /// How often the files are read again, and how long a failed renewal waits while the old keys still work.
 const REREAD_AFTER: SignedDuration = SignedDuration::from_secs(60);
 /// Keys are renewed this long before they expire, or after half of their life if that is later.
-const RENEW_BEFORE: SignedDuration = SignedDuration::from_secs(300);
+const RENEW_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_secs(300);
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 const PROCESS_POLL: Duration = Duration::from_millis(10);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 
 pub(super) struct ProfileCredentials {
     variables: Variables,
-    cached: Mutex<Option<Cached>>,
+    cached: Mutex<Option<CachedCredentials>>,
 }
 
-struct Cached {
+struct CachedCredentials {
     keys: Arc<AwsCredential>,
     renew_at: Timestamp,
     expires_at: Timestamp,
@@ -40,21 +40,21 @@ impl ProfileCredentials {
         ProfileCredentials { variables, cached }
     }
 
-    async fn fetch(&self) -> Result<Cached, LocationError> {
+    async fn fetch(&self) -> Result<CachedCredentials, LocationError> {
         let profile = Profile::load(&self.variables)?;
-        let (keys, renew_at, expires_at) = match profile.source()? {
-            Some(Source::Keys(keys)) => (keys, Timestamp::now() + REREAD_AFTER, Timestamp::MAX),
-            Some(Source::Process(command)) => {
-                let output = run(command).await;
+        let (keys, renew_at, expires_at) = match profile.credential_source()? {
+            Some(CredentialSource::Keys(keys)) => (keys, Timestamp::now() + REREAD_AFTER, Timestamp::MAX),
+            Some(CredentialSource::Process(command)) => {
+                let output = run_credential_process(command).await;
                 let output = output.map_err(|error| profile.error(format!("credential_process failed: {error}")))?;
-                let (keys, expires_at) = parse(&profile, &output)?;
+                let (keys, expires_at) = parse_process_output(&profile, &output)?;
                 let life = expires_at.duration_since(Timestamp::now()).max(SignedDuration::ZERO);
-                (keys, expires_at - RENEW_BEFORE.min(life / 2), expires_at)
+                (keys, expires_at - RENEW_BEFORE_EXPIRY.min(life / 2), expires_at)
             }
             _ => return Err(profile.error("it no longer has keys or a credential_process")),
         };
         let keys = Arc::new(keys);
-        Ok(Cached {
+        Ok(CachedCredentials {
             keys,
             renew_at,
             expires_at,
@@ -77,7 +77,7 @@ impl CredentialProvider for ProfileCredentials {
                 old.renew_at = old.expires_at.min(Timestamp::now() + REREAD_AFTER);
                 Ok(old.keys.clone())
             }
-            (Err(error), _) => Err(generic(error)),
+            (Err(error), _) => Err(generic_error(error)),
         }
     }
 }
@@ -89,7 +89,7 @@ impl std::fmt::Debug for ProfileCredentials {
 }
 
 /// The keys that a `credential_process` has printed, and when they expire.
-fn parse(profile: &Profile, output: &[u8]) -> Result<(AwsCredential, Timestamp), LocationError> {
+fn parse_process_output(profile: &Profile, output: &[u8]) -> Result<(AwsCredential, Timestamp), LocationError> {
     let json: serde_json::Value = serde_json::from_slice(output).unwrap_or_default();
     let fields = (
         json["Version"].as_u64(),
@@ -103,15 +103,15 @@ fn parse(profile: &Profile, output: &[u8]) -> Result<(AwsCredential, Timestamp),
     let expires_at =
         expires_at.map_err(|_| profile.error("the Expiration from credential_process is not an RFC 3339 time"))?;
     Ok((
-        profile.keys(key_id, secret_key, json["SessionToken"].as_str())?,
+        profile.build_credential(key_id, secret_key, json["SessionToken"].as_str())?,
         expires_at,
     ))
 }
 
 /// Returns the command's stdout. Stderr is inherited. Stdin is not, because it may hold rows to import.
-async fn run(command: &str) -> io::Result<Vec<u8>> {
+async fn run_credential_process(command: &str) -> io::Result<Vec<u8>> {
     let mut shell = Command::new("/bin/sh");
-    let mut process = Process(
+    let mut process = KillOnDrop(
         shell
             .args(["-c", command])
             .stdin(Stdio::null())
@@ -137,9 +137,9 @@ async fn run(command: &str) -> io::Result<Vec<u8>> {
 }
 
 /// Killed when dropped.
-struct Process(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Process {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

@@ -7,7 +7,7 @@ pub(super) type Settings = BTreeMap<String, String>;
 
 /// Returns the merged settings of the sections that match one of `headers`, or `None` if none does. The error is the
 /// number of a malformed line. Other sections are not validated.
-pub(super) fn section(text: &str, headers: &[&[&str]]) -> Result<Option<Settings>, usize> {
+pub(super) fn parse_section(text: &str, headers: &[&[&str]]) -> Result<Option<Settings>, usize> {
     let (mut found, mut is_wanted) = (None, false);
     // The name and indentation of the last setting without a value.
     let mut parent: Option<(String, usize)> = None;
@@ -37,7 +37,7 @@ pub(super) fn section(text: &str, headers: &[&[&str]]) -> Result<Option<Settings
         let value = if name == "credential_process" {
             value.trim()
         } else {
-            unquoted(uncommented(value))
+            unquoted(strip_comment(value))
         };
         parent = parent.filter(|(_, outer)| indent > *outer);
         match &parent {
@@ -51,7 +51,7 @@ pub(super) fn section(text: &str, headers: &[&[&str]]) -> Result<Option<Settings
 }
 
 /// Windows editors write a byte order mark, and PowerShell writes UTF-16.
-pub(super) fn decode(bytes: &[u8]) -> String {
+pub(super) fn decode_text(bytes: &[u8]) -> String {
     match bytes.strip_prefix(b"\xff\xfe") {
         Some(rest) => {
             let units: Vec<_> = rest
@@ -67,7 +67,7 @@ pub(super) fn decode(bytes: &[u8]) -> String {
 }
 
 /// A comment after a value begins with white space.
-fn uncommented(value: &str) -> &str {
+fn strip_comment(value: &str) -> &str {
     let end = [" #", "\t#", " ;", "\t;"].iter().filter_map(|it| value.find(it)).min();
     value[..end.unwrap_or(value.len())].trim()
 }

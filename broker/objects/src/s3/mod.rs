@@ -12,12 +12,12 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential
 use reqwest::Url;
 
 use self::credentials::ProfileCredentials;
-use self::profile::{Profile, Source};
+use self::profile::{CredentialSource, Profile};
 use crate::address::is_url_safe;
 use crate::bucket::Backend;
 use crate::failure::describe;
-use crate::http::{Connector, read_roots};
-use crate::variables::{Variables, check_header_value, endpoint};
+use crate::http::{Connector, read_ca_certs};
+use crate::variables::{Variables, check_header_value, parse_endpoint};
 use crate::{LocationError, retry};
 
 /// The store ignores these without [`ENCRYPTION`], and would not encrypt with that key.
@@ -43,11 +43,11 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
         profile => profile?,
     };
     let mut builder = AmazonS3Builder::new();
-    for (key, value) in variables.keys("AWS_") {
+    for (key, value) in variables.config_entries("AWS_") {
         builder = builder.with_config(key, value);
     }
     if let Some(region) = variables
-        .first(&["AWS_REGION", "AWS_DEFAULT_REGION"])
+        .first_set(&["AWS_REGION", "AWS_DEFAULT_REGION"])
         .or(profile.get("region"))
     {
         if !is_url_safe(region) || region.contains(':') {
@@ -58,8 +58,8 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
         }
         builder = builder.with_region(region);
     }
-    let url = variables.first(&ENDPOINTS).or(profile.endpoint());
-    let mut url = url.map(|it| endpoint("the S3 endpoint", it)).transpose()?;
+    let url = variables.first_set(&ENDPOINTS).or(profile.endpoint());
+    let mut url = url.map(|it| parse_endpoint("the S3 endpoint", it)).transpose()?;
     let is_protected = url.as_ref().is_none_or(is_secure_endpoint);
     if profile.get("s3.addressing_style") == Some("virtual") && !variables.has("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") {
         // An endpoint that is an IP address keeps the bucket in the path.
@@ -76,7 +76,7 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
     let mut connector = Connector::new(variables, stall_timeout);
     connector.is_plain_http = url.is_some_and(|it| it.scheme() == "http");
     if let Some(path) = variables.get(CA_BUNDLE).or(profile.get("ca_bundle")) {
-        connector.roots = Some(match read_roots(path) {
+        connector.roots = Some(match read_ca_certs(path) {
             Err(_) if connector.is_plain_http => String::new(),
             roots => roots.map_err(|error| LocationError::unusable(&format!("{CA_BUNDLE}={path}"), error))?,
         });
@@ -137,12 +137,12 @@ fn with_credentials(
     if has(&["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"]) {
         return Ok(builder);
     }
-    match profile.source()? {
-        Some(Source::WebIdentity { role, token_file }) => {
+    match profile.credential_source()? {
+        Some(CredentialSource::WebIdentity { role, token_file }) => {
             let builder = builder.with_config(Key::RoleArn, role);
             Ok(builder.with_config(Key::WebIdentityTokenFile, token_file))
         }
-        Some(Source::Keys(_) | Source::Process(_)) => {
+        Some(CredentialSource::Keys(_) | CredentialSource::Process(_)) => {
             Ok(builder.with_credentials(Arc::new(ProfileCredentials::new(variables.clone()))))
         }
         None => {

@@ -18,23 +18,23 @@ pub(super) struct Profile {
 }
 
 /// Where a profile gets its credentials.
-pub(super) enum Source<'a> {
+pub(super) enum CredentialSource<'a> {
     Keys(AwsCredential),
     Process(&'a str),
     WebIdentity { role: &'a str, token_file: &'a str },
 }
 
-struct File {
+struct ConfigFile {
     name: String,
     text: String,
 }
 
 impl Profile {
     pub(super) fn load(variables: &Variables) -> Result<Self, LocationError> {
-        let selected = variables.first(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]);
+        let selected = variables.first_set(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]);
         let name = selected.unwrap_or("default");
-        let config = File::read(variables, "AWS_CONFIG_FILE", "~/.aws/config", selected.is_some())?;
-        let keys = File::read(
+        let config = ConfigFile::read(variables, "AWS_CONFIG_FILE", "~/.aws/config", selected.is_some())?;
+        let keys = ConfigFile::read(
             variables,
             "AWS_SHARED_CREDENTIALS_FILE",
             "~/.aws/credentials",
@@ -44,7 +44,7 @@ impl Profile {
         let headers: [&[&str]; 2] = [&[name], &["profile", name]];
         let sections = [config.section(&headers)?, keys.section(&headers)?];
         if selected.is_some() && sections.iter().all(Option::is_none) {
-            return Err(unusable(
+            return Err(profile_error(
                 name,
                 format!("it is neither in {} nor in {}", config.name, keys.name),
             ));
@@ -58,7 +58,7 @@ impl Profile {
         let services = match settings.get("services") {
             None => Settings::new(),
             Some(services) => {
-                let missing = || unusable(name, format!("{} has no section [services {services}]", config.name));
+                let missing = || profile_error(name, format!("{} has no section [services {services}]", config.name));
                 config.section(&[&["services", services]])?.ok_or_else(missing)?
             }
         };
@@ -80,7 +80,7 @@ impl Profile {
     }
 
     /// `None` if the profile says nothing about credentials.
-    pub(super) fn source(&self) -> Result<Option<Source<'_>>, LocationError> {
+    pub(super) fn credential_source(&self) -> Result<Option<CredentialSource<'_>>, LocationError> {
         let unsupported = |what: &str| {
             let command = format!(
                 "aws configure export-credentials --profile {} --format process",
@@ -95,25 +95,27 @@ impl Profile {
             let token_file = self
                 .get("web_identity_token_file")
                 .ok_or_else(|| unsupported("role_arn"))?;
-            return Ok(Some(Source::WebIdentity { role, token_file }));
+            return Ok(Some(CredentialSource::WebIdentity { role, token_file }));
         }
         match (self.get("aws_access_key_id"), self.get("aws_secret_access_key")) {
             (Some(key_id), Some(secret_key)) => {
                 let token = self.get("aws_session_token").or(self.get("aws_security_token"));
-                return self.keys(key_id, secret_key, token).map(|it| Some(Source::Keys(it)));
+                return self
+                    .build_credential(key_id, secret_key, token)
+                    .map(|it| Some(CredentialSource::Keys(it)));
             }
             (None, None) => {}
             _ => return Err(self.error("it needs both aws_access_key_id and aws_secret_access_key")),
         }
         match self.get("credential_process") {
-            Some(command) => Ok(Some(Source::Process(command))),
+            Some(command) => Ok(Some(CredentialSource::Process(command))),
             None if self.settings.keys().any(|it| it.starts_with("sso_")) => Err(unsupported("SSO")),
             None if self.settings.contains_key("login_session") => Err(unsupported("login_session")),
             None => Ok(None),
         }
     }
 
-    pub(super) fn keys(
+    pub(super) fn build_credential(
         &self,
         key_id: &str,
         secret_key: &str,
@@ -130,33 +132,33 @@ impl Profile {
     }
 
     pub(super) fn error(&self, reason: impl std::fmt::Display) -> LocationError {
-        unusable(&self.name, reason)
+        profile_error(&self.name, reason)
     }
 }
 
-impl File {
+impl ConfigFile {
     /// A missing file counts as empty. So does an unreadable file that was not explicitly selected, since a service may
     /// inherit another user's `HOME`.
     fn read(variables: &Variables, variable: &str, default: &str, is_selected: bool) -> Result<Self, LocationError> {
         let given = variables.get(variable).unwrap_or(default);
-        let path = variables.path(given);
+        let path = variables.expand_tilde(given);
         let name = path.as_ref().map_or(given.to_owned(), |it| it.display().to_string());
         let text = match path.map(std::fs::read) {
-            Some(Ok(bytes)) => ini::decode(&bytes),
+            Some(Ok(bytes)) => ini::decode_text(&bytes),
             Some(Err(error)) if error.kind() != ErrorKind::NotFound && (is_selected || variables.has(variable)) => {
                 return Err(LocationError::unusable(&name, error));
             }
             _ => String::new(),
         };
-        Ok(File { name, text })
+        Ok(ConfigFile { name, text })
     }
 
     fn section(&self, headers: &[&[&str]]) -> Result<Option<Settings>, LocationError> {
         let malformed = |line| LocationError::unusable(&self.name, format!("line {line} is not NAME = VALUE"));
-        ini::section(&self.text, headers).map_err(malformed)
+        ini::parse_section(&self.text, headers).map_err(malformed)
     }
 }
 
-fn unusable(profile: &str, reason: impl std::fmt::Display) -> LocationError {
+fn profile_error(profile: &str, reason: impl std::fmt::Display) -> LocationError {
     LocationError::unusable(&format!("AWS profile {profile}"), reason)
 }

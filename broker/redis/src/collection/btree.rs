@@ -44,7 +44,7 @@ impl Pages {
         }
     }
 
-    pub(super) fn allocate_number(&mut self) -> u64 {
+    pub(super) fn allocate_sequence_number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number - 1
     }
@@ -54,7 +54,7 @@ impl Pages {
         let page = match self.dirty.get(&item.page) {
             Some(page) => page.as_ref().map(Cow::Borrowed),
             None => {
-                let row = rows.read(&layout::page(&self.id, item.page), Read::Along)?;
+                let row = rows.read(&layout::page_key(&self.id, item.page), Read::Along)?;
                 row.and_then(|row| Page::decode(row.value)).map(Cow::Owned)
             }
         };
@@ -77,7 +77,7 @@ impl Pages {
     }
 
     fn store_new(&mut self, page: Page) -> Item {
-        let number = self.allocate_number();
+        let number = self.allocate_sequence_number();
         self.store(number, page)
     }
 
@@ -98,7 +98,7 @@ impl Pages {
     }
 
     /// Appends the entries in `ranks` to `found.0`, and adds their size to `found.1`.
-    pub(super) fn range(
+    pub(super) fn collect_range(
         &self,
         rows: &mut dyn Rows,
         page: &Page,
@@ -114,7 +114,7 @@ impl Pages {
             }
             if page.height > 0 {
                 let child = self.child(rows, page, index)?;
-                self.range(rows, &child, within, found)?;
+                self.collect_range(rows, &child, within, found)?;
                 continue;
             }
             found.0.push(item.first.clone());
@@ -151,7 +151,7 @@ impl Pages {
             );
             return Ok(());
         }
-        let (index, rank) = page.locate(rank);
+        let (index, rank) = page.child_at_rank(rank);
         let mut child = self.take_child(rows, page, index)?;
         self.insert_into(rows, &mut child, rank, first)?;
         if let Some(second) = child.split() {
@@ -164,11 +164,11 @@ impl Pages {
     /// Removes and returns the entry at `rank`.
     pub(super) fn remove(&mut self, rows: &mut dyn Rows, root: &mut Page, rank: u64) -> Result<Bytes, Halt> {
         let entry = self.remove_from(rows, root, rank)?;
-        self.shrink(rows, root).map(|()| entry)
+        self.collapse_root(rows, root).map(|()| entry)
     }
 
     /// Removes levels that have a single page.
-    fn shrink(&mut self, rows: &mut dyn Rows, root: &mut Page) -> Done {
+    fn collapse_root(&mut self, rows: &mut dyn Rows, root: &mut Page) -> Done {
         while root.height > 0 && root.items.len() == 1 {
             let child = self.take_child(rows, root, 0)?;
             self.dirty.insert(root.items[0].page, None);
@@ -181,10 +181,15 @@ impl Pages {
     }
 
     /// Unlinks a range of entries, and returns the numbers of the new pages that hold them. It changes at most four pages per level.
-    pub(super) fn detach(&mut self, rows: &mut dyn Rows, root: &mut Page, ranks: Range<u64>) -> Result<Vec<u64>, Halt> {
+    pub(super) fn detach_range(
+        &mut self,
+        rows: &mut dyn Rows,
+        root: &mut Page,
+        ranks: Range<u64>,
+    ) -> Result<Vec<u64>, Halt> {
         let mut detached = Vec::new();
         self.detach_from(rows, root, ranks, &mut detached)?;
-        self.shrink(rows, root).map(|()| detached)
+        self.collapse_root(rows, root).map(|()| detached)
     }
 
     fn detach_from(
@@ -223,7 +228,7 @@ impl Pages {
         if page.height == 0 {
             return Ok(page.items.remove(rank as usize).first);
         }
-        let (index, rank) = page.locate(rank);
+        let (index, rank) = page.child_at_rank(rank);
         let mut child = self.take_child(rows, page, index)?;
         let entry = self.remove_from(rows, &mut child, rank)?;
         match child.items.is_empty() {
@@ -241,7 +246,7 @@ impl Pages {
                 page.encode(&mut bytes);
                 bytes.into()
             });
-            rows.put(&layout::page(&self.id, number), bytes, None)?;
+            rows.put(&layout::page_key(&self.id, number), bytes, None)?;
         }
         Ok(())
     }

@@ -37,8 +37,8 @@ impl Collection {
     }
 
     /// Moves a collection to a new id, which leaves all its present records to the sweeper. Does nothing if no head has the id.
-    pub(crate) fn relocate(rows: &mut dyn Rows, id: &Id) -> Done {
-        let Some(owner) = rows.read(&layout::owner(id), Read::Along)? else {
+    pub(crate) fn move_to_new_id(rows: &mut dyn Rows, id: &Id) -> Done {
+        let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Along)? else {
             return Ok(());
         };
         match rows.read(&owner.value, Read::Rests)? {
@@ -61,7 +61,7 @@ impl Collection {
             copy.insert(rows, copy.len(), entry, value).map(|()| true)
         })?;
         if self.kind == Kind::Stream {
-            self.copy_side_records(rows, &mut copy)?;
+            self.copy_stream_metadata(rows, &mut copy)?;
         }
         copy.save(rows)
     }

@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 
 use super::page::Page;
-use super::{Collection, Kind, collection_id, number_of};
+use super::{Collection, Kind, collection_id, sequence_or_score};
 use crate::layout::{self, Id};
 use crate::rows::{Done, Halt, Read, Rows};
 
@@ -23,7 +23,7 @@ const MAX_DELETE_INLINE: u64 = 512;
 
 /// Deletes about `limit` records that were trimmed off a collection. Returns how many it has deleted; 0 if none were left.
 pub fn collect_garbage(rows: &mut dyn Rows, id: &Id, limit: usize) -> Result<usize, Halt> {
-    let Some(owner) = rows.read(&layout::owner(id), Read::Along)? else {
+    let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Along)? else {
         return Ok(0);
     };
     let mut head = rows.read(&owner.value, Read::Along)?;
@@ -40,14 +40,14 @@ pub fn collect_garbage(rows: &mut dyn Rows, id: &Id, limit: usize) -> Result<usi
         .as_ref()
         .and_then(Collection::from_head)
     {
-        Some(collection) => collection.collect(rows, limit),
+        Some(collection) => collection.delete_garbage(rows, limit),
         None => Ok(0),
     }
 }
 
 /// Whether a record is the garbage record of the collection with this id.
 pub fn is_garbage_record(key: &[u8], id: &Id) -> bool {
-    key.ends_with(&[0; 8]) && layout::garbage(id) == key
+    key.ends_with(&[0; 8]) && layout::garbage_list_key(id) == key
 }
 
 impl Collection {
@@ -63,11 +63,11 @@ impl Collection {
         if !can_detach || count <= ALWAYS_DELETE_INLINE || count <= MAX_DELETE_INLINE && rows.has_room() {
             return ranks.rev().try_for_each(|rank| self.remove(rows, rank).map(drop));
         }
-        let key = layout::garbage(&self.pages.id);
+        let key = layout::garbage_list_key(&self.pages.id);
         let mut pages = rows
             .read(&key, Read::Rests)?
             .map_or(Vec::new(), |row| decode_page_numbers(&row.value));
-        pages.extend(self.pages.detach(rows, &mut self.root, ranks)?);
+        pages.extend(self.pages.detach_range(rows, &mut self.root, ranks)?);
         (self.has_changed, self.has_garbage) = (true, Some(true));
         rows.put(&key, encode_page_numbers(&pages), None)
     }
@@ -75,7 +75,10 @@ impl Collection {
     /// Whether records of removed elements may still exist. Call this before reading an element record.
     pub(super) fn has_garbage(&mut self, rows: &mut dyn Rows) -> Result<bool, Halt> {
         if self.has_garbage.is_none() {
-            self.has_garbage = Some(rows.read(&layout::garbage(&self.pages.id), Read::Along)?.is_some());
+            self.has_garbage = Some(
+                rows.read(&layout::garbage_list_key(&self.pages.id), Read::Along)?
+                    .is_some(),
+            );
         }
         Ok(self.has_garbage == Some(true))
     }
@@ -84,13 +87,13 @@ impl Collection {
     /// collection.
     pub(super) fn collect_incrementally(&mut self, rows: &mut dyn Rows) -> Done {
         if matches!(self.kind, Kind::Sorted | Kind::Stream) && rows.has_room() && self.has_garbage(rows)? {
-            self.collect(rows, ALWAYS_DELETE_INLINE as usize)?;
+            self.delete_garbage(rows, ALWAYS_DELETE_INLINE as usize)?;
         }
         Ok(())
     }
 
-    fn collect(&self, rows: &mut dyn Rows, limit: usize) -> Result<usize, Halt> {
-        let list = layout::garbage(&self.pages.id);
+    fn delete_garbage(&self, rows: &mut dyn Rows, limit: usize) -> Result<usize, Halt> {
+        let list = layout::garbage_list_key(&self.pages.id);
         let Some(row) = rows.read(&list, Read::Rests)? else {
             return Ok(0);
         };
@@ -98,7 +101,7 @@ impl Collection {
         while deleted < limit
             && let Some(number) = pages.pop()
         {
-            let key = layout::page(&self.pages.id, number);
+            let key = layout::page_key(&self.pages.id, number);
             match rows.read(&key, Read::Along)?.and_then(|row| Page::decode(row.value)) {
                 Some(page) if page.height > 0 => pages.extend(page.items.iter().map(|item| item.page)),
                 Some(leaf) => deleted += self.delete_elements(rows, &leaf)?,
@@ -120,7 +123,7 @@ impl Collection {
         let mut deleted = 0;
         for entry in leaf.items.iter().map(|item| &item.first) {
             let key = self.element_key(entry);
-            let has_score = |row: tables::Row| number_of(&row.value) == number_of(entry);
+            let has_score = |row: tables::Row| sequence_or_score(&row.value) == sequence_or_score(entry);
             let is_replaced = self.kind == Kind::Sorted && !rows.read(&key, Read::Along)?.is_some_and(has_score);
             if is_replaced || may_be_live && self.has_entry_in(rows, entry, entry)? {
                 continue;
@@ -139,7 +142,7 @@ impl Collection {
 }
 
 fn decode_page_numbers(record: &[u8]) -> Vec<u64> {
-    record.chunks_exact(8).map(number_of).collect()
+    record.chunks_exact(8).map(sequence_or_score).collect()
 }
 
 fn encode_page_numbers(pages: &[u64]) -> Option<Bytes> {

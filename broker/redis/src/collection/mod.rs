@@ -25,9 +25,9 @@ use crate::rows::{Done, Halt, KeyRecord, Read, Rows, WRONG_TYPE};
 use btree::{MAX_READ_BYTES, Pages};
 pub(crate) use btree::{MAX_READ_ENTRIES, READ_TOO_LARGE};
 pub use garbage::{collect_garbage, is_garbage_record};
-pub(crate) use named_elements::{name_of, number_of};
+pub(crate) use named_elements::{name_of, sequence_or_score};
 use page::Page;
-pub(crate) use side_map::SideMap;
+pub(crate) use side_map::StreamMetadataMap;
 
 pub(crate) const CORRUPT: &str =
     "ERR this key is corrupt: its records were modified outside the Redis protocol; DEL it";
@@ -73,7 +73,7 @@ pub(crate) fn collection_id(head: &[u8]) -> Option<Id> {
 /// Whether the records with this id are orphaned. Adds the owner record to the read set, so that a concurrent rename
 /// conflicts.
 pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
-    let Some(owner) = rows.read(&layout::owner(id), Read::Rests)? else {
+    let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Rests)? else {
         return Ok(true);
     };
     // Checks both the committed and the latest head. The head stays out of the read set: its key may have been reused
@@ -128,7 +128,7 @@ impl Collection {
     }
 
     /// Deletes the key's current value, and opens an empty collection in its place.
-    pub(crate) fn replace(rows: &mut dyn Rows, key: &Bytes, kind: Kind) -> Result<Self, Halt> {
+    pub(crate) fn replace_with_empty(rows: &mut dyn Rows, key: &Bytes, kind: Kind) -> Result<Self, Halt> {
         if rows.find(key, Read::Rests)?.is_some() {
             rows.write(key, None, None)?;
         }
@@ -190,7 +190,11 @@ impl Collection {
             if rows.read(&layout::MARK, Read::Rests)?.is_none() {
                 rows.put(&layout::MARK, Some(Bytes::from_static(&[VERSION])), None)?;
             }
-            rows.put(&layout::owner(&self.pages.id), Some(self.head_key.clone()), None)?;
+            rows.put(
+                &layout::owner_record_key(&self.pages.id),
+                Some(self.head_key.clone()),
+                None,
+            )?;
         }
         let mut head = vec![VERSION, self.kind as u8];
         head.put_slice(&self.pages.id);
@@ -211,7 +215,7 @@ impl Collection {
             for item in &self.root.items {
                 rows.put(&self.element_key(&item.first), None, None)?;
             }
-            rows.put(&layout::owner(&self.pages.id), None, None)?;
+            rows.put(&layout::owner_record_key(&self.pages.id), None, None)?;
         }
         rows.put(&self.head_key, None, None)
     }
@@ -231,7 +235,7 @@ impl Collection {
             layout::head(&stored(key, true)),
         );
         rows.put(&head.key, None, None)?;
-        rows.put(&layout::owner(&id), Some(key.clone()), None)?;
+        rows.put(&layout::owner_record_key(&id), Some(key.clone()), None)?;
         rows.put(&key, Some(head.value), head.ends_ms)
     }
 
@@ -275,7 +279,7 @@ impl Collection {
             return Err(READ_TOO_LARGE.into());
         }
         let mut found = (Vec::new(), 0);
-        self.pages.range(rows, &self.root, ranks, &mut found)?;
+        self.pages.collect_range(rows, &self.root, ranks, &mut found)?;
         Ok(found.0)
     }
 
@@ -285,8 +289,8 @@ impl Collection {
 
     fn element_key(&self, entry: &[u8]) -> Bytes {
         match self.kind {
-            Kind::List | Kind::Stream => layout::element(&self.pages.id, entry),
-            Kind::Hash | Kind::Set | Kind::Sorted => layout::element(&self.pages.id, name_of(entry)),
+            Kind::List | Kind::Stream => layout::element_key(&self.pages.id, entry),
+            Kind::Hash | Kind::Set | Kind::Sorted => layout::element_key(&self.pages.id, name_of(entry)),
         }
     }
 
@@ -315,8 +319,8 @@ impl Collection {
     }
 
     /// Allocates the collection's next sequence number.
-    pub(crate) fn next_number(&mut self) -> u64 {
-        self.pages.allocate_number()
+    pub(crate) fn allocate_sequence_number(&mut self) -> u64 {
+        self.pages.allocate_sequence_number()
     }
 
     /// Inserts an element at `rank`.

@@ -12,7 +12,7 @@ use crate::rows::{Done, Halt, Read, Rows};
 const MAX_NAME_BYTES: usize = 128 << 10;
 
 /// The 8-byte prefix of an entry: its sequence number or encoded score.
-pub(crate) fn number_of(mut entry: &[u8]) -> u64 {
+pub(crate) fn sequence_or_score(mut entry: &[u8]) -> u64 {
     entry.try_get_u64().unwrap_or_default()
 }
 
@@ -21,7 +21,7 @@ pub(crate) fn name_of(entry: &[u8]) -> &[u8] {
     entry.get(8..).unwrap_or_default()
 }
 
-fn prefixed(number: u64, bytes: &[u8]) -> Bytes {
+fn with_u64_prefix(number: u64, bytes: &[u8]) -> Bytes {
     [&number.to_be_bytes(), bytes].concat().into()
 }
 
@@ -38,12 +38,12 @@ impl Collection {
             return Ok(None);
         }
         let may_be_trimmed = self.kind == Kind::Sorted && self.has_garbage(rows)?;
-        let Some(mut row) = rows.read(&layout::element(&self.pages.id, name), Read::Along)? else {
+        let Some(mut row) = rows.read(&layout::element_key(&self.pages.id, name), Read::Along)? else {
             return Ok(None);
         };
         let number = row.value.try_get_u64().map_err(|_| CORRUPT)?;
         if may_be_trimmed {
-            let entry = prefixed(number, name);
+            let entry = with_u64_prefix(number, name);
             if !self.has_entry_in(rows, &entry, &entry)? {
                 return Ok(None);
             }
@@ -53,7 +53,9 @@ impl Collection {
 
     /// The rank that an element has, or would have.
     pub(crate) fn rank_of(&self, rows: &mut dyn Rows, number: u64, name: &[u8]) -> Result<u64, Halt> {
-        self.rank(rows, |entry| (number_of(entry), name_of(entry)) < (number, name))
+        self.rank(rows, |entry| {
+            (sequence_or_score(entry), name_of(entry)) < (number, name)
+        })
     }
 
     /// Inserts an element, which must not exist yet.
@@ -62,16 +64,23 @@ impl Collection {
             return Err("ERR field or member exceeds 128 KiB".into());
         }
         let rank = self.rank_of(rows, number, name)?;
-        self.insert(rows, rank, prefixed(number, name), prefixed(number, value))
+        self.insert(
+            rows,
+            rank,
+            with_u64_prefix(number, name),
+            with_u64_prefix(number, value),
+        )
     }
 
     /// Sets an element's value, appending the element if it is new. Returns whether it is new.
     pub(crate) fn set(&mut self, rows: &mut dyn Rows, name: &[u8], value: &[u8]) -> Result<bool, Halt> {
         let before = self.lookup(rows, name)?;
         match before {
-            Some((number, _)) => self.set_value(rows, &prefixed(number, name), prefixed(number, value))?,
+            Some((number, _)) => {
+                self.set_value(rows, &with_u64_prefix(number, name), with_u64_prefix(number, value))?
+            }
             None => {
-                let number = self.next_number();
+                let number = self.allocate_sequence_number();
                 self.add(rows, number, name, value)?;
             }
         }

@@ -45,7 +45,7 @@ impl Page {
 
     /// Returns the index of the child that contains `rank`, and the rank within that child. Ranks past the end map to
     /// the last child.
-    pub(super) fn locate(&self, mut rank: u64) -> (usize, u64) {
+    pub(super) fn child_at_rank(&self, mut rank: u64) -> (usize, u64) {
         let mut index = 0;
         while index + 1 < self.items.len() && rank >= self.items[index].count {
             rank -= self.items[index].count;

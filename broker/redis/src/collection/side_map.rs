@@ -23,15 +23,15 @@ const FIRST_PAGE: u64 = 1 << 62;
 const COPY_CHUNK_ENTRIES: u64 = 1_000;
 
 /// A counted B-tree whose pages hold the values too. An entry is a key of at least 8 bytes, the value, and the value's length in 2 bytes.
-pub(crate) struct SideMap {
+pub(crate) struct StreamMetadataMap {
     root: Page,
     pages: Pages,
     has_changed: bool,
 }
 
-impl SideMap {
+impl StreamMetadataMap {
     fn new(id: Id) -> Self {
-        SideMap {
+        StreamMetadataMap {
             root: Page::default(),
             pages: Pages::new(id, FIRST_PAGE),
             has_changed: false,
@@ -45,7 +45,7 @@ impl SideMap {
     }
 
     /// The ranks of the keys that start with `prefix`.
-    pub(crate) fn ranks(&self, rows: &mut dyn Rows, prefix: &[u8]) -> Result<Range<u64>, Halt> {
+    pub(crate) fn prefix_ranks(&self, rows: &mut dyn Rows, prefix: &[u8]) -> Result<Range<u64>, Halt> {
         let is_within = |entry: &[u8]| entry[..key_len(entry).min(prefix.len())] <= *prefix;
         let (start, end) = (self.rank(rows, prefix)?, self.pages.rank(rows, &self.root, &is_within)?);
         Ok(start..end.max(start))
@@ -57,7 +57,7 @@ impl SideMap {
             return Err(READ_TOO_LARGE.into());
         }
         let mut found = (Vec::new(), 0);
-        self.pages.range(rows, &self.root, ranks, &mut found)?;
+        self.pages.collect_range(rows, &self.root, ranks, &mut found)?;
         let split = |mut entry: Bytes| {
             let key = entry.split_to(key_len(&entry));
             (key, entry.slice(..entry.len().saturating_sub(2)))
@@ -104,8 +104,8 @@ impl SideMap {
     }
 
     /// Allocates a number that is unique within this map.
-    pub(crate) fn next_number(&mut self) -> u64 {
-        self.pages.allocate_number()
+    pub(crate) fn allocate_sequence_number(&mut self) -> u64 {
+        self.pages.allocate_sequence_number()
     }
 
     pub(crate) fn has_changed(&self) -> bool {
@@ -120,7 +120,11 @@ impl SideMap {
         let mut record = Vec::new();
         record.put_u64(self.pages.next_number);
         self.root.encode(&mut record);
-        rows.put(&layout::element(&self.pages.id, ROOT_NAME), Some(record.into()), None)
+        rows.put(
+            &layout::element_key(&self.pages.id, ROOT_NAME),
+            Some(record.into()),
+            None,
+        )
     }
 }
 
@@ -130,10 +134,10 @@ fn key_len(entry: &[u8]) -> usize {
 }
 
 impl Collection {
-    pub(crate) fn side_map(&self, rows: &mut dyn Rows) -> Result<SideMap, Halt> {
-        let mut map = SideMap::new(self.pages.id);
+    pub(crate) fn open_stream_metadata(&self, rows: &mut dyn Rows) -> Result<StreamMetadataMap, Halt> {
+        let mut map = StreamMetadataMap::new(self.pages.id);
         if self.exists()
-            && let Some(mut row) = rows.read(&layout::element(&self.pages.id, ROOT_NAME), Read::Rests)?
+            && let Some(mut row) = rows.read(&layout::element_key(&self.pages.id, ROOT_NAME), Read::Rests)?
         {
             let next = row.value.try_get_u64().ok();
             map.pages.next_number = next
@@ -145,26 +149,26 @@ impl Collection {
     }
 
     pub(crate) fn counters_record(&self, rows: &mut dyn Rows) -> Result<Option<Bytes>, Halt> {
-        let row = rows.read(&layout::element(&self.pages.id, COUNTERS_NAME), Read::Along)?;
+        let row = rows.read(&layout::element_key(&self.pages.id, COUNTERS_NAME), Read::Along)?;
         Ok(row.map(|row| row.value))
     }
 
     /// Also marks the head as changed: the counters are only written together with it.
     pub(crate) fn set_counters_record(&mut self, rows: &mut dyn Rows, record: Bytes) -> Done {
-        self.touch();
-        rows.put(&layout::element(&self.pages.id, COUNTERS_NAME), Some(record), None)
+        self.mark_changed();
+        rows.put(&layout::element_key(&self.pages.id, COUNTERS_NAME), Some(record), None)
     }
 
     /// Makes [`Collection::save`] write the head.
-    pub(crate) fn touch(&mut self) {
+    pub(crate) fn mark_changed(&mut self) {
         self.has_changed = true;
     }
 
-    pub(super) fn copy_side_records(&self, rows: &mut dyn Rows, copy: &mut Collection) -> Done {
+    pub(super) fn copy_stream_metadata(&self, rows: &mut dyn Rows, copy: &mut Collection) -> Done {
         if let Some(record) = self.counters_record(rows)? {
             copy.set_counters_record(rows, record)?;
         }
-        let (from, mut to) = (self.side_map(rows)?, SideMap::new(copy.pages.id));
+        let (from, mut to) = (self.open_stream_metadata(rows)?, StreamMetadataMap::new(copy.pages.id));
         to.pages.next_number = from.pages.next_number;
         for start in (0..from.root.count()).step_by(COPY_CHUNK_ENTRIES as usize) {
             for (key, value) in from.entries(rows, start..start + COPY_CHUNK_ENTRIES)? {

@@ -13,7 +13,7 @@ use crate::rows::Halt;
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
 /// The largest register value, reached if all non-index bits of the hash are 0.
-const MAX_REGISTER: usize = 64 - INDEX_BITS as usize + 1;
+const MAX_REGISTER_VALUE: usize = 64 - INDEX_BITS as usize + 1;
 const HEADER_BYTES: usize = 16;
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
 /// Redis' default for `hll-sparse-max-bytes`.
@@ -72,7 +72,7 @@ impl Sketch {
     /// Returns whether a register has changed.
     pub(super) fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur_64a(element);
-        let value = (hash >> INDEX_BITS | 1 << (MAX_REGISTER - 1)).trailing_zeros() as u8 + 1;
+        let value = (hash >> INDEX_BITS | 1 << (MAX_REGISTER_VALUE - 1)).trailing_zeros() as u8 + 1;
         let register = &mut self.registers[hash as usize % REGISTERS];
         value > std::mem::replace(register, value.max(*register))
     }
@@ -90,8 +90,8 @@ impl Sketch {
         self.registers
             .iter()
             .for_each(|value| histogram[usize::from(*value)] += 1.0);
-        let saturated = size * tau((size - histogram[MAX_REGISTER]) / size);
-        let sum = histogram[1..MAX_REGISTER]
+        let saturated = size * tau((size - histogram[MAX_REGISTER_VALUE]) / size);
+        let sum = histogram[1..MAX_REGISTER_VALUE]
             .iter()
             .rev()
             .fold(saturated, |sum, count| (sum + count) * 0.5);
@@ -124,17 +124,17 @@ fn tau(mut x: f64) -> f64 {
 
 /// MurmurHash64A with Redis' seed.
 fn murmur_64a(bytes: &[u8]) -> u64 {
-    const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
+    const MURMUR_MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
     let mix = |number: u64| number ^ (number >> 47);
-    let mut hash = 0xadc8_3b19 ^ (bytes.len() as u64).wrapping_mul(FACTOR);
+    let mut hash = 0xadc8_3b19 ^ (bytes.len() as u64).wrapping_mul(MURMUR_MULTIPLIER);
     for chunk in bytes.chunks(8) {
         let mut word = little_endian(chunk);
         if chunk.len() == 8 {
-            word = mix(word.wrapping_mul(FACTOR)).wrapping_mul(FACTOR);
+            word = mix(word.wrapping_mul(MURMUR_MULTIPLIER)).wrapping_mul(MURMUR_MULTIPLIER);
         }
-        hash = (hash ^ word).wrapping_mul(FACTOR);
+        hash = (hash ^ word).wrapping_mul(MURMUR_MULTIPLIER);
     }
-    mix(mix(hash).wrapping_mul(FACTOR))
+    mix(mix(hash).wrapping_mul(MURMUR_MULTIPLIER))
 }
 
 fn little_endian(bytes: &[u8]) -> u64 {

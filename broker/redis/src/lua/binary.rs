@@ -21,9 +21,9 @@ enum Field {
 }
 
 /// The fields of a format, and whether each is big-endian.
-fn fields(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
-    const MAX_FORMAT: usize = 64 << 10;
-    if format.len() > MAX_FORMAT {
+fn parse_format(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
+    const MAX_FORMAT_BYTES: usize = 64 << 10;
+    if format.len() > MAX_FORMAT_BYTES {
         return lua_error("the format exceeds 64 KiB");
     }
     let (mut fields, mut is_big) = (Vec::new(), false);
@@ -64,19 +64,21 @@ fn fields(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
     Ok(fields)
 }
 
-fn size(format: &LuaString) -> mlua::Result<f64> {
-    let sizes = fields(&format.as_bytes())?.into_iter().map(|(field, _)| match field {
-        Field::Chars(0) | Field::Terminated => lua_error("options 'c0' and 's' have no fixed size"),
-        Field::Integer { size, .. } | Field::Float(size) | Field::Chars(size) => Ok(size as f64),
-        Field::Padding => Ok(1.0),
-    });
+fn packed_size(format: &LuaString) -> mlua::Result<f64> {
+    let sizes = parse_format(&format.as_bytes())?
+        .into_iter()
+        .map(|(field, _)| match field {
+            Field::Chars(0) | Field::Terminated => lua_error("options 'c0' and 's' have no fixed size"),
+            Field::Integer { size, .. } | Field::Float(size) | Field::Chars(size) => Ok(size as f64),
+            Field::Padding => Ok(1.0),
+        });
     sizes.sum()
 }
 
 fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> mlua::Result<LuaString> {
     deadline.check()?;
     let (mut out, mut index) = (Vec::new(), 0);
-    for (field, is_big) in fields(&format.as_bytes())? {
+    for (field, is_big) in parse_format(&format.as_bytes())? {
         index += usize::from(!matches!(field, Field::Padding));
         let (number, text) = (|| values.raw_get::<f64>(index), || values.raw_get::<LuaString>(index));
         let mut put = |bits: u64, size: usize| match is_big {
@@ -113,7 +115,7 @@ fn unpack(
     let Some(mut at) = (start.unwrap_or(1.0) as usize).checked_sub(1) else {
         return lua_error("offset must be 1 or greater");
     };
-    for (field, is_big) in fields(&format.as_bytes())? {
+    for (field, is_big) in parse_format(&format.as_bytes())? {
         let rest = data.get(at..).unwrap_or_default();
         let size = match field {
             Field::Chars(0) => f64::from_lua(values.raw_pop()?, lua)? as usize,
@@ -154,6 +156,6 @@ pub(super) fn library(lua: &Lua, deadline: Deadline) -> mlua::Result<Table> {
     lua.create_table_from([
         ("pack", lua.create_function(move |lua, it| pack(lua, it, deadline))?),
         ("unpack", lua.create_function(move |lua, it| unpack(lua, it, deadline))?),
-        ("size", lua.create_function(|_, format| size(&format))?),
+        ("size", lua.create_function(|_, format| packed_size(&format))?),
     ])
 }

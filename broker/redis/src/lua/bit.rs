@@ -19,12 +19,12 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     ];
     let library = lua.create_table()?;
     for (name, apply) in unary {
-        library.raw_set(name, lua.create_function(move |_, it| Ok(apply(bits(it))))?)?;
+        library.raw_set(name, lua.create_function(move |_, it| Ok(apply(to_i32_wrapping(it))))?)?;
     }
     for (name, apply) in binary {
         library.raw_set(
             name,
-            lua.create_function(move |_, (it, by)| Ok(apply(bits(it), bits(by))))?,
+            lua.create_function(move |_, (it, by)| Ok(apply(to_i32_wrapping(it), to_i32_wrapping(by))))?,
         )?;
     }
     library.raw_set("tohex", lua.create_function(|_, (it, digits)| Ok(to_hex(it, digits)))?)?;
@@ -32,13 +32,13 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
 }
 
 /// Rounds to an integer and keeps its low 32 bits: the addition moves them to the end of the significand.
-fn bits(number: f64) -> i32 {
+fn to_i32_wrapping(number: f64) -> i32 {
     (number + (3_u64 << 51) as f64).to_bits() as i32
 }
 
 /// A negative number of digits asks for upper case.
 fn to_hex(number: f64, digits: Option<f64>) -> String {
-    let digits = digits.map_or(8, bits);
-    let text = format!("{:08x}", bits(number)).split_off(8 - digits.unsigned_abs().min(8) as usize);
+    let digits = digits.map_or(8, to_i32_wrapping);
+    let text = format!("{:08x}", to_i32_wrapping(number)).split_off(8 - digits.unsigned_abs().min(8) as usize);
     if digits < 0 { text.to_uppercase() } else { text }
 }

@@ -68,7 +68,7 @@ pub(super) fn lua_to_reply(
         has_booleans,
         deadline,
     }
-    .value(value, MAX_DEPTH)
+    .write_value(value, MAX_DEPTH)
 }
 
 struct Writer<'w> {
@@ -80,7 +80,7 @@ struct Writer<'w> {
 }
 
 impl Writer<'_> {
-    fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+    fn write_value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
         self.deadline.check()?;
         let out = &mut *self.out;
         if depth == 0 || out.len() + string_len(value) > self.end {
@@ -91,16 +91,16 @@ impl Writer<'_> {
                 out.append(if *value { b"#t\r\n" } else { b"#f\r\n" })
             }
             Value::Boolean(value) if self.has_booleans || *value => out.number(i64::from(*value)),
-            Value::Integer(number) => out.number(truncated(*number as f64)),
-            Value::Number(number) => out.number(truncated(*number)),
+            Value::Integer(number) => out.number(truncate_to_i64(*number as f64)),
+            Value::Number(number) => out.number(truncate_to_i64(*number)),
             Value::String(text) => out.bulk(&text.as_bytes()),
-            Value::Table(table) => return self.table(table, depth - 1),
+            Value::Table(table) => return self.write_table(table, depth - 1),
             _ => out.null(),
         }
         Ok(())
     }
 
-    fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
+    fn write_table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
         let line = |text| truncated_message(&text).replace(['\r', '\n'], " ");
         if let Value::String(error) = table.raw_get("err")? {
             self.out.error(&truncated_message(&error));
@@ -117,21 +117,24 @@ impl Writer<'_> {
             return lua_error("verbatim strings are not supported in the reply of a script");
         } else if let Value::Table(map) = table.raw_get("map")? {
             self.out.map(map.pairs::<Value, Value>().count());
-            map.for_each(|key, value| self.value(&key, depth).and_then(|()| self.value(&value, depth)))?;
+            map.for_each(|key, value| {
+                self.write_value(&key, depth)
+                    .and_then(|()| self.write_value(&value, depth))
+            })?;
         } else if let Value::Table(set) = table.raw_get("set")? {
             self.out.set(set.pairs::<Value, Value>().count());
-            set.for_each(|key, _: Value| self.value(&key, depth))?;
+            set.for_each(|key, _: Value| self.write_value(&key, depth))?;
         } else {
             let len = table.sequence_values::<Value>().count();
             self.out.array(len);
-            (1..=len).try_for_each(|index| self.value(&table.raw_get(index)?, depth))?;
+            (1..=len).try_for_each(|index| self.write_value(&table.raw_get(index)?, depth))?;
         }
         Ok(())
     }
 }
 
 /// Converts as Redis does on x86-64, where an out-of-range number becomes `i64::MIN`.
-fn truncated(number: f64) -> i64 {
+fn truncate_to_i64(number: f64) -> i64 {
     if number < i64::MAX as f64 {
         number as i64
     } else {

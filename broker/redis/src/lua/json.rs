@@ -46,7 +46,7 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    fn check<T, E: de::Error>(self, result: mlua::Result<T>) -> Result<T, E> {
+    fn to_serde_result<T, E: de::Error>(self, result: mlua::Result<T>) -> Result<T, E> {
         self.deadline.check().and(result).map_err(|error| {
             self.failure.set(Some(error));
             E::custom("Lua failed")
@@ -90,21 +90,21 @@ impl<'de> Visitor<'de> for Decoder<'_> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Value, E> {
-        self.check(self.lua.create_string(text).map(Value::String))
+        self.to_serde_result(self.lua.create_string(text).map(Value::String))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut values: A) -> Result<Value, A::Error> {
-        let table = self.check::<_, A::Error>(self.lua.create_table())?;
+        let table = self.to_serde_result::<_, A::Error>(self.lua.create_table())?;
         while let Some(value) = values.next_element_seed(self)? {
-            self.check::<_, A::Error>(table.raw_push(value))?;
+            self.to_serde_result::<_, A::Error>(table.raw_push(value))?;
         }
         Ok(Value::Table(table))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
-        let table = self.check::<_, A::Error>(self.lua.create_table())?;
+        let table = self.to_serde_result::<_, A::Error>(self.lua.create_table())?;
         while let Some((name, value)) = fields.next_entry_seed(self, self)? {
-            self.check::<_, A::Error>(table.raw_set(name, value))?;
+            self.to_serde_result::<_, A::Error>(table.raw_set(name, value))?;
         }
         Ok(Value::Table(table))
     }
@@ -117,7 +117,7 @@ pub(super) fn encode(lua: &Lua, value: Value, deadline: Deadline) -> mlua::Resul
 }
 
 /// Returns a table's key count and, if all keys are positive integers, the highest key.
-pub(super) fn shape(table: &Table) -> mlua::Result<(usize, Option<usize>)> {
+pub(super) fn key_count_and_max_index(table: &Table) -> mlua::Result<(usize, Option<usize>)> {
     let (mut count, mut highest) = (0, Some(0));
     table.for_each(|key: Value, _: Value| {
         let index = key
@@ -141,7 +141,7 @@ fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> 
         Value::Integer(it) => out.extend(format_number(*it as f64).bytes()),
         Value::Number(it) if it.is_finite() => out.extend(format_number(*it).bytes()),
         Value::String(text) => write_string(&text.as_bytes(), out)?,
-        Value::Table(table) => match shape(table)? {
+        Value::Table(table) => match key_count_and_max_index(table)? {
             (count, Some(len @ 1..)) if len <= MAX_SPARSE_LEN.max(2 * count) => {
                 for index in 1..=len {
                     out.push(if index == 1 { b'[' } else { b',' });

@@ -35,7 +35,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 })
 pub(crate) const SCRIPT_TIMED_OUT: &str =
     "ERR the script has run for 5 seconds and was aborted; none of its writes were applied";
 /// Lua instructions between checks of the deadline and the memory budget.
-const HOOK_INTERVAL: u32 = 200;
+const INSTRUCTIONS_PER_HOOK: u32 = 200;
 /// The Lua memory limit per script, in bytes.
 const MAX_MEMORY: usize = 64 << 20;
 /// Maximum nesting of Lua tables in replies, JSON and MessagePack.
@@ -141,13 +141,13 @@ fn with_location(halt: Halt, source: &[u8], line: Option<usize>) -> Halt {
 
 /// The line that the script is executing.
 fn current_line(lua: &Lua) -> Option<usize> {
-    const MAX_LEVELS: usize = 8;
+    const MAX_STACK_LEVELS: usize = 8;
     let line = |frame: &mlua::debug::Debug<'_>| {
         frame
             .current_line()
             .filter(|_| frame.source().source.as_deref() == Some(CHUNK_NAME))
     };
-    (1..MAX_LEVELS).find_map(|level| lua.inspect_stack(level, line)?)
+    (1..MAX_STACK_LEVELS).find_map(|level| lua.inspect_stack(level, line)?)
 }
 
 fn compile(source: &[u8], deadline: Deadline) -> Result<(Lua, Function), Halt> {
@@ -180,12 +180,15 @@ fn compile(source: &[u8], deadline: Deadline) -> Result<(Lua, Function), Halt> {
     match compiled().map_err(|error| error_to_halt(&error))? {
         (lua, (Some(function), _)) => Ok((lua, function)),
         _ if deadline.has_passed() => Err(SCRIPT_TIMED_OUT.into()),
-        (_lua, (None, error)) => Err(thrown_to_halt("ERR Error compiling script (new function): ", &error)),
+        (_lua, (None, error)) => Err(lua_exception_to_halt(
+            "ERR Error compiling script (new function): ",
+            &error,
+        )),
     }
 }
 
 /// The error for a value that Lua has thrown.
-fn thrown_to_halt(prefix: &str, value: &Value) -> Halt {
+fn lua_exception_to_halt(prefix: &str, value: &Value) -> Halt {
     let text = match value {
         Value::Error(error) => return error_to_halt(error),
         Value::Table(table) => table.raw_get("err").map(|text: LuaString| truncated_message(&text)),
@@ -292,10 +295,10 @@ impl Host<'_> {
         host.raw_set("seed", rand::random_range(1..i32::MAX))?;
         host.raw_set("null", Value::NULL)?;
         lua.scope(|scope| {
-            host.raw_set("check", scope.create_function(|lua, ()| self.check(lua))?)?;
+            host.raw_set("check", scope.create_function(|lua, ()| self.check_should_abort(lua))?)?;
             host.raw_set(
                 "call",
-                scope.create_function(|lua, (args, count, version)| self.call(lua, &args, count, version))?,
+                scope.create_function(|lua, (args, count, version)| self.redis_pcall(lua, &args, count, version))?,
             )?;
             let locate = |lua: &Lua, error: Value| {
                 self.failed_line.set(current_line(lua));
@@ -306,7 +309,7 @@ impl Host<'_> {
             lua.gc_restart();
             let memory = self.memory.clone();
             lua.set_hook(
-                HookTriggers::new().every_nth_instruction(HOOK_INTERVAL),
+                HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_HOOK),
                 move |lua, _| {
                     memory.resize(lua.used_memory())?;
                     deadline.check().map(|()| VmState::Continue)
@@ -316,12 +319,12 @@ impl Host<'_> {
             if succeeded {
                 return convert::lua_to_reply(&value, out, uses_3, deadline).map(Ok);
             }
-            Ok(Err(thrown_to_halt("ERR ", &value)))
+            Ok(Err(lua_exception_to_halt("ERR ", &value)))
         })
     }
 
     /// Fails if the script is out of memory, past its deadline, or must be run again.
-    fn check(&self, lua: &Lua) -> mlua::Result<()> {
+    fn check_should_abort(&self, lua: &Lua) -> mlua::Result<()> {
         self.memory.resize(lua.used_memory())?;
         match self.pause.borrow().is_some() || self.deadline.has_passed() {
             true => lua_error("the script was aborted"),
@@ -330,8 +333,8 @@ impl Host<'_> {
     }
 
     /// Implements `redis.pcall`.
-    fn call(&self, lua: &Lua, given: &Table, count: usize, version: u8) -> mlua::Result<Value> {
-        self.check(lua)?;
+    fn redis_pcall(&self, lua: &Lua, given: &Table, count: usize, version: u8) -> mlua::Result<Value> {
+        self.check_should_abort(lua)?;
         let (mut args, mut bytes, mut out) = (Vec::new(), 0, Replies::default());
         out.is_3 = version == 3;
         for index in 1..=count {
@@ -357,7 +360,7 @@ impl Host<'_> {
             Err(Halt::Error(error)) => out.error(&error),
             Err(Halt::Pause(pause)) => *self.pause.borrow_mut() = Some(pause),
         }
-        self.check(lua)?;
+        self.check_should_abort(lua)?;
         convert::reply_to_lua(lua, &mut out.bytes(), self.deadline)
     }
 

@@ -3,7 +3,7 @@
 use bytes::BufMut;
 use mlua::{Lua, LuaString, Table, Value};
 
-use super::json::{MAX_ENCODED_BYTES, shape};
+use super::json::{MAX_ENCODED_BYTES, key_count_and_max_index};
 use super::{Deadline, MAX_DEPTH, lua_error, string_len};
 
 /// Decodes a sequence of values. Returns them and their count.
@@ -124,7 +124,7 @@ fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> 
             }
             out.put_slice(&text);
         }
-        Value::Table(ref table) => match shape(table)? {
+        Value::Table(ref table) => match key_count_and_max_index(table)? {
             (count, Some(len)) if count == len => {
                 write_header(out, len, (0x90, 16), 0xDC);
                 (1..=len).try_for_each(|index| write(&table.raw_get(index)?, out, depth - 1, deadline))?;

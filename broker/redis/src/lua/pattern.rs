@@ -35,16 +35,16 @@ pub(super) fn check_cost(
                 / PLAIN_BYTES_PER_STEP
                 <= MAX_STEPS
         }
-        false => effective.len() <= MAX_PATTERN_BYTES && simulate(&text, effective, &function, from).is_ok(),
+        false => effective.len() <= MAX_PATTERN_BYTES && simulate_match(&text, effective, &function, from).is_ok(),
     };
     if is_cheap { Ok(()) } else { lua_error(TOO_COMPLEX) }
 }
 
 struct TooComplex;
 
-fn simulate(text: &[u8], pattern: &[u8], function: &str, mut at: usize) -> Result<(), TooComplex> {
+fn simulate_match(text: &[u8], pattern: &[u8], function: &str, mut at: usize) -> Result<(), TooComplex> {
     let anchored = pattern.strip_prefix(b"^").filter(|_| function != "gmatch");
-    let mut search = Search { text, steps: 0 };
+    let mut search = MatchSimulator { text, steps: 0 };
     while at <= text.len() {
         let end = search.match_at(at, anchored.unwrap_or(pattern))?;
         if anchored.is_some() || end.is_some() && !function.starts_with('g') {
@@ -55,13 +55,13 @@ fn simulate(text: &[u8], pattern: &[u8], function: &str, mut at: usize) -> Resul
     Ok(())
 }
 
-struct Search<'t> {
+struct MatchSimulator<'t> {
     text: &'t [u8],
     steps: usize,
 }
 
-impl Search<'_> {
-    fn spend(&mut self, steps: usize) -> Result<(), TooComplex> {
+impl MatchSimulator<'_> {
+    fn charge_steps(&mut self, steps: usize) -> Result<(), TooComplex> {
         self.steps += steps;
         if self.steps > MAX_STEPS {
             Err(TooComplex)
@@ -73,7 +73,7 @@ impl Search<'_> {
     /// Matches `pattern` at position `at`, and returns the end of the match.
     fn match_at(&mut self, mut at: usize, mut pattern: &[u8]) -> Result<Option<usize>, TooComplex> {
         loop {
-            self.spend(1)?;
+            self.charge_steps(1)?;
             let rest = &self.text[at..];
             (at, pattern) = match pattern {
                 [] => return Ok(Some(at)),
@@ -86,14 +86,14 @@ impl Search<'_> {
                         depth += if byte == close { -1 } else { i32::from(byte == open) };
                         depth == 0
                     });
-                    self.spend(closed.unwrap_or(rest.len()))?;
+                    self.charge_steps(closed.unwrap_or(rest.len()))?;
                     let Some(closed) = closed else { return Ok(None) };
                     (at + closed + 2, others)
                 }
                 [b'%', b'b', ..] | [b'%', b'f'] => return Ok(None),
                 [b'%', b'f', others @ ..] => {
-                    let (class, others) = first_class(others);
-                    self.spend(class.len())?;
+                    let (class, others) = split_first_char_class(others);
+                    self.charge_steps(class.len())?;
                     let before = self.text[..at].last().unwrap_or(&0);
                     if class_matches(class, *before) || !class_matches(class, *rest.first().unwrap_or(&0)) {
                         return Ok(None);
@@ -101,8 +101,8 @@ impl Search<'_> {
                     (at, others)
                 }
                 _ => {
-                    let (class, others) = first_class(pattern);
-                    self.spend(class.len() / 4)?;
+                    let (class, others) = split_first_char_class(pattern);
+                    self.charge_steps(class.len() / 4)?;
                     match others {
                         [quantifier @ (b'*' | b'+' | b'-' | b'?'), others @ ..] => {
                             return self.match_repetition(at, class, *quantifier, others);
@@ -124,7 +124,7 @@ impl Search<'_> {
     ) -> Result<Option<usize>, TooComplex> {
         let mut count = 0;
         loop {
-            self.spend(1 + class.len() / 4)?;
+            self.charge_steps(1 + class.len() / 4)?;
             if quantifier == b'-'
                 && let Some(end) = self.match_at(at + count, others)?
             {
@@ -153,7 +153,7 @@ impl Search<'_> {
 }
 
 /// Splits a non-empty pattern into its first character class and the rest.
-fn first_class(pattern: &[u8]) -> (&[u8], &[u8]) {
+fn split_first_char_class(pattern: &[u8]) -> (&[u8], &[u8]) {
     let mut len = 1 + usize::from(pattern[0] == b'%' || pattern.starts_with(b"[^"));
     if pattern[0] == b'[' {
         while let Some(byte) = pattern.get(len) {

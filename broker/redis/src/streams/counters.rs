@@ -66,10 +66,10 @@ impl Counters {
     }
 
     /// Moves a group past an entry that is delivered to it.
-    pub(super) fn advance(&self, group: &mut Group, id: Id) {
+    pub(super) fn advance_group(&self, group: &mut Group, id: Id) {
         group.entries_read = match group.entries_read {
             Some(read) if !self.has_gaps_from(id) => Some(read.saturating_add(1)),
-            _ => self.added_up_to(id),
+            _ => self.entries_added_up_to(id),
         };
         group.last_delivered = id;
     }
@@ -79,7 +79,9 @@ impl Counters {
         match group.entries_read {
             _ if self.added == 0 => Some(0),
             Some(read) if !self.has_gaps_from(group.last_delivered) => Some(self.added - read),
-            _ => self.added_up_to(group.last_delivered).map(|read| self.added - read),
+            _ => self
+                .entries_added_up_to(group.last_delivered)
+                .map(|read| self.added - read),
         }
     }
 
@@ -88,7 +90,7 @@ impl Counters {
     }
 
     /// The number of entries ever added with ids up to `id`. Known only at either end of the stream.
-    fn added_up_to(&self, id: Id) -> Option<i64> {
+    fn entries_added_up_to(&self, id: Id) -> Option<i64> {
         if self.added == 0 || id == self.last || self.len == 0 && id < self.last {
             return Some(self.added);
         }

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes};
 
 use super::counters::RemovedEntries;
 use super::id::{self, Id};
-use super::{NO_SUCH_KEY, ids, ranks_between, reply_entries, top_id};
+use super::{NO_SUCH_KEY, ids, last_existing_id, ranks_between, reply_entries};
 use crate::collection::{Collection, Kind::Stream};
 use crate::commands::wrong_arity;
 use crate::elements::{is_keyword, parse_int};
@@ -13,10 +13,10 @@ use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
 
 /// `~` trims in multiples of this, as Redis does with small entries and its default `stream-node-max-entries`.
-const NODE_ENTRIES: u64 = 100;
-const DEFAULT_LIMIT: u64 = 100 * NODE_ENTRIES;
+const APPROXIMATE_TRIM_STEP: u64 = 100;
+const DEFAULT_TRIM_LIMIT: u64 = 100 * APPROXIMATE_TRIM_STEP;
 
-enum Threshold {
+enum TrimThreshold {
     MaxLen(u64),
     MinId(Id),
 }
@@ -24,7 +24,7 @@ enum Threshold {
 /// The options of `XADD` and `XTRIM`.
 #[derive(Default)]
 struct Options {
-    threshold: Option<Threshold>,
+    threshold: Option<TrimThreshold>,
     is_approximate: bool,
     limit: Option<u64>,
     only_existing: bool,
@@ -53,11 +53,11 @@ impl Options {
                     let sign = usize::from(rest.len() > 1 && (rest[0] == "~" || rest[0] == "="));
                     options.is_approximate = sign == 1 && rest[0] == "~";
                     options.threshold = Some(match is_keyword(name, "maxlen") {
-                        true => Threshold::MaxLen(parse_non_negative(
+                        true => TrimThreshold::MaxLen(parse_non_negative(
                             &rest[sign],
                             "ERR The MAXLEN argument must be >= 0.",
                         )?),
-                        false => Threshold::MinId(id::parse(&rest[sign], 0)?),
+                        false => TrimThreshold::MinId(id::parse(&rest[sign], 0)?),
                     });
                     &rest[sign + 1..]
                 }
@@ -81,17 +81,17 @@ impl Options {
     /// Trims and saves a stream, and returns how many entries it has removed.
     fn trim(&self, rows: &mut dyn Rows, mut stream: Collection) -> Result<u64, Halt> {
         let mut count = match self.threshold {
-            Some(Threshold::MaxLen(len)) => stream.len().saturating_sub(len),
-            Some(Threshold::MinId(lowest)) => stream.rank(rows, |entry| id::decode(entry) < lowest)?,
+            Some(TrimThreshold::MaxLen(len)) => stream.len().saturating_sub(len),
+            Some(TrimThreshold::MinId(lowest)) => stream.rank(rows, |entry| id::decode(entry) < lowest)?,
             None => 0,
         };
         if self.is_approximate {
-            count = match self.limit.unwrap_or(DEFAULT_LIMIT) {
+            count = match self.limit.unwrap_or(DEFAULT_TRIM_LIMIT) {
                 0 => count,
                 limit => count.min(limit),
             };
             if count < stream.len() {
-                count -= count % NODE_ENTRIES;
+                count -= count % APPROXIMATE_TRIM_STEP;
             }
         }
         RemovedEntries::add(rows, &mut stream, count, 0)?;
@@ -211,7 +211,7 @@ pub(crate) fn xsetid(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
         return Err(NO_SUCH_KEY.into());
     }
     let mut removed = RemovedEntries::read(rows, &stream)?;
-    if top_id(rows, &stream)?.is_some_and(|top| last < top) {
+    if last_existing_id(rows, &stream)?.is_some_and(|top| last < top) {
         return Err("ERR The ID specified in XSETID is smaller than the target stream top item".into());
     }
     if let Some(added) = added {

@@ -1,4 +1,4 @@
-//! The consumer groups of a stream, in its [`SideMap`]. Numbers are big-endian, and `G` is a group's number.
+//! The consumer groups of a stream, in its [`StreamMetadataMap`]. Numbers are big-endian, and `G` is a group's number.
 //!
 //! | Key | Value |
 //! |---|---|
@@ -14,19 +14,19 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::at_most;
 use super::id::{self, Id};
-use crate::collection::{CORRUPT, Collection, SideMap};
+use super::limit_ranks;
+use crate::collection::{CORRUPT, Collection, StreamMetadataMap};
 use crate::rows::{Done, Halt, Rows};
 
-const GROUPS: &[u8] = b"\0\0\0\0\0\0\0\0g";
-const DESTROYED: &[u8] = b"\0\0\0\0\0\0\0\0d";
+const GROUP_KEY_PREFIX: &[u8] = b"\0\0\0\0\0\0\0\0g";
+const DESTROYED_GROUP_PREFIX: &[u8] = b"\0\0\0\0\0\0\0\0d";
 /// Maximum length of a group or consumer name. Several must fit in one page.
 const MAX_NAME_BYTES: usize = 4 << 10;
 /// Each write removes up to this many keys of a destroyed group.
-const CLEANUP_KEYS: u64 = 2_000;
+const CLEANUP_KEYS_PER_WRITE: u64 = 2_000;
 /// Pending entries read at a time.
-pub(super) const CHUNK: u64 = 1_000;
+pub(super) const PENDING_READ_CHUNK: u64 = 1_000;
 
 pub(super) struct Group {
     pub(super) name: Bytes,
@@ -69,16 +69,16 @@ impl Group {
 }
 
 /// An entry that was delivered and not acknowledged.
-pub(super) struct Pending {
+pub(super) struct PendingEntry {
     pub(super) id: Id,
     pub(super) consumer: Bytes,
     pub(super) delivered_ms: i64,
     pub(super) deliveries: i64,
 }
 
-impl Pending {
+impl PendingEntry {
     fn decode(id: Id, mut value: Bytes) -> Result<Self, Halt> {
-        Ok(Pending {
+        Ok(PendingEntry {
             id,
             delivered_ms: value.try_get_i64().map_err(|_| CORRUPT)?,
             deliveries: value.try_get_i64().map_err(|_| CORRUPT)?,
@@ -92,47 +92,49 @@ impl Pending {
 }
 
 /// The groups of one stream, while a command works on them.
-pub(super) struct Groups(SideMap);
+pub(super) struct Groups(StreamMetadataMap);
 
 impl Groups {
     pub(super) fn open(rows: &mut dyn Rows, stream: &Collection) -> Result<Self, Halt> {
-        stream.side_map(rows).map(Groups)
+        stream.open_stream_metadata(rows).map(Groups)
     }
 
     pub(super) fn save(mut self, rows: &mut dyn Rows) -> Done {
         if self.0.has_changed() {
-            self.clean_up(rows)?;
+            self.purge_destroyed_group(rows)?;
         }
         self.0.save(rows)
     }
 
-    fn clean_up(&mut self, rows: &mut dyn Rows) -> Done {
-        let destroyed = self.0.ranks(rows, DESTROYED)?;
-        let Some((key, _)) = self.0.entries(rows, at_most(destroyed, 1))?.pop() else {
+    fn purge_destroyed_group(&mut self, rows: &mut dyn Rows) -> Done {
+        let destroyed = self.0.prefix_ranks(rows, DESTROYED_GROUP_PREFIX)?;
+        let Some((key, _)) = self.0.entries(rows, limit_ranks(destroyed, 1))?.pop() else {
             return Ok(());
         };
-        let left = self.0.ranks(rows, key.get(DESTROYED.len()..).ok_or(CORRUPT)?)?;
-        self.0.remove(rows, at_most(left.clone(), CLEANUP_KEYS))?;
-        if left.end - left.start <= CLEANUP_KEYS {
+        let left = self
+            .0
+            .prefix_ranks(rows, key.get(DESTROYED_GROUP_PREFIX.len()..).ok_or(CORRUPT)?)?;
+        self.0.remove(rows, limit_ranks(left.clone(), CLEANUP_KEYS_PER_WRITE))?;
+        if left.end - left.start <= CLEANUP_KEYS_PER_WRITE {
             self.0.put(rows, &key, None)?;
         }
         Ok(())
     }
 
     pub(super) fn get(&self, rows: &mut dyn Rows, name: &Bytes) -> Result<Option<Group>, Halt> {
-        let value = self.0.get(rows, &[GROUPS, name].concat())?;
+        let value = self.0.get(rows, &[GROUP_KEY_PREFIX, name].concat())?;
         value.map(|value| Group::decode(name.clone(), value)).transpose()
     }
 
     /// All groups, sorted by name.
     pub(super) fn all(&self, rows: &mut dyn Rows) -> Result<Vec<Group>, Halt> {
-        let found = self.scan_prefix(rows, GROUPS)?.into_iter();
+        let found = self.scan_prefix(rows, GROUP_KEY_PREFIX)?.into_iter();
         found.map(|(name, value)| Group::decode(name, value)).collect()
     }
 
     /// The entries whose keys start with `prefix`, with the prefix stripped.
     fn scan_prefix(&self, rows: &mut dyn Rows, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, Halt> {
-        let ranks = self.0.ranks(rows, prefix)?;
+        let ranks = self.0.prefix_ranks(rows, prefix)?;
         let strip = |(key, value): (Bytes, Bytes)| match key.starts_with(prefix) {
             true => Ok((key.slice(prefix.len()..), value)),
             false => Err(CORRUPT.into()),
@@ -145,7 +147,7 @@ impl Groups {
         check_name(name)?;
         Ok(Group {
             name: name.clone(),
-            number: self.0.next_number(),
+            number: self.0.allocate_sequence_number(),
             last_delivered: 0,
             entries_read: None,
         })
@@ -157,13 +159,13 @@ impl Groups {
         value.put_u128(group.last_delivered);
         value.put_i64(group.entries_read.unwrap_or(-1));
         self.0
-            .put(rows, &[GROUPS, &group.name].concat(), Some(&value))
+            .put(rows, &[GROUP_KEY_PREFIX, &group.name].concat(), Some(&value))
             .map(drop)
     }
 
     pub(super) fn destroy(&mut self, rows: &mut dyn Rows, group: &Group) -> Done {
-        self.0.put(rows, &[GROUPS, &group.name].concat(), None)?;
-        let marker = [DESTROYED, &group.number.to_be_bytes()].concat();
+        self.0.put(rows, &[GROUP_KEY_PREFIX, &group.name].concat(), None)?;
+        let marker = [DESTROYED_GROUP_PREFIX, &group.number.to_be_bytes()].concat();
         self.0.put(rows, &marker, Some(b"")).map(drop)
     }
 
@@ -191,12 +193,16 @@ impl Groups {
     pub(super) fn delete_consumer(&mut self, rows: &mut dyn Rows, group: &Group, name: &[u8]) -> Result<u64, Halt> {
         self.0.put(rows, &group.key(b'c', name), None)?;
         let count = self.pending_count(rows, group, Some(name))?;
-        for _ in 0..count.div_ceil(CHUNK) {
-            let ranks = at_most(self.0.ranks(rows, &group.pending_prefix(Some(name)))?, CHUNK);
+        for _ in 0..count.div_ceil(PENDING_READ_CHUNK) {
+            let ranks = limit_ranks(
+                self.0.prefix_ranks(rows, &group.pending_prefix(Some(name)))?,
+                PENDING_READ_CHUNK,
+            );
             let owned = self.0.entries(rows, ranks.clone())?;
             self.0.remove(rows, ranks)?;
             for (key, _) in owned {
-                self.0.put(rows, &group.pending_key(None, id_at_end(&key)), None)?;
+                self.0
+                    .put(rows, &group.pending_key(None, id_from_key_suffix(&key)), None)?;
             }
         }
         Ok(count)
@@ -208,7 +214,7 @@ impl Groups {
         group: &Group,
         consumer: Option<&[u8]>,
     ) -> Result<u64, Halt> {
-        let ranks = self.0.ranks(rows, &group.pending_prefix(consumer))?;
+        let ranks = self.0.prefix_ranks(rows, &group.pending_prefix(consumer))?;
         Ok(ranks.end - ranks.start)
     }
 
@@ -222,7 +228,7 @@ impl Groups {
         (lowest, highest): (Id, Id),
     ) -> Result<Range<u64>, Halt> {
         let start = self.0.rank(rows, &group.pending_key(consumer, lowest))?;
-        let end = self.0.ranks(rows, &group.pending_key(consumer, highest))?.end;
+        let end = self.0.prefix_ranks(rows, &group.pending_key(consumer, highest))?.end;
         Ok(start..end.max(start))
     }
 
@@ -232,30 +238,30 @@ impl Groups {
         rows: &mut dyn Rows,
         group: &Group,
         ranks: Range<u64>,
-    ) -> Result<Vec<Pending>, Halt> {
+    ) -> Result<Vec<PendingEntry>, Halt> {
         let mut found = Vec::new();
         for (key, value) in self.0.entries(rows, ranks)? {
             found.push(match value.is_empty() {
-                true => self.pending(rows, group, id_at_end(&key))?.ok_or(CORRUPT)?,
-                false => Pending::decode(id_at_end(&key), value)?,
+                true => self.pending(rows, group, id_from_key_suffix(&key))?.ok_or(CORRUPT)?,
+                false => PendingEntry::decode(id_from_key_suffix(&key), value)?,
             });
         }
         Ok(found)
     }
 
-    pub(super) fn pending(&self, rows: &mut dyn Rows, group: &Group, id: Id) -> Result<Option<Pending>, Halt> {
+    pub(super) fn pending(&self, rows: &mut dyn Rows, group: &Group, id: Id) -> Result<Option<PendingEntry>, Halt> {
         let value = self.0.get(rows, &group.pending_key(None, id))?;
-        value.map(|value| Pending::decode(id, value)).transpose()
+        value.map(|value| PendingEntry::decode(id, value)).transpose()
     }
 
     /// Inserts or replaces a pending entry. Call [`Groups::touch_consumer`] for its consumer first.
-    pub(super) fn set_pending(&mut self, rows: &mut dyn Rows, group: &Group, pending: &Pending) -> Done {
+    pub(super) fn set_pending(&mut self, rows: &mut dyn Rows, group: &Group, pending: &PendingEntry) -> Done {
         let (id, mut value) = (pending.id, Vec::new());
         value.put_i64(pending.delivered_ms);
         value.put_i64(pending.deliveries);
         value.put_slice(&pending.consumer);
         if let Some(previous) = self.0.put(rows, &group.pending_key(None, id), Some(&value))? {
-            let owner = Pending::decode(id, previous)?.consumer;
+            let owner = PendingEntry::decode(id, previous)?.consumer;
             if owner == pending.consumer {
                 return Ok(());
             }
@@ -270,14 +276,14 @@ impl Groups {
         let Some(value) = self.0.put(rows, &group.pending_key(None, id), None)? else {
             return Ok(false);
         };
-        let owner = Pending::decode(id, value)?.consumer;
+        let owner = PendingEntry::decode(id, value)?.consumer;
         self.0
             .put(rows, &group.pending_key(Some(&owner), id), None)
             .map(|_| true)
     }
 }
 
-fn id_at_end(key: &[u8]) -> Id {
+fn id_from_key_suffix(key: &[u8]) -> Id {
     id::decode(&key[key.len().saturating_sub(size_of::<Id>())..])
 }
 

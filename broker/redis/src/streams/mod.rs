@@ -55,7 +55,7 @@ fn help(command: &str, subcommands: &[Subcommand], out: &mut Replies) -> Done {
     Ok(())
 }
 
-fn subcommand_syntax(command: &str, args: &[Bytes]) -> Halt {
+fn subcommand_syntax_error(command: &str, args: &[Bytes]) -> Halt {
     let name = display_arg(&args[1]);
     Halt::Error(format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP.").into())
 }
@@ -88,12 +88,12 @@ fn first_id(rows: &mut dyn Rows, stream: &Collection) -> Result<Option<Id>, Halt
 }
 
 /// The id of the last existing entry. After a deletion it can be lower than `stream.last_id`.
-fn top_id(rows: &mut dyn Rows, stream: &Collection) -> Result<Option<Id>, Halt> {
+fn last_existing_id(rows: &mut dyn Rows, stream: &Collection) -> Result<Option<Id>, Halt> {
     Ok(ids(rows, stream, stream.len().saturating_sub(1)..stream.len())?.pop())
 }
 
 /// Truncates `ranks` to at most `limit` ranks.
-fn at_most(ranks: Range<u64>, limit: u64) -> Range<u64> {
+fn limit_ranks(ranks: Range<u64>, limit: u64) -> Range<u64> {
     ranks.start..ranks.end.min(ranks.start.saturating_add(limit))
 }
 

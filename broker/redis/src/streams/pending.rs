@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::groups::{CHUNK, Group, Groups, Pending};
+use super::groups::{Group, Groups, PENDING_READ_CHUNK, PendingEntry};
 use super::id::{self, Id};
-use super::{at_most, display_arg, has_entry, reply_entries};
+use super::{display_arg, has_entry, limit_ranks, reply_entries};
 use crate::collection::{CORRUPT, Collection, Kind::Stream};
 use crate::elements::{is_keyword, parse_int};
 use crate::number::whole;
@@ -16,7 +16,7 @@ use crate::strings::SYNTAX;
 const ATTEMPTS_PER_CLAIM: u64 = 10;
 
 /// Opens the stream `args[1]` and its group `args[2]`.
-fn open(rows: &mut dyn Rows, args: &[Bytes]) -> Result<(Collection, Groups, Group), Halt> {
+fn open_stream_and_group(rows: &mut dyn Rows, args: &[Bytes]) -> Result<(Collection, Groups, Group), Halt> {
     let stream = Collection::open(rows, &args[1], Stream)?;
     let groups = Groups::open(rows, &stream)?;
     let Some(group) = groups.get(rows, &args[2])? else {
@@ -42,7 +42,7 @@ pub(crate) fn xack(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
 
 pub(crate) fn xpending(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let (min_idle, rest) = match &args[3..] {
-        [] => return summary(rows, args, out),
+        [] => return xpending_summary(rows, args, out),
         rest if !(3..=6).contains(&rest.len()) => return Err(SYNTAX.into()),
         [name, idle, rest @ ..] if is_keyword(name, "idle") => (parse_int(idle)?, rest),
         rest => (0, rest),
@@ -52,16 +52,16 @@ pub(crate) fn xpending(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -
     };
     let count = parse_int(count)?.max(0) as usize;
     let interval = (id::parse_start(start)?, id::parse_end(end)?);
-    let (_, groups, group) = open(rows, args)?;
+    let (_, groups, group) = open_stream_and_group(rows, args)?;
     let mut ranks = groups.pending_ranks(rows, &group, rest.first().map(|name| &name[..]), interval)?;
     let (now, mut found, mut listed) = (rows.now_ms(), 0, Replies::default());
     while !ranks.is_empty() && found < count {
-        let chunk = at_most(
+        let chunk = limit_ranks(
             ranks.clone(),
             if min_idle > 0 {
-                CHUNK
+                PENDING_READ_CHUNK
             } else {
-                CHUNK.min((count - found) as u64)
+                PENDING_READ_CHUNK.min((count - found) as u64)
             },
         );
         ranks.start = chunk.end;
@@ -81,8 +81,8 @@ pub(crate) fn xpending(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -
     Ok(())
 }
 
-fn summary(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let (_, groups, group) = open(rows, args)?;
+fn xpending_summary(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
+    let (_, groups, group) = open_stream_and_group(rows, args)?;
     let ranks = groups.pending_ranks(rows, &group, None, (0, Id::MAX))?;
     out.array(4);
     out.number((ranks.end - ranks.start) as i64);
@@ -138,12 +138,19 @@ impl Claim {
         })
     }
 
-    fn take(&mut self, rows: &mut dyn Rows, groups: &mut Groups, group: &Group, id: Id, deliveries: i64) -> Done {
+    fn claim_entry(
+        &mut self,
+        rows: &mut dyn Rows,
+        groups: &mut Groups,
+        group: &Group,
+        id: Id,
+        deliveries: i64,
+    ) -> Done {
         if self.claimed.is_empty() {
             groups.touch_consumer(rows, group, &self.consumer)?;
         }
         self.claimed.push(id);
-        let pending = Pending {
+        let pending = PendingEntry {
             id,
             consumer: self.consumer.clone(),
             delivered_ms: self.delivered_ms,
@@ -167,7 +174,7 @@ fn reply_ids(ids: &[Id], out: &mut Replies) {
 }
 
 pub(crate) fn xclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    let (mut stream, mut groups, mut group) = open(rows, args)?;
+    let (mut stream, mut groups, mut group) = open_stream_and_group(rows, args)?;
     let mut claim = Claim::new(rows, args, "ERR Invalid min-idle-time argument for XCLAIM")?;
     let ids: Vec<Id> = args[5..].iter().map_while(|arg| id::parse(arg, 0).ok()).collect();
     let (now, mut forces, mut last, mut options) = (rows.now_ms(), false, 0, args[5 + ids.len()..].iter());
@@ -202,9 +209,9 @@ pub(crate) fn xclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
         match groups.pending(rows, &group, id)? {
             _ if !has_entry(rows, &stream, id)? => _ = groups.acknowledge(rows, &group, id)?,
             Some(it) if it.idle_ms(now) >= claim.min_idle_ms => {
-                claim.take(rows, &mut groups, &group, id, it.deliveries)?
+                claim.claim_entry(rows, &mut groups, &group, id, it.deliveries)?
             }
-            None if forces => claim.take(rows, &mut groups, &group, id, 1)?,
+            None if forces => claim.claim_entry(rows, &mut groups, &group, id, 1)?,
             _ => {}
         }
     }
@@ -229,11 +236,11 @@ pub(crate) fn xautoclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies)
             _ => return Err(SYNTAX.into()),
         };
     }
-    let (mut stream, mut groups, group) = open(rows, args)?;
+    let (mut stream, mut groups, group) = open_stream_and_group(rows, args)?;
     let ranks = groups.pending_ranks(rows, &group, None, (start, Id::MAX))?;
     let attempts = count * ATTEMPTS_PER_CLAIM;
     // The extra entry supplies the next cursor.
-    let candidates = groups.pending_at(rows, &group, at_most(ranks, attempts + 1))?;
+    let candidates = groups.pending_at(rows, &group, limit_ranks(ranks, attempts + 1))?;
     let (mut deleted, mut cursor) = (Vec::new(), 0);
     for (examined, pending) in (0..).zip(candidates) {
         if examined == attempts || (deleted.len() + claim.claimed.len()) as u64 == count {
@@ -244,7 +251,7 @@ pub(crate) fn xautoclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies)
             groups.acknowledge(rows, &group, pending.id)?;
             deleted.push(pending.id);
         } else if pending.idle_ms(rows.now_ms()) >= claim.min_idle_ms {
-            claim.take(rows, &mut groups, &group, pending.id, pending.deliveries)?;
+            claim.claim_entry(rows, &mut groups, &group, pending.id, pending.deliveries)?;
         }
     }
     out.array(3);

@@ -6,9 +6,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::counters::Counters;
-use super::groups::{Group, Groups, Pending};
+use super::groups::{Group, Groups, PendingEntry};
 use super::id::{self, Id};
-use super::{at_most, display_arg, has_entry, ids, reply_entries, reply_entry};
+use super::{display_arg, has_entry, ids, limit_ranks, reply_entries, reply_entry};
 use crate::collection::{CORRUPT, Collection, Kind::Stream};
 use crate::elements::{is_keyword, parse_int};
 use crate::number::whole;
@@ -116,7 +116,7 @@ impl<'w> ReadArgs<'w> {
             None => {
                 let found = self.read_after(rows, &mut stream, group.last_delivered, out)?;
                 if !found.is_empty() {
-                    self.deliver(rows, &stream, (&mut groups, &mut group, consumer), found)?;
+                    self.record_delivery(rows, &stream, (&mut groups, &mut group, consumer), found)?;
                 }
             }
         }
@@ -134,7 +134,7 @@ impl<'w> ReadArgs<'w> {
         let found = ids(
             rows,
             stream,
-            at_most(start..stream.len(), self.count.unwrap_or(u64::MAX)),
+            limit_ranks(start..stream.len(), self.count.unwrap_or(u64::MAX)),
         )?;
         if !found.is_empty() {
             reply_entries(rows, stream, &found, out)?;
@@ -143,7 +143,7 @@ impl<'w> ReadArgs<'w> {
     }
 
     /// Records the delivery of new entries to a consumer.
-    fn deliver(
+    fn record_delivery(
         &self,
         rows: &mut dyn Rows,
         stream: &Collection,
@@ -153,9 +153,9 @@ impl<'w> ReadArgs<'w> {
         groups.touch_consumer(rows, group, consumer)?;
         let counters = Counters::read(rows, stream)?;
         for id in found {
-            counters.advance(group, id);
+            counters.advance_group(group, id);
             if !self.no_ack {
-                let pending = Pending {
+                let pending = PendingEntry {
                     id,
                     consumer: consumer.clone(),
                     delivered_ms: rows.now_ms(),
@@ -181,7 +181,7 @@ impl<'w> ReadArgs<'w> {
             Some(lowest) => groups.pending_ranks(rows, group, Some(consumer), (lowest, Id::MAX))?,
             None => 0..0,
         };
-        let found = groups.pending_at(rows, group, at_most(ranks, self.count.unwrap_or(u64::MAX)))?;
+        let found = groups.pending_at(rows, group, limit_ranks(ranks, self.count.unwrap_or(u64::MAX)))?;
         out.array(found.len());
         for mut pending in found {
             if has_entry(rows, stream, pending.id)? {

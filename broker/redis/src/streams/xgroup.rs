@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::groups::{Group, Groups};
-use super::{Subcommand, display_arg, help, id, subcommand_syntax};
+use super::{Subcommand, display_arg, help, id, subcommand_syntax_error};
 use crate::collection::{Collection, Kind::Stream};
 use crate::elements::{is_keyword, parse_int};
 use crate::reply::Replies;
@@ -47,7 +47,7 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
             (group.last_delivered, group.entries_read) = (last, entries_read);
             groups.update(rows, &group)?;
             if !stream.exists() {
-                stream.touch();
+                stream.mark_changed();
             }
             out.ok();
         }
@@ -67,7 +67,7 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
             if let Some(group) = group {
                 groups.destroy(rows, &group)?;
                 // Writing the head wakes the clients that are blocked on this group.
-                stream.touch();
+                stream.mark_changed();
             }
         }
         b"createconsumer" => {
@@ -79,7 +79,7 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
             out.number(i64::from(is_new));
         }
         b"delconsumer" => out.number(groups.delete_consumer(rows, &existing(group)?, &args[4])? as i64),
-        _ => return Err(subcommand_syntax("XGROUP", args)),
+        _ => return Err(subcommand_syntax_error("XGROUP", args)),
     }
     groups.save(rows)?;
     stream.save(rows)
@@ -103,7 +103,7 @@ fn parse_options(args: &[Bytes]) -> Result<(bool, Option<i64>), Halt> {
                 };
                 rest
             }
-            _ => return Err(subcommand_syntax("XGROUP", args)),
+            _ => return Err(subcommand_syntax_error("XGROUP", args)),
         };
     }
 }

@@ -7,7 +7,8 @@ use super::groups::{Group, Groups};
 use super::id::{self, Id};
 use super::xgroup::no_group;
 use super::{
-    NO_SUCH_KEY, Subcommand, at_most, first_id, help, ids, reply_entries, reply_entry, subcommand_syntax, top_id,
+    NO_SUCH_KEY, Subcommand, first_id, help, ids, last_existing_id, limit_ranks, reply_entries, reply_entry,
+    subcommand_syntax_error,
 };
 use crate::collection::{Collection, Kind::Stream};
 use crate::elements::{is_keyword, parse_int};
@@ -46,7 +47,7 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
             0 => u64::MAX,
             count => count as u64,
         }),
-        _ => return Err(subcommand_syntax("XINFO", args)),
+        _ => return Err(subcommand_syntax_error("XINFO", args)),
     };
     out.map(if limit.is_some() { 9 } else { 10 });
     describe_stream(&counters, out);
@@ -55,7 +56,7 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
         int_field("groups", Some(all.len() as i64), out);
         for (name, id) in [
             ("first-entry", first_id(rows, &stream)?),
-            ("last-entry", top_id(rows, &stream)?),
+            ("last-entry", last_existing_id(rows, &stream)?),
         ] {
             out.bulk(name.as_bytes());
             match id {
@@ -67,7 +68,7 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
     };
     let begin = out.len();
     out.bulk(b"entries");
-    let first = ids(rows, &stream, at_most(0..stream.len(), limit))?;
+    let first = ids(rows, &stream, limit_ranks(0..stream.len(), limit))?;
     reply_entries(rows, &mut stream, &first, out)?;
     out.bulk(b"groups");
     out.array(all.len());
@@ -128,7 +129,7 @@ fn describe_group(
     let list_pending = |rows: &mut dyn Rows, consumer: Option<&[u8]>, out: &mut Replies| -> Done {
         let ranks = groups.pending_ranks(rows, group, consumer, (0, Id::MAX))?;
         int_field("pel-count", Some((ranks.end - ranks.start) as i64), out);
-        let found = groups.pending_at(rows, group, at_most(ranks, limit))?;
+        let found = groups.pending_at(rows, group, limit_ranks(ranks, limit))?;
         out.bulk(b"pending");
         out.array(found.len());
         for pending in found {

@@ -27,7 +27,7 @@ const WRITER_GONE: &str = "ERR the connection that served this command has ended
 
 /// The waiters for one key, ordered by awaited type and then arrival. Each has the index of this key among its awaited
 /// keys.
-type Queue = BTreeMap<(u8, u64), (Arc<Blocked>, usize)>;
+type Queue = BTreeMap<(u8, u64), (Arc<BlockedClient>, usize)>;
 
 /// All blocked clients of a node.
 #[derive(Default)]
@@ -38,7 +38,7 @@ pub struct Waiters {
     clock: AtomicU64,
 }
 
-struct Blocked {
+struct BlockedClient {
     command: &'static Command,
     args: Vec<Bytes>,
     is_resp3: bool,
@@ -59,8 +59,8 @@ impl Waiters {
     /// to catch writes since that attempt.
     pub fn add(self: &Arc<Self>, table: &str, command: &'static Command, args: &[Bytes], is_resp3: bool) -> Waiter {
         let mut queues = self.queues.write();
-        let arrival = self.tick();
-        let blocked = Arc::new(Blocked {
+        let arrival = self.advance_logical_clock();
+        let blocked = Arc::new(BlockedClient {
             command,
             args: args.iter().map(|word| Bytes::copy_from_slice(word)).collect(),
             is_resp3,
@@ -86,7 +86,7 @@ impl Waiters {
         }
     }
 
-    fn tick(&self) -> u64 {
+    fn advance_logical_clock(&self) -> u64 {
         self.clock.fetch_add(1, SeqCst) + 1
     }
 
@@ -95,7 +95,13 @@ impl Waiters {
     }
 
     /// The first waiter for a key of some type that arrived after `after`.
-    fn next(&self, table: &str, head: &Bytes, kind: Kind, after: u64) -> Option<(u64, Arc<Blocked>, usize)> {
+    fn next_waiter(
+        &self,
+        table: &str,
+        head: &Bytes,
+        kind: Kind,
+        after: u64,
+    ) -> Option<(u64, Arc<BlockedClient>, usize)> {
         let queues = self.queues.read();
         let mut later = queues
             .get(table)?
@@ -113,7 +119,7 @@ pub struct Waiter {
     table: String,
     heads: Vec<Bytes>,
     arrival: u64,
-    blocked: Arc<Blocked>,
+    blocked: Arc<BlockedClient>,
 }
 
 impl Waiter {
@@ -174,7 +180,7 @@ impl Drop for Waiter {
 /// waiter keeps waiting.
 pub struct Claim {
     waiters: Arc<Waiters>,
-    blocked: Arc<Blocked>,
+    blocked: Arc<BlockedClient>,
     reply: Replies,
     outcome: Outcome,
 }
@@ -209,7 +215,7 @@ impl Drop for Claim {
         let mut state = self.blocked.state.lock();
         if matches!(*state, State::Claimed) {
             *state = match self.outcome {
-                Outcome::NotApplied => State::Waiting(self.waiters.tick()),
+                Outcome::NotApplied => State::Waiting(self.waiters.advance_logical_clock()),
                 Outcome::Served => State::Served(std::mem::take(&mut self.reply)),
                 Outcome::Unknown => {
                     let mut reply = Replies::default();

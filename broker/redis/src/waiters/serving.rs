@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use bytes::Bytes;
 use tables::BatchPause;
 
-use super::{Blocked, Claim, Outcome, State, Waiter, Waiters};
+use super::{BlockedClient, Claim, Outcome, State, Waiter, Waiters};
 use crate::batch_rows::BatchRows;
 use crate::blocking::{is_nothing, with_single_key};
 use crate::collection::{Kind, kind_of};
@@ -88,10 +88,10 @@ impl Serving {
         if !self.waiters.has_any(table, head) {
             return Ok(());
         }
-        let kind = kind_at(rows, head)?;
+        let kind = collection_kind_at(rows, head)?;
         // A write can affect every reader of a stream. A waiter's own batch serves only that waiter.
         let mut after = own.map_or(0, |own| own - 1);
-        while let Some((arrival, blocked, index)) = self.waiters.next(table, head, Kind::Stream, after)
+        while let Some((arrival, blocked, index)) = self.waiters.next_waiter(table, head, Kind::Stream, after)
             && own.is_none_or(|own| own == arrival)
         {
             after = arrival;
@@ -102,9 +102,9 @@ impl Serving {
         let (Some(kind @ (Kind::List | Kind::Sorted)), mut after) = (kind, 0) else {
             return Ok(());
         };
-        while let Some((arrival, blocked, index)) = self.waiters.next(table, head, kind, after) {
+        while let Some((arrival, blocked, index)) = self.waiters.next_waiter(table, head, kind, after) {
             after = arrival;
-            if self.serve_one(rows, blocked, index, true)? && kind_at(rows, head)?.is_none() {
+            if self.serve_one(rows, blocked, index, true)? && collection_kind_at(rows, head)?.is_none() {
                 break;
             }
         }
@@ -115,7 +115,7 @@ impl Serving {
     fn serve_one(
         &mut self,
         rows: &mut BatchRows<'_>,
-        blocked: Arc<Blocked>,
+        blocked: Arc<BlockedClient>,
         index: usize,
         has_type: bool,
     ) -> Result<bool, BatchPause> {
@@ -127,7 +127,7 @@ impl Serving {
         if !matches!(*state, State::Waiting(_)) {
             return Ok(false);
         }
-        let Some(reply) = attempt(rows, &blocked, index, has_type)? else {
+        let Some(reply) = try_blocked_command(rows, &blocked, index, has_type)? else {
             return Ok(false);
         };
         *state = State::Claimed;
@@ -166,7 +166,7 @@ impl Serving {
     }
 }
 
-fn kind_at(rows: &mut BatchRows<'_>, head: &Bytes) -> Result<Option<Kind>, BatchPause> {
+fn collection_kind_at(rows: &mut BatchRows<'_>, head: &Bytes) -> Result<Option<Kind>, BatchPause> {
     if head.len() > tables::MAX_KEY_BYTES {
         return Ok(None);
     }
@@ -178,9 +178,9 @@ fn kind_at(rows: &mut BatchRows<'_>, head: &Bytes) -> Result<Option<Kind>, Batch
 }
 
 /// Runs a waiter's command on one of its keys. Returns `None` if the waiter must keep waiting.
-fn attempt(
+fn try_blocked_command(
     rows: &mut BatchRows<'_>,
-    blocked: &Blocked,
+    blocked: &BlockedClient,
     index: usize,
     has_type: bool,
 ) -> Result<Option<Replies>, BatchPause> {

@@ -5,8 +5,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{Avro, Field, Id, Name, Type, is_primitive, qualified, split_name};
-use crate::json_tree::{Style, Tree, as_double, java_float};
+use super::{Avro, Field, Name, Type, TypeIndex, is_primitive, qualify_name, split_name};
+use crate::json_tree::{Style, Tree, format_java_double, format_java_float};
 
 /// Maximum nesting of types after references are inlined. A record takes up to three levels of JSON.
 const MAX_DEPTH: usize = 128;
@@ -30,7 +30,7 @@ const FIELD_ATTRIBUTES: [&str; 6] = ["name", "type", "doc", "default", "order", 
 type Members = Vec<(String, Tree)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum OutputForm {
     Canonical,
     /// With properties and aliases sorted: their order does not distinguish two schemas.
     Sorted,
@@ -40,29 +40,29 @@ pub(super) enum Form {
 /// A schema with the JSON objects that define its types.
 pub(super) struct Document<'d> {
     pub(super) avro: &'d Avro,
-    pub(super) objects: HashMap<Id, &'d Tree>,
+    pub(super) objects: HashMap<TypeIndex, &'d Tree>,
     /// The first type that is not from a reference.
-    pub(super) first_local: Id,
+    pub(super) first_local: TypeIndex,
 }
 
 struct Writer<'w> {
     document: &'w Document<'w>,
-    form: Form,
+    form: OutputForm,
     /// Named types that are already defined in the output. Later uses write only the name.
-    defined: HashSet<Id>,
+    defined: HashSet<TypeIndex>,
     names: HashSet<&'w str>,
 }
 
 impl<'d> Document<'d> {
     /// Records the objects within the JSON that was parsed as the type `id`.
-    pub(super) fn add(&mut self, id: Id, json: &'d Tree) {
+    pub(super) fn index_type_objects(&mut self, id: TypeIndex, json: &'d Tree) {
         let kind = json.get("type").and_then(Tree::text);
         let inner: Vec<_> = match (&self.avro.types[id], kind) {
             (Type::Union(branches), _) => branches.iter().copied().zip(json.elements().iter().map(Some)).collect(),
             (Type::Array(items), _) => vec![(*items, json.get("items"))],
             (Type::Map(values), _) => vec![(*values, json.get("values"))],
             (Type::Record(_, fields), Some("record" | "error")) => {
-                let each = fields.iter().zip(list(json, "fields"));
+                let each = fields.iter().zip(array_member(json, "fields"));
                 each.map(|(field, json)| (field.ty, json.get("type"))).collect()
             }
             (Type::Enum { .. }, Some("enum")) | (Type::Fixed(..), Some("fixed")) => Vec::new(),
@@ -71,12 +71,12 @@ impl<'d> Document<'d> {
         };
         self.objects.insert(id, json);
         for (id, json) in inner {
-            json.into_iter().for_each(|json| self.add(id, json));
+            json.into_iter().for_each(|json| self.index_type_objects(id, json));
         }
     }
 
     /// The schema's text, with all types inlined except `referenced`. `None` if that nests too deeply.
-    pub(super) fn write(&self, form: Form, referenced: &[Id]) -> Option<String> {
+    pub(super) fn write(&self, form: OutputForm, referenced: &[TypeIndex]) -> Option<String> {
         let names = referenced.iter().filter_map(|id| self.avro.types[*id].name());
         let mut writer = Writer {
             document: self,
@@ -86,17 +86,17 @@ impl<'d> Document<'d> {
         };
         let style = Style {
             sort_keys: false,
-            fraction: as_double,
+            fraction: format_java_double,
         };
         Some(writer.type_tree(self.avro.root, "", 0)?.to_json(style))
     }
 }
 
 impl<'w> Writer<'w> {
-    fn type_tree(&mut self, id: Id, outer: &'w str, depth: usize) -> Option<Tree> {
+    fn type_tree(&mut self, id: TypeIndex, outer: &'w str, depth: usize) -> Option<Tree> {
         let depth = Some(depth + 1).filter(|depth| *depth <= MAX_DEPTH)?;
         let (ty, json) = (&self.document.avro.types[id], *self.document.objects.get(&id)?);
-        let mut members = vec![member("type", text(ty.type_name()))];
+        let mut members = vec![member("type", text_node(ty.type_name()))];
         match ty {
             Type::Union(branches) => {
                 let each = branches.iter().map(|branch| self.type_tree(*branch, outer, depth));
@@ -106,8 +106,8 @@ impl<'w> Writer<'w> {
                 // The schema itself may redefine a type of its references.
                 let (is_new_name, is_new) = (self.names.insert(&name.full), self.defined.insert(id));
                 return match is_new_name || is_new && id >= self.document.first_local {
-                    true => self.named(ty, name, json, outer, depth).map(Tree::Object),
-                    false => Some(text(relative_name(&name.full, outer))),
+                    true => self.named_type_members(ty, name, json, outer, depth).map(Tree::Object),
+                    false => Some(text_node(relative_name(&name.full, outer))),
                 };
             }
             Type::Array(items) => members.push(member("items", self.type_tree(*items, outer, depth)?)),
@@ -116,27 +116,34 @@ impl<'w> Writer<'w> {
         }
         members.extend(self.type_properties(ty, json));
         Some(if members.len() == 1 {
-            text(ty.type_name())
+            text_node(ty.type_name())
         } else {
             Tree::Object(members)
         })
     }
 
-    fn named(&mut self, ty: &'w Type, name: &'w Name, json: &Tree, outer: &str, depth: usize) -> Option<Members> {
-        let ((namespace, short), normalizes) = (split_name(&name.full), self.form == Form::Normalized);
+    fn named_type_members(
+        &mut self,
+        ty: &'w Type,
+        name: &'w Name,
+        json: &Tree,
+        outer: &str,
+        depth: usize,
+    ) -> Option<Members> {
+        let ((namespace, short), normalizes) = (split_name(&name.full), self.form == OutputForm::Normalized);
         let kind = json.get("type")?.text()?;
         let kind = if normalizes && kind == "error" { "record" } else { kind };
-        let mut members = vec![member("type", text(kind)), member("name", text(short))];
-        members.extend((namespace != outer).then(|| member("namespace", text(namespace))));
+        let mut members = vec![member("type", text_node(kind)), member("name", text_node(short))];
+        members.extend((namespace != outer).then(|| member("namespace", text_node(namespace))));
         let doc = json.get("doc").and_then(Tree::text);
         members.extend(
             doc.filter(|doc| !(normalizes && doc.is_empty()))
-                .map(|doc| member("doc", text(doc))),
+                .map(|doc| member("doc", text_node(doc))),
         );
         match ty {
             Type::Record(_, fields) => {
-                let each = fields.iter().zip(list(json, "fields"));
-                let each = each.map(|(field, json)| self.field(field, json, namespace, depth));
+                let each = fields.iter().zip(array_member(json, "fields"));
+                let each = each.map(|(field, json)| self.field_tree(field, json, namespace, depth));
                 members.push(member("fields", Tree::List(each.collect::<Option<_>>()?)));
             }
             Type::Enum { has_default, .. } => {
@@ -150,15 +157,19 @@ impl<'w> Writer<'w> {
             _ => members.push(member("size", json.get("size")?.clone())),
         }
         members.extend(self.type_properties(ty, json));
-        let aliases = name.aliases.iter().map(|alias| qualified(alias, namespace));
-        members.extend(self.aliases(aliases.collect(), namespace));
+        let aliases = name.aliases.iter().map(|alias| qualify_name(alias, namespace));
+        members.extend(self.aliases_member(aliases.collect(), namespace));
         Some(members)
     }
 
-    fn field(&mut self, field: &Field, json: &Tree, namespace: &'w str, depth: usize) -> Option<Tree> {
+    fn field_tree(&mut self, field: &Field, json: &Tree, namespace: &'w str, depth: usize) -> Option<Tree> {
         let ty = self.type_tree(field.ty, namespace, depth)?;
-        let mut members = vec![member("name", text(&field.name)), member("type", ty)];
-        members.extend(json.get("doc").and_then(Tree::text).map(|doc| member("doc", text(doc))));
+        let mut members = vec![member("name", text_node(&field.name)), member("type", ty)];
+        members.extend(
+            json.get("doc")
+                .and_then(Tree::text)
+                .map(|doc| member("doc", text_node(doc))),
+        );
         members.extend(json.get("default").map(|value| {
             let is_float = matches!(self.document.avro.types[field.ty], Type::Float | Type::Double);
             let number = value
@@ -167,8 +178,11 @@ impl<'w> Writer<'w> {
                 .and_then(|text| text.parse::<f64>().ok());
             let number = number
                 .filter(|it| it.is_finite())
-                .map(|it| Tree::Literal(java_float(it)));
-            member("default", self.value(number.as_ref().unwrap_or(value), Some(field.ty)))
+                .map(|it| Tree::Literal(format_java_float(it)));
+            member(
+                "default",
+                self.canonical_value(number.as_ref().unwrap_or(value), Some(field.ty)),
+            )
         }));
         let order = json.get("order").and_then(Tree::text).map(str::to_lowercase);
         members.extend(
@@ -176,18 +190,18 @@ impl<'w> Writer<'w> {
                 .filter(|order| order != "ascending")
                 .map(|order| member("order", Tree::Text(order))),
         );
-        members.extend(self.aliases(field.aliases.clone(), ""));
+        members.extend(self.aliases_member(field.aliases.clone(), ""));
         members.extend(self.properties(json, |name| FIELD_ATTRIBUTES.contains(&name)));
         Some(Tree::Object(members))
     }
 
-    fn aliases(&self, mut aliases: Vec<String>, namespace: &str) -> Option<(String, Tree)> {
-        if self.form != Form::Canonical {
+    fn aliases_member(&self, mut aliases: Vec<String>, namespace: &str) -> Option<(String, Tree)> {
+        if self.form != OutputForm::Canonical {
             aliases.sort();
         }
         let mut seen = HashSet::new();
         let each = aliases.iter().filter(|alias| seen.insert(*alias));
-        let each: Vec<_> = each.map(|alias| text(relative_name(alias, namespace))).collect();
+        let each: Vec<_> = each.map(|alias| text_node(relative_name(alias, namespace))).collect();
         (!each.is_empty()).then(|| member("aliases", Tree::List(each)))
     }
 
@@ -196,7 +210,7 @@ impl<'w> Writer<'w> {
         let mut properties = self.properties(json, |name| {
             TYPE_ATTRIBUTES.contains(&name) || is_enum && name == "default"
         });
-        if self.form == Form::Normalized {
+        if self.form == OutputForm::Normalized {
             let first = logical_attributes(ty, json);
             properties.sort_by_key(|(name, _)| !first.contains(&name.as_str()));
         }
@@ -205,18 +219,20 @@ impl<'w> Writer<'w> {
 
     fn properties(&self, json: &Tree, is_reserved: impl Fn(&str) -> bool) -> Members {
         let own = json.members().iter().filter(|(name, _)| !is_reserved(name));
-        let mut own: Members = own.map(|(name, value)| member(name, self.value(value, None))).collect();
-        if self.form != Form::Canonical {
+        let mut own: Members = own
+            .map(|(name, value)| member(name, self.canonical_value(value, None)))
+            .collect();
+        if self.form != OutputForm::Canonical {
             own.sort_by(|one, other| one.0.cmp(&other.0));
         }
         own
     }
 
     /// Canonicalizes a property value, or a default of type `ty`.
-    fn value(&self, value: &Tree, ty: Option<Id>) -> Tree {
+    fn canonical_value(&self, value: &Tree, ty: Option<TypeIndex>) -> Tree {
         let types = &self.document.avro.types;
         let ty = ty
-            .filter(|_| self.form == Form::Normalized)
+            .filter(|_| self.form == OutputForm::Normalized)
             .and_then(|id| match &types[id] {
                 Type::Union(branches) => branches.first().map(|first| &types[*first]),
                 other => Some(other),
@@ -232,16 +248,18 @@ impl<'w> Writer<'w> {
         };
         match (value, ty) {
             (Tree::Literal(word), Some(Type::Float)) if word.parse().is_ok_and(f32::is_finite) => {
-                Tree::Literal(java_float::<f32>(word.parse().unwrap_or_default()))
+                Tree::Literal(format_java_float::<f32>(word.parse().unwrap_or_default()))
             }
-            (Tree::Literal(word), Some(Type::Double)) => Tree::Literal(as_double(word)),
-            (Tree::List(elements), _) => Tree::List(elements.iter().map(|it| self.value(it, inner(""))).collect()),
+            (Tree::Literal(word), Some(Type::Double)) => Tree::Literal(format_java_double(word)),
+            (Tree::List(elements), _) => {
+                Tree::List(elements.iter().map(|it| self.canonical_value(it, inner(""))).collect())
+            }
             (Tree::Object(members), _) => {
                 let each = members
                     .iter()
-                    .map(|(name, it)| member(name, self.value(it, inner(name))));
+                    .map(|(name, it)| member(name, self.canonical_value(it, inner(name))));
                 let mut members: Members = each.collect();
-                if self.form != Form::Canonical {
+                if self.form != OutputForm::Canonical {
                     members.sort_by(|one, other| one.0.cmp(&other.0));
                 }
                 Tree::Object(members)
@@ -284,7 +302,7 @@ fn relative_name<'n>(full: &'n str, namespace: &str) -> &'n str {
     }
 }
 
-pub(super) fn list<'t>(json: &'t Tree, name: &str) -> &'t [Tree] {
+pub(super) fn array_member<'t>(json: &'t Tree, name: &str) -> &'t [Tree] {
     json.get(name).map_or(&[], Tree::elements)
 }
 
@@ -292,6 +310,6 @@ fn member(name: &str, value: Tree) -> (String, Tree) {
     (name.to_owned(), value)
 }
 
-fn text(text: &str) -> Tree {
+fn text_node(text: &str) -> Tree {
     Tree::Text(text.to_owned())
 }

@@ -2,20 +2,20 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{Avro, Field, Id, Name, Type, qualified, split_name};
+use super::{Avro, Field, Name, Type, TypeIndex, qualify_name, split_name};
 use crate::WorkBudget;
 use crate::schema::MAX_REASONS;
-use crate::validation_error::{Result, descend};
+use crate::validation_error::{Result, checked_next_depth};
 
 /// Budget cost of comparing and memoizing a pair of types.
-const PAIR_STEPS: u64 = 16;
+const TYPE_PAIR_COST: u64 = 16;
 
 struct Comparison<'c> {
     reader: &'c [Type],
     writer: &'c [Type],
-    seen: HashSet<(Id, Id)>,
+    seen: HashSet<(TypeIndex, TypeIndex)>,
     /// The pairs of `seen`, in visiting order.
-    visits: Vec<(Id, Id)>,
+    visits: Vec<(TypeIndex, TypeIndex)>,
     path: Vec<&'c str>,
     reasons: Vec<String>,
     budget: &'c mut WorkBudget,
@@ -38,13 +38,13 @@ impl Avro {
 }
 
 impl<'c> Comparison<'c> {
-    fn compare_types(&mut self, reader: Id, writer: Id, depth: usize) -> Result<()> {
-        self.budget.spend(PAIR_STEPS)?;
+    fn compare_types(&mut self, reader: TypeIndex, writer: TypeIndex, depth: usize) -> Result<()> {
+        self.budget.spend(TYPE_PAIR_COST)?;
         if !self.seen.insert((reader, writer)) {
             return Ok(());
         }
         self.visits.push((reader, writer));
-        let (depth, readers, writers) = (descend(depth)?, self.reader, self.writer);
+        let (depth, readers, writers) = (checked_next_depth(depth)?, self.reader, self.writer);
         let (reads, writes) = (&readers[reader], &writers[writer]);
         match (reads, writes) {
             (_, Type::Union(branches)) => {
@@ -56,7 +56,7 @@ impl<'c> Comparison<'c> {
             _ if !is_readable_as(writes, reads) => {
                 let is_name = std::mem::discriminant(reads) == std::mem::discriminant(writes);
                 let kind = if is_name { "NAME_MISMATCH" } else { "TYPE_MISMATCH" };
-                self.report(
+                self.report_incompatibility(
                     kind,
                     format!("{} cannot be read as {}", writes.type_name(), reads.type_name()),
                 );
@@ -66,7 +66,7 @@ impl<'c> Comparison<'c> {
             }
             (Type::Record(_, wanted), Type::Record(_, written)) => self.compare_fields(wanted, written, depth)?,
             (Type::Fixed(_, wanted, _), Type::Fixed(_, size, _)) if wanted != size => {
-                self.report(
+                self.report_incompatibility(
                     "FIXED_SIZE_MISMATCH",
                     format!("{size} bytes cannot be read as {wanted}"),
                 );
@@ -83,7 +83,7 @@ impl<'c> Comparison<'c> {
                 let known: HashSet<_> = known.iter().collect();
                 for symbol in symbols.iter().filter(|symbol| !known.contains(symbol)) {
                     let reason = format!("the reader's enum lacks {symbol}, and has no default");
-                    self.report("MISSING_ENUM_SYMBOLS", reason);
+                    self.report_incompatibility("MISSING_ENUM_SYMBOLS", reason);
                 }
             }
             _ => {}
@@ -93,9 +93,9 @@ impl<'c> Comparison<'c> {
 
     /// A union is compatible if any branch can read the writer's type. Otherwise, reports the errors of the last
     /// candidate branch.
-    fn compare_union(&mut self, branches: &[Id], writer: Id, depth: usize) -> Result<()> {
+    fn compare_union(&mut self, branches: &[TypeIndex], writer: TypeIndex, depth: usize) -> Result<()> {
         let (readers, writes) = (self.reader, &self.writer[writer]);
-        let aliases = |id: &Id| readers[*id].name().map_or(0, |name| name.aliases.len());
+        let aliases = |id: &TypeIndex| readers[*id].name().map_or(0, |name| name.aliases.len());
         self.budget
             .spend(branches.iter().map(|id| 1 + aliases(id) as u64).sum())?;
         let (reasons, visits) = (self.reasons.len(), self.visits.len());
@@ -109,7 +109,7 @@ impl<'c> Comparison<'c> {
         }
         if self.reasons.len() == reasons {
             let reason = format!("the reader's union has no branch for {}", writes.type_name());
-            self.report("MISSING_UNION_BRANCH", reason);
+            self.report_incompatibility("MISSING_UNION_BRANCH", reason);
         }
         Ok(())
     }
@@ -125,11 +125,11 @@ impl<'c> Comparison<'c> {
             match found.next() {
                 Some(_) if found.next().is_some() => {
                     let reason = "its name and aliases match several of the writer's fields";
-                    self.report("NAME_MISMATCH", reason.to_owned());
+                    self.report_incompatibility("NAME_MISMATCH", reason.to_owned());
                 }
                 Some(of) => self.compare_types(field.ty, *of, depth)?,
                 None if field.has_default => {}
-                None => self.report(
+                None => self.report_incompatibility(
                     "READER_FIELD_MISSING_DEFAULT_VALUE",
                     "the writer lacks this field, and the reader has no default for it".to_owned(),
                 ),
@@ -139,7 +139,7 @@ impl<'c> Comparison<'c> {
         Ok(())
     }
 
-    fn report(&mut self, kind: &str, reason: String) {
+    fn report_incompatibility(&mut self, kind: &str, reason: String) {
         if self.reasons.len() < MAX_REASONS {
             self.reasons
                 .push(format!("{kind} at /{}: {reason}", self.path.join("/")));
@@ -166,5 +166,9 @@ fn is_readable_as(writes: &Type, reads: &Type) -> bool {
 /// Names are compared without their namespace; aliases are compared as full names.
 fn names_match(read: &Name, written: &Name) -> bool {
     let (namespace, name) = split_name(&read.full);
-    name == split_name(&written.full).1 || read.aliases.iter().any(|it| qualified(it, namespace) == written.full)
+    name == split_name(&written.full).1
+        || read
+            .aliases
+            .iter()
+            .any(|it| qualify_name(it, namespace) == written.full)
 }

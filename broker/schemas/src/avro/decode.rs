@@ -3,11 +3,11 @@
 //! In the JSON output, unions are untagged, bytes are base64, dates and timestamps are strings, and decimals are
 //! numbers.
 
-use super::{Avro, Id, LogicalType, Type};
+use super::{Avro, LogicalType, Type, TypeIndex};
 use crate::WorkBudget;
 use crate::json_writer::{JsonWriter, timestamp_from_nanos};
-use crate::validation_error::{Result, descend, mismatch};
-use crate::wire::{fixed, take, unzigzag, utf8, varint};
+use crate::validation_error::{Result, checked_next_depth, mismatch};
+use crate::wire::{read_fixed, read_varint, take, unzigzag, utf8};
 
 pub(super) const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
 
@@ -32,7 +32,7 @@ impl Avro {
             budget,
             out,
         };
-        reader.value(self.root, 0)?;
+        reader.decode_value(self.root, 0)?;
         match reader.bytes.len() {
             0 => Ok(()),
             left => Err(mismatch(format!("{left} trailing bytes after the value"))),
@@ -41,51 +41,53 @@ impl Avro {
 }
 
 impl<'r> Reader<'r> {
-    fn value(&mut self, id: Id, depth: usize) -> Result<()> {
+    fn decode_value(&mut self, id: TypeIndex, depth: usize) -> Result<()> {
         self.budget.spend(1)?;
         self.out.check_size()?;
         let types = self.types;
         match &types[id] {
             Type::Union(branches) => {
                 let branch = self.read_indexed(branches, "union branch")?;
-                self.value(*branch, depth)
+                self.decode_value(*branch, depth)
             }
             Type::Record(_, fields) => {
-                let depth = descend(depth)?;
+                let depth = checked_next_depth(depth)?;
                 self.out.raw('{');
                 for field in fields {
-                    self.out.member(&field.name);
-                    self.value(field.ty, depth).map_err(|it| it.in_field(&field.name))?;
+                    self.out.begin_member(&field.name);
+                    self.decode_value(field.ty, depth)
+                        .map_err(|it| it.in_field(&field.name))?;
                 }
                 self.out.raw('}');
                 Ok(())
             }
-            Type::Array(ty) => self.blocks(*ty, false, descend(depth)?),
-            Type::Map(ty) => self.blocks(*ty, true, descend(depth)?),
-            simple => self.scalar(simple),
+            Type::Array(ty) => self.decode_blocks(*ty, false, checked_next_depth(depth)?),
+            Type::Map(ty) => self.decode_blocks(*ty, true, checked_next_depth(depth)?),
+            simple => self.decode_scalar(simple),
         }
     }
 
-    fn blocks(&mut self, ty: Id, has_keys: bool, depth: usize) -> Result<()> {
+    fn decode_blocks(&mut self, ty: TypeIndex, has_keys: bool, depth: usize) -> Result<()> {
         self.out.raw(if has_keys { '{' } else { '[' });
         let mut index = 0u64;
         loop {
-            let count = self.long()?;
+            let count = self.read_long()?;
             if count == 0 {
                 self.out.raw(if has_keys { '}' } else { ']' });
                 return Ok(());
             }
             // A negative count is followed by the block's size in bytes, which lets readers skip the block.
-            let size = (count < 0).then(|| self.long()).transpose()?;
+            let size = (count < 0).then(|| self.read_long()).transpose()?;
             let before = self.bytes.len();
             for _ in 0..count.unsigned_abs() {
                 if has_keys {
-                    let key = utf8(self.length_prefixed()?)?;
-                    self.out.member(key);
-                    self.value(ty, depth).map_err(|it| it.in_field(key))?;
+                    let key = utf8(self.read_length_prefixed()?)?;
+                    self.out.begin_member(key);
+                    self.decode_value(ty, depth).map_err(|it| it.in_field(key))?;
                 } else {
-                    self.out.element();
-                    self.value(ty, depth).map_err(|it| it.in_field(&index.to_string()))?;
+                    self.out.begin_element();
+                    self.decode_value(ty, depth)
+                        .map_err(|it| it.in_field(&index.to_string()))?;
                 }
                 index += 1;
             }
@@ -95,25 +97,25 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn scalar(&mut self, scalar: &Type) -> Result<()> {
+    fn decode_scalar(&mut self, scalar: &Type) -> Result<()> {
         match scalar {
-            Type::Boolean => match fixed(&mut self.bytes)? {
+            Type::Boolean => match read_fixed(&mut self.bytes)? {
                 [byte @ (0 | 1)] => self.out.raw(byte == 1),
                 [byte] => return Err(mismatch(format!("{byte} is not a boolean"))),
             },
             Type::Int(logical) | Type::Long(logical) => {
-                let number = self.long()?;
+                let number = self.read_long()?;
                 if matches!(scalar, Type::Int(_)) && i32::try_from(number).is_err() {
                     return Err(mismatch(format!("{number} is too large for an int")));
                 }
                 write_number(number, *logical, self.out);
             }
-            Type::Float => self.out.float(f32::from_le_bytes(fixed(&mut self.bytes)?)),
-            Type::Double => self.out.float(f64::from_le_bytes(fixed(&mut self.bytes)?)),
-            Type::Bytes(logical) => write_bytes(self.length_prefixed()?, *logical, self.out),
+            Type::Float => self.out.float(f32::from_le_bytes(read_fixed(&mut self.bytes)?)),
+            Type::Double => self.out.float(f64::from_le_bytes(read_fixed(&mut self.bytes)?)),
+            Type::Bytes(logical) => write_bytes(self.read_length_prefixed()?, *logical, self.out),
             Type::Fixed(_, size, logical) => write_bytes(self.take_bytes(*size)?, *logical, self.out),
             Type::String => {
-                let text = utf8(self.length_prefixed()?)?;
+                let text = utf8(self.read_length_prefixed()?)?;
                 self.out.string(text);
             }
             Type::Enum { symbols, .. } => {
@@ -126,13 +128,13 @@ impl<'r> Reader<'r> {
     }
 
     fn read_indexed<'l, T>(&mut self, list: &'l [T], what: &str) -> Result<&'l T> {
-        let index = self.long()?;
+        let index = self.read_long()?;
         let found = usize::try_from(index).ok().and_then(|index| list.get(index));
         found.ok_or_else(|| mismatch(format!("{index} is not a valid {what} index")))
     }
 
-    fn length_prefixed(&mut self) -> Result<&'r [u8]> {
-        let len = u64::try_from(self.long()?).map_err(|_| mismatch("a length is negative"))?;
+    fn read_length_prefixed(&mut self) -> Result<&'r [u8]> {
+        let len = u64::try_from(self.read_long()?).map_err(|_| mismatch("a length is negative"))?;
         self.take_bytes(len)
     }
 
@@ -142,8 +144,8 @@ impl<'r> Reader<'r> {
         Ok(bytes)
     }
 
-    fn long(&mut self) -> Result<i64> {
-        varint(&mut self.bytes).map(unzigzag)
+    fn read_long(&mut self) -> Result<i64> {
+        read_varint(&mut self.bytes).map(unzigzag)
     }
 }
 

@@ -3,16 +3,16 @@
 
 use std::collections::HashMap;
 
-use super::canonical::{Document, list};
-use super::{Field, Id, Type, is_primitive};
+use super::canonical::{Document, array_member};
+use super::{Field, Type, TypeIndex, is_primitive};
 use crate::WorkBudget;
 use crate::json_tree::{Style, Tree};
-use crate::schema::Flaws;
-use crate::validation_error::{Result, clipped, descend};
+use crate::schema::SchemaFlaws;
+use crate::validation_error::{Result, checked_next_depth, truncate_for_error};
 
 impl Document<'_> {
-    pub(super) fn flaws(&self) -> Flaws {
-        let (mut flaws, budget) = (Flaws::default(), &mut WorkBudget::for_bytes(0));
+    pub(super) fn find_flaws(&self) -> SchemaFlaws {
+        let (mut flaws, budget) = (SchemaFlaws::default(), &mut WorkBudget::for_bytes(0));
         for (id, ty) in self.avro.types.iter().enumerate().skip(self.first_local) {
             let Some(name) = ty.name() else { continue };
             let mut names: Vec<_> = name.full.split('.').collect();
@@ -40,11 +40,13 @@ impl Document<'_> {
         flaws
     }
 
-    fn fields(&self, record: Id) -> &[Tree] {
-        self.objects.get(&record).map_or(&[], |json| list(json, "fields"))
+    fn fields(&self, record: TypeIndex) -> &[Tree] {
+        self.objects
+            .get(&record)
+            .map_or(&[], |json| array_member(json, "fields"))
     }
 
-    fn check_field(&self, field: &Field, json: &Tree, flaws: &mut Flaws, budget: &mut WorkBudget) {
+    fn check_field(&self, field: &Field, json: &Tree, flaws: &mut SchemaFlaws, budget: &mut WorkBudget) {
         let is_order = |order: &str| ["ascending", "descending", "ignore"].contains(&&*order.to_lowercase());
         if json.get("order").is_some_and(|it| !it.text().is_some_and(is_order)) {
             flaws.fatal = Some(format!(
@@ -64,7 +66,7 @@ impl Document<'_> {
         if is_valid != Ok(true) {
             let (sort_keys, fraction) = (false, str::to_owned);
             let shown = default.to_json(Style { sort_keys, fraction });
-            let (name, shown) = (&field.name, clipped(&shown));
+            let (name, shown) = (&field.name, truncate_for_error(&shown));
             flaw.get_or_insert_with(|| {
                 format!(
                     "invalid default for field {name}: {shown} is not a valid {}",
@@ -74,11 +76,11 @@ impl Document<'_> {
         }
     }
 
-    fn is_valid_value(&self, ty: Id, value: &Tree, budget: &mut WorkBudget, depth: usize) -> Result<bool> {
+    fn is_valid_value(&self, ty: TypeIndex, value: &Tree, budget: &mut WorkBudget, depth: usize) -> Result<bool> {
         budget.spend(1 + value.members().len() as u64)?;
         budget.spend(self.fields(ty).iter().map(|it| it.members().len() as u64).sum())?;
-        let depth = descend(depth)?;
-        let mut any_is = |wanted: bool, each: &mut dyn Iterator<Item = (Id, &Tree)>| {
+        let depth = checked_next_depth(depth)?;
+        let mut any_is = |wanted: bool, each: &mut dyn Iterator<Item = (TypeIndex, &Tree)>| {
             let mut each = each.map(|(ty, value)| self.is_valid_value(ty, value, budget, depth));
             each.find(|found| *found != Ok(!wanted)).unwrap_or(Ok(!wanted))
         };

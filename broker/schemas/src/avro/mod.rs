@@ -11,17 +11,17 @@ mod spelling;
 
 use std::collections::HashMap;
 
-use crate::schema::Flaws;
+use crate::schema::SchemaFlaws;
 
 /// An index into [`Avro::types`].
-type Id = usize;
+type TypeIndex = usize;
 
 /// A parsed schema: a list of types that refer to each other by index.
 pub(crate) struct Avro {
     types: Vec<Type>,
-    root: Id,
-    limits: HashMap<Id, Limit>,
-    pub(crate) flaws: Flaws,
+    root: TypeIndex,
+    limits: HashMap<TypeIndex, LogicalConstraint>,
+    pub(crate) flaws: SchemaFlaws,
     /// The text with all references inlined, unless that nests too deeply.
     pub(crate) resolved: Option<String>,
 }
@@ -35,9 +35,9 @@ enum Type {
     Double,
     Bytes(LogicalType),
     String,
-    Array(Id),
-    Map(Id),
-    Union(Vec<Id>),
+    Array(TypeIndex),
+    Map(TypeIndex),
+    Union(Vec<TypeIndex>),
     Record(Name, Vec<Field>),
     Enum {
         name: Name,
@@ -61,7 +61,7 @@ enum LogicalType {
 /// A constraint that a logical type puts on its underlying type. Readers that support the logical type fail on values
 /// that violate it.
 #[derive(Clone, Copy)]
-enum Limit {
+enum LogicalConstraint {
     Uuid,
     /// Holds the number of units per day.
     TimeOfDay(i64),
@@ -78,7 +78,7 @@ struct Name {
 struct Field {
     name: String,
     aliases: Vec<String>,
-    ty: Id,
+    ty: TypeIndex,
     /// True even if the default is invalid, as in Avro's own compatibility check.
     has_default: bool,
     /// The default as JSON, if it is valid.
@@ -122,7 +122,7 @@ fn split_name(full: &str) -> (&str, &str) {
 }
 
 /// Resolves `name` to a full name, relative to `namespace`.
-fn qualified(name: &str, namespace: &str) -> String {
+fn qualify_name(name: &str, namespace: &str) -> String {
     match name.contains('.') || namespace.is_empty() {
         true => name.trim_start_matches('.').to_owned(),
         false => format!("{namespace}.{name}"),

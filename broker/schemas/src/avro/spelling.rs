@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{is_primitive, qualified, split_name};
+use super::{is_primitive, qualify_name, split_name};
 use crate::json_writer::JsonWriter;
 
 /// Attributes that are written first in a type and in a field. The rest are sorted.
@@ -12,7 +12,7 @@ const FIELD_ATTRIBUTES: [&str; 4] = ["name", "type", "doc", "default"];
 
 /// `json` must be a valid schema.
 pub(super) fn legacy_text(json: &Value) -> String {
-    let mut out = JsonWriter::text();
+    let mut out = JsonWriter::enabled();
     write(json, "", &mut out);
     out.finish()
 }
@@ -26,7 +26,7 @@ fn write(json: &Value, namespace: &str, out: &mut JsonWriter) {
         Value::Array(branches) => {
             out.raw('[');
             for branch in branches {
-                out.element();
+                out.begin_element();
                 write(branch, namespace, out);
             }
             out.raw(']');
@@ -41,19 +41,19 @@ fn write_type(object: &Map<String, Value>, enclosing: &str, out: &mut JsonWriter
     let text = |name| object.get(name).and_then(Value::as_str);
     let kind = text("type").unwrap_or_default();
     let is_named = ["record", "error", "enum", "fixed"].contains(&kind);
-    let full = qualified(text("name").unwrap_or_default(), text("namespace").unwrap_or(enclosing));
+    let full = qualify_name(text("name").unwrap_or_default(), text("namespace").unwrap_or(enclosing));
     let (namespace, short) = if is_named { split_name(&full) } else { (enclosing, "") };
     out.raw('{');
     for (name, value) in sorted_members(object, &TYPE_ATTRIBUTES) {
         if is_named && name == "namespace" {
             continue;
         }
-        out.member(name);
+        out.begin_member(name);
         match (kind, name) {
             (_, "name") if is_named => {
                 out.string(short);
                 if namespace != enclosing {
-                    out.member("namespace");
+                    out.begin_member("namespace");
                     out.string(namespace);
                 }
             }
@@ -68,10 +68,10 @@ fn write_type(object: &Map<String, Value>, enclosing: &str, out: &mut JsonWriter
 fn write_fields(fields: &Value, namespace: &str, out: &mut JsonWriter) {
     out.raw('[');
     for field in fields.as_array().into_iter().flatten().filter_map(Value::as_object) {
-        out.element();
+        out.begin_element();
         out.raw('{');
         for (name, value) in sorted_members(field, &FIELD_ATTRIBUTES) {
-            out.member(name);
+            out.begin_member(name);
             match name {
                 "type" => write(value, namespace, out),
                 _ => out.raw(value),

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
-use crate::validation_error::{Result, descend, mismatch};
+use crate::validation_error::{Result, checked_next_depth, mismatch};
 use crate::{ValidationError, WorkBudget};
 
 /// `C` identifies a claim about a reader's node and a writer's.
@@ -45,7 +45,7 @@ impl<'c, C: Copy + Eq + Hash> Comparison<'c, C> {
     }
 
     pub(super) fn recurse(&mut self, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        self.depth = descend(self.depth)?;
+        self.depth = checked_next_depth(self.depth)?;
         let proof = prove(self);
         self.depth -= 1;
         proof
@@ -53,7 +53,7 @@ impl<'c, C: Copy + Eq + Hash> Comparison<'c, C> {
 }
 
 /// Whether a proof succeeded. Running out of budget or depth stays an error.
-pub(super) fn holds(proof: &Result<()>) -> Result<bool> {
+pub(super) fn is_proved(proof: &Result<()>) -> Result<bool> {
     match proof {
         Ok(()) => Ok(true),
         Err(ValidationError::Wrong { .. }) => Ok(false),
@@ -62,7 +62,7 @@ pub(super) fn holds(proof: &Result<()>) -> Result<bool> {
 }
 
 /// Converts a comparison's result to error messages.
-pub(super) fn reasons(outcome: Result<()>) -> Result<Vec<String>> {
+pub(super) fn incompatibility_reasons(outcome: Result<()>) -> Result<Vec<String>> {
     match outcome {
         Ok(()) => Ok(Vec::new()),
         Err(ValidationError::Wrong { mut path, reason }) => {
@@ -74,7 +74,7 @@ pub(super) fn reasons(outcome: Result<()>) -> Result<Vec<String>> {
     }
 }
 
-pub(super) fn require(condition: bool, kind: &str, what: &str) -> Result<()> {
+pub(super) fn require_compatible(condition: bool, kind: &str, what: &str) -> Result<()> {
     let reason = format_args!("the reader's {what} may reject what the writer allows");
     condition.then_some(()).ok_or_else(|| incompatible(kind, reason))
 }

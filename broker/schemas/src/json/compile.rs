@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::keywords::Keywords;
+use super::keywords::KeywordCompiler;
 use super::resolve::{Resolver, Scope};
-use super::{ANY, Id, Json, NEVER, Node, Pattern, Types};
+use super::{ACCEPT_ALL_NODE, Json, Node, NodeIndex, Pattern, REJECT_ALL_NODE, TypeSet};
 
 /// Maximum number of nodes in a schema, including its references.
 const MAX_NODES: usize = 100_000;
@@ -16,8 +16,8 @@ const MAX_PATTERN_MEMORY: usize = 128 << 20;
 pub(super) struct Compiler<'v> {
     pub(super) resolver: Resolver<'v>,
     nodes: Vec<Node>,
-    ids: HashMap<*const Value, Id>,
-    pending: Vec<(Id, &'v Value, Scope)>,
+    ids: HashMap<*const Value, NodeIndex>,
+    pending: Vec<(NodeIndex, &'v Value, Scope)>,
     patterns: Vec<Pattern>,
     pattern_budget: usize,
 }
@@ -30,7 +30,7 @@ pub(super) fn compile(root: &Value, references: &[(&str, Value)]) -> Result<Json
         resolver.add(name, document)?;
     }
     let never = Node {
-        types: Types::NONE,
+        types: TypeSet::NONE,
         ..Node::default()
     };
     let mut compiler = Compiler {
@@ -41,10 +41,10 @@ pub(super) fn compile(root: &Value, references: &[(&str, Value)]) -> Result<Json
         patterns: Vec::new(),
         pattern_budget: MAX_PATTERN_MEMORY,
     };
-    let root = compiler.id_of(root, &scope)?;
+    let root = compiler.intern_subschema(root, &scope)?;
     while let Some((id, json, scope)) = compiler.pending.pop() {
         let compiler = &mut compiler;
-        let node = Keywords { compiler, json, scope }.node()?;
+        let node = KeywordCompiler { compiler, json, scope }.compile_node()?;
         compiler.nodes[id] = node;
     }
     let Compiler { nodes, patterns, .. } = compiler;
@@ -53,15 +53,15 @@ pub(super) fn compile(root: &Value, references: &[(&str, Value)]) -> Result<Json
 
 impl<'v> Compiler<'v> {
     /// Returns the node id for `json`, and queues it for compilation if it is new.
-    pub(super) fn id_of(&mut self, json: &'v Value, from: &Scope) -> Result<Id, String> {
+    pub(super) fn intern_subschema(&mut self, json: &'v Value, from: &Scope) -> Result<NodeIndex, String> {
         match json {
-            Value::Bool(true) => return Ok(ANY),
-            Value::Bool(false) => return Ok(NEVER),
+            Value::Bool(true) => return Ok(ACCEPT_ALL_NODE),
+            Value::Bool(false) => return Ok(REJECT_ALL_NODE),
             Value::Object(_) => {}
             other => {
                 return Err(format!(
                     "a schema must be an object or a boolean, not {}",
-                    Types::of(other)
+                    TypeSet::of(other)
                 ));
             }
         }
@@ -74,7 +74,7 @@ impl<'v> Compiler<'v> {
         Ok(id)
     }
 
-    pub(super) fn add(&mut self, node: Node) -> Result<Id, String> {
+    pub(super) fn add(&mut self, node: Node) -> Result<NodeIndex, String> {
         if self.nodes.len() == MAX_NODES {
             return Err(format!("the schema has more than {MAX_NODES} subschemas"));
         }
@@ -82,7 +82,7 @@ impl<'v> Compiler<'v> {
         Ok(self.nodes.len() - 1)
     }
 
-    pub(super) fn pattern(&mut self, text: &str) -> Result<usize, String> {
+    pub(super) fn intern_pattern(&mut self, text: &str) -> Result<usize, String> {
         if let Some(index) = self.patterns.iter().position(|known| known.text == text) {
             return Ok(index);
         }

@@ -21,32 +21,32 @@ use serde::de::IgnoredAny;
 use serde_json::Number;
 
 use crate::json_tree::{self, Style};
-use crate::schema::Forms;
+use crate::schema::SchemaTextForms;
 use crate::validation_error::{Result, invalid_json};
 use crate::wire::utf8;
 use crate::{Invalid, Source, WorkBudget};
-use outline::Outline;
+use outline::NodeStructure;
 use pattern::Pattern;
-use value::Types;
+use value::TypeSet;
 
 /// An index into [`Json::nodes`].
-type Id = usize;
+type NodeIndex = usize;
 
 /// The nodes `true` and `false`, which every schema has.
-const ANY: Id = 0;
-const NEVER: Id = 1;
+const ACCEPT_ALL_NODE: NodeIndex = 0;
+const REJECT_ALL_NODE: NodeIndex = 1;
 
 /// A compiled schema: a list of nodes that refer to each other by index.
 pub(crate) struct Json {
     nodes: Vec<Node>,
     patterns: Vec<Pattern>,
-    root: Id,
+    root: NodeIndex,
 }
 
 /// One schema object. The default node accepts any value.
 #[derive(Default)]
 struct Node {
-    types: Types,
+    types: TypeSet,
     /// `enum` and `const`, each value as [`value::key`] writes it.
     values: Option<BTreeSet<String>>,
     minimum: Option<Bound>,
@@ -55,41 +55,41 @@ struct Node {
     length: CountRange,
     /// An index into [`Json::patterns`].
     pattern: Option<usize>,
-    list: List,
-    object: Object,
+    list: ArrayKeywords,
+    object: ObjectKeywords,
     /// Includes the targets of references.
-    all_of: Vec<Id>,
-    any_of: Vec<Id>,
-    one_of: Vec<Id>,
-    not: Option<Id>,
+    all_of: Vec<NodeIndex>,
+    any_of: Vec<NodeIndex>,
+    one_of: Vec<NodeIndex>,
+    not: Option<NodeIndex>,
     /// `if`, `then` and `else`.
-    condition: Option<[Id; 3]>,
+    condition: Option<[NodeIndex; 3]>,
     has_default: bool,
-    outline: Outline,
+    outline: NodeStructure,
 }
 
 #[derive(Default, PartialEq)]
-struct List {
+struct ArrayKeywords {
     count: CountRange,
-    prefix: Vec<Id>,
-    rest: Option<Id>,
-    contains: Option<(Id, CountRange)>,
+    prefix: Vec<NodeIndex>,
+    rest: Option<NodeIndex>,
+    contains: Option<(NodeIndex, CountRange)>,
     is_unique: bool,
-    unevaluated: Option<Id>,
+    unevaluated: Option<NodeIndex>,
 }
 
 #[derive(Default, PartialEq)]
-struct Object {
+struct ObjectKeywords {
     count: CountRange,
     required: BTreeSet<String>,
-    properties: BTreeMap<String, Id>,
+    properties: BTreeMap<String, NodeIndex>,
     /// `patternProperties`, as pairs of pattern index and schema.
-    by_pattern: Vec<(usize, Id)>,
-    rest: Option<Id>,
-    names: Option<Id>,
+    by_pattern: Vec<(usize, NodeIndex)>,
+    rest: Option<NodeIndex>,
+    names: Option<NodeIndex>,
     /// Schemas that the whole object must match if the named property is present.
-    dependent: Vec<(String, Id)>,
-    unevaluated: Option<Id>,
+    dependent: Vec<(String, NodeIndex)>,
+    unevaluated: Option<NodeIndex>,
 }
 
 #[derive(PartialEq)]
@@ -115,16 +115,16 @@ impl CountRange {
 }
 
 impl Json {
-    pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
+    pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, SchemaTextForms), Invalid> {
         let (root, tree) = json_tree::parse(text).map_err(Invalid)?;
         let read = |text| json_tree::parse(text).map(|(value, _)| value).map_err(Invalid);
         let others = sources.iter().map(|source| Ok((source.name, read(source.text)?)));
         let others = others.collect::<Result<Vec<_>, Invalid>>()?;
         let json = compile::compile(&root, &others).map_err(Invalid)?;
         let text = value::minify(text);
-        let fraction = json_tree::as_decimal;
+        let fraction = json_tree::format_java_big_decimal;
         let canonical = [false, true].map(|sort_keys| tree.to_json(Style { sort_keys, fraction }));
-        let forms = Forms {
+        let forms = SchemaTextForms {
             same: [text.clone(), value::key(&root)],
             equivalent: canonical.clone(),
             canonical,

@@ -3,13 +3,13 @@
 
 use serde_json::Value;
 
-use super::Types;
-use super::value::float;
+use super::TypeSet;
+use super::value::to_f64;
 
 /// The keywords that imply a type.
-const TYPE_KEYWORDS: [(Types, &[&str]); 4] = [
+const TYPE_KEYWORDS: [(TypeSet, &[&str]); 4] = [
     (
-        Types::ARRAY,
+        TypeSet::ARRAY,
         &[
             "items",
             "prefixItems",
@@ -22,7 +22,7 @@ const TYPE_KEYWORDS: [(Types, &[&str]); 4] = [
         ],
     ),
     (
-        Types::OBJECT,
+        TypeSet::OBJECT,
         &[
             "properties",
             "required",
@@ -38,7 +38,7 @@ const TYPE_KEYWORDS: [(Types, &[&str]); 4] = [
         ],
     ),
     (
-        Types::NUMBER,
+        TypeSet::NUMBER,
         &[
             "minimum",
             "maximum",
@@ -47,29 +47,29 @@ const TYPE_KEYWORDS: [(Types, &[&str]); 4] = [
             "multipleOf",
         ],
     ),
-    (Types::STRING, &["minLength", "maxLength", "pattern", "format"]),
+    (TypeSet::STRING, &["minLength", "maxLength", "pattern", "format"]),
 ];
 
 /// Numeric limits: the type, the keyword, and the reason if a reader tightens it.
-pub(super) const LIMITS: [(Types, &str, &str); 12] = [
-    (Types::NUMBER, "minimum", "MINIMUM_INCREASED"),
-    (Types::NUMBER, "maximum", "MAXIMUM_DECREASED"),
-    (Types::NUMBER, "exclusiveMinimum", "MINIMUM_INCREASED"),
-    (Types::NUMBER, "exclusiveMaximum", "MAXIMUM_DECREASED"),
-    (Types::STRING, "minLength", "LENGTH_NARROWED"),
-    (Types::STRING, "maxLength", "LENGTH_NARROWED"),
-    (Types::ARRAY, "minItems", "ITEMS_NARROWED"),
-    (Types::ARRAY, "maxItems", "ITEMS_NARROWED"),
-    (Types::ARRAY, "minContains", "CONTAINS_NARROWED"),
-    (Types::ARRAY, "maxContains", "CONTAINS_NARROWED"),
-    (Types::OBJECT, "minProperties", "PROPERTIES_NARROWED"),
-    (Types::OBJECT, "maxProperties", "PROPERTIES_NARROWED"),
+pub(super) const LIMIT_KEYWORDS: [(TypeSet, &str, &str); 12] = [
+    (TypeSet::NUMBER, "minimum", "MINIMUM_INCREASED"),
+    (TypeSet::NUMBER, "maximum", "MAXIMUM_DECREASED"),
+    (TypeSet::NUMBER, "exclusiveMinimum", "MINIMUM_INCREASED"),
+    (TypeSet::NUMBER, "exclusiveMaximum", "MAXIMUM_DECREASED"),
+    (TypeSet::STRING, "minLength", "LENGTH_NARROWED"),
+    (TypeSet::STRING, "maxLength", "LENGTH_NARROWED"),
+    (TypeSet::ARRAY, "minItems", "ITEMS_NARROWED"),
+    (TypeSet::ARRAY, "maxItems", "ITEMS_NARROWED"),
+    (TypeSet::ARRAY, "minContains", "CONTAINS_NARROWED"),
+    (TypeSet::ARRAY, "maxContains", "CONTAINS_NARROWED"),
+    (TypeSet::OBJECT, "minProperties", "PROPERTIES_NARROWED"),
+    (TypeSet::OBJECT, "maxProperties", "PROPERTIES_NARROWED"),
 ];
 
 /// A schema object, or one of its parts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Part {
-    /// The conjunction of [`Outline::parts`]. With none, it accepts any value.
+pub(super) enum SchemaPart {
+    /// The conjunction of [`NodeStructure::parts`]. With none, it accepts any value.
     Whole,
     /// A reference, by its position in the node's `all_of`.
     Reference(usize),
@@ -80,46 +80,46 @@ pub(super) enum Part {
     OneOf,
     Not,
     Condition,
-    /// `type` as an array, which is a union of [`Outline::listed`].
+    /// `type` as an array, which is a union of [`NodeStructure::listed`].
     TypeList,
     /// One type, declared or implied, with its keywords.
-    Type(Types),
+    Type(TypeSet),
 }
 
 #[derive(Default)]
-pub(super) struct Outline {
-    pub(super) parts: Vec<Part>,
-    pub(super) listed: Vec<Types>,
+pub(super) struct NodeStructure {
+    pub(super) parts: Vec<SchemaPart>,
+    pub(super) listed: Vec<TypeSet>,
     /// How many of the node's `all_of` are references.
     pub(super) references: usize,
-    /// Pairs of an index into [`LIMITS`] and the limit's value.
+    /// Pairs of an index into [`LIMIT_KEYWORDS`] and the limit's value.
     pub(super) limits: Vec<(usize, f64)>,
     /// Kafka Connect writes bytes as a string or, for decimals, as a number.
     pub(super) is_connect_bytes: bool,
 }
 
-impl Outline {
+impl NodeStructure {
     /// The outline of an object in which keywords next to a reference are ignored.
     pub(super) fn of_references(references: usize) -> Self {
-        Outline {
-            parts: (0..references).map(Part::Reference).collect(),
+        NodeStructure {
+            parts: (0..references).map(SchemaPart::Reference).collect(),
             references,
-            ..Outline::default()
+            ..NodeStructure::default()
         }
     }
 
     pub(super) fn new(json: &Value, references: usize) -> Self {
-        let (mut outline, has) = (Outline::of_references(references), |keyword: &&str| {
+        let (mut outline, has) = (NodeStructure::of_references(references), |keyword: &&str| {
             json.get(keyword).is_some()
         });
         let parts = [
-            (&["enum"][..], Part::Enum),
-            (&["const"], Part::Const),
-            (&["allOf"], Part::AllOf),
-            (&["anyOf"], Part::AnyOf),
-            (&["oneOf"], Part::OneOf),
-            (&["not"], Part::Not),
-            (&["if", "then", "else"], Part::Condition),
+            (&["enum"][..], SchemaPart::Enum),
+            (&["const"], SchemaPart::Const),
+            (&["allOf"], SchemaPart::AllOf),
+            (&["anyOf"], SchemaPart::AnyOf),
+            (&["oneOf"], SchemaPart::OneOf),
+            (&["not"], SchemaPart::Not),
+            (&["if", "then", "else"], SchemaPart::Condition),
         ];
         outline
             .parts
@@ -129,21 +129,23 @@ impl Outline {
             .map_or(std::slice::from_ref(&json["type"]), Vec::as_slice);
         outline.listed = names
             .iter()
-            .filter_map(|name| Types::from_name(name.as_str()?))
+            .filter_map(|name| TypeSet::from_name(name.as_str()?))
             .collect();
         match json["type"].is_array() {
-            true => outline.parts.push(Part::TypeList),
-            false => outline.parts.extend(outline.listed.first().copied().map(Part::Type)),
+            true => outline.parts.push(SchemaPart::TypeList),
+            false => outline
+                .parts
+                .extend(outline.listed.first().copied().map(SchemaPart::Type)),
         }
         let implied = TYPE_KEYWORDS
             .iter()
             .filter(|(_, keywords)| keywords.iter().any(has))
             .map(|it| it.0);
         let implied = implied.filter(|implied| !outline.listed.iter().any(|it| it.intersects(*implied)));
-        outline.parts.extend(implied.map(Part::Type));
-        let limits = LIMITS.iter().enumerate();
+        outline.parts.extend(implied.map(SchemaPart::Type));
+        let limits = LIMIT_KEYWORDS.iter().enumerate();
         outline.limits = limits
-            .filter_map(|(index, it)| Some((index, float(json[it.1].as_number()?))))
+            .filter_map(|(index, it)| Some((index, to_f64(json[it.1].as_number()?))))
             .collect();
         outline.is_connect_bytes = json["connect.type"] == "bytes";
         outline

@@ -1,17 +1,17 @@
 //! A schema's regular expressions. Matching cannot be interrupted, so its worst-case cost is charged in advance.
 
-use crate::validation_error::{Result, clipped};
+use crate::validation_error::{Result, truncate_for_error};
 use crate::{ValidationError, WorkBudget};
 
 const MAX_PATTERN_BYTES: usize = 4 << 10;
 /// Memory limits for one compiled regex and for its lazy DFA cache.
-const AUTOMATON_BYTES: usize = 16 << 20;
+const MAX_AUTOMATON_BYTES: usize = 16 << 20;
 const DFA_CACHE_BYTES: usize = 128 << 10;
 /// Maximum size of an automaton state, and the size in states of a Unicode class such as `\p{L}`.
-const STATE_BYTES: usize = 400;
-const UNICODE_STATES: u64 = 128;
+const BYTES_PER_STATE: usize = 400;
+const STATES_PER_UNICODE_CLASS: u64 = 128;
 /// Number of (state, input byte) pairs that cost one budget step.
-const PAIRS_PER_STEP: u64 = 8;
+const TRANSITIONS_PER_BUDGET_STEP: u64 = 8;
 /// Applies to patterns with lookaround or backreferences.
 const MAX_BACKTRACKS: usize = 10_000;
 
@@ -30,7 +30,7 @@ enum Engine {
 impl Pattern {
     /// `bytes_left` is the remaining memory budget for the schema's patterns.
     pub(super) fn new(text: &str, bytes_left: &mut usize) -> Result<Self, String> {
-        let invalid = |reason: &str| format!("the pattern '{}' {reason}", clipped(text));
+        let invalid = |reason: &str| format!("the pattern '{}' {reason}", truncate_for_error(text));
         let left = bytes_left
             .checked_sub(estimate_memory(text))
             .filter(|_| text.len() <= MAX_PATTERN_BYTES);
@@ -39,7 +39,7 @@ impl Pattern {
             jsonschema_regex::to_rust_regex(text).map_err(|()| invalid("is not a valid regular expression"))?;
         let mut linear = regex::RegexBuilder::new(&translated);
         let engine = match linear
-            .size_limit(AUTOMATON_BYTES)
+            .size_limit(MAX_AUTOMATON_BYTES)
             .dfa_size_limit(DFA_CACHE_BYTES)
             .build()
         {
@@ -47,7 +47,7 @@ impl Pattern {
             Err(regex::Error::Syntax(_)) => {
                 let built = fancy_regex::RegexBuilder::new(&translated)
                     .backtrack_limit(MAX_BACKTRACKS)
-                    .delegate_size_limit(AUTOMATON_BYTES)
+                    .delegate_size_limit(MAX_AUTOMATON_BYTES)
                     .delegate_dfa_size_limit(DFA_CACHE_BYTES)
                     .build();
                 Engine::Backtracking(Box::new(
@@ -65,13 +65,13 @@ impl Pattern {
 
     pub(super) fn matches(&self, text: &str, budget: &mut WorkBudget) -> Result<bool> {
         let len = text.len() as u64 + 1;
-        let once = len.saturating_mul(self.states) / PAIRS_PER_STEP + 1;
+        let once = len.saturating_mul(self.states) / TRANSITIONS_PER_BUDGET_STEP + 1;
         match &self.engine {
             Engine::Linear(regex) => budget.spend(once).map(|()| regex.is_match(text)),
             Engine::Backtracking(regex) => {
                 // Backtracking may rescan the rest of the input from every position.
-                let again = once.saturating_mul(len / PAIRS_PER_STEP + 1);
-                budget.spend(again.saturating_add(MAX_BACKTRACKS as u64 / PAIRS_PER_STEP))?;
+                let again = once.saturating_mul(len / TRANSITIONS_PER_BUDGET_STEP + 1);
+                budget.spend(again.saturating_add(MAX_BACKTRACKS as u64 / TRANSITIONS_PER_BUDGET_STEP))?;
                 regex.is_match(text).map_err(|_| ValidationError::TooCostly)
             }
         }
@@ -83,8 +83,8 @@ impl Pattern {
 }
 
 fn estimate_memory(text: &str) -> usize {
-    let states = usize::try_from(estimate_states(text, UNICODE_STATES)).unwrap_or(usize::MAX);
-    states.saturating_mul(STATE_BYTES).saturating_add(DFA_CACHE_BYTES)
+    let states = usize::try_from(estimate_states(text, STATES_PER_UNICODE_CLASS)).unwrap_or(usize::MAX);
+    states.saturating_mul(BYTES_PER_STATE).saturating_add(DFA_CACHE_BYTES)
 }
 
 /// Estimates the number of automaton states: one per character or class, multiplied by m for `{n,m}`.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use crate::validation_error::clipped;
+use crate::validation_error::truncate_for_error;
 
 const MAX_URI_BYTES: usize = 1 << 10;
 /// Keywords whose members have user-defined names, and keywords that contain data instead of schemas.
@@ -45,7 +45,7 @@ impl<'v> Resolver<'v> {
             is_old_draft: draft.is_none_or(|draft| draft.contains("/draft-0")),
         };
         self.by_uri.insert(scope.base.to_string(), document);
-        self.walk(document, &scope)?;
+        self.index_subschemas(document, &scope)?;
         Ok(scope)
     }
 
@@ -54,7 +54,7 @@ impl<'v> Resolver<'v> {
         self.scopes.get(&std::ptr::from_ref(schema)).unwrap_or(from).clone()
     }
 
-    pub(super) fn find(&self, reference: &str, from: &Scope) -> Result<&'v Value, String> {
+    pub(super) fn resolve_reference(&self, reference: &str, from: &Scope) -> Result<&'v Value, String> {
         let (uri, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let (whole, plain) = (join_uri(&from.base, uri)?, join_uri("", uri)?);
         let document = self.by_uri.get(&whole).or(self.by_uri.get(&plain));
@@ -67,15 +67,19 @@ impl<'v> Resolver<'v> {
             }
         });
         found.ok_or_else(|| {
-            let reference = clipped(reference);
+            let reference = truncate_for_error(reference);
             format!("cannot resolve $ref '{reference}': remote schemas are not fetched, so register the target and list it in references")
         })
     }
 
-    fn walk(&mut self, json: &'v Value, parent: &Scope) -> Result<(), String> {
+    fn index_subschemas(&mut self, json: &'v Value, parent: &Scope) -> Result<(), String> {
         let object = match json {
             Value::Object(object) => object,
-            Value::Array(list) => return list.iter().try_for_each(|element| self.walk(element, parent)),
+            Value::Array(list) => {
+                return list
+                    .iter()
+                    .try_for_each(|element| self.index_subschemas(element, parent));
+            }
             _ => return Ok(()),
         };
         let text = |name| object.get(name).and_then(Value::as_str);
@@ -98,8 +102,10 @@ impl<'v> Resolver<'v> {
             .filter(|(keyword, _)| !DATA_KEYWORDS.contains(&keyword.as_str()))
         {
             match value.as_object().filter(|_| MAP_KEYWORDS.contains(&keyword.as_str())) {
-                Some(members) => members.values().try_for_each(|member| self.walk(member, &scope))?,
-                None => self.walk(value, &scope)?,
+                Some(members) => members
+                    .values()
+                    .try_for_each(|member| self.index_subschemas(member, &scope))?,
+                None => self.index_subschemas(value, &scope)?,
             }
         }
         Ok(())

@@ -242,7 +242,7 @@ fn malicious_input_hits_work_and_depth_limits() {
             .is_err()
     );
     let endless = schema(&json!({"allOf": [{"$ref": "#"}]}));
-    assert!(endless.warnings(&endless)[0].starts_with("TOO_COMPLEX"));
+    assert!(endless.compatibility_warnings(&endless)[0].starts_with("TOO_COMPLEX"));
     let endless = schema(&json!({"$ref": "#"}));
     assert!(endless.cannot_read(&endless)[0].starts_with("TOO_COMPLEX"));
 }
@@ -273,7 +273,11 @@ fn warns_if_reader_evaluates_less_than_writer() {
     for (reader, writer, value) in pairs {
         let (reader, writer) = (closed(reader), closed(writer));
         assert!(check(&writer, &value).is_ok() && check(&reader, &value).is_err());
-        assert_ne!(reader.warnings(&writer), Vec::<String>::new(), "{writer:?}");
+        assert_ne!(
+            reader.compatibility_warnings(&writer),
+            Vec::<String>::new(),
+            "{writer:?}"
+        );
     }
     let (reader, writer) = (closed(json!({"allOf": [has_a]})), closed(branch));
     assert_eq!(reader.cannot_read(&writer), Vec::<String>::new());
@@ -374,7 +378,7 @@ proptest! {
         let (one, other) = (schema(&json), schema(&changed.into()));
         prop_assert_eq!(one.cannot_read(&schema(&json)), Vec::<String>::new(), "{}", json);
         for (reader, writer) in [(&one, &other), (&other, &one)] {
-            if reader.warnings(writer).is_empty() {
+            if reader.compatibility_warnings(writer).is_empty() {
                 prop_assert!(reader.cannot_read(writer).is_empty());
                 for value in values.iter().filter(|value| check(writer, value).is_ok()) {
                     prop_assert!(check(reader, value).is_ok(), "{:?} does not take {} of {:?}", reader, value, writer);

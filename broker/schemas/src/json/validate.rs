@@ -6,17 +6,17 @@ use std::collections::HashSet;
 use serde_json::{Map, Number, Value};
 
 use super::value::{cmp_numbers, is_multiple, key, parse_payload};
-use super::{Bound, Id, Json, List, NEVER, Node, Object, Types};
-use crate::validation_error::{Result, clipped, descend, mismatch};
+use super::{ArrayKeywords, Bound, Json, Node, NodeIndex, ObjectKeywords, REJECT_ALL_NODE, TypeSet};
+use crate::validation_error::{Result, checked_next_depth, mismatch, truncate_for_error};
 use crate::{ValidationError, WorkBudget};
 
 /// Budget costs of applying a node, building a mismatch error, and writing one byte of a value's canonical key.
-const NODE_STEPS: u64 = 2;
-const MISMATCH_STEPS: u64 = 8;
-const KEY_STEPS: u64 = 1;
+const NODE_VISIT_COST: u64 = 2;
+const MISMATCH_COST: u64 = 8;
+const KEY_BYTE_COST: u64 = 1;
 
 /// Which items or properties have been evaluated, by index. Empty if no `unevaluated` keyword needs it.
-type Evaluated = [bool];
+type EvaluatedFlags = [bool];
 
 pub(super) struct Checker<'c> {
     pub(super) schema: &'c Json,
@@ -32,20 +32,26 @@ impl Json {
 
 impl Checker<'_> {
     /// Whether `value` matches node `id`. Updates `seen` only if it does.
-    pub(super) fn matches(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<bool> {
+    pub(super) fn matches(
+        &mut self,
+        id: NodeIndex,
+        value: &Value,
+        seen: &mut EvaluatedFlags,
+        depth: usize,
+    ) -> Result<bool> {
         self.budget.spend_bytes(seen.len())?;
         let mut own = seen.to_vec();
         match self.check(id, value, &mut own, depth) {
             Ok(()) => seen.copy_from_slice(&own),
-            Err(ValidationError::Wrong { .. }) => return self.budget.spend(MISMATCH_STEPS).map(|()| false),
+            Err(ValidationError::Wrong { .. }) => return self.budget.spend(MISMATCH_COST).map(|()| false),
             Err(other) => return Err(other),
         }
         Ok(true)
     }
 
-    fn check(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<()> {
-        self.budget.spend(NODE_STEPS)?;
-        let (node, depth) = (&self.schema.nodes[id], descend(depth)?);
+    fn check(&mut self, id: NodeIndex, value: &Value, seen: &mut EvaluatedFlags, depth: usize) -> Result<()> {
+        self.budget.spend(NODE_VISIT_COST)?;
+        let (node, depth) = (&self.schema.nodes[id], checked_next_depth(depth)?);
         self.check_own_keywords(node, value)?;
         let (rest, count) = match value {
             Value::Array(elements) => (node.list.unevaluated, elements.len()),
@@ -59,19 +65,19 @@ impl Checker<'_> {
         let mut own = vec![false; count];
         self.check_subschemas(node, value, &mut own, depth)?;
         seen.fill(true);
-        self.unevaluated(rest, value, &own, depth)
+        self.check_unevaluated(rest, value, &own, depth)
     }
 
     /// Checks the keywords that involve no subschema.
     fn check_own_keywords(&mut self, node: &Node, value: &Value) -> Result<()> {
-        let kind = Types::of(value);
-        ensure(node.types != Types::NONE, "the schema allows no value here")?;
+        let kind = TypeSet::of(value);
+        ensure(node.types != TypeSet::NONE, "the schema allows no value here")?;
         if !node.types.intersects(kind) {
             return Err(mismatch(format!("found {kind}, expected {}", node.types)));
         }
         if let Some(values) = &node.values {
             ensure(
-                values.contains(&self.key(value)?),
+                values.contains(&self.charged_equality_key(value)?),
                 "the value is not allowed by enum or const",
             )?;
         }
@@ -91,7 +97,7 @@ impl Checker<'_> {
                 match node.pattern.map(|index| &self.schema.patterns[index]) {
                     Some(pattern) if !pattern.matches(text, self.budget)? => Err(mismatch(format!(
                         "does not match the pattern '{}'",
-                        clipped(&pattern.text)
+                        truncate_for_error(&pattern.text)
                     ))),
                     _ => Ok(()),
                 }
@@ -100,7 +106,7 @@ impl Checker<'_> {
         }
     }
 
-    fn check_subschemas(&mut self, node: &Node, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<()> {
+    fn check_subschemas(&mut self, node: &Node, value: &Value, seen: &mut EvaluatedFlags, depth: usize) -> Result<()> {
         match value {
             Value::Array(elements) => self.check_array(&node.list, elements, seen, depth)?,
             Value::Object(members) => {
@@ -143,10 +149,10 @@ impl Checker<'_> {
     /// Counts the schemas in `ids` that match, stopping at `limit`.
     fn count_matches(
         &mut self,
-        ids: &[Id],
+        ids: &[NodeIndex],
         limit: usize,
         value: &Value,
-        seen: &mut Evaluated,
+        seen: &mut EvaluatedFlags,
         depth: usize,
     ) -> Result<usize> {
         let mut count = 0;
@@ -159,7 +165,13 @@ impl Checker<'_> {
         Ok(count)
     }
 
-    fn check_array(&mut self, list: &List, elements: &[Value], seen: &mut Evaluated, depth: usize) -> Result<()> {
+    fn check_array(
+        &mut self,
+        list: &ArrayKeywords,
+        elements: &[Value],
+        seen: &mut EvaluatedFlags,
+        depth: usize,
+    ) -> Result<()> {
         ensure(
             list.count.contains(elements.len() as u64),
             "violates minItems or maxItems",
@@ -179,7 +191,7 @@ impl Checker<'_> {
                 mark_evaluated(seen, index);
             }
             ensure(
-                !list.is_unique || keys.insert(self.key(element)?),
+                !list.is_unique || keys.insert(self.charged_equality_key(element)?),
                 "violates uniqueItems",
             )?;
         }
@@ -189,9 +201,9 @@ impl Checker<'_> {
 
     fn check_object(
         &mut self,
-        object: &Object,
+        object: &ObjectKeywords,
         members: &Map<String, Value>,
-        seen: &mut Evaluated,
+        seen: &mut EvaluatedFlags,
         depth: usize,
     ) -> Result<()> {
         ensure(
@@ -208,8 +220,8 @@ impl Checker<'_> {
                 let is_allowed = self.matches(id, &Value::from(name.as_str()), &mut [], depth)?;
                 ensure(is_allowed, "the name violates propertyNames").map_err(|it| it.in_field(name))?;
             }
-            for id in self.schemas_of(object, name)? {
-                ensure(id != NEVER, "the schema has no such property").map_err(|it| it.in_field(name))?;
+            for id in self.property_schemas(object, name)? {
+                ensure(id != REJECT_ALL_NODE, "the schema has no such property").map_err(|it| it.in_field(name))?;
                 self.check(id, member, &mut [], depth).map_err(|it| it.in_field(name))?;
                 mark_evaluated(seen, index);
             }
@@ -218,7 +230,7 @@ impl Checker<'_> {
     }
 
     /// Returns all schemas that the property `name` must match.
-    pub(super) fn schemas_of(&mut self, object: &Object, name: &str) -> Result<Vec<Id>> {
+    pub(super) fn property_schemas(&mut self, object: &ObjectKeywords, name: &str) -> Result<Vec<NodeIndex>> {
         let mut ids = Vec::from_iter(object.properties.get(name).copied());
         for (pattern, id) in &object.by_pattern {
             if self.schema.patterns[*pattern].matches(name, self.budget)? {
@@ -231,7 +243,7 @@ impl Checker<'_> {
         Ok(ids)
     }
 
-    fn unevaluated(&mut self, id: Id, value: &Value, seen: &Evaluated, depth: usize) -> Result<()> {
+    fn check_unevaluated(&mut self, id: NodeIndex, value: &Value, seen: &EvaluatedFlags, depth: usize) -> Result<()> {
         for (index, element) in value.as_array().into_iter().flatten().enumerate() {
             if !seen[index] {
                 self.check(id, element, &mut [], depth)
@@ -246,9 +258,9 @@ impl Checker<'_> {
         Ok(())
     }
 
-    fn key(&mut self, value: &Value) -> Result<String> {
+    fn charged_equality_key(&mut self, value: &Value) -> Result<String> {
         let key = key(value);
-        self.budget.spend(key.len() as u64 * KEY_STEPS).map(|()| key)
+        self.budget.spend(key.len() as u64 * KEY_BYTE_COST).map(|()| key)
     }
 }
 
@@ -261,7 +273,7 @@ fn is_within(number: &Number, bound: &Option<Bound>, inwards: Ordering) -> bool 
         })
 }
 
-fn mark_evaluated(seen: &mut Evaluated, index: usize) {
+fn mark_evaluated(seen: &mut EvaluatedFlags, index: usize) {
     if let Some(is_seen) = seen.get_mut(index) {
         *is_seen = true;
     }

@@ -11,46 +11,46 @@ use crate::{ValidationError, WorkBudget};
 
 /// Memory limit for a parsed value, estimated from its brackets and commas.
 const MAX_PARSED_BYTES: usize = 128 << 20;
-const OBJECT_BYTES: usize = 640;
-const ELEMENT_BYTES: usize = 64;
+const ESTIMATED_OBJECT_BYTES: usize = 640;
+const ESTIMATED_ELEMENT_BYTES: usize = 64;
 /// Relative tolerance within which a quotient counts as an integer.
-const TOLERANCE: f64 = 4.0 * f64::EPSILON;
+const MULTIPLE_OF_TOLERANCE: f64 = 4.0 * f64::EPSILON;
 /// Type names by bit position. The `number` bit stands for non-integers only.
-const KINDS: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
+const TYPE_NAMES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
 
 /// A bit set of JSON types. The default contains all types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Types(u8);
+pub(super) struct TypeSet(u8);
 
-impl Default for Types {
+impl Default for TypeSet {
     fn default() -> Self {
-        Types((1 << KINDS.len()) - 1)
+        TypeSet((1 << TYPE_NAMES.len()) - 1)
     }
 }
 
-impl Types {
-    pub(super) const NONE: Self = Types(0);
-    pub(super) const INTEGER: Self = Types(4);
-    pub(super) const NUMBER: Self = Types(4 | 8);
-    pub(super) const STRING: Self = Types(16);
-    pub(super) const ARRAY: Self = Types(32);
-    pub(super) const OBJECT: Self = Types(64);
+impl TypeSet {
+    pub(super) const NONE: Self = TypeSet(0);
+    pub(super) const INTEGER: Self = TypeSet(4);
+    pub(super) const NUMBER: Self = TypeSet(4 | 8);
+    pub(super) const STRING: Self = TypeSet(16);
+    pub(super) const ARRAY: Self = TypeSet(32);
+    pub(super) const OBJECT: Self = TypeSet(64);
 
     pub(super) fn from_name(name: &str) -> Option<Self> {
-        let bit = KINDS.iter().position(|kind| *kind == name)?;
+        let bit = TYPE_NAMES.iter().position(|kind| *kind == name)?;
         Some(if name == "number" {
             Self::NUMBER
         } else {
-            Types(1 << bit)
+            TypeSet(1 << bit)
         })
     }
 
     pub(super) fn of(value: &Value) -> Self {
         match value {
-            Value::Null => Types(1),
-            Value::Bool(_) => Types(2),
-            Value::Number(number) if float(number).fract() == 0.0 => Self::INTEGER,
-            Value::Number(_) => Types(8),
+            Value::Null => TypeSet(1),
+            Value::Bool(_) => TypeSet(2),
+            Value::Number(number) if to_f64(number).fract() == 0.0 => Self::INTEGER,
+            Value::Number(_) => TypeSet(8),
             Value::String(_) => Self::STRING,
             Value::Array(_) => Self::ARRAY,
             Value::Object(_) => Self::OBJECT,
@@ -58,15 +58,15 @@ impl Types {
     }
 
     pub(super) fn or(self, other: Self) -> Self {
-        Types(self.0 | other.0)
+        TypeSet(self.0 | other.0)
     }
 
     pub(super) fn and(self, other: Self) -> Self {
-        Types(self.0 & other.0)
+        TypeSet(self.0 & other.0)
     }
 
     pub(super) fn without(self, other: Self) -> Self {
-        Types(self.0 & !other.0)
+        TypeSet(self.0 & !other.0)
     }
 
     pub(super) fn intersects(self, other: Self) -> bool {
@@ -74,20 +74,20 @@ impl Types {
     }
 
     pub(super) fn iter(self) -> impl Iterator<Item = Self> {
-        (0..KINDS.len())
-            .map(|bit| Types(1 << bit))
+        (0..TYPE_NAMES.len())
+            .map(|bit| TypeSet(1 << bit))
             .filter(move |one| self.intersects(*one))
     }
 }
 
-impl fmt::Display for Types {
+impl fmt::Display for TypeSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let named = if self.intersects(Types(8)) {
+        let named = if self.intersects(TypeSet(8)) {
             self.without(Self::INTEGER)
         } else {
             *self
         };
-        let names: Vec<_> = named.iter().map(|one| KINDS[one.0.ilog2() as usize]).collect();
+        let names: Vec<_> = named.iter().map(|one| TYPE_NAMES[one.0.ilog2() as usize]).collect();
         f.write_str(&names.join(" or "))
     }
 }
@@ -96,8 +96,8 @@ impl fmt::Display for Types {
 pub(super) fn parse_payload(payload: &[u8], budget: &mut WorkBudget) -> Result<Value> {
     budget.spend(payload.len() as u64)?;
     let cost = |byte: &u8| match byte {
-        b'{' => OBJECT_BYTES,
-        b'[' | b',' => ELEMENT_BYTES,
+        b'{' => ESTIMATED_OBJECT_BYTES,
+        b'[' | b',' => ESTIMATED_ELEMENT_BYTES,
         _ => 0,
     };
     if payload.iter().map(cost).sum::<usize>() > MAX_PARSED_BYTES {
@@ -108,12 +108,12 @@ pub(super) fn parse_payload(payload: &[u8], budget: &mut WorkBudget) -> Result<V
 
 /// Returns a string that is the same for two values if and only if they are equal.
 pub(super) fn key(value: &Value) -> String {
-    let mut out = JsonWriter::text();
-    write_key(value, &mut out);
+    let mut out = JsonWriter::enabled();
+    write_canonical_key(value, &mut out);
     out.finish()
 }
 
-fn write_key(value: &Value, out: &mut JsonWriter) {
+fn write_canonical_key(value: &Value, out: &mut JsonWriter) {
     match value {
         Value::Number(number) => match as_integer(number) {
             Some(whole) => out.raw(whole),
@@ -122,8 +122,8 @@ fn write_key(value: &Value, out: &mut JsonWriter) {
         Value::Array(elements) => {
             out.raw('[');
             for element in elements {
-                out.element();
-                write_key(element, out);
+                out.begin_element();
+                write_canonical_key(element, out);
             }
             out.raw(']');
         }
@@ -132,8 +132,8 @@ fn write_key(value: &Value, out: &mut JsonWriter) {
             members.sort_by_key(|(name, _)| *name);
             out.raw('{');
             for (name, member) in members {
-                out.member(name);
-                write_key(member, out);
+                out.begin_member(name);
+                write_canonical_key(member, out);
             }
             out.raw('}');
         }
@@ -155,7 +155,7 @@ pub(super) fn minify(json: &str) -> String {
 pub(super) fn cmp_numbers(one: &Number, other: &Number) -> Ordering {
     match (as_integer(one), as_integer(other)) {
         (Some(one), Some(other)) => one.cmp(&other),
-        _ => float(one).total_cmp(&float(other)),
+        _ => to_f64(one).total_cmp(&to_f64(other)),
     }
 }
 
@@ -164,16 +164,16 @@ pub(super) fn is_multiple(number: &Number, divisor: &Number) -> bool {
     if let (Some(number), Some(divisor @ 1..)) = (as_integer(number), as_integer(divisor)) {
         return number % divisor == 0;
     }
-    let quotient = float(number) / float(divisor);
-    (quotient - quotient.round()).abs() <= quotient.abs() * TOLERANCE
+    let quotient = to_f64(number) / to_f64(divisor);
+    (quotient - quotient.round()).abs() <= quotient.abs() * MULTIPLE_OF_TOLERANCE
 }
 
-pub(super) fn float(number: &Number) -> f64 {
+pub(super) fn to_f64(number: &Number) -> f64 {
     number.as_f64().unwrap_or_default()
 }
 
 fn as_integer(number: &Number) -> Option<i128> {
-    let float = float(number);
+    let float = to_f64(number);
     let is_whole = float.fract() == 0.0 && float.abs() < 1e30;
     number.as_i128().or(is_whole.then_some(float as i128))
 }

@@ -2,30 +2,30 @@
 
 use std::collections::HashMap;
 
-use super::syntax::{Element, Kind, Range, Setting, Value};
+use super::syntax::{Element, Kind, OptionAssignment, Range, Value};
 
 const MAX_FIELD_NUMBER: i64 = (1 << 29) - 1;
 
 /// Prints statements grouped by kind. Within a kind they keep their order: payloads identify messages by position.
-pub(super) fn file(file: &Element) -> String {
-    body(file, true)
+pub(super) fn format_file(file: &Element) -> String {
+    format_body(file, true)
 }
 
 /// Prints statements in source order, so that map entry types keep their indexes among nested messages.
-pub(super) fn in_source_order(file: &Element) -> String {
-    body(file, false)
+pub(super) fn format_in_source_order(file: &Element) -> String {
+    format_body(file, false)
 }
 
-fn body(block: &Element, groups: bool) -> String {
+fn format_body(block: &Element, groups: bool) -> String {
     let options = block
         .options
         .iter()
-        .map(|it| (Kind::Option, format!("option {};\n", setting(it))));
+        .map(|it| (Kind::Option, format!("option {};\n", format_option(it))));
     let mut children: Vec<_> = block.children.iter().collect();
     if groups {
         children.sort_by_key(|child| child.kind == Kind::Import && child.label == "public");
     }
-    let children = children.into_iter().map(|it| (it.kind, element(it, groups)));
+    let children = children.into_iter().map(|it| (it.kind, format_element(it, groups)));
     let mut statements: Vec<_> = children.chain(options).collect();
     if groups {
         let is_late = |kind| block.kind == Kind::File && kind == Kind::Extend;
@@ -52,15 +52,15 @@ fn body(block: &Element, groups: bool) -> String {
     out
 }
 
-fn element(it: &Element, groups: bool) -> String {
+fn format_element(it: &Element, groups: bool) -> String {
     let Element { name, number, .. } = it;
     let label = if it.label.is_empty() {
         String::new()
     } else {
         format!("{} ", it.label)
     };
-    let block = |head: String| format!("{head} {{{}}}\n", body(it, groups));
-    let ranges = || it.ranges.iter().map(range).collect::<Vec<_>>().join(", ");
+    let block = |head: String| format!("{head} {{{}}}\n", format_body(it, groups));
+    let ranges = || it.ranges.iter().map(format_range).collect::<Vec<_>>().join(", ");
     let types = it.types.join(", ");
     match it.kind {
         Kind::Syntax => format!("syntax = {};\n", quoted(name.as_bytes())),
@@ -91,7 +91,7 @@ fn element(it: &Element, groups: bool) -> String {
     }
 }
 
-fn range(range: &Range) -> String {
+fn format_range(range: &Range) -> String {
     match range {
         Range::Numbers(start, None) => start.to_string(),
         Range::Numbers(start, Some(MAX_FIELD_NUMBER | i64::MAX)) => format!("{start} to max"),
@@ -103,34 +103,37 @@ fn range(range: &Range) -> String {
 fn bracketed_options(of: &Element) -> String {
     match of.options.as_slice() {
         [] => String::new(),
-        [only] => format!(" [{}]", setting(only)),
-        several => format!(" [{}]", lines(several.iter().map(setting))),
+        [only] => format!(" [{}]", format_option(only)),
+        several => format!(" [{}]", format_indented_list(several.iter().map(format_option))),
     }
 }
 
-fn setting(it: &Setting) -> String {
+fn format_option(it: &OptionAssignment) -> String {
     let name = if it.is_custom {
         format!("({})", it.name)
     } else {
         it.name.clone()
     };
     let path: String = it.path.iter().flat_map(|part| [".", part]).collect();
-    format!("{name}{path} = {}", value(&it.value))
+    format!("{name}{path} = {}", format_value(&it.value))
 }
 
-fn value(it: &Value) -> String {
+fn format_value(it: &Value) -> String {
     match it {
         Value::Word(word) => word.clone(),
         Value::Text(bytes) => quoted(bytes),
-        Value::List(elements) => format!("[{}]", lines(elements.iter().map(value))),
+        Value::List(elements) => format!("[{}]", format_indented_list(elements.iter().map(format_value))),
         Value::Map(entries) => {
             let each = group_by_key(entries)
                 .into_iter()
                 .map(|(key, values)| match values.as_slice() {
-                    [only] => format!("{key}: {}", value(only)),
-                    _ => format!("{key}: [{}]", lines(values.into_iter().flat_map(elements).map(value))),
+                    [only] => format!("{key}: {}", format_value(only)),
+                    _ => format!(
+                        "{key}: [{}]",
+                        format_indented_list(values.into_iter().flat_map(elements).map(format_value))
+                    ),
                 });
-            format!("{{{}}}", lines(each))
+            format!("{{{}}}", format_indented_list(each))
         }
     }
 }
@@ -156,7 +159,7 @@ pub(super) fn elements(value: &Value) -> &[Value] {
     }
 }
 
-fn lines(items: impl Iterator<Item = String>) -> String {
+fn format_indented_list(items: impl Iterator<Item = String>) -> String {
     format!("\n{}", indented(&items.collect::<Vec<_>>().join(",\n")))
 }
 

@@ -16,7 +16,7 @@ use crate::schema::MAX_REASONS;
 use crate::validation_error::Result;
 
 /// Budget cost of comparing one field.
-const FIELD_STEPS: u64 = 16;
+const FIELD_COMPARISON_COST: u64 = 16;
 
 #[derive(Default)]
 pub(crate) struct Comparison {
@@ -42,8 +42,8 @@ impl Proto {
                 continue;
             }
             let size = |it: &MessageDescriptor| it.fields().len() + it.child_messages().len();
-            budget.spend(FIELD_STEPS * (1 + size(&read) + size(&written)) as u64)?;
-            comparison.message(&read, &written);
+            budget.spend(FIELD_COMPARISON_COST * (1 + size(&read) + size(&written)) as u64)?;
+            comparison.compare_messages(&read, &written);
             let groups = written.fields().filter(FieldDescriptor::is_group);
             let groups: HashSet<_> = groups.map(|it| type_name(&it.kind())).collect();
             let is_declared =
@@ -64,16 +64,18 @@ impl Comparison {
         for written in written {
             match read.remove(written.name()) {
                 Some(read) => self.pending.push((read, written)),
-                None => self.report("MESSAGE_REMOVED", written.full_name(), "the reader lacks this message"),
+                None => {
+                    self.report_incompatibility("MESSAGE_REMOVED", written.full_name(), "the reader lacks this message")
+                }
             }
         }
     }
 
-    fn message(&mut self, read: &MessageDescriptor, written: &MessageDescriptor) {
+    fn compare_messages(&mut self, read: &MessageDescriptor, written: &MessageDescriptor) {
         let field_of = |message: &MessageDescriptor, number| message.get_field(number).filter(|it| !it.is_group());
         for field in read.fields().filter(|it| it.is_required() && !it.is_group()) {
             if field_of(written, field.number()).is_none() {
-                self.report("REQUIRED_FIELD_ADDED", field.full_name(), "the writer lacks it");
+                self.report_incompatibility("REQUIRED_FIELD_ADDED", field.full_name(), "the writer lacks it");
             }
         }
         // A oneof that still exists, even under another name, must keep its fields.
@@ -84,12 +86,12 @@ impl Comparison {
         let oneofs: HashSet<_> = oneofs.map(|oneof| oneof.name().to_owned()).collect();
         for field in written.fields().filter(|it| !it.is_group()) {
             match field_of(read, field.number()) {
-                Some(wanted) => self.field(&wanted, &field),
+                Some(wanted) => self.compare_fields(&wanted, &field),
                 None if field.is_required() => {
-                    self.report("REQUIRED_FIELD_REMOVED", field.full_name(), "the reader lacks it")
+                    self.report_incompatibility("REQUIRED_FIELD_REMOVED", field.full_name(), "the reader lacks it")
                 }
                 None if oneof_of(&field).is_some_and(|oneof| oneofs.contains(oneof.name())) => {
-                    self.report(
+                    self.report_incompatibility(
                         "ONEOF_FIELD_REMOVED",
                         field.full_name(),
                         "the reader would see its oneof as unset",
@@ -110,12 +112,12 @@ impl Comparison {
                     0 | 1 => "FIELD_MOVED_TO_EXISTING_ONEOF",
                     _ => "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                 };
-                self.report(kind, oneof.full_name(), reason);
+                self.report_incompatibility(kind, oneof.full_name(), reason);
             }
         }
     }
 
-    fn field(&mut self, wanted: &FieldDescriptor, field: &FieldDescriptor) {
+    fn compare_fields(&mut self, wanted: &FieldDescriptor, field: &FieldDescriptor) {
         let (reads, writes) = (wanted.kind(), field.kind());
         let is_number = writes.wire_type() != WireType::LengthDelimited;
         // A repeated numeric field may be packed, which a singular field cannot read.
@@ -133,7 +135,7 @@ impl Comparison {
         }
         let change = match (&reads, &writes) {
             (Kind::Message(read), Kind::Message(written)) if wanted.is_map() && field.is_map() => {
-                return self.message(read, written);
+                return self.compare_messages(read, written);
             }
             _ if wanted.is_map() != field.is_map() => "FIELD_KIND_CHANGED",
             (Kind::Message(read), Kind::Message(written)) if local_name(read) == local_name(written) => {
@@ -144,19 +146,19 @@ impl Comparison {
             _ if type_family(&reads) != type_family(&writes) => "FIELD_SCALAR_KIND_CHANGED",
             _ if is_number && (loses_list || may_be_missing) && has_label(wanted) && has_label(field) => {
                 let reason = "a number cannot become required, or stop being repeated";
-                return self.report("FIELD_NUMERIC_LABEL_CHANGED", field.full_name(), reason);
+                return self.report_incompatibility("FIELD_NUMERIC_LABEL_CHANGED", field.full_name(), reason);
             }
             _ => return,
         };
         let reason = format!("{} cannot be read as {}", type_name(&writes), type_name(&reads));
-        self.report(change, field.full_name(), &reason);
+        self.report_incompatibility(change, field.full_name(), &reason);
     }
 
-    fn report(&mut self, kind: &str, path: &str, reason: &str) {
+    fn report_incompatibility(&mut self, kind: &str, path: &str, reason: &str) {
         if self.reasons.len() < MAX_REASONS {
             self.reasons.push(format!(
                 "{kind} at {}: {reason}",
-                crate::validation_error::clipped(path)
+                crate::validation_error::truncate_for_error(path)
             ));
         }
     }

@@ -19,14 +19,14 @@ pub(super) const MAX_NESTING: usize = 32;
 
 pub(super) const IMPORT_HINT: &str = "imports are not fetched, so register the file and list it in references";
 
-struct Files {
+struct ImportResolver {
     root: File,
     references: HashMap<String, File>,
 }
 
-impl FileResolver for Files {
+impl FileResolver for ImportResolver {
     fn open_file(&self, name: &str) -> Result<File, Error> {
-        match (self.references.get(name), well_known::file(name)) {
+        match (self.references.get(name), well_known::file_source(name)) {
             _ if name == ROOT_FILE => Ok(self.root.clone()),
             (Some(file), _) => Ok(file.clone()),
             (None, Some(text)) => File::from_source(name, &text),
@@ -35,14 +35,14 @@ impl FileResolver for Files {
     }
 }
 
-pub(super) fn text(text: &str, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
+pub(super) fn from_text(text: &str, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
     compile(parse(ROOT_FILE, text)?, sources)
 }
 
-pub(super) fn descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
+pub(super) fn from_descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
     let unreadable = |error| format!("the schema is base64, but not a file descriptor: {error}");
     let described = DynamicMessage::decode(FileDescriptorProto::default().descriptor(), bytes.as_slice());
-    if has_raw_options(&described.map_err(unreadable)?) {
+    if has_uninterpreted_options(&described.map_err(unreadable)?) {
         return Err(
             "the descriptor has uninterpreted options: send it as protoc writes it, or send the .proto".to_owned(),
         );
@@ -59,15 +59,15 @@ pub(super) fn descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<F
 /// If a descriptor uses Confluent's options without importing them, adds the import and returns the printed and
 /// compiled file.
 pub(super) fn with_confluent_options(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Option<(String, FileDescriptor)> {
-    const META: &str = "confluent/meta.proto";
+    const CONFLUENT_META_IMPORT: &str = "confluent/meta.proto";
     let imports = FileDescriptorProto::decode(bytes.as_slice()).ok()?.dependency;
-    if imports.iter().any(|it| it == META) {
+    if imports.iter().any(|it| it == CONFLUENT_META_IMPORT) {
         return None;
     }
-    bytes.extend([3 << 3 | 2, META.len() as u8]);
-    bytes.extend(META.bytes());
-    let file = descriptor(bytes, sources).ok()?;
-    Some((print::file(&file, false), file)).filter(|(text, _)| text.contains("(.confluent."))
+    bytes.extend([3 << 3 | 2, CONFLUENT_META_IMPORT.len() as u8]);
+    bytes.extend(CONFLUENT_META_IMPORT.bytes());
+    let file = from_descriptor(bytes, sources).ok()?;
+    Some((print::print_file(&file, false), file)).filter(|(text, _)| text.contains("(.confluent."))
 }
 
 fn compile(root: File, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
@@ -75,7 +75,7 @@ fn compile(root: File, sources: &[Source<'_>]) -> Result<FileDescriptor, String>
         .iter()
         .map(|it| Ok((it.name.to_owned(), parse(it.name, it.text)?)));
     let references = references.collect::<Result<_, String>>()?;
-    let mut compiler = Compiler::with_file_resolver(Files { root, references });
+    let mut compiler = Compiler::with_file_resolver(ImportResolver { root, references });
     compiler.open_file(ROOT_FILE).map_err(error_message)?;
     let file = compiler.descriptor_pool().get_file_by_name(ROOT_FILE);
     file.ok_or_else(|| "not a Protobuf file".to_owned())
@@ -101,8 +101,8 @@ fn error_message(error: Error) -> String {
 }
 
 /// Detects uninterpreted options, which contain text that has not been validated.
-fn has_raw_options(message: &DynamicMessage) -> bool {
-    let within = |value: &Value| value.as_message().is_some_and(has_raw_options);
+fn has_uninterpreted_options(message: &DynamicMessage) -> bool {
+    let within = |value: &Value| value.as_message().is_some_and(has_uninterpreted_options);
     message.fields().any(|(field, value)| {
         field.name() == "uninterpreted_option"
             || within(value)

@@ -7,24 +7,24 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::Proto;
-use super::item::{self, Item};
+use super::item::{self, WireValue};
 use super::validate::is_packed;
 use crate::WorkBudget;
 use crate::json_writer::{JsonWriter, timestamp_from_nanos};
-use crate::validation_error::{Result, descend};
+use crate::validation_error::{Result, checked_next_depth};
 use crate::wire::unzigzag;
 
 /// Budget cost of buffering a wire value until its field is written.
-const ITEM_STEPS: u64 = 16;
+const WIRE_VALUE_COST: u64 = 16;
 /// The value of a field that is absent from the payload.
-const ZERO: Item<'static> = Item {
+const DEFAULT_WIRE_VALUE: WireValue<'static> = WireValue {
     wire: WireType::Varint,
     bits: 0,
     bytes: &[],
 };
 
 /// A message's wire values by field number.
-type Items<'b> = BTreeMap<u32, Vec<Item<'b>>>;
+type WireValuesByField<'b> = BTreeMap<u32, Vec<WireValue<'b>>>;
 
 struct Writer<'w> {
     budget: &'w mut WorkBudget,
@@ -34,14 +34,21 @@ struct Writer<'w> {
 impl Proto {
     pub(crate) fn write_json(&self, payload: &[u8], budget: &mut WorkBudget, out: &mut JsonWriter) -> Result<()> {
         let (message, bytes) = self.validate_payload(payload, budget)?;
-        Writer { budget, out }.message(&message, &[Item { bytes, ..ZERO }], 0)
+        Writer { budget, out }.write_message(
+            &message,
+            &[WireValue {
+                bytes,
+                ..DEFAULT_WIRE_VALUE
+            }],
+            0,
+        )
     }
 }
 
 impl Writer<'_> {
     /// If a message occurs in several parts, they are merged.
-    fn message(&mut self, desc: &MessageDescriptor, parts: &[Item<'_>], depth: usize) -> Result<()> {
-        let (items, depth) = (self.items(desc, parts)?, descend(depth)?);
+    fn write_message(&mut self, desc: &MessageDescriptor, parts: &[WireValue<'_>], depth: usize) -> Result<()> {
+        let (items, depth) = (self.collect_wire_values(desc, parts)?, checked_next_depth(depth)?);
         let items_of = |number: u32| items.get(&number).map_or(&[][..], Vec::as_slice);
         let bits = |number| items_of(number).last().map_or(0, |item| item.bits);
         let known = desc.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
@@ -58,26 +65,30 @@ impl Writer<'_> {
             _ => (known == "Struct" || known.ends_with("Value")).then_some(1),
         };
         if let Some(field) = wrapped.and_then(|number| desc.get_field(number)) {
-            return self.field(&field, items_of(field.number()), depth);
+            return self.write_field(&field, items_of(field.number()), depth);
         }
         self.out.raw('{');
         for field in desc.fields() {
             self.budget.spend(1)?;
             if items.contains_key(&field.number()) || !field.supports_presence() {
-                self.out.member(field.name());
-                self.field(&field, items_of(field.number()), depth)?;
+                self.out.begin_member(field.name());
+                self.write_field(&field, items_of(field.number()), depth)?;
             }
         }
         self.out.raw('}');
         Ok(())
     }
 
-    fn items<'b>(&mut self, desc: &MessageDescriptor, parts: &[Item<'b>]) -> Result<Items<'b>> {
-        let (mut items, mut chosen) = (Items::new(), BTreeMap::new());
+    fn collect_wire_values<'b>(
+        &mut self,
+        desc: &MessageDescriptor,
+        parts: &[WireValue<'b>],
+    ) -> Result<WireValuesByField<'b>> {
+        let (mut items, mut chosen) = (WireValuesByField::new(), BTreeMap::new());
         for mut rest in parts.iter().map(|part| part.bytes) {
             while !rest.is_empty() {
-                self.budget.spend(ITEM_STEPS)?;
-                let (number, item) = item::next(&mut rest, 0)?;
+                self.budget.spend(WIRE_VALUE_COST)?;
+                let (number, item) = item::read_field(&mut rest, 0)?;
                 let Some(field) = desc.get_field(number) else { continue };
                 // The last field of a oneof wins.
                 let before = field
@@ -93,42 +104,45 @@ impl Writer<'_> {
         Ok(items)
     }
 
-    fn field(&mut self, field: &FieldDescriptor, items: &[Item<'_>], depth: usize) -> Result<()> {
+    fn write_field(&mut self, field: &FieldDescriptor, items: &[WireValue<'_>], depth: usize) -> Result<()> {
         let kind = field.kind();
         if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
-            return self.map(entry, items, depth);
+            return self.write_map(entry, items, depth);
         }
         if !field.is_list() {
-            return self.value(&kind, items, depth);
+            return self.write_value(&kind, items, depth);
         }
         self.out.raw('[');
         for item in items {
             let mut packed = item.bytes;
             if !is_packed(field, *item) {
-                self.out.element();
-                self.value(&kind, &[*item], depth)?;
+                self.out.begin_element();
+                self.write_value(&kind, &[*item], depth)?;
                 continue;
             }
             while !packed.is_empty() {
-                self.out.element();
-                self.value(&kind, &[item::untagged(&mut packed, kind.wire_type())?], depth)?;
+                self.out.begin_element();
+                self.write_value(&kind, &[item::read_untagged(&mut packed, kind.wire_type())?], depth)?;
             }
         }
         self.out.raw(']');
         Ok(())
     }
 
-    fn map(&mut self, entry: &MessageDescriptor, items: &[Item<'_>], depth: usize) -> Result<()> {
+    fn write_map(&mut self, entry: &MessageDescriptor, items: &[WireValue<'_>], depth: usize) -> Result<()> {
         let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
         let mut entries = BTreeMap::new();
         for item in items {
-            let mut both = self.items(entry, &[*item])?;
-            let key = both.get(&1).and_then(|keys| keys.last().copied()).unwrap_or(ZERO);
+            let mut both = self.collect_wire_values(entry, &[*item])?;
+            let key = both
+                .get(&1)
+                .and_then(|keys| keys.last().copied())
+                .unwrap_or(DEFAULT_WIRE_VALUE);
             let name = match key_kind {
                 Kind::String => String::from_utf8_lossy(key.bytes).into_owned(),
                 _ => {
-                    let mut name = JsonWriter::text();
-                    scalar(&key_kind, key, &mut name);
+                    let mut name = JsonWriter::enabled();
+                    write_scalar(&key_kind, key, &mut name);
                     name.finish()
                 }
             };
@@ -136,26 +150,26 @@ impl Writer<'_> {
         }
         self.out.raw('{');
         for (name, value) in entries {
-            self.out.member(&name);
-            self.value(&value_kind, &value, depth)?;
+            self.out.begin_member(&name);
+            self.write_value(&value_kind, &value, depth)?;
         }
         self.out.raw('}');
         Ok(())
     }
 
-    fn value(&mut self, kind: &Kind, items: &[Item<'_>], depth: usize) -> Result<()> {
+    fn write_value(&mut self, kind: &Kind, items: &[WireValue<'_>], depth: usize) -> Result<()> {
         self.out.check_size()?;
         if let Kind::Message(desc) = kind {
-            return self.message(desc, items, depth);
+            return self.write_message(desc, items, depth);
         }
-        let item = items.last().copied().unwrap_or(ZERO);
+        let item = items.last().copied().unwrap_or(DEFAULT_WIRE_VALUE);
         self.budget.spend_bytes(item.bytes.len())?;
-        scalar(kind, item, self.out);
+        write_scalar(kind, item, self.out);
         Ok(())
     }
 }
 
-fn scalar(kind: &Kind, Item { bits, bytes, .. }: Item<'_>, out: &mut JsonWriter) {
+fn write_scalar(kind: &Kind, WireValue { bits, bytes, .. }: WireValue<'_>, out: &mut JsonWriter) {
     match kind {
         Kind::Double => out.float(f64::from_bits(bits)),
         Kind::Float => out.float(f32::from_bits(bits as u32)),

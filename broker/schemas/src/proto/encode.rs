@@ -12,11 +12,11 @@ use super::Proto;
 use crate::WorkBudget;
 use crate::json_input::{JsonInput, no_such_field};
 use crate::json_writer::quoted;
-use crate::validation_error::{Result, clipped, descend, mismatch};
+use crate::validation_error::{Result, checked_next_depth, mismatch, truncate_for_error};
 use crate::wire::{put_varint, zigzag};
 
 /// The JSON member that selects the message type.
-const TYPE: &str = "@type";
+const MESSAGE_TYPE_MEMBER: &str = "@type";
 const BILLION: i128 = 1_000_000_000;
 
 type Members<'j> = BTreeMap<String, JsonInput<'j>>;
@@ -31,8 +31,8 @@ impl Proto {
         budget: &mut WorkBudget,
     ) -> Result<Vec<u8>> {
         let mut members = input.members(budget)?;
-        let message = match (members.remove(TYPE), previous) {
-            (Some(name), _) => self.message_by_name(&name.text().map_err(|it| it.in_field(TYPE))?)?,
+        let message = match (members.remove(MESSAGE_TYPE_MEMBER), previous) {
+            (Some(name), _) => self.message_by_name(&name.text().map_err(|it| it.in_field(MESSAGE_TYPE_MEMBER))?)?,
             (None, Some((schema, payload))) => {
                 self.message_by_name(schema.validate_payload(payload, budget)?.0.full_name())?
             }
@@ -46,7 +46,7 @@ impl Proto {
                 numbers.for_each(|number| put_varint(zigzag(number as i64), &mut out));
             }
         }
-        Writer(budget).fields(&message, members, &mut out, 1)?;
+        Writer(budget).encode_fields(&message, members, &mut out, 1)?;
         Ok(out)
     }
 
@@ -56,7 +56,7 @@ impl Proto {
         found.ok_or_else(|| {
             mismatch(format!(
                 "the schema has no message with the full name '{}'",
-                clipped(name)
+                truncate_for_error(name)
             ))
         })
     }
@@ -76,7 +76,7 @@ impl Proto {
         match (whole.next(), whole.next()) {
             (Some(only), None) => Ok(only),
             _ => Err(mismatch(format!(
-                "the schema has several messages: give the full name of one in \"{TYPE}\""
+                "the schema has several messages: give the full name of one in \"{MESSAGE_TYPE_MEMBER}\""
             ))),
         }
     }
@@ -96,13 +96,13 @@ impl Proto {
 }
 
 impl Writer<'_> {
-    fn message(&mut self, desc: &MessageDescriptor, input: JsonInput<'_>, depth: usize) -> Result<Vec<u8>> {
-        let (mut out, depth) = (Vec::new(), descend(depth)?);
+    fn encode_message(&mut self, desc: &MessageDescriptor, input: JsonInput<'_>, depth: usize) -> Result<Vec<u8>> {
+        let (mut out, depth) = (Vec::new(), checked_next_depth(depth)?);
         let known = desc.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
         if known == "Timestamp" && input.is_text() {
             let at = input.timestamp_nanos()?;
             for (number, part) in [(1, at.div_euclid(BILLION)), (2, at.rem_euclid(BILLION))] {
-                tag(number, WireType::Varint, &mut out);
+                write_tag(number, WireType::Varint, &mut out);
                 put_varint(part as u64, &mut out);
             }
             return Ok(out);
@@ -118,16 +118,16 @@ impl Writer<'_> {
             _ => (known == "Struct" || known.ends_with("Value")).then_some(1),
         };
         match wrapped.and_then(|number| desc.get_field(number)) {
-            Some(field) => self.field(&field, input, &mut out, depth)?,
+            Some(field) => self.encode_field(&field, input, &mut out, depth)?,
             None => {
                 let members = input.members(self.0)?;
-                self.fields(desc, members, &mut out, depth)?;
+                self.encode_fields(desc, members, &mut out, depth)?;
             }
         }
         Ok(out)
     }
 
-    fn fields(
+    fn encode_fields(
         &mut self,
         desc: &MessageDescriptor,
         members: Members<'_>,
@@ -147,18 +147,27 @@ impl Writer<'_> {
             let other = oneof.and_then(|oneof| chosen.insert(oneof, name.clone()));
             let twice = fields.insert(field.number(), (field, member));
             if let Some(other) = other.or(twice.map(|(field, _)| field.json_name().to_owned())) {
-                let reason = format!("conflicts with {}: omit one, or set it to null", clipped(&other));
+                let reason = format!(
+                    "conflicts with {}: omit one, or set it to null",
+                    truncate_for_error(&other)
+                );
                 return Err(mismatch(reason).in_field(&name));
             }
         }
         for (field, member) in fields.into_values() {
-            self.field(&field, member, out, depth)
+            self.encode_field(&field, member, out, depth)
                 .map_err(|it| it.in_field(field.name()))?;
         }
         Ok(())
     }
 
-    fn field(&mut self, field: &FieldDescriptor, input: JsonInput<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+    fn encode_field(
+        &mut self,
+        field: &FieldDescriptor,
+        input: JsonInput<'_>,
+        out: &mut Vec<u8>,
+        depth: usize,
+    ) -> Result<()> {
         let kind = field.kind();
         if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
             let (key_field, value_field) = (entry.map_entry_key_field(), entry.map_entry_value_field());
@@ -170,48 +179,54 @@ impl Writer<'_> {
                 };
                 let mut both = Vec::new();
                 let key = JsonInput::parse(json.as_bytes(), self.0);
-                key.and_then(|key| self.item(&key_field, key, &mut both, depth))
-                    .and_then(|()| self.item(&value_field, member, &mut both, depth))
+                key.and_then(|key| self.encode_tagged_value(&key_field, key, &mut both, depth))
+                    .and_then(|()| self.encode_tagged_value(&value_field, member, &mut both, depth))
                     .map_err(|it| it.in_field(&name))?;
-                tag(field.number(), WireType::LengthDelimited, out);
-                length_prefixed(&both, out);
+                write_tag(field.number(), WireType::LengthDelimited, out);
+                write_length_prefixed(&both, out);
             }
             return Ok(());
         }
         if !field.is_list() {
-            return self.item(field, input, out, depth);
+            return self.encode_tagged_value(field, input, out, depth);
         }
         let mut packed = Vec::new();
         for (index, element) in input.elements(self.0)?.into_iter().enumerate() {
             let written = match field.is_packed() {
-                true => scalar(&kind, element, &mut packed),
-                false => self.item(field, element, out, depth),
+                true => encode_scalar(&kind, element, &mut packed),
+                false => self.encode_tagged_value(field, element, out, depth),
             };
             written.map_err(|it| it.in_field(&index.to_string()))?;
         }
         if !packed.is_empty() {
-            tag(field.number(), WireType::LengthDelimited, out);
-            length_prefixed(&packed, out);
+            write_tag(field.number(), WireType::LengthDelimited, out);
+            write_length_prefixed(&packed, out);
         }
         Ok(())
     }
 
     /// Encodes one value with its field's tag.
-    fn item(&mut self, field: &FieldDescriptor, input: JsonInput<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+    fn encode_tagged_value(
+        &mut self,
+        field: &FieldDescriptor,
+        input: JsonInput<'_>,
+        out: &mut Vec<u8>,
+        depth: usize,
+    ) -> Result<()> {
         self.0.spend_bytes(input.json().len())?;
         match field.kind() {
             Kind::Message(desc) if field.is_group() => {
-                tag(field.number(), WireType::StartGroup, out);
-                out.extend(self.message(&desc, input, depth)?);
-                tag(field.number(), WireType::EndGroup, out);
+                write_tag(field.number(), WireType::StartGroup, out);
+                out.extend(self.encode_message(&desc, input, depth)?);
+                write_tag(field.number(), WireType::EndGroup, out);
             }
             Kind::Message(desc) => {
-                tag(field.number(), WireType::LengthDelimited, out);
-                length_prefixed(&self.message(&desc, input, depth)?, out);
+                write_tag(field.number(), WireType::LengthDelimited, out);
+                write_length_prefixed(&self.encode_message(&desc, input, depth)?, out);
             }
             kind => {
-                tag(field.number(), kind.wire_type(), out);
-                scalar(&kind, input, out)?;
+                write_tag(field.number(), kind.wire_type(), out);
+                encode_scalar(&kind, input, out)?;
             }
         }
         Ok(())
@@ -228,7 +243,7 @@ fn accepts_null(field: &FieldDescriptor) -> bool {
     }
 }
 
-fn scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result<()> {
+fn encode_scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result<()> {
     match kind {
         Kind::Double => out.extend(input.double()?.to_le_bytes()),
         Kind::Float => out.extend(input.float()?.to_le_bytes()),
@@ -243,8 +258,8 @@ fn scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result<()> {
         Kind::Sfixed32 => out.extend(input.integer::<i32>()?.to_le_bytes()),
         Kind::Sfixed64 => out.extend(input.integer::<i64>()?.to_le_bytes()),
         Kind::Bool => out.push(input.boolean()?.into()),
-        Kind::String => length_prefixed(input.text()?.as_bytes(), out),
-        Kind::Bytes | Kind::Message(_) => length_prefixed(&input.bytes()?, out),
+        Kind::String => write_length_prefixed(input.text()?.as_bytes(), out),
+        Kind::Bytes | Kind::Message(_) => write_length_prefixed(&input.bytes()?, out),
         Kind::Enum(desc) if desc.full_name() == "google.protobuf.NullValue" && input.is_null() => out.push(0),
         Kind::Enum(desc) => {
             // proto3 enums are open: they accept numbers that have no name.
@@ -256,18 +271,18 @@ fn scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result<()> {
                     .ok()
                     .filter(|it| is_open || desc.get_value(*it).is_some()),
             };
-            let number = number.ok_or_else(|| input.expected("a value of the enum"))?;
+            let number = number.ok_or_else(|| input.type_mismatch("a value of the enum"))?;
             put_varint(i64::from(number) as u64, out);
         }
     }
     Ok(())
 }
 
-fn tag(number: u32, wire: WireType, out: &mut Vec<u8>) {
+fn write_tag(number: u32, wire: WireType, out: &mut Vec<u8>) {
     put_varint(u64::from(number) << 3 | wire as u64, out);
 }
 
-fn length_prefixed(bytes: &[u8], out: &mut Vec<u8>) {
+fn write_length_prefixed(bytes: &[u8], out: &mut Vec<u8>) {
     put_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }

@@ -14,16 +14,16 @@ use crate::Source;
 /// `original` is the compiler's error for the unmodified file.
 pub(super) fn compile(text: &str, sources: &[Source<'_>], original: String) -> Result<FileDescriptor, String> {
     let attempt = |keeps_options| {
-        let own = repaired(text, sources, keeps_options)?;
+        let own = repair_source(text, sources, keeps_options)?;
         let texts: Vec<_> = sources
             .iter()
-            .map(|it| repaired(it.text, sources, keeps_options))
+            .map(|it| repair_source(it.text, sources, keeps_options))
             .collect();
         let others = sources.iter().zip(&texts).map(|(source, text)| Source {
             text: text.as_deref().unwrap_or(source.text),
             ..*source
         });
-        Some(compile::text(&own, &others.collect::<Vec<_>>()))
+        Some(compile::from_text(&own, &others.collect::<Vec<_>>()))
     };
     match attempt(true).filter(Result::is_ok).or_else(|| attempt(false)) {
         Some(Ok(file)) => Ok(file),
@@ -36,7 +36,7 @@ pub(super) fn compile(text: &str, sources: &[Source<'_>], original: String) -> R
     }
 }
 
-fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<String> {
+fn repair_source(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<String> {
     let mut file = syntax::parse(text)?;
     let (mut needed, mut imported) = (BTreeSet::new(), HashSet::new());
     let package = file.children.iter().find(|it| it.kind == Kind::Package);
@@ -52,7 +52,7 @@ fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<S
         }
         element
             .options
-            .retain(|it| keeps_options || !rewrite::is_foreign(it) && element.kind != Kind::Extensions);
+            .retain(|it| keeps_options || !rewrite::is_third_party_option(it) && element.kind != Kind::Extensions);
         if element.kind == Kind::Package {
             element.name = element.name.replace('-', "_");
         }
@@ -79,5 +79,5 @@ fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<S
     }));
     file.children
         .retain(|it| it.kind != Kind::Import || exists(&it.name) && imported.insert(it.name.clone()));
-    Some(canonical::in_source_order(&file))
+    Some(canonical::format_in_source_order(&file))
 }

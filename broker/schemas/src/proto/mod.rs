@@ -26,26 +26,26 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::FileDescriptor;
 
-use crate::schema::Forms;
+use crate::schema::SchemaTextForms;
 use crate::{Invalid, Source};
 
 /// Number of the descriptor field that holds comments and source locations.
 const SOURCE_CODE_INFO: u32 = 9;
 /// Estimated memory per message type, including imported types.
-const MESSAGE_BYTES: usize = 16 << 10;
+const MEMORY_PER_MESSAGE_TYPE: usize = 16 << 10;
 
 /// A compiled file with its imports, and whether it needed [`lenient`] compilation.
 pub(crate) struct Proto(FileDescriptor, bool);
 
 impl Proto {
-    pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
+    pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, SchemaTextForms), Invalid> {
         let parse = || {
             let descriptor = BASE64_STANDARD.decode(text.trim()).ok();
             let text = match &descriptor {
-                Some(descriptor) => print::file(&compile::descriptor(descriptor.clone(), sources)?, false),
+                Some(descriptor) => print::print_file(&compile::from_descriptor(descriptor.clone(), sources)?, false),
                 None => text.to_owned(),
             };
-            let strict = compile::text(&text, sources);
+            let strict = compile::from_text(&text, sources);
             let is_strict = strict.is_ok();
             let file = strict.or_else(|error| lenient::compile(&text, sources, error))?;
             let annotated = descriptor
@@ -57,18 +57,18 @@ impl Proto {
             };
             let canonical = syntax::parse(printed).map(|mut tree| {
                 if descriptor.is_some() {
-                    rewrite::from_descriptor(&mut tree);
+                    rewrite::adjust_printed_descriptor(&mut tree);
                 }
                 rewrite::canonicalize(&mut tree);
-                let plain = canonical::file(&tree);
+                let plain = canonical::format_file(&tree);
                 rewrite::normalize(&mut tree, pool);
-                [plain, canonical::file(&tree)]
+                [plain, canonical::format_file(&tree)]
             });
             let canonical = canonical.unwrap_or_else(|| [text.clone(), text.clone()]);
-            let forms = Forms {
+            let forms = SchemaTextForms {
                 // The descriptor of a repaired file lacks parts of it.
                 same: match is_strict {
-                    true => [false, true].map(|sorts| print::file(&file, sorts)),
+                    true => [false, true].map(|sorts| print::print_file(&file, sorts)),
                     false => canonical.clone(),
                 },
                 equivalent: canonical.clone(),
@@ -84,7 +84,7 @@ impl Proto {
             .map_err(Invalid)
     }
 
-    pub(crate) fn is_repaired(&self) -> bool {
+    pub(crate) fn needed_lenient_compile(&self) -> bool {
         self.1
     }
 
@@ -92,20 +92,20 @@ impl Proto {
         let mut tree = syntax::parse(text)?;
         rewrite::canonicalize(&mut tree);
         rewrite::remove_extensions(&mut tree);
-        Some(canonical::file(&tree))
+        Some(canonical::format_file(&tree))
     }
 
     /// The index path of each declared message. Implicit map entry types take up an index too.
-    pub(crate) fn indexes(&self) -> BTreeMap<String, Vec<i32>> {
+    pub(crate) fn message_index_paths(&self) -> BTreeMap<String, Vec<i32>> {
         let all = self.0.parent_pool().all_messages();
         let own = all.filter(|it| it.parent_file() == self.0 && !it.is_map_entry());
         own.map(|it| (it.full_name().to_owned(), it.path().to_vec())).collect()
     }
 
-    pub(crate) fn serialized(&self) -> String {
+    pub(crate) fn descriptor_base64(&self) -> String {
         let (whole, mut kept) = (self.0.encode_to_vec(), Vec::new());
         let mut rest = whole.as_slice();
-        while let (before, Ok((number, _))) = (rest, item::next(&mut rest, 0)) {
+        while let (before, Ok((number, _))) = (rest, item::read_field(&mut rest, 0)) {
             if number != SOURCE_CODE_INFO {
                 kept.extend_from_slice(&before[..before.len() - rest.len()]);
             }
@@ -114,7 +114,7 @@ impl Proto {
     }
 
     pub(crate) fn memory_size(&self) -> usize {
-        self.0.parent_pool().all_messages().len() * MESSAGE_BYTES
+        self.0.parent_pool().all_messages().len() * MEMORY_PER_MESSAGE_TYPE
     }
 }
 

@@ -17,14 +17,14 @@ pub(super) fn format_all(options: &DynamicMessage) -> Vec<String> {
         all.extend(
             values
                 .iter()
-                .filter_map(|value| Some(format!("{name} = {}", literal(value, &kind)?))),
+                .filter_map(|value| Some(format!("{name} = {}", format_literal(value, &kind)?))),
         );
     }
     all
 }
 
 /// Formats a field's options, including the pseudo-options `default` and `json_name`.
-pub(super) fn for_field(field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage) -> Vec<String> {
+pub(super) fn format_field_options(field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage) -> Vec<String> {
     let default = field.default_value.as_ref().map(|value| match kind {
         Kind::String => format!("default = {}", quoted(value.as_bytes())),
         // Descriptors store `bytes` defaults already escaped.
@@ -56,7 +56,7 @@ pub(super) fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", bytes.escape_ascii())
 }
 
-fn literal(value: &Value, kind: &Kind) -> Option<String> {
+fn format_literal(value: &Value, kind: &Kind) -> Option<String> {
     Some(match value {
         Value::Bool(value) => value.to_string(),
         Value::I32(value) => value.to_string(),
@@ -68,13 +68,13 @@ fn literal(value: &Value, kind: &Kind) -> Option<String> {
         Value::String(text) => quoted(text.as_bytes()),
         Value::Bytes(bytes) => quoted(bytes),
         Value::EnumNumber(number) => kind.as_enum()?.get_value(*number)?.name().to_owned(),
-        Value::Message(message) => aggregate(message),
+        Value::Message(message) => format_message_literal(message),
         Value::List(_) | Value::Map(_) => return None,
     })
 }
 
 /// Like `prost_reflect`'s text format, but sorts map entries to make the output deterministic.
-fn aggregate(message: &DynamicMessage) -> String {
+fn format_message_literal(message: &DynamicMessage) -> String {
     let (mut rest, mut parts) = (message.clone(), Vec::new());
     for (field, value) in message.fields() {
         let Some(map) = value.as_map() else { continue };
@@ -86,8 +86,8 @@ fn aggregate(message: &DynamicMessage) -> String {
             .map(|entry| entry.map_entry_value_field().kind());
         parts.extend(entries.into_iter().filter_map(|(key, value)| {
             let (key, value) = (
-                literal(&key.clone().into(), &Kind::String)?,
-                literal(value, of_values.as_ref()?)?,
+                format_literal(&key.clone().into(), &Kind::String)?,
+                format_literal(value, of_values.as_ref()?)?,
             );
             Some(format!("{}: {{ key: {key}, value: {value} }}", field.name()))
         }));

@@ -29,7 +29,7 @@ struct PendingMessages {
     implicit: HashSet<String>,
 }
 
-pub(super) fn file(file: &FileDescriptor, sort: bool) -> String {
+pub(super) fn print_file(file: &FileDescriptor, sort: bool) -> String {
     let (syntax, proto) = (file.syntax(), file.file_descriptor_proto());
     let mut printer = Printer {
         text: String::new(),
@@ -38,12 +38,12 @@ pub(super) fn file(file: &FileDescriptor, sort: bool) -> String {
         sort,
         groups: HashSet::new(),
     };
-    printer.line(&format!(
+    printer.print_line(&format!(
         "syntax = \"proto{}\";",
         if syntax == Syntax::Proto3 { 3 } else { 2 }
     ));
     if !file.package_name().is_empty() {
-        printer.line(&format!("package {};", file.package_name()));
+        printer.print_line(&format!("package {};", file.package_name()));
     }
     let mut imports: Vec<_> = proto.dependency.iter().zip(0..).collect();
     if sort {
@@ -55,17 +55,17 @@ pub(super) fn file(file: &FileDescriptor, sort: bool) -> String {
         } else {
             ""
         };
-        printer.line(&format!("import {public}{};", quoted(import.as_bytes())));
+        printer.print_line(&format!("import {public}{};", quoted(import.as_bytes())));
     }
-    printer.options(&file.options());
-    printer.scope(file.messages().collect(), Vec::new(), file.extensions().collect());
-    file.enums().for_each(|it| printer.enumeration(&it));
-    file.services().for_each(|it| printer.service(&it));
+    printer.print_options(&file.options());
+    printer.print_scope(file.messages().collect(), Vec::new(), file.extensions().collect());
+    file.enums().for_each(|it| printer.print_enum(&it));
+    file.services().for_each(|it| printer.print_service(&it));
     printer.text
 }
 
 impl Printer {
-    fn scope(
+    fn print_scope(
         &mut self,
         all: VecDeque<MessageDescriptor>,
         mut fields: Vec<FieldDescriptor>,
@@ -90,11 +90,11 @@ impl Printer {
         let mut oneofs = HashSet::new();
         for field in &fields {
             let Some(oneof) = field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) else {
-                self.messages_before(
+                self.print_messages_before(
                     Some(&field.kind()).filter(|_| field.is_map() || field.is_group()),
                     &mut pending,
                 );
-                self.field(field.field_descriptor_proto(), &field.kind(), &field.options(), false);
+                self.print_field(field.field_descriptor_proto(), &field.kind(), &field.options(), false);
                 continue;
             };
             if oneofs.insert(oneof.name().to_owned()) {
@@ -103,22 +103,22 @@ impl Printer {
                     members.sort_by_key(FieldDescriptor::number);
                 }
                 for group in members.iter().filter(|member| member.is_group()) {
-                    self.messages_before(Some(&group.kind()), &mut pending);
+                    self.print_messages_before(Some(&group.kind()), &mut pending);
                 }
-                self.block(&format!("oneof {}", oneof.name()), |this| {
-                    this.options(&oneof.options());
+                self.print_block(&format!("oneof {}", oneof.name()), |this| {
+                    this.print_options(&oneof.options());
                     for member in members {
-                        this.field(member.field_descriptor_proto(), &member.kind(), &member.options(), true);
+                        this.print_field(member.field_descriptor_proto(), &member.kind(), &member.options(), true);
                     }
                 });
             }
         }
         for extension in extensions {
-            self.messages_before(Some(&extension.kind()).filter(|_| extension.is_group()), &mut pending);
-            self.block(
+            self.print_messages_before(Some(&extension.kind()).filter(|_| extension.is_group()), &mut pending);
+            self.print_block(
                 &format!("extend .{}", extension.containing_message().full_name()),
                 |this| {
-                    this.field(
+                    this.print_field(
                         extension.field_descriptor_proto(),
                         &extension.kind(),
                         &extension.options(),
@@ -128,43 +128,45 @@ impl Printer {
             );
         }
         while let Some(message) = pending.all.pop_front() {
-            self.message(&message, &pending);
+            self.print_message(&message, &pending);
         }
     }
 
     /// Prints the pending messages that precede `declared`, the group or map entry type of the next field.
-    fn messages_before(&mut self, declared: Option<&Kind>, pending: &mut PendingMessages) {
+    fn print_messages_before(&mut self, declared: Option<&Kind>, pending: &mut PendingMessages) {
         let Some(declared) = declared.and_then(Kind::as_message) else {
             return;
         };
         while let Some(message) = pending.all.pop_front_if(|message| message.path() < declared.path()) {
-            self.message(&message, pending);
+            self.print_message(&message, pending);
         }
     }
 
-    fn message(&mut self, message: &MessageDescriptor, pending: &PendingMessages) {
+    fn print_message(&mut self, message: &MessageDescriptor, pending: &PendingMessages) {
         if !pending.implicit.contains(&format!(".{}", message.full_name())) {
-            self.block(&format!("message {}", message.name()), |this| this.body(message));
+            self.print_block(&format!("message {}", message.name()), |this| {
+                this.print_message_body(message)
+            });
         }
     }
 
-    fn body(&mut self, message: &MessageDescriptor) {
-        self.options(&message.options());
+    fn print_message_body(&mut self, message: &MessageDescriptor) {
+        self.print_options(&message.options());
         let (messages, extensions) = (message.child_messages().collect(), message.child_extensions().collect());
-        self.scope(messages, message.fields().collect(), extensions);
-        message.child_enums().for_each(|it| self.enumeration(&it));
+        self.print_scope(messages, message.fields().collect(), extensions);
+        message.child_enums().for_each(|it| self.print_enum(&it));
         let reserved = message.reserved_ranges().map(|range| ("reserved", range));
         for (word, range) in reserved.chain(message.extension_ranges().map(|range| ("extensions", range))) {
-            self.line(&format!("{word} {} to {};", range.start, range.end.saturating_sub(1)));
+            self.print_line(&format!("{word} {} to {};", range.start, range.end.saturating_sub(1)));
         }
-        message.reserved_names().for_each(|name| self.reserve(name));
+        message.reserved_names().for_each(|name| self.print_reserved_name(name));
     }
 
-    fn field(&mut self, field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage, is_in_oneof: bool) {
+    fn print_field(&mut self, field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage, is_in_oneof: bool) {
         let suffix = format!(
             "= {}{}",
             field.number(),
-            in_brackets(&options::for_field(field, kind, options))
+            in_brackets(&options::format_field_options(field, kind, options))
         );
         let label = match field.label() {
             Label::Repeated => "repeated ",
@@ -176,15 +178,15 @@ impl Printer {
             Some(entry) if entry.is_map_entry() => {
                 let [key, value] =
                     [entry.map_entry_key_field(), entry.map_entry_value_field()].map(|it| type_name(&it.kind()));
-                self.line(&format!("map<{key}, {value}> {} {suffix};", field.name()));
+                self.print_line(&format!("map<{key}, {value}> {} {suffix};", field.name()));
             }
             // Print each group only once, because a descriptor may contain a recursive group.
             Some(group) if field.r#type() == Type::Group && self.is_new_group(group) => {
-                self.block(&format!("{label}group {} {suffix}", group.name()), |this| {
-                    this.body(group)
+                self.print_block(&format!("{label}group {} {suffix}", group.name()), |this| {
+                    this.print_message_body(group)
                 });
             }
-            _ => self.line(&format!("{label}{} {} {suffix};", type_name(kind), field.name())),
+            _ => self.print_line(&format!("{label}{} {} {suffix};", type_name(kind), field.name())),
         }
     }
 
@@ -192,61 +194,63 @@ impl Printer {
         self.level < MAX_NESTING && self.groups.insert(group.full_name().to_owned())
     }
 
-    fn enumeration(&mut self, enumeration: &EnumDescriptor) {
+    fn print_enum(&mut self, enumeration: &EnumDescriptor) {
         let mut values: Vec<_> = enumeration.values().collect();
         if !self.sort {
             values.sort_by_key(|value| value.path().last().copied());
         }
-        self.block(&format!("enum {}", enumeration.name()), |this| {
-            this.options(&enumeration.options());
+        self.print_block(&format!("enum {}", enumeration.name()), |this| {
+            this.print_options(&enumeration.options());
             for value in values {
                 let options = in_brackets(&options::format_all(&value.options()));
-                this.line(&format!("{} = {}{options};", value.name(), value.number()));
+                this.print_line(&format!("{} = {}{options};", value.name(), value.number()));
             }
             for range in enumeration.reserved_ranges() {
-                this.line(&format!("reserved {} to {};", range.start(), range.end()));
+                this.print_line(&format!("reserved {} to {};", range.start(), range.end()));
             }
-            enumeration.reserved_names().for_each(|name| this.reserve(name));
+            enumeration
+                .reserved_names()
+                .for_each(|name| this.print_reserved_name(name));
         });
     }
 
-    fn service(&mut self, service: &ServiceDescriptor) {
+    fn print_service(&mut self, service: &ServiceDescriptor) {
         let side = |message: MessageDescriptor, streams| {
             format!("({}.{})", if streams { "stream " } else { "" }, message.full_name())
         };
-        self.block(&format!("service {}", service.name()), |this| {
-            this.options(&service.options());
+        self.print_block(&format!("service {}", service.name()), |this| {
+            this.print_options(&service.options());
             for method in service.methods() {
                 let input = side(method.input(), method.is_client_streaming());
                 let output = side(method.output(), method.is_server_streaming());
                 let head = format!("rpc {}{input} returns {output}", method.name());
-                this.block(&head, |this| this.options(&method.options()));
+                this.print_block(&head, |this| this.print_options(&method.options()));
             }
         });
     }
 
-    fn reserve(&mut self, name: &str) {
-        self.line(&format!("reserved {};", quoted(name.as_bytes())));
+    fn print_reserved_name(&mut self, name: &str) {
+        self.print_line(&format!("reserved {};", quoted(name.as_bytes())));
     }
 
-    fn options(&mut self, options: &DynamicMessage) {
+    fn print_options(&mut self, options: &DynamicMessage) {
         for option in options::format_all(options) {
-            self.line(&format!("option {option};"));
+            self.print_line(&format!("option {option};"));
         }
     }
 
-    fn block(&mut self, head: &str, inner: impl FnOnce(&mut Self)) {
+    fn print_block(&mut self, head: &str, inner: impl FnOnce(&mut Self)) {
         if self.level == 0 {
             self.text.push('\n');
         }
-        self.line(&format!("{head} {{"));
+        self.print_line(&format!("{head} {{"));
         self.level += 1;
         inner(self);
         self.level -= 1;
-        self.line("}");
+        self.print_line("}");
     }
 
-    fn line(&mut self, line: &str) {
+    fn print_line(&mut self, line: &str) {
         self.text.extend([&"  ".repeat(self.level), line, "\n"]);
     }
 }

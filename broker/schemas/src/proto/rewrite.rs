@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashSet};
 use prost_reflect::DescriptorPool;
 
 use super::canonical::{elements, group_by_key};
-use super::syntax::{Element, Kind, Range, Setting, Value, integer};
+use super::syntax::{Element, Kind, OptionAssignment, Range, Value, parse_integer};
 
 /// Moves `default` and `json_name` after the other options of a field, and drops weak imports.
 pub(super) fn canonicalize(file: &mut Element) {
     file.children.retain(|it| it.label != "weak");
-    let position = |it: &Setting| {
+    let position = |it: &OptionAssignment| {
         ["default", "json_name"]
             .iter()
             .position(|name| !it.is_custom && it.name == *name)
@@ -24,20 +24,20 @@ pub(super) fn remove_extensions(file: &mut Element) {
         element
             .children
             .retain(|it| !matches!(it.kind, Kind::Extend | Kind::Extensions));
-        element.options.retain(|it| !is_foreign(it));
+        element.options.retain(|it| !is_third_party_option(it));
     });
 }
 
 /// Whether an option is custom, and not Confluent's.
-pub(super) fn is_foreign(option: &Setting) -> bool {
+pub(super) fn is_third_party_option(option: &OptionAssignment) -> bool {
     option.is_custom && !option.name.trim_start_matches('.').starts_with("confluent.")
 }
 
 /// Adjusts a file that was printed from a descriptor. Unlike Confluent's registry, keeps the `map<K, V>` syntax,
 /// because the Go client rejects explicit entry messages.
-pub(super) fn from_descriptor(file: &mut Element) {
+pub(super) fn adjust_printed_descriptor(file: &mut Element) {
     file.walk(&mut |element| {
-        element.ranges.iter_mut().for_each(shorten);
+        element.ranges.iter_mut().for_each(collapse_singleton_range);
         for option in &mut element.options {
             option.name = option.name.trim_start_matches('.').to_owned();
         }
@@ -46,16 +46,16 @@ pub(super) fn from_descriptor(file: &mut Element) {
 
 /// Qualifies names, merges options, and sorts everything whose order has no meaning. `pool` has the compiled file.
 pub(super) fn normalize(file: &mut Element, pool: &DescriptorPool) {
-    let (scope, mut imports) = (package(file), HashSet::new());
+    let (scope, mut imports) = (package_scope(file), HashSet::new());
     file.children.retain(|it| match it.kind {
         Kind::Syntax => it.name == "proto3",
         Kind::Import => imports.insert((it.label.clone(), it.name.clone())),
         _ => true,
     });
-    normalize_in(file, &scope, pool);
+    normalize_element(file, &scope, pool);
 }
 
-fn normalize_in(it: &mut Element, scope: &str, pool: &DescriptorPool) {
+fn normalize_element(it: &mut Element, scope: &str, pool: &DescriptorPool) {
     let is_type = |name: &str| pool.get_message_by_name(name).is_some() || pool.get_enum_by_name(name).is_some();
     for name in &mut it.types {
         *name = resolve(name, scope, is_type).unwrap_or_else(|| name.clone());
@@ -63,7 +63,7 @@ fn normalize_in(it: &mut Element, scope: &str, pool: &DescriptorPool) {
     let of = it
         .types
         .first()
-        .and_then(|name| pool.get_message_by_name(&pool_name(name)));
+        .and_then(|name| pool.get_message_by_name(&descriptor_pool_name(name)));
     if let Some(entry) = of.filter(|of| it.kind == Kind::Field && of.is_map_entry()) {
         let fields = [entry.map_entry_key_field(), entry.map_entry_value_field()];
         it.types = fields.map(|field| super::print::type_name(&field.kind())).into();
@@ -73,15 +73,15 @@ fn normalize_in(it: &mut Element, scope: &str, pool: &DescriptorPool) {
     let mut extends = BTreeMap::<_, usize>::new();
     for mut child in std::mem::take(&mut it.children) {
         let inner = child_scope(scope, &child);
-        normalize_in(&mut child, &inner, pool);
+        normalize_element(&mut child, &inner, pool);
         match child.kind {
             Kind::Message
                 if pool
-                    .get_message_by_name(&pool_name(&inner))
+                    .get_message_by_name(&descriptor_pool_name(&inner))
                     .is_some_and(|it| it.is_map_entry()) => {}
             Kind::Reserved | Kind::Extensions if child.options.is_empty() => {
                 for mut range in std::mem::take(&mut child.ranges) {
-                    shorten(&mut range);
+                    collapse_singleton_range(&mut range);
                     let ranges = vec![range];
                     it.children.push(Element {
                         ranges,
@@ -112,7 +112,7 @@ fn normalize_in(it: &mut Element, scope: &str, pool: &DescriptorPool) {
 }
 
 /// Sorts options by name, and joins the parts of each known custom option into one value.
-fn merge_options(mut options: Vec<Setting>, scope: &str, pool: &DescriptorPool) -> Vec<Setting> {
+fn merge_options(mut options: Vec<OptionAssignment>, scope: &str, pool: &DescriptorPool) -> Vec<OptionAssignment> {
     for option in options.iter_mut().filter(|it| it.is_custom) {
         let Some(name) = resolve(&option.name, scope, |name| pool.get_extension_by_name(name).is_some()) else {
             continue;
@@ -124,7 +124,7 @@ fn merge_options(mut options: Vec<Setting>, scope: &str, pool: &DescriptorPool) 
         }
     }
     options.sort_by(|one, other| one.name.cmp(&other.name));
-    let extension = |option: &Setting| pool.get_extension_by_name(&pool_name(&option.name));
+    let extension = |option: &OptionAssignment| pool.get_extension_by_name(&descriptor_pool_name(&option.name));
     options.dedup_by(|next, first| {
         let joins = next.name == first.name && extension(first).is_some_and(|it| !it.is_list());
         match (&mut first.value, &mut next.value) {
@@ -145,7 +145,7 @@ fn normalize_value(value: &Value, kind: Option<&prost_reflect::Kind>) -> Value {
         Value::Word(word) => {
             let is_fraction = word.contains(['.', 'e', 'E']) && !word.starts_with(char::is_alphabetic);
             let fraction = word.parse::<f64>().ok().filter(|it| is_fraction && it.abs() < 1e15);
-            let number = integer(word)
+            let number = parse_integer(word)
                 .map(|it| it.to_string())
                 .or(fraction.map(|it| it.to_string()));
             Value::Word(number.unwrap_or_else(|| word.clone()))
@@ -182,7 +182,7 @@ fn normalize_value(value: &Value, kind: Option<&prost_reflect::Kind>) -> Value {
 }
 
 /// Writes `7 to 7` as `7`.
-fn shorten(range: &mut Range) {
+fn collapse_singleton_range(range: &mut Range) {
     if let Range::Numbers(start, end) = range {
         end.take_if(|end| end == start);
     }
@@ -192,20 +192,20 @@ fn shorten(range: &mut Range) {
 fn resolve(name: &str, scope: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
     let scopes = std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0));
     match name.starts_with('.') {
-        true => Some(name.to_owned()).filter(|name| exists(&pool_name(name))),
+        true => Some(name.to_owned()).filter(|name| exists(&descriptor_pool_name(name))),
         false => scopes
             .map(|scope| format!("{scope}.{name}"))
-            .find(|name| exists(&pool_name(name))),
+            .find(|name| exists(&descriptor_pool_name(name))),
     }
 }
 
 /// Converts a full name to its form in the descriptor pool.
-fn pool_name(name: &str) -> String {
+fn descriptor_pool_name(name: &str) -> String {
     name.trim_start_matches('.').replace('-', "_")
 }
 
 /// The scope of a file: empty, or its package with a leading dot.
-fn package(file: &Element) -> String {
+fn package_scope(file: &Element) -> String {
     let package = file.children.iter().find(|it| it.kind == Kind::Package);
     package.map(|it| format!(".{}", it.name)).unwrap_or_default()
 }

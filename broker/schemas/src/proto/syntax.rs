@@ -38,7 +38,7 @@ pub(super) struct Element {
     pub(super) streams: [bool; 2],
     pub(super) number: i64,
     pub(super) ranges: Vec<Range>,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<OptionAssignment>,
     pub(super) children: Vec<Element>,
 }
 
@@ -52,7 +52,7 @@ pub(super) enum Range {
 
 /// An option: `name = value`, or `(name).path = value` if it is custom.
 #[derive(Clone)]
-pub(super) struct Setting {
+pub(super) struct OptionAssignment {
     pub(super) name: String,
     pub(super) is_custom: bool,
     pub(super) path: Vec<String>,
@@ -70,7 +70,7 @@ pub(super) enum Value {
 /// Returns `None` on a syntax error, which the compiler then reports.
 pub(super) fn parse(text: &str) -> Option<Element> {
     let mut file = Element::default();
-    Parser(text).body(&mut file, 0)?;
+    Parser(text).parse_body(&mut file, 0)?;
     Some(file)
 }
 
@@ -86,7 +86,7 @@ impl Element {
 struct Parser<'p>(&'p str);
 
 impl<'p> Parser<'p> {
-    fn body(&mut self, block: &mut Element, depth: usize) -> Option<()> {
+    fn parse_body(&mut self, block: &mut Element, depth: usize) -> Option<()> {
         (depth <= MAX_NESTING).then_some(())?;
         loop {
             if self.eat(";") {
@@ -95,14 +95,14 @@ impl<'p> Parser<'p> {
             if depth == 0 && self.0.is_empty() || depth > 0 && self.eat("}") {
                 return Some(());
             }
-            match self.word()? {
-                "option" => block.options.push(self.setting()?),
-                word => block.children.push(self.element(word, block.kind, depth)?),
+            match self.parse_word()? {
+                "option" => block.options.push(self.parse_option()?),
+                word => block.children.push(self.parse_element(word, block.kind, depth)?),
             }
         }
     }
 
-    fn element(&mut self, word: &'p str, parent: Kind, depth: usize) -> Option<Element> {
+    fn parse_element(&mut self, word: &'p str, parent: Kind, depth: usize) -> Option<Element> {
         let kind = match (parent, word) {
             (Kind::File, "syntax") => Kind::Syntax,
             (Kind::File, "package") => Kind::Package,
@@ -126,19 +126,19 @@ impl<'p> Parser<'p> {
         match element.kind {
             Kind::Syntax | Kind::Import => {
                 self.eat("=");
-                element.label = self.word().unwrap_or_default().to_owned();
-                element.name = String::from_utf8(self.text()?).ok()?;
+                element.label = self.parse_word().unwrap_or_default().to_owned();
+                element.name = String::from_utf8(self.parse_string()?).ok()?;
             }
-            Kind::Reserved | Kind::Extensions => element.ranges = self.separated(Self::range)?,
+            Kind::Reserved | Kind::Extensions => element.ranges = self.parse_comma_separated(Self::parse_range)?,
             Kind::Constant => element.name = word.to_owned(),
-            Kind::Field => self.field(word, &mut element)?,
-            Kind::Extend => element.types.push(self.word()?.to_owned()),
-            _ => element.name = self.word()?.to_owned(),
+            Kind::Field => self.parse_field(word, &mut element)?,
+            Kind::Extend => element.types.push(self.parse_word()?.to_owned()),
+            _ => element.name = self.parse_word()?.to_owned(),
         }
         if element.kind == Kind::Rpc {
             for (side, before) in ["", "returns"].into_iter().enumerate() {
                 (self.eat(before) && self.eat("(")).then_some(())?;
-                let (first, second) = (self.word()?, self.word());
+                let (first, second) = (self.parse_word()?, self.parse_word());
                 (self.eat(")") && (second.is_none() || first == "stream")).then_some(())?;
                 element.streams[side] = second.is_some();
                 element.types.push(second.unwrap_or(first).to_owned());
@@ -146,59 +146,64 @@ impl<'p> Parser<'p> {
         }
         if matches!(element.kind, Kind::Field | Kind::Group | Kind::Constant) {
             self.expect("=")?;
-            element.number = integer(self.word()?)?;
+            element.number = parse_integer(self.parse_word()?)?;
         }
         if matches!(element.kind, Kind::Field | Kind::Constant | Kind::Extensions) && self.eat("[") {
-            element.options = self.separated(Self::setting)?;
+            element.options = self.parse_comma_separated(Self::parse_option)?;
             self.expect("]")?;
         }
         match element.kind >= Kind::Oneof && element.kind != Kind::Extensions && self.eat("{") {
-            true => self.body(&mut element, depth + 1)?,
+            true => self.parse_body(&mut element, depth + 1)?,
             false => self.expect(";")?,
         }
         Some(element)
     }
 
-    fn field(&mut self, mut word: &'p str, element: &mut Element) -> Option<()> {
+    fn parse_field(&mut self, mut word: &'p str, element: &mut Element) -> Option<()> {
         if ["optional", "repeated", "required"].contains(&word) {
-            element.label = std::mem::replace(&mut word, self.word()?).to_owned();
+            element.label = std::mem::replace(&mut word, self.parse_word()?).to_owned();
         }
         if word == "map" && self.eat("<") {
-            element.types = self.separated(|this| this.word().map(str::to_owned))?;
+            element.types = self.parse_comma_separated(|this| this.parse_word().map(str::to_owned))?;
             (element.types.len() == 2 && self.eat(">")).then_some(())?;
         } else if word == "group" {
             element.kind = Kind::Group;
         } else {
             element.types.push(word.to_owned());
         }
-        element.name = self.word()?.to_owned();
+        element.name = self.parse_word()?.to_owned();
         Some(())
     }
 
-    fn range(&mut self) -> Option<Range> {
-        let Some(start) = self.word() else {
-            return self.text().map(Range::Name);
+    fn parse_range(&mut self) -> Option<Range> {
+        let Some(start) = self.parse_word() else {
+            return self.parse_string().map(Range::Name);
         };
         let end = match self.eat("to") {
             true if self.eat("max") => Some(i64::MAX),
-            true => Some(integer(self.word()?)?),
+            true => Some(parse_integer(self.parse_word()?)?),
             false => None,
         };
-        Some(Range::Numbers(integer(start)?, end))
+        Some(Range::Numbers(parse_integer(start)?, end))
     }
 
-    fn setting(&mut self) -> Option<Setting> {
-        let (is_custom, name) = (self.eat("("), self.word()?.to_owned());
+    fn parse_option(&mut self) -> Option<OptionAssignment> {
+        let (is_custom, name) = (self.eat("("), self.parse_word()?.to_owned());
         let mut path = Vec::new();
         (!is_custom || self.eat(")")).then_some(())?;
         while !self.eat("=") {
             match self.eat("(") {
-                true => path.push(format!("({})", self.word().filter(|_| self.eat(")"))?)),
-                false => path.extend(self.word()?.split('.').filter(|it| !it.is_empty()).map(str::to_owned)),
+                true => path.push(format!("({})", self.parse_word().filter(|_| self.eat(")"))?)),
+                false => path.extend(
+                    self.parse_word()?
+                        .split('.')
+                        .filter(|it| !it.is_empty())
+                        .map(str::to_owned),
+                ),
             }
         }
-        let value = self.value(path.len())?;
-        Some(Setting {
+        let value = self.parse_value(path.len())?;
+        Some(OptionAssignment {
             name,
             is_custom,
             path,
@@ -206,34 +211,34 @@ impl<'p> Parser<'p> {
         })
     }
 
-    fn value(&mut self, depth: usize) -> Option<Value> {
+    fn parse_value(&mut self, depth: usize) -> Option<Value> {
         (depth <= MAX_NESTING).then_some(())?;
         if self.eat("[") {
             let mut elements = Vec::new();
             while !self.eat("]") {
-                elements.push(self.value(depth + 1)?);
+                elements.push(self.parse_value(depth + 1)?);
                 self.eat(",");
             }
             return Some(Value::List(elements));
         }
         if !self.eat("{") {
-            let word = self.word().map(|word| Value::Word(word.to_owned()));
-            return word.or_else(|| self.text().map(Value::Text));
+            let word = self.parse_word().map(|word| Value::Word(word.to_owned()));
+            return word.or_else(|| self.parse_string().map(Value::Text));
         }
         let mut entries = Vec::new();
         while !self.eat("}") {
             let key = match self.eat("[") {
-                true => format!("[{}]", self.word().filter(|_| self.eat("]"))?),
-                false => self.word()?.to_owned(),
+                true => format!("[{}]", self.parse_word().filter(|_| self.eat("]"))?),
+                false => self.parse_word()?.to_owned(),
             };
             self.eat(":");
-            entries.push((key, self.value(depth + 1)?));
+            entries.push((key, self.parse_value(depth + 1)?));
             _ = self.eat(",") || self.eat(";");
         }
         Some(Value::Map(entries))
     }
 
-    fn separated<T>(&mut self, one: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    fn parse_comma_separated<T>(&mut self, one: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let mut all = vec![one(self)?];
         while self.eat(",") {
             all.push(one(self)?);
@@ -242,7 +247,7 @@ impl<'p> Parser<'p> {
     }
 
     /// Parses a string, concatenating adjacent literals.
-    fn text(&mut self) -> Option<Vec<u8>> {
+    fn parse_string(&mut self) -> Option<Vec<u8>> {
         let mut bytes = None;
         while let Some(quote) = ["\"", "'"].into_iter().find(|quote| self.eat(quote)) {
             let bytes: &mut Vec<u8> = bytes.get_or_insert_default();
@@ -252,7 +257,7 @@ impl<'p> Parser<'p> {
                 let is_escape = self.0[end..].starts_with('\\');
                 self.0 = &self.0[end + 1..];
                 match is_escape {
-                    true => self.escape(bytes)?,
+                    true => self.parse_escape(bytes)?,
                     false => break,
                 }
             }
@@ -260,7 +265,7 @@ impl<'p> Parser<'p> {
         bytes
     }
 
-    fn escape(&mut self, bytes: &mut Vec<u8>) -> Option<()> {
+    fn parse_escape(&mut self, bytes: &mut Vec<u8>) -> Option<()> {
         let first = self.0.chars().next().filter(char::is_ascii)?;
         let (skipped, radix, max) = match first {
             '0'..='7' => (0, 8, 3),
@@ -288,7 +293,7 @@ impl<'p> Parser<'p> {
     }
 
     /// A name or a number. Debezium puts topic prefixes, which may have hyphens, into package names.
-    fn word(&mut self) -> Option<&'p str> {
+    fn parse_word(&mut self) -> Option<&'p str> {
         self.skip_trivia();
         let end = self
             .0
@@ -320,7 +325,7 @@ impl<'p> Parser<'p> {
     }
 }
 
-pub(super) fn integer(word: &str) -> Option<i64> {
+pub(super) fn parse_integer(word: &str) -> Option<i64> {
     let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));
     let size = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => i64::from_str_radix(&digits[2..], 16),

@@ -93,8 +93,8 @@ fn unsafe_label_changes_that_pass_get_a_warning() {
             "REQUIRED_FIELD_ADDED",
         ),
     ] {
-        assert!(message(reader).warnings(&message(writer))[0].starts_with(kind));
-        assert_eq!(message(writer).warnings(&message(reader)), [""; 0]);
+        assert!(message(reader).compatibility_warnings(&message(writer))[0].starts_with(kind));
+        assert_eq!(message(writer).compatibility_warnings(&message(reader)), [""; 0]);
     }
 }
 

@@ -6,13 +6,13 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::Proto;
-use super::item::{self, Item};
-use crate::validation_error::{MAX_DEPTH, Result, descend, mismatch};
-use crate::wire::{unzigzag, utf8, varint};
+use super::item::{self, WireValue};
+use crate::validation_error::{MAX_DEPTH, Result, checked_next_depth, mismatch};
+use crate::wire::{read_varint, unzigzag, utf8};
 use crate::{ValidationError, WorkBudget};
 
 /// Budget cost of looking up a field.
-const FIELD_STEPS: u64 = 4;
+const FIELD_LOOKUP_COST: u64 = 4;
 
 impl Proto {
     pub(crate) fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<()> {
@@ -65,7 +65,7 @@ impl Proto {
 fn read_index_path(payload: &mut &[u8]) -> Result<Vec<usize>> {
     let wrong = || mismatch("the payload does not begin with valid message indexes");
     let mut number = || {
-        varint(payload)
+        read_varint(payload)
             .ok()
             .and_then(|bits| usize::try_from(unzigzag(bits)).ok())
             .ok_or_else(wrong)
@@ -78,17 +78,20 @@ fn read_index_path(payload: &mut &[u8]) -> Result<Vec<usize>> {
 }
 
 fn check_message(desc: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBudget, depth: usize) -> Result<()> {
-    let (depth, is_proto2) = (descend(depth)?, desc.parent_file().syntax() == Syntax::Proto2);
+    let (depth, is_proto2) = (
+        checked_next_depth(depth)?,
+        desc.parent_file().syntax() == Syntax::Proto2,
+    );
     let mut present = BTreeSet::new();
     while !bytes.is_empty() {
-        let (number, item) = item::next(&mut bytes, depth)?;
+        let (number, item) = item::read_field(&mut bytes, depth)?;
         // Charge for scanning the group to find its end.
         let walked = if item.wire == WireType::StartGroup {
             item.bytes.len()
         } else {
             0
         };
-        budget.spend(FIELD_STEPS + walked as u64)?;
+        budget.spend(FIELD_LOOKUP_COST + walked as u64)?;
         let Some(field) = desc.get_field(number) else { continue };
         check_value(&field, item, !is_proto2, budget, depth).map_err(|it| it.in_field(field.name()))?;
         if field.is_required() {
@@ -110,7 +113,7 @@ fn check_message(desc: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBu
 
 fn check_value(
     field: &FieldDescriptor,
-    item: Item<'_>,
+    item: WireValue<'_>,
     wants_utf8: bool,
     budget: &mut WorkBudget,
     depth: usize,
@@ -125,7 +128,7 @@ fn check_value(
         let mut rest = item.bytes;
         budget.spend(rest.len() as u64)?;
         while !rest.is_empty() {
-            item::untagged(&mut rest, wire)?;
+            item::read_untagged(&mut rest, wire)?;
         }
         return Ok(());
     }
@@ -143,6 +146,6 @@ fn check_value(
 }
 
 /// Whether `item` is a packed list. Any repeated numeric field may arrive packed.
-pub(super) fn is_packed(field: &FieldDescriptor, item: Item<'_>) -> bool {
+pub(super) fn is_packed(field: &FieldDescriptor, item: WireValue<'_>) -> bool {
     item.wire == WireType::LengthDelimited && field.is_list() && field.kind().wire_type() != WireType::LengthDelimited
 }

@@ -98,7 +98,7 @@ const FILES: [(&str, &str); 21] = [
 ];
 
 /// Returns the source of the well-known file with this import path.
-pub(super) fn file(import: &str) -> Option<String> {
+pub(super) fn file_source(import: &str) -> Option<String> {
     let path = import.strip_suffix(".proto")?;
     let (_, body) = FILES.iter().find(|(known, _)| *known == path)?;
     let package = path.rsplit_once('/')?.0.replace('/', ".");
@@ -120,6 +120,6 @@ pub(super) fn defining_file(name: &str) -> Option<FileDescriptor> {
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let built_in = BUILT_IN.map(|name| format!("import \"google/protobuf/{name}.proto\";"));
     let imports = FILES.map(|(path, _)| format!("import \"{path}.proto\";"));
-    let file = super::compile::text(&(built_in.concat() + &imports.concat()), &[]);
+    let file = super::compile::from_text(&(built_in.concat() + &imports.concat()), &[]);
     file.expect("the well-known files compile").parent_pool().clone()
 });

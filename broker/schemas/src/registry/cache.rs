@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::record::{Definition, Reference};
+use super::record::{Reference, SchemaDefinition};
 use super::state::{State, StoredSchema, Version};
 use crate::schema::Fingerprints;
-use crate::validation_error::clipped;
+use crate::validation_error::truncate_for_error;
 use crate::{Invalid, Schema, Source};
 
 /// Limits on a schema's transitive references: count, depth and total size.
@@ -89,9 +89,9 @@ impl SchemaCache {
 }
 
 /// Returns the parsed schema and its estimated memory size.
-pub(super) fn parse(state: &State, definition: &Definition) -> Result<(Schema, usize), Invalid> {
+pub(super) fn parse(state: &State, definition: &SchemaDefinition) -> Result<(Schema, usize), Invalid> {
     let mut gathered = References::default();
-    gathered.add(state, definition, 0)?;
+    gathered.collect_references(state, definition, 0)?;
     let schema = Schema::parse(definition.schema_type, &definition.schema, &gathered.sources)?;
     let bytes = schema.memory_size(gathered.bytes + definition.schema.len());
     Ok((schema, bytes))
@@ -108,12 +108,17 @@ struct References<'s> {
 
 impl<'s> References<'s> {
     /// Adds a schema's transitive references, and returns the length of its longest reference chain.
-    fn add(&mut self, state: &'s State, definition: &'s Definition, depth: usize) -> Result<usize, Invalid> {
+    fn collect_references(
+        &mut self,
+        state: &'s State,
+        definition: &'s SchemaDefinition,
+        depth: usize,
+    ) -> Result<usize, Invalid> {
         let mut height = 0;
         for reference in &definition.references {
             let below = match self.heights.get(reference) {
                 Some(below) => *below,
-                None if depth < MAX_REFERENCE_DEPTH => self.follow(state, definition, reference, depth)?,
+                None if depth < MAX_REFERENCE_DEPTH => self.follow_reference(state, definition, reference, depth)?,
                 None => MAX_REFERENCE_DEPTH,
             };
             height = height.max(below + 1);
@@ -127,10 +132,10 @@ impl<'s> References<'s> {
         Ok(height)
     }
 
-    fn follow(
+    fn follow_reference(
         &mut self,
         state: &'s State,
-        from: &Definition,
+        from: &SchemaDefinition,
         to: &'s Reference,
         depth: usize,
     ) -> Result<usize, Invalid> {
@@ -140,12 +145,12 @@ impl<'s> References<'s> {
         let target = target
             .filter(|target| target.schema_type == from.schema_type)
             .ok_or_else(|| {
-                let (subject, version, format) = (clipped(&to.subject), to.version, from.schema_type);
+                let (subject, version, format) = (truncate_for_error(&to.subject), to.version, from.schema_type);
                 Invalid(format!(
                     "referenced version {version} of '{subject}' does not exist, or is not of type {format}"
                 ))
             })?;
-        let height = self.add(state, target, depth + 1)?;
+        let height = self.collect_references(state, target, depth + 1)?;
         self.heights.insert(to, height);
         self.bytes += target.schema.len();
         let (name, text) = (&to.name, &target.schema);

@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::register::Submission;
+use super::register::SubmittedSchema;
 use super::state::Version;
-use super::{Code, Context, Outcome, Result, respond};
+use super::{Code, Outcome, RequestContext, Result, respond};
 use crate::Schema;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -50,10 +50,10 @@ impl Level {
     }
 }
 
-impl Context<'_> {
+impl RequestContext<'_> {
     /// Rejects an incompatible schema. Otherwise returns any warnings.
     pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<Vec<String>> {
-        match self.compare(subject, schema, self.state.versions(subject, false).rev()) {
+        match self.compare_with_versions(subject, schema, self.state.versions(subject, false).rev()) {
             Ok(warnings) => Ok(warnings),
             Err(reasons) => Err(Code::Incompatible.because(format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
@@ -64,27 +64,29 @@ impl Context<'_> {
 
     /// Tests the submitted schema's compatibility with the subject, without registering it.
     pub(super) fn test_compatibility(&self, subject: &str) -> Outcome {
-        self.test_versions(subject, self.state.versions(subject, false).rev())
+        self.test_against_versions(subject, self.state.versions(subject, false).rev())
     }
 
     /// Tests the submitted schema's compatibility with one version.
-    pub(super) fn test_against(&self, subject: &str, number: Option<i32>) -> Outcome {
-        match (self.find(subject, number, false), number) {
+    pub(super) fn test_against_version(&self, subject: &str, number: Option<i32>) -> Outcome {
+        match (self.find_version(subject, number, false), number) {
             (Err(_), Some(number)) => Err(Code::NoVersion.because(format!("Version {number} not found."))),
-            (found, _) => self.test_versions(subject, found.into_iter()),
+            (found, _) => self.test_against_versions(subject, found.into_iter()),
         }
     }
 
-    fn test_versions<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
-        let submitted = Submission::from_request(self, subject)?;
+    fn test_against_versions<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
+        let submitted = SubmittedSchema::from_request(self, subject)?;
         if let Err(flaw) = submitted.check_flaws(self, subject) {
             // Registering an existing version again succeeds.
-            submitted.find(self, self.state.versions(subject, false)).ok_or(flaw)?;
+            submitted
+                .find_matching_version(self, self.state.versions(subject, false))
+                .ok_or(flaw)?;
         }
-        let outcome = self.compare(subject, &submitted.schema, earlier);
+        let outcome = self.compare_with_versions(subject, &submitted.schema, earlier);
         let mut answer = json!({"is_compatible": outcome.is_ok()});
         // Clients treat any message as an incompatibility, so warnings have their own field.
-        if self.request.flag("verbose") {
+        if self.request.query_flag("verbose") {
             answer["messages"] = json!(outcome.clone().err().unwrap_or_default());
         }
         let warnings = outcome.unwrap_or_default();
@@ -92,14 +94,14 @@ impl Context<'_> {
     }
 
     /// Returns the conflicts with the first incompatible version as `Err`, or else the first warnings found.
-    fn compare<'v>(
+    fn compare_with_versions<'v>(
         &self,
         subject: &str,
         new: &Schema,
         earlier: impl Iterator<Item = (i32, &'v Version)>,
     ) -> Result<Vec<String>, Vec<String>> {
         let level = self
-            .config(subject, "compatibilityLevel")
+            .config_value(subject, "compatibilityLevel")
             .and_then(|it| Level::deserialize(it).ok());
         let level = level.unwrap_or_default();
         let mut warnings = Vec::new();
@@ -123,7 +125,7 @@ impl Context<'_> {
                 return Err(conflicts);
             }
             if warnings.is_empty() {
-                warnings = check("may reject data of", Schema::warnings);
+                warnings = check("may reject data of", Schema::compatibility_warnings);
             }
         }
         Ok(warnings)

@@ -2,21 +2,21 @@
 
 use serde_json::json;
 
-use super::record::{Key, Kind, LAST_ID_SUBJECT, Record};
+use super::record::{Key, KeyType, LAST_ID_SUBJECT, Record};
 use super::state::Version;
-use super::{Code, Context, Outcome, Result, with_change};
+use super::{Code, Outcome, RequestContext, Result, respond_with_records};
 
-impl Context<'_> {
+impl RequestContext<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
-        let (last, _) = self.find(subject, None, true)?;
+        let (last, _) = self.find_version(subject, None, true)?;
         self.check_writable(Some(subject))?;
-        let is_permanent = self.request.flag("permanent");
+        let is_permanent = self.request.query_flag("permanent");
         let numbers: Vec<_> = self
             .state
             .versions(subject, is_permanent)
             .map(|(number, _)| number)
             .collect();
-        let key = Key::new(Kind::DeleteSubject, Some(subject), None);
+        let key = Key::new(KeyType::DeleteSubject, Some(subject), None);
         let mut records = match (is_permanent, self.state.versions(subject, false).next().is_some()) {
             (false, true) => vec![key.with_value(json!({"subject": subject, "version": last}))],
             (true, false) => [self.deletion_records(subject, &numbers), self.state.tombstones(&key)].concat(),
@@ -30,20 +30,20 @@ impl Context<'_> {
             }
         };
         self.check_unreferenced(subject, None, is_permanent)?;
-        for kind in [Kind::Config, Kind::Mode] {
+        for kind in [KeyType::Config, KeyType::Mode] {
             if self.state.settings(kind, Some(subject)).is_some() {
                 records.extend(self.state.tombstones(&Key::new(kind, Some(subject), None)));
             }
         }
-        with_change("DeleteSubject", Some(subject), records, numbers)
+        respond_with_records("DeleteSubject", Some(subject), records, numbers)
     }
 
     pub(super) fn delete_version(&self, subject: &str, number: Option<i32>) -> Outcome {
-        let is_permanent = self.request.flag("permanent");
-        let (number, version) = self.find(subject, number, is_permanent || number.is_some())?;
+        let is_permanent = self.request.query_flag("permanent");
+        let (number, version) = self.find_version(subject, number, is_permanent || number.is_some())?;
         self.check_writable(Some(subject))?;
         let records = match (is_permanent, version.is_deleted) {
-            (false, false) => vec![version.describe(subject, number).record(true)],
+            (false, false) => vec![version.to_subject_version(subject, number).into_record(true)],
             (true, true) => self.deletion_records(subject, &[number]),
             (false, true) => {
                 let reason =
@@ -57,16 +57,17 @@ impl Context<'_> {
             }
         };
         self.check_unreferenced(subject, Some(number), is_permanent)?;
-        with_change("DeleteSchemaVersion", Some(subject), records, number)
+        respond_with_records("DeleteSchemaVersion", Some(subject), records, number)
     }
 
     /// Records the highest id before the tombstones, because the deleted versions may be the last records that contain
     /// it.
     fn deletion_records(&self, subject: &str, numbers: &[i32]) -> Vec<Record> {
-        let last_id = Key::new(Kind::Noop, Some(LAST_ID_SUBJECT), None).with_value(json!({"id": self.state.last_id}));
+        let last_id =
+            Key::new(KeyType::Noop, Some(LAST_ID_SUBJECT), None).with_value(json!({"id": self.state.last_id}));
         let keys = numbers
             .iter()
-            .map(|number| Key::new(Kind::Schema, Some(subject), Some(*number)));
+            .map(|number| Key::new(KeyType::Schema, Some(subject), Some(*number)));
         std::iter::once(last_id)
             .chain(keys.flat_map(|key| self.state.tombstones(&key)))
             .collect()

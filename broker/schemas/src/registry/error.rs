@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::validation_error::clipped;
+use crate::validation_error::truncate_for_error;
 
 /// The API's `error_code`. Its first three digits are the status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,12 +71,12 @@ impl ApiError {
         Code::NoSubject.because(format!("Subject '{subject}' not found."))
     }
 
-    pub(super) fn invalid(reason: impl std::fmt::Display) -> Self {
+    pub(super) fn invalid_schema(reason: impl std::fmt::Display) -> Self {
         Code::InvalidSchema.because(format!("Invalid schema: {reason}"))
     }
 
     pub(super) fn invalid_version(text: &str) -> Self {
-        let text = clipped(text);
+        let text = truncate_for_error(text);
         Code::InvalidVersion.because(format!(
             "Invalid version '{text}': use a number from 1 to 2147483647, or latest"
         ))

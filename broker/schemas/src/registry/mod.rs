@@ -71,7 +71,7 @@ pub struct Change {
 }
 
 /// A request, with the state that it is evaluated against.
-struct Context<'c> {
+struct RequestContext<'c> {
     request: &'c Request,
     state: &'c State,
     cache: &'c SchemaCache,
@@ -90,7 +90,7 @@ fn respond(answer: impl serde::Serialize) -> Outcome {
 }
 
 /// Builds a response that requires appending `records` first.
-fn with_change(
+fn respond_with_records(
     what: &'static str,
     subject: Option<&str>,
     records: Vec<Record>,

@@ -26,7 +26,7 @@ pub struct Record {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub(super) enum Kind {
+pub(super) enum KeyType {
     Schema,
     DeleteSubject,
     ClearSubject,
@@ -37,7 +37,7 @@ pub(super) enum Kind {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Key {
-    pub(super) keytype: Kind,
+    pub(super) keytype: KeyType,
     pub(super) subject: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<i32>,
@@ -46,22 +46,22 @@ pub(super) struct Key {
 }
 
 impl Key {
-    pub(super) fn new(keytype: Kind, subject: Option<&str>, version: Option<i32>) -> Self {
+    pub(super) fn new(keytype: KeyType, subject: Option<&str>, version: Option<i32>) -> Self {
         Key {
             keytype,
             subject: subject.map(str::to_owned),
             version,
-            magic: u8::from(keytype == Kind::Schema),
+            magic: u8::from(keytype == KeyType::Schema),
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(super) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a key is JSON")
     }
 
     pub(super) fn with_value(&self, value: impl Serialize) -> Record {
         Record {
-            key: self.text(),
+            key: self.to_json(),
             value: Some(serde_json::to_string(&value).expect("a value is JSON")),
         }
     }
@@ -70,7 +70,7 @@ impl Key {
 /// A schema as it appears in requests, records and responses.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Definition {
+pub(super) struct SchemaDefinition {
     #[serde(default, deserialize_with = "format", skip_serializing_if = "is_avro")]
     pub(super) schema_type: Format,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
@@ -84,9 +84,9 @@ pub(super) struct Definition {
     pub(super) schema: String,
 }
 
-impl Definition {
+impl SchemaDefinition {
     /// Serialized size of the references, metadata and rules.
-    pub(super) fn extra_bytes(&self) -> usize {
+    pub(super) fn non_schema_bytes(&self) -> usize {
         serde_json::to_vec(&(&self.references, &self.metadata, &self.rule_set)).map_or(0, |text| text.len())
     }
 }
@@ -105,15 +105,15 @@ pub(super) struct SubjectVersion<'r> {
     pub(super) version: i32,
     pub(super) id: i32,
     #[serde(flatten)]
-    pub(super) definition: &'r Definition,
+    pub(super) definition: &'r SchemaDefinition,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) deleted: Option<bool>,
 }
 
 impl SubjectVersion<'_> {
-    pub(super) fn record(self, deleted: bool) -> Record {
+    pub(super) fn into_record(self, deleted: bool) -> Record {
         let deleted = Some(deleted);
-        Key::new(Kind::Schema, Some(self.subject), Some(self.version)).with_value(SubjectVersion { deleted, ..self })
+        Key::new(KeyType::Schema, Some(self.subject), Some(self.version)).with_value(SubjectVersion { deleted, ..self })
     }
 }
 

@@ -5,10 +5,10 @@ use serde_json::Value;
 
 use super::cache::parse;
 use super::compatibility::WithWarnings;
-use super::record::{Definition, Reference, SubjectVersion};
+use super::record::{Reference, SchemaDefinition, SubjectVersion};
 use super::settings::Mode;
 use super::state::Version;
-use super::{ApiError, Code, Context, Need, Outcome, Result, request, with_change};
+use super::{ApiError, Code, Need, Outcome, RequestContext, Result, request, respond_with_records};
 use crate::schema::MatchLevel;
 use crate::{Format, MAX_SCHEMA_BYTES, Schema};
 
@@ -17,15 +17,15 @@ const MAX_VERSIONS: usize = 10_000;
 const MAX_TOTAL_VERSIONS: usize = 200_000;
 const MAX_TOTAL_BYTES: usize = 512 << 20;
 /// Maximum size of a schema's references, metadata and rules.
-const MAX_EXTRA_BYTES: usize = 256 << 10;
+const MAX_NON_SCHEMA_BYTES: usize = 256 << 10;
 
 /// In a reference, stands for the subject's latest version.
-const LATEST: i32 = -1;
+const LATEST_VERSION: i32 = -1;
 
 /// The schema in a request body.
-pub(super) struct Submission {
+pub(super) struct SubmittedSchema {
     pub(super) schema: Schema,
-    definition: Definition,
+    definition: SchemaDefinition,
     id: Option<i32>,
     version: Option<i32>,
     normalizes: bool,
@@ -36,47 +36,47 @@ struct Body {
     id: Option<i32>,
     version: Option<i32>,
     #[serde(flatten)]
-    definition: Definition,
+    definition: SchemaDefinition,
 }
 
-impl Submission {
-    pub(super) fn from_request(context: &Context<'_>, subject: &str) -> Result<Self> {
+impl SubmittedSchema {
+    pub(super) fn from_request(context: &RequestContext<'_>, subject: &str) -> Result<Self> {
         let Body {
             id,
             version,
             mut definition,
         } = context.request.body(Code::InvalidSchema)?;
-        if definition.schema.len() > MAX_SCHEMA_BYTES || definition.extra_bytes() > MAX_EXTRA_BYTES {
+        if definition.schema.len() > MAX_SCHEMA_BYTES || definition.non_schema_bytes() > MAX_NON_SCHEMA_BYTES {
             return Err(Code::SchemaTooLarge.because(format!(
-                "A schema is limited to {MAX_SCHEMA_BYTES} bytes, and its references, metadata and rules to {MAX_EXTRA_BYTES}"
+                "A schema is limited to {MAX_SCHEMA_BYTES} bytes, and its references, metadata and rules to {MAX_NON_SCHEMA_BYTES}"
             )));
         }
         for reference in &mut definition.references {
-            reference.subject = request::subject(&reference.subject)?.to_owned();
+            reference.subject = request::parse_subject(&reference.subject)?.to_owned();
             context.permissions.demand(Need::Read, Some(&reference.subject))?;
-            if reference.version == LATEST
-                && let Ok((latest, _)) = context.find(&reference.subject, None, false)
+            if reference.version == LATEST_VERSION
+                && let Ok((latest, _)) = context.find_version(&reference.subject, None, false)
             {
                 reference.version = latest;
             }
         }
-        let (schema, _) = parse(context.state, &definition).map_err(ApiError::invalid)?;
+        let (schema, _) = parse(context.state, &definition).map_err(ApiError::invalid_schema)?;
         schema.text().clone_into(&mut definition.schema);
-        Ok(Submission {
+        Ok(SubmittedSchema {
             schema,
             definition,
             id: id.filter(|id| *id > 0),
             version: version.filter(|version| *version > 0),
-            normalizes: context.request.flag("normalize")
-                || context.config(subject, "normalize").is_some_and(|it| *it == true),
+            normalizes: context.request.query_flag("normalize")
+                || context.config_value(subject, "normalize").is_some_and(|it| *it == true),
         })
     }
 
     /// Finds the latest of `versions` that has this schema. Stored versions may be equivalent to each other, so an
     /// exact match is preferred and each keeps its id.
-    pub(super) fn find<'v>(
+    pub(super) fn find_matching_version<'v>(
         &self,
-        context: &Context<'_>,
+        context: &RequestContext<'_>,
         versions: impl Iterator<Item = (i32, &'v Version)>,
     ) -> Option<(i32, &'v Version)> {
         let versions: Vec<_> = versions.collect();
@@ -90,20 +90,22 @@ impl Submission {
     }
 
     /// Rejects a schema that parses but is not valid as a new version.
-    pub(super) fn check_flaws(&self, context: &Context<'_>, subject: &str) -> Result<()> {
+    pub(super) fn check_flaws(&self, context: &RequestContext<'_>, subject: &str) -> Result<()> {
         let Some(flaws) = self.schema.flaws() else {
             return Ok(());
         };
-        let validates = context.config(subject, "validateNewSchemas").and_then(Value::as_bool);
+        let validates = context
+            .config_value(subject, "validateNewSchemas")
+            .and_then(Value::as_bool);
         let default = flaws.default.as_ref().filter(|_| validates.unwrap_or(self.normalizes));
         let name = flaws.name.as_ref().filter(|_| validates == Some(true));
         let flaw = flaws.fatal.as_ref().or(default).or(name);
-        flaw.map_or(Ok(()), |flaw| Err(ApiError::invalid(flaw)))
+        flaw.map_or(Ok(()), |flaw| Err(ApiError::invalid_schema(flaw)))
     }
 
     /// The definition to store under a new id: the canonical text, unless it is too large, does not parse, or changes
     /// the index of a nested Protobuf message.
-    fn to_store(&self, context: &Context<'_>) -> Definition {
+    fn definition_to_store(&self, context: &RequestContext<'_>) -> SchemaDefinition {
         let mut canonical = self.definition.clone();
         self.schema.canonical(self.normalizes).clone_into(&mut canonical.schema);
         if self.normalizes {
@@ -111,8 +113,10 @@ impl Submission {
             canonical.references.dedup();
         }
         let is_faithful = |(schema, _): (Schema, _)| {
-            (self.normalizes || schema.has_same_indexes(&self.schema))
-                && (self.schema.is_repaired() || !schema.is_repaired() || context.not_upgraded.is_none())
+            (self.normalizes || schema.has_same_message_indexes(&self.schema))
+                && (self.schema.needed_lenient_compile()
+                    || !schema.needed_lenient_compile()
+                    || context.not_upgraded.is_none())
         };
         match canonical == self.definition
             || canonical.schema.len() <= MAX_SCHEMA_BYTES && parse(context.state, &canonical).is_ok_and(is_faithful)
@@ -123,9 +127,9 @@ impl Submission {
     }
 
     /// Whether `version` has this schema. Metadata and rules are compared only if the request includes them.
-    fn matches(&self, level: MatchLevel, context: &Context<'_>, version: &Version) -> bool {
+    fn matches(&self, level: MatchLevel, context: &RequestContext<'_>, version: &Version) -> bool {
         let (own, other) = (&self.definition, &version.stored.definition);
-        let references = |of: &'_ Definition| {
+        let references = |of: &'_ SchemaDefinition| {
             let mut references = of.references.clone();
             if self.normalizes || level == MatchLevel::Equivalent {
                 references.sort();
@@ -149,22 +153,22 @@ impl Submission {
     }
 }
 
-impl Context<'_> {
+impl RequestContext<'_> {
     pub(super) fn register(&self, subject: &str) -> Outcome {
-        let mut submitted = Submission::from_request(self, subject)?;
+        let mut submitted = SubmittedSchema::from_request(self, subject)?;
         let is_requested =
             |number, id| submitted.id.is_none_or(|it| it == id) && submitted.version.is_none_or(|it| it == number);
         let candidates = self
             .state
             .versions(subject, false)
             .filter(|(number, it)| is_requested(*number, it.id));
-        if let Some((number, version)) = submitted.find(self, candidates) {
+        if let Some((number, version)) = submitted.find_matching_version(self, candidates) {
             return self.version_response(subject, number, version);
         }
         let imports = self.check_writable(Some(subject))? == Mode::Import;
-        if let Some(reason) = self.not_upgraded.filter(|_| submitted.schema.is_repaired()) {
+        if let Some(reason) = self.not_upgraded.filter(|_| submitted.schema.needed_lenient_compile()) {
             let problem = "protoc would refuse it, for example for a missing import; to store it anyway";
-            return Err(ApiError::invalid(format!("{problem}, {reason}")));
+            return Err(ApiError::invalid_schema(format!("{problem}, {reason}")));
         }
         self.check_limits(subject)?;
         self.check_references(&submitted.definition.references, imports)?;
@@ -201,12 +205,12 @@ impl Context<'_> {
             definition,
             deleted: None,
         };
-        let records = vec![registered(&definition).record(false)];
-        let formatted = self.in_format(&definition, || {
+        let records = vec![registered(&definition).into_record(false)];
+        let formatted = self.apply_requested_format(&definition, || {
             parse(self.state, &definition).map(|(schema, _)| schema.into())
         })?;
         let answer = registered(&formatted);
-        with_change(
+        respond_with_records(
             "RegisterSchema",
             Some(subject),
             records,
@@ -215,15 +219,15 @@ impl Context<'_> {
     }
 
     /// Returns the schema's existing id and stored definition, or assigns a new id.
-    fn assign_id(&self, subject: &str, submitted: &Submission) -> Result<(i32, Definition)> {
-        let canonical = submitted.to_store(self);
-        let anywhere = |definition: &Definition| {
-            let mut all = self.state.all().map(|(.., it)| it);
+    fn assign_id(&self, subject: &str, submitted: &SubmittedSchema) -> Result<(i32, SchemaDefinition)> {
+        let canonical = submitted.definition_to_store(self);
+        let anywhere = |definition: &SchemaDefinition| {
+            let mut all = self.state.all_versions().map(|(.., it)| it);
             all.find(|it| it.stored.definition == *definition)
         };
         let deleted = self.state.versions(subject, true).filter(|(_, it)| it.is_deleted);
         let same = anywhere(&submitted.definition)
-            .or_else(|| submitted.find(self, deleted).map(|(_, it)| it))
+            .or_else(|| submitted.find_matching_version(self, deleted).map(|(_, it)| it))
             .or_else(|| anywhere(&canonical));
         if let Some(same) = same {
             return Ok((same.id, same.stored.definition.clone()));
@@ -235,7 +239,13 @@ impl Context<'_> {
 
     /// Returns the definition to store for an imported schema. Fails if the id or version belongs to a different
     /// schema.
-    fn check_import(&self, subject: &str, number: i32, id: i32, submitted: &Submission) -> Result<Definition> {
+    fn check_import(
+        &self,
+        subject: &str,
+        number: i32,
+        id: i32,
+        submitted: &SubmittedSchema,
+    ) -> Result<SchemaDefinition> {
         // Requires the global permission: an old id may have belonged to another subject, whose records would then be
         // decoded with this schema.
         self.permissions.demand(Need::Configure, None)?;
@@ -243,8 +253,12 @@ impl Context<'_> {
             return Err(Code::NotPermitted.because(format!("Version {number} of '{subject}' has a different id")));
         }
         match self.state.versions_with_id(id).next() {
-            None => Ok(submitted.to_store(self)),
-            Some((_, number, known)) if submitted.find(self, [(number, known)].into_iter()).is_some() => {
+            None => Ok(submitted.definition_to_store(self)),
+            Some((_, number, known))
+                if submitted
+                    .find_matching_version(self, [(number, known)].into_iter())
+                    .is_some() =>
+            {
                 Ok(known.stored.definition.clone())
             }
             Some(_) => Err(Code::NotPermitted.because(format!("Id {id} belongs to a different schema"))),
@@ -258,7 +272,7 @@ impl Context<'_> {
                 .is_some_and(|it| it.is_deleted)
         };
         match references.iter().find(is_deleted).filter(|_| !imports) {
-            Some(to) => Err(ApiError::invalid(format!(
+            Some(to) => Err(ApiError::invalid_schema(format!(
                 "referenced version {} of '{}' is deleted",
                 to.version, to.subject
             ))),
@@ -267,7 +281,10 @@ impl Context<'_> {
     }
 
     fn check_limits(&self, subject: &str) -> Result<()> {
-        let sizes = self.state.all().map(|(subject, _, it)| subject.len() + it.stored.bytes);
+        let sizes = self
+            .state
+            .all_versions()
+            .map(|(subject, _, it)| subject.len() + it.stored.bytes);
         let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
         match count < MAX_TOTAL_VERSIONS
             && bytes < MAX_TOTAL_BYTES

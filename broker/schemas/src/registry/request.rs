@@ -47,34 +47,34 @@ impl Request {
         let pair = |pair: &str| {
             let pair = pair.replace('+', " ");
             let (name, value) = pair.split_once('=').unwrap_or((&pair, ""));
-            Ok((decoded(name)?, decoded(value)?))
+            Ok((percent_decode(name)?, percent_decode(value)?))
         };
         Ok(Request {
             method: if method == "HEAD" { "GET" } else { method }.to_owned(),
             segments: path
                 .split('/')
                 .filter(|it| !it.is_empty())
-                .map(decoded)
+                .map(percent_decode)
                 .collect::<Result<_, _>>()?,
             query: query.split('&').map(pair).collect::<Result<_>>()?,
             body,
         })
     }
 
-    pub(super) fn values<'r>(&'r self, name: &'r str) -> impl Iterator<Item = &'r str> {
+    pub(super) fn query_values<'r>(&'r self, name: &'r str) -> impl Iterator<Item = &'r str> {
         self.query
             .iter()
             .filter(move |(it, _)| it == name)
             .map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn flag(&self, flag: &str) -> bool {
-        self.values(flag).any(|value| value.eq_ignore_ascii_case("true"))
+    pub(super) fn query_flag(&self, flag: &str) -> bool {
+        self.query_values(flag).any(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// The `subjectPrefix` parameter, without its context.
-    pub(super) fn prefix(&self) -> &str {
-        let prefix = self.values("subjectPrefix").next().unwrap_or_default();
+    pub(super) fn subject_prefix(&self) -> &str {
+        let prefix = self.query_values("subjectPrefix").next().unwrap_or_default();
         let within = prefix
             .strip_prefix(ANY_CONTEXT)
             .or(prefix.strip_prefix(DEFAULT_CONTEXT));
@@ -82,8 +82,8 @@ impl Request {
     }
 
     /// Applies the `offset` and `limit` parameters to a list.
-    pub(super) fn page<T>(&self, list: impl IntoIterator<Item = T>) -> Vec<T> {
-        let number = |name| self.values(name).next().and_then(|value| value.parse().ok());
+    pub(super) fn paginate<T>(&self, list: impl IntoIterator<Item = T>) -> Vec<T> {
+        let number = |name| self.query_values(name).next().and_then(|value| value.parse().ok());
         let rest = list.into_iter().skip(number("offset").unwrap_or(0));
         rest.take(number("limit").unwrap_or(usize::MAX)).collect()
     }
@@ -101,7 +101,7 @@ impl Request {
 }
 
 /// Parses a path segment as a subject name.
-pub(super) fn subject(segment: &str) -> Result<&str> {
+pub(super) fn parse_subject(segment: &str) -> Result<&str> {
     let name = segment.strip_prefix(DEFAULT_CONTEXT).unwrap_or(segment);
     if name.starts_with(CONTEXT_PREFIX) || name.starts_with(ANY_CONTEXT) {
         return Err(Code::InvalidSubject.because("Contexts are not supported: use a subject name without one"));
@@ -115,7 +115,7 @@ pub(super) fn subject(segment: &str) -> Result<&str> {
 }
 
 /// Parses a path segment as a version number. `None` means the latest.
-pub(super) fn version(segment: &str) -> Result<Option<i32>> {
+pub(super) fn parse_version(segment: &str) -> Result<Option<i32>> {
     match segment.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),
         Ok(-1) => Ok(None),
@@ -124,7 +124,7 @@ pub(super) fn version(segment: &str) -> Result<Option<i32>> {
     }
 }
 
-fn decoded(text: &str) -> Result<String> {
+fn percent_decode(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)

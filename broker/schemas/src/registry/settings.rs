@@ -5,14 +5,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::compatibility::Level;
-use super::record::{Key, Kind};
+use super::record::{Key, KeyType};
 use super::state::Settings;
-use super::{ApiError, Code, Context, Outcome, Result, respond, with_change};
+use super::{ApiError, Code, Outcome, RequestContext, Result, respond, respond_with_records};
 
 /// Limit on the total number of configs and modes.
 const MAX_SETTINGS: usize = 200_000;
-const LEVELS: &str = "NONE, BACKWARD, FORWARD or FULL, the last three optionally with _TRANSITIVE";
-const MODES: &str = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
+const VALID_LEVELS_HINT: &str = "NONE, BACKWARD, FORWARD or FULL, the last three optionally with _TRANSITIVE";
+const VALID_MODES_HINT: &str = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
@@ -24,12 +24,12 @@ pub(super) enum Mode {
     Import,
 }
 
-impl Context<'_> {
+impl RequestContext<'_> {
     /// Returns a subject's config value, falling back to the global value.
-    pub(super) fn config(&self, subject: &str, name: &str) -> Option<&Value> {
+    pub(super) fn config_value(&self, subject: &str, name: &str) -> Option<&Value> {
         [Some(subject), None]
             .into_iter()
-            .find_map(|of| self.stored_setting(Kind::Config, of, name))
+            .find_map(|of| self.stored_setting(KeyType::Config, of, name))
     }
 
     /// Returns the effective mode, or an error if it is read-only.
@@ -45,11 +45,11 @@ impl Context<'_> {
         }
     }
 
-    pub(super) fn settings(&self, kind: Kind, subject: Option<&str>) -> Outcome {
-        let is_overridden = kind == Kind::Mode && self.stored_mode(None) == Some(Mode::ReadonlyOverride);
+    pub(super) fn get_settings(&self, kind: KeyType, subject: Option<&str>) -> Outcome {
+        let is_overridden = kind == KeyType::Mode && self.stored_mode(None) == Some(Mode::ReadonlyOverride);
         let subject = subject.filter(|_| !is_overridden);
-        match self.request.flag("defaultToGlobal") {
-            true => respond(self.effective(kind, subject)),
+        match self.request.query_flag("defaultToGlobal") {
+            true => respond(self.effective_settings(kind, subject)),
             false => respond(self.subject_settings(kind, subject)?),
         }
     }
@@ -57,13 +57,18 @@ impl Context<'_> {
     pub(super) fn set_config(&self, subject: Option<&str>) -> Outcome {
         let mut requested: Settings = self.request.body(Code::InvalidLevel)?;
         requested.retain(|_, value| !value.is_null());
-        let mut config = self.state.settings(Kind::Config, subject).cloned().unwrap_or_default();
+        let mut config = self
+            .state
+            .settings(KeyType::Config, subject)
+            .cloned()
+            .unwrap_or_default();
         for (name, value) in &mut requested {
             let stored_name = match name.as_str() {
                 "compatibility" | "compatibilityLevel" => {
                     *value = uppercase(value);
-                    Level::deserialize(&*value)
-                        .map_err(|_| Code::InvalidLevel.because(format!("The compatibility level must be {LEVELS}")))?;
+                    Level::deserialize(&*value).map_err(|_| {
+                        Code::InvalidLevel.because(format!("The compatibility level must be {VALID_LEVELS_HINT}"))
+                    })?;
                     "compatibilityLevel"
                 }
                 "normalize" | "validateNewSchemas" if value.is_boolean() => name,
@@ -77,12 +82,12 @@ impl Context<'_> {
             config.insert(stored_name.to_owned(), value.clone());
         }
         if requested.is_empty() {
-            return Err(Code::InvalidLevel.because(format!("Set compatibility to {LEVELS}")));
+            return Err(Code::InvalidLevel.because(format!("Set compatibility to {VALID_LEVELS_HINT}")));
         }
         self.check_writable(subject)?;
-        self.set(
+        self.store_settings(
             "SetSchemaConfig",
-            (Kind::Config, subject),
+            (KeyType::Config, subject),
             config.into(),
             requested.into(),
         )
@@ -91,62 +96,68 @@ impl Context<'_> {
     pub(super) fn set_mode(&self, subject: Option<&str>) -> Outcome {
         let requested: Settings = self.request.body(Code::InvalidMode)?;
         let name = requested.get("mode").map(uppercase).unwrap_or_default();
-        let mode =
-            Mode::deserialize(&name).map_err(|_| Code::InvalidMode.because(format!("The mode must be {MODES}")))?;
+        let mode = Mode::deserialize(&name)
+            .map_err(|_| Code::InvalidMode.because(format!("The mode must be {VALID_MODES_HINT}")))?;
         let has_schemas = || {
             self.state
-                .all()
+                .all_versions()
                 .any(|(of, _, it)| !it.is_deleted && subject.is_none_or(|subject| subject == of))
         };
         if mode == Mode::Import
             && self.check_writable(subject) != Ok(mode)
-            && !self.request.flag("force")
+            && !self.request.query_flag("force")
             && has_schemas()
         {
             return Err(Code::NotPermitted.because("Schemas already exist: use force=true to import alongside them"));
         }
         let value = json!({"mode": name});
-        self.set("SetSchemaMode", (Kind::Mode, subject), value.clone(), value)
+        self.store_settings("SetSchemaMode", (KeyType::Mode, subject), value.clone(), value)
     }
 
     /// Responds with the previous settings.
-    pub(super) fn delete_settings(&self, kind: Kind, subject: Option<&str>) -> Outcome {
+    pub(super) fn delete_settings(&self, kind: KeyType, subject: Option<&str>) -> Outcome {
         let before = self
             .subject_settings(kind, subject)
             .map_err(|_| ApiError::no_subject(subject.unwrap_or_default()))?;
         let what = match kind {
-            Kind::Mode => "DeleteSchemaMode",
+            KeyType::Mode => "DeleteSchemaMode",
             _ => self.check_writable(subject).map(|_| "DeleteSchemaConfig")?,
         };
         let records = self
             .state
             .settings(kind, subject)
             .map(|_| self.state.tombstones(&Key::new(kind, subject, None)));
-        with_change(what, subject, records.unwrap_or_default(), before)
+        respond_with_records(what, subject, records.unwrap_or_default(), before)
     }
 
-    fn set(&self, op: &'static str, (kind, subject): (Kind, Option<&str>), value: Value, body: Value) -> Outcome {
+    fn store_settings(
+        &self,
+        op: &'static str,
+        (kind, subject): (KeyType, Option<&str>),
+        value: Value,
+        body: Value,
+    ) -> Outcome {
         if self.state.settings_count() >= MAX_SETTINGS && self.state.settings(kind, subject).is_none() {
             return Err(Code::NotPermitted.because(format!(
                 "The limit of {MAX_SETTINGS} configs and modes is reached: delete some"
             )));
         }
-        with_change(op, subject, vec![Key::new(kind, subject, None).with_value(value)], body)
+        respond_with_records(op, subject, vec![Key::new(kind, subject, None).with_value(value)], body)
     }
 
     /// Returns the effective settings, or an error if the subject has no overrides of this kind.
-    fn subject_settings(&self, kind: Kind, subject: Option<&str>) -> Result<Settings> {
+    fn subject_settings(&self, kind: KeyType, subject: Option<&str>) -> Result<Settings> {
         match subject.filter(|_| self.state.settings(kind, subject).is_none()) {
-            None => Ok(self.effective(kind, subject)),
-            Some(subject) if kind == Kind::Mode => {
+            None => Ok(self.effective_settings(kind, subject)),
+            Some(subject) if kind == KeyType::Mode => {
                 Err(Code::NoMode.because(format!("Subject '{subject}' has no subject-level mode")))
             }
             Some(subject) => Err(Code::NoConfig.because(format!("Subject '{subject}' has no subject-level config"))),
         }
     }
 
-    fn effective(&self, kind: Kind, subject: Option<&str>) -> Settings {
-        let (name, default) = if kind == Kind::Mode {
+    fn effective_settings(&self, kind: KeyType, subject: Option<&str>) -> Settings {
+        let (name, default) = if kind == KeyType::Mode {
             ("mode", "READWRITE")
         } else {
             ("compatibilityLevel", "BACKWARD")
@@ -165,11 +176,11 @@ impl Context<'_> {
 
     /// An unknown mode is treated as read-only.
     fn stored_mode(&self, subject: Option<&str>) -> Option<Mode> {
-        let name = self.stored_setting(Kind::Mode, subject, "mode")?;
+        let name = self.stored_setting(KeyType::Mode, subject, "mode")?;
         Some(Mode::deserialize(name).unwrap_or(Mode::Readonly))
     }
 
-    fn stored_setting(&self, kind: Kind, subject: Option<&str>, name: &str) -> Option<&Value> {
+    fn stored_setting(&self, kind: KeyType, subject: Option<&str>, name: &str) -> Option<&Value> {
         self.state
             .settings(kind, subject)?
             .get(name)

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::record::{Definition, Key, Kind, LAST_ID_SUBJECT, Record, SubjectVersion};
+use super::record::{Key, KeyType, LAST_ID_SUBJECT, Record, SchemaDefinition, SubjectVersion};
 use crate::schema::Fingerprints;
 
 /// Prefix of subjects in a named context, which has its own id space. Such subjects are ignored.
@@ -42,7 +42,7 @@ pub(super) struct Version {
 /// A schema, shared by all versions with its ID.
 #[derive(Debug)]
 pub(super) struct StoredSchema {
-    pub(super) definition: Definition,
+    pub(super) definition: SchemaDefinition,
     pub(super) bytes: usize,
     /// Set when the schema is first parsed.
     pub(super) fingerprints: OnceLock<Fingerprints>,
@@ -55,7 +55,7 @@ impl PartialEq for StoredSchema {
 }
 
 impl Version {
-    pub(super) fn describe<'v>(&'v self, subject: &'v str, version: i32) -> SubjectVersion<'v> {
+    pub(super) fn to_subject_version<'v>(&'v self, subject: &'v str, version: i32) -> SubjectVersion<'v> {
         SubjectVersion {
             subject,
             version,
@@ -87,8 +87,8 @@ impl State {
         {
             return;
         }
-        let ours = Key::new(keytype, subject.as_deref(), version).text();
-        if ours.as_bytes() != key && keytype != Kind::Noop {
+        let ours = Key::new(keytype, subject.as_deref(), version).to_json();
+        if ours.as_bytes() != key && keytype != KeyType::Noop {
             let spelling = (ours.as_str().into(), String::from_utf8_lossy(key).into());
             match value {
                 Some(_) => self.key_variants.insert(spelling),
@@ -97,26 +97,26 @@ impl State {
         }
         let number = |name| i32::try_from(value.as_ref()?.get(name)?.as_i64()?).ok();
         match (keytype, subject.as_deref(), version) {
-            (Kind::Schema, Some(subject), Some(version)) => {
+            (KeyType::Schema, Some(subject), Some(version)) => {
                 self.last_id = self.last_id.max(number("id").unwrap_or(0));
                 self.remove(subject, version);
                 if let Some((id, value)) = number("id").zip(value.as_ref()) {
-                    self.put(subject, version, id, value);
+                    self.insert_version(subject, version, id, value);
                 }
             }
-            (Kind::DeleteSubject, Some(subject), _) => {
+            (KeyType::DeleteSubject, Some(subject), _) => {
                 if let Some((versions, last)) = self.subjects.get_mut(subject).zip(number("version")) {
                     Arc::make_mut(versions)
                         .range_mut(..=last)
                         .for_each(|(_, it)| it.is_deleted = true);
                 }
             }
-            (Kind::ClearSubject, only, _) if value.is_some() => self.clear(only),
-            (Kind::Config | Kind::Mode, ..) => match value {
+            (KeyType::ClearSubject, only, _) if value.is_some() => self.purge_soft_deleted(only),
+            (KeyType::Config | KeyType::Mode, ..) => match value {
                 Some(Value::Object(settings)) => _ = self.settings.insert(ours.into(), Arc::new(settings)),
                 _ => _ = self.settings.remove(ours.as_str()),
             },
-            (Kind::Noop, Some(LAST_ID_SUBJECT), _) => self.last_id = self.last_id.max(number("id").unwrap_or(0)),
+            (KeyType::Noop, Some(LAST_ID_SUBJECT), _) => self.last_id = self.last_id.max(number("id").unwrap_or(0)),
             _ => {}
         }
     }
@@ -130,8 +130,8 @@ impl State {
         after == *self
     }
 
-    fn put(&mut self, subject: &str, version: i32, id: i32, value: &Value) {
-        let Ok(definition) = Definition::deserialize(value) else {
+    fn insert_version(&mut self, subject: &str, version: i32, id: i32, value: &Value) {
+        let Ok(definition) = SchemaDefinition::deserialize(value) else {
             return;
         };
         let shared = self
@@ -139,7 +139,7 @@ impl State {
             .next()
             .map(|(.., it)| &it.stored)
             .filter(|stored| stored.definition == definition);
-        let (bytes, fingerprints) = (definition.schema.len() + definition.extra_bytes(), OnceLock::new());
+        let (bytes, fingerprints) = (definition.schema.len() + definition.non_schema_bytes(), OnceLock::new());
         let stored = shared.cloned().unwrap_or_else(|| {
             Arc::new(StoredSchema {
                 definition,
@@ -166,9 +166,9 @@ impl State {
     }
 
     /// Removes soft-deleted versions.
-    fn clear(&mut self, only: Option<&str>) {
+    fn purge_soft_deleted(&mut self, only: Option<&str>) {
         let deleted = self
-            .all()
+            .all_versions()
             .filter(|(subject, _, it)| it.is_deleted && only.is_none_or(|only| only == *subject));
         let deleted: Vec<_> = deleted
             .map(|(subject, version, _)| (subject.to_owned(), version))
@@ -179,7 +179,7 @@ impl State {
     }
 
     /// Each version with its subject and number.
-    pub(super) fn all(&self) -> impl Iterator<Item = (&str, i32, &Version)> {
+    pub(super) fn all_versions(&self) -> impl Iterator<Item = (&str, i32, &Version)> {
         let subjects = self.subjects.iter();
         subjects.flat_map(|(subject, versions)| versions.iter().map(move |(number, it)| (&**subject, *number, it)))
     }
@@ -221,13 +221,13 @@ impl State {
                 .iter()
                 .any(|to| to.subject == subject && is_target(to.version))
         };
-        self.all().filter(|(.., it)| refers(it)).collect()
+        self.all_versions().filter(|(.., it)| refers(it)).collect()
     }
 
     /// `kind` must be `Config` or `Mode`.
-    pub(super) fn settings(&self, kind: Kind, subject: Option<&str>) -> Option<&Settings> {
+    pub(super) fn settings(&self, kind: KeyType, subject: Option<&str>) -> Option<&Settings> {
         self.settings
-            .get(Key::new(kind, subject, None).text().as_str())
+            .get(Key::new(kind, subject, None).to_json().as_str())
             .map(Arc::as_ref)
     }
 
@@ -237,7 +237,7 @@ impl State {
 
     /// Returns a tombstone for every known serialization of `key`.
     pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
-        let ours: Arc<str> = key.text().into();
+        let ours: Arc<str> = key.to_json().into();
         let others = self
             .key_variants
             .range((ours.clone(), Arc::default())..)

@@ -9,8 +9,8 @@ use crate::{Invalid, Schema, ValidationError, WorkBudget, framed};
 
 /// Budget costs of switching schemas between consecutive values, and of reparsing a schema that was evicted from the
 /// cache.
-const SWITCH_STEPS: u64 = 16;
-const REPARSE_STEPS: u64 = 1 << 20;
+const SCHEMA_SWITCH_COST: u64 = 16;
+const REPARSE_COST: u64 = 1 << 20;
 
 /// Why a record value cannot be validated, decoded or encoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -160,7 +160,7 @@ impl<'v> Values<'v> {
     }
 
     fn schema(&mut self, id: i32, subject: Option<&str>) -> Result<Arc<Schema>, ValueError> {
-        let (state, mut steps) = (self.state, SWITCH_STEPS);
+        let (state, mut steps) = (self.state, SCHEMA_SWITCH_COST);
         let found: Option<&Version> = match subject {
             Some(subject) => state
                 .versions(subject, false)
@@ -173,7 +173,7 @@ impl<'v> Values<'v> {
         let version = found.ok_or_else(|| ValueError::Unknown { id, subject: subject() })?;
         let cached = self.cache.cached(version);
         if cached.is_none() && (self.is_inline || !self.parsed_ids.insert(id)) {
-            steps += REPARSE_STEPS;
+            steps += REPARSE_COST;
         }
         self.budget.spend(steps).map_err(|error| self.value_error(id, error))?;
         let parse = || {

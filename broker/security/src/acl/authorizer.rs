@@ -109,7 +109,7 @@ impl Authorizer {
             return Verdict::SuperUser;
         }
         let (mut allowing, mut has_rules) = (None, false);
-        for entries in self.indexes[resource as usize].covering(name) {
+        for entries in self.indexes[resource as usize].entries_for_resource(name) {
             has_rules = true;
             for rule in matching_rules(entries, caller, operation) {
                 match rule.permission {

@@ -93,7 +93,7 @@ impl Index {
     }
 
     /// The ACLs that apply to a resource, most specific first.
-    pub(super) fn covering<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Entries> {
+    pub(super) fn entries_for_resource<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Entries> {
         let own = self.literal.get(name).into_iter();
         own.chain(self.by_prefix(name)).chain(self.literal.get(ALL))
     }

@@ -6,7 +6,7 @@ use super::SettingsError;
 use crate::Properties;
 
 /// (librdkafka's file property, its inline PEM property, Java's inline PEM property)
-const NAMES: [(&str, &str, &str); 3] = [
+const PEM_PROPERTY_NAMES: [(&str, &str, &str); 3] = [
     ("ssl.ca.location", "ssl.ca.pem", "ssl.truststore.certificates"),
     (
         "ssl.certificate.location",
@@ -22,7 +22,7 @@ pub(super) fn to_java_names(properties: &Properties) -> Result<Properties, Setti
         return Err(SettingsError::Unverified);
     }
     let mut mapped = properties.clone();
-    for (name, pem_name, java_name) in NAMES {
+    for (name, pem_name, java_name) in PEM_PROPERTY_NAMES {
         // `probe` selects the system's CA certificates.
         if let Some(path) = properties.get(name).filter(|path| *path != "probe") {
             let path = path.to_owned();

@@ -109,7 +109,7 @@ impl Ledger {
         let Account { kind, limit, .. } = account;
         self.with_usage(account, now_ms, |usage| {
             let wait_ms = match kind {
-                Kind::Mutation => usage.bucket.pause_ms(limit, self.mutation_windows, now_ms),
+                Kind::Mutation => usage.bucket.throttle_time_ms(limit, self.mutation_windows, now_ms),
                 _ => {
                     let until_empty = usage.rate.empty_at_ms(self.windows).saturating_sub(now_ms);
                     until_empty.min(usage.rate.pause_ms(amount, limit, self.windows, now_ms))
@@ -139,7 +139,7 @@ impl Ledger {
         if kind == Kind::Mutation {
             usage.bucket.take(amount, limit, now_ms);
             usage.idle_at_ms = usage.bucket.full_at_ms(limit);
-            return usage.bucket.pause_ms(limit, self.mutation_windows, now_ms);
+            return usage.bucket.throttle_time_ms(limit, self.mutation_windows, now_ms);
         }
         if amount > 0.0 {
             usage.rate.add(amount, self.windows, now_ms);

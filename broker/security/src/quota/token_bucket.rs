@@ -17,7 +17,7 @@ impl Bucket {
     }
 
     /// The time until the token balance is no longer negative.
-    pub(super) fn pause_ms(&mut self, limit: f64, windows: Windows, now_ms: u64) -> u64 {
+    pub(super) fn throttle_time_ms(&mut self, limit: f64, windows: Windows, now_ms: u64) -> u64 {
         self.refill(limit, now_ms);
         (self.deficit / limit * 1000.0 - windows.span_ms() as f64).round() as u64
     }

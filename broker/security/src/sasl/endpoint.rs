@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::SaslError;
 use super::jaas::{JAAS, Jaas};
-use super::login::sanitize;
+use super::login::sanitize_for_log;
 use crate::http_client::{self, Client};
 use crate::{Properties, read_file, tls};
 
@@ -45,7 +45,7 @@ pub(super) struct Failure {
 
 /// A form POST with its `Authorization` header.
 #[derive(Clone)]
-pub(super) struct Form {
+pub(super) struct FormPost {
     pub(super) authorization: String,
     pub(super) body: String,
 }
@@ -65,15 +65,15 @@ impl Endpoint {
             let path = percent_decode_str(path.strip_prefix("//").unwrap_or(path)).decode_utf8_lossy();
             return Ok(Some(Endpoint::File(PathBuf::from(&*path))));
         }
-        let malformed = || SaslError::setting(name, "must be https://HOST/PATH or file:/PATH");
+        let malformed = || SaslError::invalid_setting(name, "must be https://HOST/PATH or file:/PATH");
         let uri: Uri = url.parse().map_err(|_| malformed())?;
         let host = uri.host().ok_or_else(malformed)?.trim_matches(['[', ']']);
         if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
             let problem = "contains credentials, which would not be sent: remove them from the URL";
-            return Err(SaslError::setting(name, problem));
+            return Err(SaslError::invalid_setting(name, problem));
         }
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let untrusted = |error| SaslError::setting(name, format!("uses the ssl.* options of {JAAS}: {error}"));
+        let untrusted = |error| SaslError::invalid_setting(name, format!("uses the ssl.* options of {JAAS}: {error}"));
         let tls = match uri.scheme_str() {
             Some("https") => Some(tls::client_config(&tls_options(settings, jaas)).map_err(untrusted)?),
             Some("http") if is_loopback => None,
@@ -86,7 +86,7 @@ impl Endpoint {
             _ => return Err(malformed()),
         };
         let client = http_client::with_timeouts(tls.map(Arc::unwrap_or_clone), timeouts.connect, timeouts.read);
-        let client = client.map_err(|error| SaslError::setting(name, format!("cannot be used: {error}")))?;
+        let client = client.map_err(|error| SaslError::invalid_setting(name, format!("cannot be used: {error}")))?;
         Ok(Some(Endpoint::Http(uri, client, timeouts)))
     }
 
@@ -95,13 +95,13 @@ impl Endpoint {
     }
 
     /// Reads the file, or sends a GET (a POST if there is a `form`) and returns the body.
-    pub(super) async fn fetch(&self, what: &'static str, form: Option<Form>) -> Result<Vec<u8>, SaslError> {
-        let response = self.attempt(form).await;
+    pub(super) async fn fetch(&self, what: &'static str, form: Option<FormPost>) -> Result<Vec<u8>, SaslError> {
+        let response = self.try_fetch(form).await;
         response.map_err(|failure| self.error(what, failure.problem))
     }
 
     /// Like [`Self::fetch`], but the error says whether it is retriable.
-    pub(super) async fn attempt(&self, form: Option<Form>) -> Result<Vec<u8>, Failure> {
+    pub(super) async fn try_fetch(&self, form: Option<FormPost>) -> Result<Vec<u8>, Failure> {
         let response = async {
             match self {
                 Endpoint::File(path) => {
@@ -170,7 +170,7 @@ fn tls_options(settings: &Properties, jaas: &Jaas) -> Properties {
     options
 }
 
-async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> Result<Vec<u8>, Failure> {
+async fn request(client: &Client, uri: &Uri, form: Option<FormPost>) -> Result<Vec<u8>, Failure> {
     let request = match form {
         None => client.get(uri.to_string()),
         Some(form) => client
@@ -187,7 +187,9 @@ async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> Result<Vec<u
     }
     // Report only the error code (RFC 6749, section 5.2): the rest of the body may echo the request.
     let json: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let code = json["error"].as_str().map(|code| format!(" ({})", sanitize(code)));
+    let code = json["error"]
+        .as_str()
+        .map(|code| format!(" ({})", sanitize_for_log(code)));
     Err(Failure {
         problem: format!("HTTP {status}{}", code.unwrap_or_default()),
         is_transient: is_transient(status),

@@ -25,7 +25,7 @@ pub enum SaslError {
 }
 
 impl SaslError {
-    pub(super) fn setting(name: &str, problem: impl Into<String>) -> Self {
+    pub(super) fn invalid_setting(name: &str, problem: impl Into<String>) -> Self {
         SaslError::Setting {
             name: name.to_owned(),
             problem: problem.into(),

@@ -13,8 +13,8 @@ pub(super) const JAAS: &str = "sasl.jaas.config";
 
 pub(super) const MALFORMED_OPTION: &str = "has an option that is not written as name=\"value\"";
 
-pub(super) const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
-pub(super) const MODULES: [(&str, Mechanism); 3] = [
+pub(super) const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+pub(super) const LOGIN_MODULES: [(&str, Mechanism); 3] = [
     ("PlainLoginModule", Mechanism::Plain),
     ("ScramLoginModule", Mechanism::Scram(Hash::Sha512)),
     ("OAuthBearerLoginModule", Mechanism::Bearer),
@@ -29,26 +29,29 @@ pub(super) struct Jaas {
 }
 
 impl Jaas {
-    pub(super) fn of(properties: &Properties) -> Result<Self, SaslError> {
+    pub(super) fn from_properties(properties: &Properties) -> Result<Self, SaslError> {
         let Some(text) = properties.get(JAAS) else {
             return Ok(Self::default());
         };
-        Self::parse(text).map_err(|problem| SaslError::setting(JAAS, problem))
+        Self::parse(text).map_err(|problem| SaslError::invalid_setting(JAAS, problem))
     }
 
     fn parse(text: &str) -> Result<Self, &'static str> {
-        let tokens = tokens(text)?;
+        let tokens = tokenize(text)?;
         let [Token::Text(module), Token::Text(flag), rest @ ..] = tokens.as_slice() else {
             return Err("must begin with a login module, followed by the word required");
         };
-        if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {
+        if !CONTROL_FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {
             return Err("needs the word required after the login module");
         }
-        let (_, mechanism) = MODULES.iter().find(|(name, _)| is_kafka_class(module, name)).ok_or(
-            "names an unsupported login module: use plain.PlainLoginModule, scram.ScramLoginModule or \
+        let (_, mechanism) = LOGIN_MODULES
+            .iter()
+            .find(|(name, _)| is_kafka_class(module, name))
+            .ok_or(
+                "names an unsupported login module: use plain.PlainLoginModule, scram.ScramLoginModule or \
              oauthbearer.OAuthBearerLoginModule of org.apache.kafka.common.security",
-        )?;
-        let (options, rest) = options(rest);
+            )?;
+        let (options, rest) = take_options(rest);
         match rest {
             [Token::End] => Ok(Jaas {
                 mechanism: Some(*mechanism),
@@ -61,14 +64,14 @@ impl Jaas {
     }
 
     /// The options whose names start with `prefix`, with the prefix removed.
-    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub(super) fn options_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let options = self.options.iter();
         options.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
     }
 }
 
 /// Returns the leading `name="value"` pairs, and the tokens after them.
-pub(super) fn options(mut tokens: &[Token]) -> (Properties, &[Token]) {
+pub(super) fn take_options(mut tokens: &[Token]) -> (Properties, &[Token]) {
     let mut options = Properties::default();
     while let [Token::Text(name), Token::Equals, Token::Text(value), rest @ ..] = tokens {
         options.set(name, value);
@@ -86,16 +89,16 @@ pub(super) enum Token {
     Close,
 }
 
-fn tokens(text: &str) -> Result<Vec<Token>, &'static str> {
-    scan(text, "=;\"'")
+fn tokenize(text: &str) -> Result<Vec<Token>, &'static str> {
+    tokenize_with_delimiters(text, "=;\"'")
 }
 
 /// The tokens of a JAAS file, in which braces and comments also end a word.
-pub(super) fn file_tokens(text: &str) -> Result<Vec<Token>, &'static str> {
-    scan(text, "=;\"'{}/")
+pub(super) fn tokenize_file(text: &str) -> Result<Vec<Token>, &'static str> {
+    tokenize_with_delimiters(text, "=;\"'{}/")
 }
 
-fn scan(text: &str, delimiters: &str) -> Result<Vec<Token>, &'static str> {
+fn tokenize_with_delimiters(text: &str, delimiters: &str) -> Result<Vec<Token>, &'static str> {
     let (mut chars, mut tokens) = (text.chars().peekable(), Vec::new());
     while let Some(first) = chars.next() {
         match first {
@@ -103,7 +106,7 @@ fn scan(text: &str, delimiters: &str) -> Result<Vec<Token>, &'static str> {
             ';' => tokens.push(Token::End),
             '{' if delimiters.contains(first) => tokens.push(Token::Open),
             '}' if delimiters.contains(first) => tokens.push(Token::Close),
-            '"' | '\'' => tokens.push(Token::Text(quoted(&mut chars, first)?)),
+            '"' | '\'' => tokens.push(Token::Text(read_quoted_string(&mut chars, first)?)),
             '/' if chars.next_if_eq(&'/').is_some() => while chars.next_if(|c| *c != '\n').is_some() {},
             '/' if chars.next_if_eq(&'*').is_some() => {
                 while chars
@@ -125,7 +128,7 @@ fn scan(text: &str, delimiters: &str) -> Result<Vec<Token>, &'static str> {
 }
 
 /// Reads up to the closing quote, decoding Java's escapes.
-fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'static str> {
+fn read_quoted_string(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'static str> {
     const UNCLOSED: &str = "has an unclosed quote";
     let mut text = String::new();
     loop {
@@ -138,7 +141,7 @@ fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'stat
                 'r' => '\r',
                 't' => '\t',
                 'v' => '\x0b',
-                first @ '0'..='7' => octal(chars, first),
+                first @ '0'..='7' => read_octal_escape(chars, first),
                 other => other,
             }),
             c if c == quote => return Ok(text),
@@ -148,7 +151,7 @@ fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'stat
 }
 
 /// Decodes an octal escape of up to three digits that fits in one byte.
-fn octal(chars: &mut Peekable<Chars<'_>>, first: char) -> char {
+fn read_octal_escape(chars: &mut Peekable<Chars<'_>>, first: char) -> char {
     let mut value = first as u8 - b'0';
     for _ in 0..2 {
         let Some(digit) = chars.next_if(|c| c.is_digit(8) && value < 32) else {

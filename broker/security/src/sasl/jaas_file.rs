@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::Mechanism;
-use super::jaas::{FLAGS, MALFORMED_OPTION, MODULES, Token, file_tokens, options};
+use super::jaas::{CONTROL_FLAGS, LOGIN_MODULES, MALFORMED_OPTION, Token, take_options, tokenize_file};
 use super::mechanism::is_kafka_class;
 use crate::Properties;
 
@@ -31,7 +31,7 @@ pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
 impl JaasFile {
     /// Parses the text of a file.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let tokens = file_tokens(text.trim_start_matches('\u{feff}'));
+        let tokens = tokenize_file(text.trim_start_matches('\u{feff}'));
         let tokens = tokens.map_err(|problem| JaasError(format!("it {problem}")))?;
         let (mut sections, mut rest) = (BTreeMap::new(), tokens.as_slice());
         while !rest.is_empty() {
@@ -39,7 +39,7 @@ impl JaasFile {
                 return Err(JaasError("expected a section, as in KafkaServer { … };".to_owned()));
             };
             let failed = |problem| JaasError(format!("section {name} {problem}"));
-            let (modules, after) = section(body).map_err(failed)?;
+            let (modules, after) = parse_section(body).map_err(failed)?;
             if sections.insert(name.clone(), modules).is_some() {
                 return Err(failed("appears twice"));
             }
@@ -71,7 +71,7 @@ impl LoginModule {
     /// Parses a value of `sasl.jaas.config`.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
         let failed = |problem| JaasError(format!("it {problem}"));
-        match module(&file_tokens(text).map_err(failed)?).map_err(failed)? {
+        match parse_login_module(&tokenize_file(text).map_err(failed)?).map_err(failed)? {
             (module, []) => Ok(module),
             _ => Err(failed("has text after its semicolon")),
         }
@@ -80,7 +80,7 @@ impl LoginModule {
     /// Whether it is Kafka's module for this mechanism.
     pub fn serves(&self, mechanism: Mechanism) -> bool {
         let is_same = |other: Mechanism| std::mem::discriminant(&other) == std::mem::discriminant(&mechanism);
-        MODULES
+        LOGIN_MODULES
             .iter()
             .any(|(name, served)| is_same(*served) && is_kafka_class(&self.class, name))
     }
@@ -94,7 +94,7 @@ impl LoginModule {
 /// Parses options that stand alone: `name="value" name="value"`.
 pub fn parse_options(text: &str) -> Result<Properties, JaasError> {
     let failed = |problem| JaasError(format!("it {problem}"));
-    match options(&file_tokens(text).map_err(failed)?) {
+    match take_options(&tokenize_file(text).map_err(failed)?) {
         (options, []) => Ok(options),
         _ => Err(failed(MALFORMED_OPTION)),
     }
@@ -118,14 +118,14 @@ pub fn write_options(options: &Properties) -> String {
 }
 
 /// The modules up to the closing brace, and the tokens after it.
-fn section(mut tokens: &[Token]) -> Result<(Vec<LoginModule>, &[Token]), &'static str> {
+fn parse_section(mut tokens: &[Token]) -> Result<(Vec<LoginModule>, &[Token]), &'static str> {
     let mut modules = Vec::new();
     loop {
         match tokens {
             [Token::Close, Token::End, rest @ ..] | [Token::Close, rest @ ..] => return Ok((modules, rest)),
             [] => return Err("has no closing brace"),
             _ => {
-                let (next, rest) = module(tokens)?;
+                let (next, rest) = parse_login_module(tokens)?;
                 modules.push(next);
                 tokens = rest;
             }
@@ -133,14 +133,16 @@ fn section(mut tokens: &[Token]) -> Result<(Vec<LoginModule>, &[Token]), &'stati
     }
 }
 
-fn module(tokens: &[Token]) -> Result<(LoginModule, &[Token]), &'static str> {
+fn parse_login_module(tokens: &[Token]) -> Result<(LoginModule, &[Token]), &'static str> {
     let (class, rest) = match tokens {
-        [Token::Text(class), Token::Text(flag), rest @ ..] if FLAGS.iter().any(|it| it.eq_ignore_ascii_case(flag)) => {
+        [Token::Text(class), Token::Text(flag), rest @ ..]
+            if CONTROL_FLAGS.iter().any(|it| it.eq_ignore_ascii_case(flag)) =>
+        {
             (class.clone(), rest)
         }
         _ => return Err("needs a login module, followed by the word required"),
     };
-    match options(rest) {
+    match take_options(rest) {
         (options, [Token::End, rest @ ..]) => Ok((LoginModule { class, options }, rest)),
         (_, [] | [Token::Close, ..]) => Err("needs a semicolon after the last option of a login module"),
         _ => Err(MALFORMED_OPTION),

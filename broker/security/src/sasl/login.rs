@@ -44,7 +44,7 @@ impl Refusal {
     }
 
     /// The generic client message for any invalid credentials.
-    pub(super) fn invalid(mechanism: &str, reason: impl Into<String>) -> Self {
+    pub(super) fn invalid_credentials(mechanism: &str, reason: impl Into<String>) -> Self {
         let message = format!(
             "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
         );
@@ -61,13 +61,13 @@ impl Refusal {
     }
 
     pub(super) fn with_user(mut self, user: &str) -> Self {
-        self.user = Some(sanitize(user));
+        self.user = Some(sanitize_for_log(user));
         self
     }
 }
 
 /// Makes untrusted text safe to log.
-pub(super) fn sanitize(text: &str) -> String {
+pub(super) fn sanitize_for_log(text: &str) -> String {
     let harmless = |c: char| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c };
     text.chars().take(MAX_LOGGED_CHARS).map(harmless).collect()
 }

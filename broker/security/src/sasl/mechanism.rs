@@ -5,7 +5,7 @@ use std::str::FromStr;
 use super::{Hash, SaslError};
 use crate::Properties;
 
-const ENABLED: &str = "sasl.enabled.mechanisms";
+const ENABLED_MECHANISMS_PROPERTY: &str = "sasl.enabled.mechanisms";
 
 /// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,15 +43,15 @@ impl Mechanism {
         found.ok_or_else(|| {
             let supported = Self::ALL.map(Self::name).join(", ");
             let problem = format!("names {name}, which is not supported: use one of {supported}");
-            SaslError::setting(setting, problem)
+            SaslError::invalid_setting(setting, problem)
         })
     }
 
     /// A listener's enabled mechanisms. Defaults to both SCRAM variants.
     pub fn enabled(properties: &Properties) -> Result<Vec<Self>, SaslError> {
         let mut enabled = Vec::new();
-        for name in properties.list(ENABLED) {
-            let mechanism = Self::parse(ENABLED, name)?;
+        for name in properties.list(ENABLED_MECHANISMS_PROPERTY) {
+            let mechanism = Self::parse(ENABLED_MECHANISMS_PROPERTY, name)?;
             if !enabled.contains(&mechanism) {
                 enabled.push(mechanism);
             }
@@ -73,8 +73,12 @@ impl Mechanism {
 }
 
 /// Parses a non-negative integer setting.
-pub(super) fn number<T: FromStr>(properties: &Properties, name: &str, default: T) -> Result<T, SaslError> {
-    let refused = |_| SaslError::setting(name, "must be a non-negative integer");
+pub(super) fn parse_number_setting<T: FromStr>(
+    properties: &Properties,
+    name: &str,
+    default: T,
+) -> Result<T, SaslError> {
+    let refused = |_| SaslError::invalid_setting(name, "must be a non-negative integer");
     properties
         .get(name)
         .map_or(Ok(default), |it| it.parse().map_err(refused))
@@ -84,10 +88,12 @@ pub(super) fn number<T: FromStr>(properties: &Properties, name: &str, default: T
 /// simple names.
 pub(super) fn check_class(properties: &Properties, name: &str, supported: &[&str]) -> Result<(), SaslError> {
     match properties.get(name) {
-        Some(class) if !supported.iter().any(|supported| is_kafka_class(class, supported)) => Err(SaslError::setting(
-            name,
-            format!("names {class}, but Weir cannot load Java classes: remove the setting"),
-        )),
+        Some(class) if !supported.iter().any(|supported| is_kafka_class(class, supported)) => {
+            Err(SaslError::invalid_setting(
+                name,
+                format!("names {class}, but Weir cannot load Java classes: remove the setting"),
+            ))
+        }
         _ => Ok(()),
     }
 }

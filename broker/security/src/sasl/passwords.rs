@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::jaas::Jaas;
-use super::{Credential, Credentials, Hash, Login, Refusal, random, same_secret};
+use super::{Credential, Credentials, Hash, Login, Refusal, random_bytes, same_secret};
 use crate::Proof;
 
 /// Size of the success cache. If it is full, an arbitrary entry is evicted.
@@ -30,8 +30,8 @@ pub(super) struct Passwords {
 impl Passwords {
     /// Reads the `user_NAME="password"` options of `jaas`.
     pub(super) fn new(jaas: &Jaas, stored: Arc<dyn Credentials>, hashes: Vec<Hash>) -> Self {
-        let key = random();
-        let users = jaas.with_prefix("user_");
+        let key = random_bytes();
+        let users = jaas.options_with_prefix("user_");
         let configured = users.map(|(user, password)| (user.to_owned(), Hash::Sha256.hmac(&key, password.as_bytes())));
         Passwords {
             configured: configured.collect(),

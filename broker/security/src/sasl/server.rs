@@ -37,7 +37,7 @@ impl Server {
         for mechanism in &mechanisms {
             let settings = mechanism.settings(properties);
             check_class(&settings, HANDLER, &SUPPORTED_HANDLERS)?;
-            let jaas = Jaas::of(&settings)?;
+            let jaas = Jaas::from_properties(&settings)?;
             match mechanism {
                 Mechanism::Plain => users = jaas,
                 Mechanism::Bearer => bearer = Some(Validator::new(&settings, &jaas)?),
@@ -62,7 +62,7 @@ impl Server {
         for mechanism in Mechanism::enabled(properties)? {
             let settings = mechanism.settings(properties);
             check_class(&settings, HANDLER, &SUPPORTED_HANDLERS)?;
-            let jaas = Jaas::of(&settings)?;
+            let jaas = Jaas::from_properties(&settings)?;
             if mechanism == Mechanism::Bearer {
                 Validator::endpoint(&settings, &jaas)?;
             }
@@ -156,8 +156,10 @@ impl Exchange {
     pub fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal> {
         let shared = &self.server.0;
         let login = match mem::replace(&mut self.state, State::Finished) {
-            State::Started(Mechanism::Plain) => plain::check(&shared.passwords, message)?,
-            State::Started(Mechanism::Bearer) => bearer::check(message, |it| self.server.check_bearer(it, now_ms))?,
+            State::Started(Mechanism::Plain) => plain::authenticate(&shared.passwords, message)?,
+            State::Started(Mechanism::Bearer) => {
+                bearer::authenticate(message, |it| self.server.check_bearer(it, now_ms))?
+            }
             State::Started(Mechanism::Scram(hash)) => {
                 let (challenged, challenge) = ScramServer::new(&*shared.stored, hash, message, &new_nonce())?;
                 self.state = State::Challenged(Box::new(challenged));

@@ -62,8 +62,8 @@ impl CertificateInfo {
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
             key: parsed.public_key().raw.to_vec(),
-            weak_key: strength::weak_key(parsed.public_key()),
-            weak_signature: strength::weak_signature(&parsed.signature_algorithm),
+            weak_key: strength::key_weakness(parsed.public_key()),
+            weak_signature: strength::signature_weakness(&parsed.signature_algorithm),
             is_ca: parsed.is_ca() || (is_version_1 && parsed.subject().as_raw() == parsed.issuer().as_raw()),
             constrains_names: !matches!(parsed.name_constraints(), Ok(None)),
             limits: IssuerLimits::of(&parsed),
@@ -106,7 +106,7 @@ impl CertificateInfo {
     }
 
     /// Checks a peer certificate's validity period.
-    pub(super) fn check_time(&self, time: UnixTime) -> Result<(), Problem> {
+    pub(super) fn check_validity_period(&self, time: UnixTime) -> Result<(), Problem> {
         match time.as_secs() as i64 {
             now if now < self.not_before => Err(Problem::NotYetValid(self.not_before, time)),
             now if now > self.not_after => Err(Problem::Expired(self.not_after)),
@@ -115,23 +115,23 @@ impl CertificateInfo {
     }
 
     /// Checks the local certificate's validity period, with an error for the operator.
-    pub(super) fn check_own_time(&self, time: UnixTime) -> Result<(), TlsError> {
+    pub(super) fn check_own_validity_period(&self, time: UnixTime) -> Result<(), TlsError> {
         let subject = self.subject.clone();
-        self.check_time(time).map_err(|error| match error {
+        self.check_validity_period(time).map_err(|error| match error {
             Problem::Expired(not_after) => TlsError::Expired {
                 subject,
-                at: date(not_after),
+                at: format_utc_time(not_after),
             },
             _ => TlsError::NotYetValid {
                 subject,
-                at: date(self.not_before),
+                at: format_utc_time(self.not_before),
             },
         })
     }
 }
 
 /// Formats a Unix timestamp as UTC.
-pub(super) fn date(seconds: i64) -> String {
+pub(super) fn format_utc_time(seconds: i64) -> String {
     let Ok(at) = ASN1Time::from_timestamp(seconds).map(|at| at.to_datetime()) else {
         return format!("second {seconds}");
     };

@@ -24,21 +24,21 @@ pub(super) fn config_builder<S: ConfigSide>(
         .is_some_and(|class| !class.starts_with("org.apache.kafka."))
     {
         let problem = "Java classes cannot be loaded, so the checks of this class would not run; remove the setting";
-        return Err(TlsError::setting(FACTORY, problem));
+        return Err(TlsError::invalid_setting(FACTORY, problem));
     }
     let named = properties.list(PROTOCOLS);
     let versions = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();
     let versions = versions.filter(|(name, _)| named.is_empty() || named.contains(name));
     let versions: Vec<_> = versions.map(|(_, version)| version).collect();
     if versions.is_empty() {
-        return Err(TlsError::setting(PROTOCOLS, "must include TLSv1.2 or TLSv1.3"));
+        return Err(TlsError::invalid_setting(PROTOCOLS, "must include TLSv1.2 or TLSv1.3"));
     }
 
     let mut provider = aws_lc_rs::default_provider();
     let mut supported = provider.cipher_suites;
     supported.retain(|suite| versions.contains(&suite.version()));
-    supported.sort_by_key(|suite| cost(&name(suite)));
-    let find = |wanted: &str| supported.iter().find(|suite| name(suite) == wanted).copied();
+    supported.sort_by_key(|suite| speed_rank(&iana_name(suite)));
+    let find = |wanted: &str| supported.iter().find(|suite| iana_name(suite) == wanted).copied();
     provider.cipher_suites = match properties.list(SUITES) {
         named if named.is_empty() => supported.clone(),
         named => named.into_iter().filter_map(find).collect(),
@@ -49,27 +49,27 @@ pub(super) fn config_builder<S: ConfigSide>(
     builder(Arc::new(provider))
         .with_protocol_versions(&versions)
         .map_err(|_| {
-            let supported: Vec<_> = supported.iter().map(name).collect();
-            TlsError::setting(SUITES, format!("must include one of {}", supported.join(", ")))
+            let supported: Vec<_> = supported.iter().map(iana_name).collect();
+            TlsError::invalid_setting(SUITES, format!("must include one of {}", supported.join(", ")))
         })
 }
 
 /// The suite's IANA name, as used by Java.
-fn name(suite: &SupportedCipherSuite) -> String {
+fn iana_name(suite: &SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
 /// Orders suites by speed: AES-128-GCM first if the CPU has AES instructions, otherwise ChaCha20.
-fn cost(suite: &str) -> u8 {
+fn speed_rank(suite: &str) -> u8 {
     match suite {
         _ if suite.contains("AES_128") => 1,
         _ if suite.contains("AES_256") => 2,
-        _ if has_aes() => 3,
+        _ if has_hardware_aes() => 3,
         _ => 0,
     }
 }
 
-fn has_aes() -> bool {
+fn has_hardware_aes() -> bool {
     std::cfg_select! {
         target_arch = "x86_64" => std::arch::is_x86_feature_detected!("aes"),
         target_arch = "aarch64" => std::arch::is_aarch64_feature_detected!("aes"),

@@ -8,7 +8,7 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
-use super::crl::Revoked;
+use super::crl::RevokedCertificates;
 use super::stores::{LocalIdentity, Stores, TRUST_STORE};
 use super::trust::Trust;
 use super::{TlsError, cipher_suites};
@@ -21,10 +21,10 @@ pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsEr
     let stores = Stores::read(properties)?;
     let no_roots = || {
         let problem = "not set, and this system has no root certificates; set it to a trust store";
-        TlsError::setting(TRUST_STORE, problem)
+        TlsError::invalid_setting(TRUST_STORE, problem)
     };
     let mut trust = stores.trust()?.or_else(Trust::from_system).ok_or_else(no_roots)?;
-    trust.revoked = Revoked::read(properties)?;
+    trust.revoked = RevokedCertificates::read(properties)?;
     configure(properties, stores.local_identity()?.as_ref(), trust)
 }
 
@@ -46,7 +46,7 @@ pub(super) fn configure(
         "" | "none" => false,
         _ => {
             let problem = "must be https, or empty to disable host name verification";
-            return Err(TlsError::setting(IDENTIFICATION, problem));
+            return Err(TlsError::invalid_setting(IDENTIFICATION, problem));
         }
     };
     let builder = cipher_suites::config_builder(properties, ClientConfig::builder_with_provider)?;

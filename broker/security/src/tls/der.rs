@@ -1,6 +1,6 @@
 //! Minimal DER tag-length-value handling, for raw bytes that the parser crates do not expose.
 
-pub(super) const OCTETS: u8 = 0x04;
+pub(super) const OCTET_STRING: u8 = 0x04;
 pub(super) const OID: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
 /// `[0]`, constructed.
@@ -15,7 +15,7 @@ pub(super) struct Value<'a> {
 }
 
 /// Parses the first value in `bytes`.
-pub(super) fn first(bytes: &[u8]) -> Option<Value<'_>> {
+pub(super) fn parse_first(bytes: &[u8]) -> Option<Value<'_>> {
     let (&[tag, short], rest) = bytes.split_first_chunk()?;
     let (length, rest) = match short {
         0..=0x7f => (usize::from(short), rest),
@@ -31,10 +31,10 @@ pub(super) fn first(bytes: &[u8]) -> Option<Value<'_>> {
 }
 
 /// Parses `bytes` as consecutive values.
-pub(super) fn all(mut bytes: &[u8]) -> Option<Vec<Value<'_>>> {
+pub(super) fn parse_all(mut bytes: &[u8]) -> Option<Vec<Value<'_>>> {
     let mut values = Vec::new();
     while !bytes.is_empty() {
-        let value = first(bytes)?;
+        let value = parse_first(bytes)?;
         bytes = &bytes[value.encoded.len()..];
         values.push(value);
     }
@@ -42,12 +42,12 @@ pub(super) fn all(mut bytes: &[u8]) -> Option<Vec<Value<'_>>> {
 }
 
 /// Parses `bytes` as exactly `N` values.
-pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> Option<[Value<'_>; N]> {
-    all(bytes)?.try_into().ok()
+pub(super) fn parse_exactly<const N: usize>(bytes: &[u8]) -> Option<[Value<'_>; N]> {
+    parse_all(bytes)?.try_into().ok()
 }
 
 /// Encodes a value whose content is the concatenation of `parts`.
-pub(super) fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+pub(super) fn encode_value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let digits = content.len().to_be_bytes();
     let digits = &digits[content.len().leading_zeros() as usize / 8..];

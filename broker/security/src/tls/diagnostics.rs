@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerInco
 use super::rejection::Rejection;
 
 const NO_TLS: &str = "the peer does not use TLS; security.protocol must match the listener: SSL or SASL_SSL on both sides, or on neither";
-const NO_VERSION: &str =
+const NO_COMMON_VERSION_MESSAGE: &str =
     "no TLS version in common with the peer; compare ssl.enabled.protocols (TLSv1.2 and TLSv1.3 are supported)";
 
 /// Explains an error from a handshake or the first read after it. In TLS 1.3 a client learns only then that its
@@ -59,7 +59,7 @@ pub(super) fn describe(error: &Error) -> String {
             | PeerIncompatible::SupportedVersionsExtensionRequired
             | PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled,
-        ) => NO_VERSION,
+        ) => NO_COMMON_VERSION_MESSAGE,
         other => return other.to_string(),
     };
     message.to_owned()
@@ -90,7 +90,7 @@ fn describe_alert(alert: AlertDescription) -> String {
         | AlertDescription::DecryptError => {
             "the peer rejected the local certificate: it does not trust the issuer, or the host, key usage or validity period is wrong"
         }
-        AlertDescription::ProtocolVersion => NO_VERSION,
+        AlertDescription::ProtocolVersion => NO_COMMON_VERSION_MESSAGE,
         AlertDescription::HandshakeFailure => {
             "the peer refused the handshake: it requires a certificate, or has no cipher suite in common (ssl.cipher.suites)"
         }

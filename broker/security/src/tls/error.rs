@@ -92,7 +92,7 @@ pub enum StoreError {
 }
 
 impl TlsError {
-    pub(super) fn setting(name: &'static str, problem: impl Into<String>) -> Self {
+    pub(super) fn invalid_setting(name: &'static str, problem: impl Into<String>) -> Self {
         let problem = problem.into();
         TlsError::Setting { name, problem }
     }

@@ -41,7 +41,7 @@ impl IssuerLimits {
         }
     }
 
-    pub(super) fn allows_cas_below(self, count: usize) -> bool {
+    pub(super) fn allows_path_length(self, count: usize) -> bool {
         self.max_cas_below.is_none_or(|max| count <= max as usize)
     }
 }

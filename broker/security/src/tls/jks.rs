@@ -14,7 +14,7 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 use rustls::pki_types::PrivateKeyDer;
 use zeroize::Zeroizing;
 
-use super::stores::{Entry, Password};
+use super::stores::{KeyEntry, Password};
 use super::{StoreError, der};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
@@ -28,7 +28,11 @@ struct RawEntry<'a> {
 }
 
 /// The first key, with its chain.
-pub(super) fn entry(bytes: &[u8], store_password: Password, key_password: Password) -> Result<Entry, StoreError> {
+pub(super) fn read_key_entry(
+    bytes: &[u8],
+    store_password: Password,
+    key_password: Password,
+) -> Result<KeyEntry, StoreError> {
     let entries = open(bytes, store_password)?;
     let found = entries.iter().find_map(|it| Some((it.key?, &it.certificates)));
     let (key, chain) = found.ok_or(StoreError::NoKey)?;
@@ -40,14 +44,14 @@ pub(super) fn entry(bytes: &[u8], store_password: Password, key_password: Passwo
         Some(_) => StoreError::WrongPassword(key_password.name),
         None => StoreError::NoPassword(key_password.name),
     })?;
-    Ok(Entry {
+    Ok(KeyEntry {
         key: PrivateKeyDer::Pkcs8(key.into()),
         certificates: chain.iter().map(|it| it.to_vec()).collect(),
     })
 }
 
 /// The trusted certificates: as in Java, the first one of each entry.
-pub(super) fn trusted(bytes: &[u8], password: Password) -> Result<Vec<Vec<u8>>, StoreError> {
+pub(super) fn read_trusted_certificates(bytes: &[u8], password: Password) -> Result<Vec<Vec<u8>>, StoreError> {
     let entries = open(bytes, password)?;
     Ok(entries
         .iter()
@@ -68,8 +72,8 @@ fn open<'a>(bytes: &'a [u8], password: Password) -> Result<Vec<RawEntry<'a>>, St
 
 /// Returns `None` if the password is wrong.
 fn decrypt(info: &[u8], password: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-    let [_, data] = der::first(info)
-        .and_then(|it| der::exactly(it.content))
+    let [_, data] = der::parse_first(info)
+        .and_then(|it| der::parse_exactly(it.content))
         .ok_or(CORRUPT)?;
     let (salt, rest) = data.content.split_first_chunk::<DIGEST_LEN>().ok_or(CORRUPT)?;
     let (encrypted, digest) = rest.split_last_chunk::<DIGEST_LEN>().ok_or(CORRUPT)?;
@@ -97,16 +101,16 @@ struct Reader<'a>(&'a [u8]);
 impl<'a> Reader<'a> {
     fn entries(mut self) -> Option<Vec<RawEntry<'a>>> {
         self.take(MAGIC.len())?;
-        let version = self.number(4).filter(|version| (1..=2).contains(version))?;
-        let entries: Option<_> = (0..self.number(4)?).map(|_| self.entry(version)).collect();
+        let version = self.read_uint(4).filter(|version| (1..=2).contains(version))?;
+        let entries: Option<_> = (0..self.read_uint(4)?).map(|_| self.entry(version)).collect();
         entries.filter(|_| self.0.is_empty())
     }
 
     fn entry(&mut self, version: usize) -> Option<RawEntry<'a>> {
-        let kind = self.number(4)?;
+        let kind = self.read_uint(4)?;
         let _alias_and_time = (self.length_prefixed(2)?, self.take(8)?);
         let (key, count) = match kind {
-            1 => (Some(self.length_prefixed(4)?), self.number(4)?),
+            1 => (Some(self.length_prefixed(4)?), self.read_uint(4)?),
             2 => (None, 1),
             _ => return None,
         };
@@ -121,11 +125,11 @@ impl<'a> Reader<'a> {
     }
 
     fn length_prefixed(&mut self, width: usize) -> Option<&'a [u8]> {
-        let length = self.number(width)?;
+        let length = self.read_uint(width)?;
         self.take(length)
     }
 
-    fn number(&mut self, width: usize) -> Option<usize> {
+    fn read_uint(&mut self, width: usize) -> Option<usize> {
         Some(self.take(width)?.iter().fold(0, |sum, it| sum << 8 | usize::from(*it)))
     }
 

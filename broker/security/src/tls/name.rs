@@ -8,7 +8,7 @@ use x509_parser::der_parser::oid::Oid;
 use super::der::{self, Value};
 
 /// Attributes with a keyword. All others, including the e-mail address, are written as an OID and hex-encoded DER.
-const KEYWORDS: [(&str, &str); 9] = [
+const ATTRIBUTE_KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
     ("2.5.4.7", "L"),
@@ -23,18 +23,25 @@ const KEYWORDS: [(&str, &str); 9] = [
 /// Formats a DER-encoded name, last RDN first.
 pub(super) fn to_rfc2253(name: &[u8]) -> Option<String> {
     let part = |part: &Value| {
-        let attributes: Option<Vec<_>> = der::all(part.content)?.iter().map(attribute).collect();
+        let attributes: Option<Vec<_>> = der::parse_all(part.content)?.iter().map(format_attribute).collect();
         Some(attributes?.join("+"))
     };
-    let parts: Option<Vec<_>> = der::all(der::first(name)?.content)?.iter().rev().map(part).collect();
+    let parts: Option<Vec<_>> = der::parse_all(der::parse_first(name)?.content)?
+        .iter()
+        .rev()
+        .map(part)
+        .collect();
     Some(parts?.join(","))
 }
 
-fn attribute(pair: &Value) -> Option<String> {
-    let [kind, value] = der::exactly(pair.content)?;
+fn format_attribute(pair: &Value) -> Option<String> {
+    let [kind, value] = der::parse_exactly(pair.content)?;
     let oid = Oid::new(kind.content.into()).to_id_string();
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|it| it.1);
-    Some(match (keyword, text(&value)) {
+    let keyword = ATTRIBUTE_KEYWORDS
+        .iter()
+        .find(|(known, _)| *known == oid)
+        .map(|it| it.1);
+    Some(match (keyword, decode_string(&value)) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
         _ => {
             let mut out = format!("{}=#", keyword.unwrap_or(&oid));
@@ -49,7 +56,7 @@ fn attribute(pair: &Value) -> Option<String> {
 }
 
 /// Returns `None` for invalid encodings, because lossy decoding could make two names equal.
-fn text(value: &Value) -> Option<String> {
+fn decode_string(value: &Value) -> Option<String> {
     match value.tag {
         // UTF8String.
         0x0c => String::from_utf8(value.content.to_vec()).ok(),

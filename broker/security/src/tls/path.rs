@@ -65,7 +65,7 @@ impl Anchors {
             now,
         };
         // AWS-LC tries only the first anchor of a name, and a CA that changes its key has two. So each gets its own attempt.
-        let is_named = |anchor: &&Anchor| chain.x509.iter().any(|it| it.names_issuer(&anchor.x509));
+        let is_named = |anchor: &&Anchor| chain.x509.iter().any(|it| it.issuer_name_matches(&anchor.x509));
         let mut rejection: Option<Rejection> = None;
         for anchor in self.parsed().iter().filter(is_named) {
             match chain.verify(Some(anchor)) {
@@ -91,24 +91,24 @@ impl Chain {
         // AWS-LC treats a leaf with the same name as its CA as self-signed, unless it has key identifiers. Check the
         // signature instead.
         let is_same_name_ca = |it: &Anchor| {
-            let has_same_name = leaf.names_issuer(leaf) && leaf.names_issuer(&it.x509);
+            let has_same_name = leaf.issuer_name_matches(leaf) && leaf.issuer_name_matches(&it.x509);
             has_same_name && !it.info.constrains_names && leaf.is_signed_by(&it.x509)
         };
         let trusted = anchor.map(|it| if is_same_name_ca(it) { leaf } else { &it.x509 });
         let verification = x509::verify(&self.x509, trusted, seconds);
-        let verification = verification.ok_or_else(|| self.invalid(0, sys::X509_V_ERR_OUT_OF_MEM))?;
+        let verification = verification.ok_or_else(|| self.reject_as_invalid(0, sys::X509_V_ERR_OUT_OF_MEM))?;
         let blame = |anchor: &Anchor, problem| Err(Rejection::new(&self.info[0], problem).caused_by(&anchor.info));
         if let Some((code, depth)) = verification.error {
             let at = verification.path.get(depth).or(verification.path.last());
-            return Err(self.explain(code, at.copied().unwrap_or(0), anchor));
+            return Err(self.rejection_for_code(code, at.copied().unwrap_or(0), anchor));
         }
         // AWS-LC ignores the path length of a self-issued CA, such as a root. Such a CA does not count against that of others.
         let mut cas_below = 0;
         for &at in &verification.path {
-            if !self.info[at].limits.allows_cas_below(cas_below) {
+            if !self.info[at].limits.allows_path_length(cas_below) {
                 return Err(self.reject(at, Problem::PathLength));
             }
-            cas_below += usize::from(at > 0 && !self.x509[at].names_issuer(&self.x509[at]));
+            cas_below += usize::from(at > 0 && !self.x509[at].issuer_name_matches(&self.x509[at]));
             if let Some(weakness) = self.info[at]
                 .weak_key
                 .as_ref()
@@ -123,16 +123,16 @@ impl Chain {
         let Some(anchor) = anchor else { return Ok(()) };
         match &anchor.info.weak_key {
             Some(weakness) => blame(anchor, Problem::Weak(weakness.clone())),
-            None if !anchor.info.limits.allows_cas_below(cas_below) => blame(anchor, Problem::PathLength),
+            None if !anchor.info.limits.allows_path_length(cas_below) => blame(anchor, Problem::PathLength),
             None if !anchor.info.limits.allows(self.purpose) => blame(anchor, Problem::Purpose(self.purpose)),
             None => Ok(()),
         }
     }
 
     /// The reason for AWS-LC's error `code` about the presented certificate `at`.
-    fn explain(&self, code: c_int, at: usize, anchor: Option<&Anchor>) -> Rejection {
+    fn rejection_for_code(&self, code: c_int, at: usize, anchor: Option<&Anchor>) -> Rejection {
         let (x509, info) = (&self.x509[at], &self.info[at]);
-        let names_anchor = anchor.is_some_and(|it| x509.names_issuer(&it.x509));
+        let names_anchor = anchor.is_some_and(|it| x509.issuer_name_matches(&it.x509));
         let untrusted = || match anchor.filter(|_| names_anchor) {
             Some(anchor) if x509.is_signed_by(&anchor.x509) => Problem::UnsuitableIssuer(info.issuer.clone()),
             Some(_) => Problem::ReissuedIssuer(info.issuer.clone()),
@@ -156,13 +156,13 @@ impl Chain {
             sys::X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION => Problem::CriticalExtension,
             sys::X509_V_ERR_PERMITTED_VIOLATION | sys::X509_V_ERR_EXCLUDED_VIOLATION => Problem::NameConstraints,
             sys::X509_V_ERR_NO_EXPLICIT_POLICY => Problem::Policy,
-            _ => return self.invalid(at, code),
+            _ => return self.reject_as_invalid(at, code),
         };
         self.reject(at, problem)
     }
 
-    fn invalid(&self, at: usize, code: c_int) -> Rejection {
-        self.reject(at, Problem::Invalid(x509::describe(code)))
+    fn reject_as_invalid(&self, at: usize, code: c_int) -> Rejection {
+        self.reject(at, Problem::Invalid(x509::describe_verify_error(code)))
     }
 
     fn reject(&self, at: usize, problem: Problem) -> Rejection {

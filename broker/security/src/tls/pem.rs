@@ -7,7 +7,7 @@ use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::PrivateKeyDer;
 use zeroize::Zeroizing;
 
-use super::stores::{Entry, KEY_PASSWORD};
+use super::stores::{KEY_PASSWORD, KeyEntry};
 use super::{StoreError, der, pkcs12};
 
 const BEGIN: &str = "-----BEGIN ";
@@ -20,14 +20,18 @@ pub(super) fn is_pem(bytes: &[u8]) -> bool {
 /// All certificates, in their order.
 pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
     let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
-    let blocks = blocks(&text)?.into_iter().filter(|(label, _)| *label == "CERTIFICATE");
+    let blocks = parse_blocks(&text)?
+        .into_iter()
+        .filter(|(label, _)| *label == "CERTIFICATE");
     blocks.map(|(_, body)| decode(body)).collect()
 }
 
 /// The first key, with all certificates.
-pub(super) fn entry(bytes: &[u8], password: Option<&str>) -> Result<Entry, StoreError> {
+pub(super) fn read_key_entry(bytes: &[u8], password: Option<&str>) -> Result<KeyEntry, StoreError> {
     let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
-    let found = blocks(&text)?.into_iter().find(|it| it.0.ends_with("PRIVATE KEY"));
+    let found = parse_blocks(&text)?
+        .into_iter()
+        .find(|it| it.0.ends_with("PRIVATE KEY"));
     let (label, body) = found.ok_or(StoreError::NoKey)?;
     if body.contains("Proc-Type:") {
         return Err(StoreError::Unsupported {
@@ -46,16 +50,19 @@ pub(super) fn entry(bytes: &[u8], password: Option<&str>) -> Result<Entry, Store
         _ => return Err(StoreError::KindOfKey),
     };
     let certificates = certificates(bytes)?;
-    Ok(Entry { key, certificates })
+    Ok(KeyEntry { key, certificates })
 }
 
 /// Returns each block's label and body.
-fn blocks(text: &str) -> Result<Vec<(&str, &str)>, StoreError> {
-    fn block(after_begin: &str) -> Option<(&str, &str)> {
+fn parse_blocks(text: &str) -> Result<Vec<(&str, &str)>, StoreError> {
+    fn parse_block(after_begin: &str) -> Option<(&str, &str)> {
         let (label, rest) = after_begin.split_once("-----")?;
         Some((label.trim(), rest.split_once("-----END ")?.0))
     }
-    text.split(BEGIN).skip(1).map(|it| block(it).ok_or(CORRUPT)).collect()
+    text.split(BEGIN)
+        .skip(1)
+        .map(|it| parse_block(it).ok_or(CORRUPT))
+        .collect()
 }
 
 fn decode(body: &str) -> Result<Vec<u8>, StoreError> {
@@ -65,7 +72,7 @@ fn decode(body: &str) -> Result<Vec<u8>, StoreError> {
 }
 
 fn decrypt(encrypted: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    der::exactly::<1>(encrypted).ok_or(CORRUPT)?;
+    der::parse_exactly::<1>(encrypted).ok_or(CORRUPT)?;
     match EncryptedPrivateKeyInfoRef::try_from(encrypted) {
         Ok(info) if info.encryption_algorithm.pbes2().is_some() => match info.decrypt(password) {
             Ok(key) => Ok(key.as_bytes().to_vec()),

@@ -30,7 +30,7 @@ impl Rules {
             if from.is_empty() {
                 return Ok(Rules(rules));
             }
-            let invalid = |why: String| TlsError::setting(RULES, format!("at `{from}`: {why}"));
+            let invalid = |why: String| TlsError::invalid_setting(RULES, format!("at `{from}`: {why}"));
             let (rule, after) = Rule::parse(from).map_err(invalid)?;
             rules.push(rule);
             rest = after;
@@ -59,8 +59,8 @@ impl Rule {
         if text[..end(text)].trim_end() == "DEFAULT" {
             return Ok((Rule::Default, &text[end(text)..]));
         }
-        let (pattern, rest) = text.strip_prefix("RULE:").and_then(until_slash).ok_or_else(form)?;
-        let (replacement, rest) = until_slash(rest).ok_or_else(form)?;
+        let (pattern, rest) = text.strip_prefix("RULE:").and_then(split_at_slash).ok_or_else(form)?;
+        let (replacement, rest) = split_at_slash(rest).ok_or_else(form)?;
         let (flag, rest) = rest.split_at(end(rest));
         let case: fn(&str) -> String = match flag.trim_end() {
             "" => str::to_owned,
@@ -81,7 +81,7 @@ impl Rule {
 }
 
 /// Splits at the first unescaped slash.
-fn until_slash(text: &str) -> Option<(&str, &str)> {
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     let mut chars = text.char_indices();
     loop {
         match chars.next()? {
@@ -120,7 +120,7 @@ fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
     while let Some(groups) = from.and_then(|from| pattern.captures_at(text, from)) {
         let found = groups.get_match();
         out.push_str(&text[copied..found.start()]);
-        expand(&groups, replacement, &mut out);
+        expand_replacement(&groups, replacement, &mut out);
         copied = found.end();
         from = match found.is_empty() {
             true => text[copied..].chars().next().map(|next| copied + next.len_utf8()),
@@ -131,7 +131,7 @@ fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
 }
 
 /// Expands `$N` (the longest valid group number) and `${name}`. Any other `$` is literal.
-fn expand(groups: &Captures, replacement: &str, out: &mut String) {
+fn expand_replacement(groups: &Captures, replacement: &str, out: &mut String) {
     let mut chars = replacement.chars();
     while let Some(c) = chars.next() {
         let rest = chars.as_str();

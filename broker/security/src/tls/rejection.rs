@@ -7,7 +7,7 @@ use std::{fmt, io};
 use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, Error, OtherError};
 
-use super::certificate::{CertificateInfo, date};
+use super::certificate::{CertificateInfo, format_utc_time};
 use super::x509::Purpose;
 
 /// Names are cut to this length, because an unauthenticated peer chooses them.
@@ -30,22 +30,22 @@ pub(super) struct Rejection {
 /// Each message continues a sentence whose subject is a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
-    #[error("has an untrusted issuer ({}); add the issuer's certificate to ssl.truststore.location", printable(.0))]
+    #[error("has an untrusted issuer ({}); add the issuer's certificate to ssl.truststore.location", sanitize_name(.0))]
     UntrustedIssuer(String),
     #[error(
         "has an untrusted issuer ({}): the trusted certificate of that name has another key, so one of the two has been reissued",
-        printable(.0)
+        sanitize_name(.0)
     )]
     ReissuedIssuer(String),
     #[error(
         "has an untrusted issuer ({}): the trusted certificate of that name lacks keyCertSign, or does not match the authority \
          key identifier",
-        printable(.0)
+        sanitize_name(.0)
     )]
     UnsuitableIssuer(String),
-    #[error("expired on {}, and must be renewed", date(*.0))]
+    #[error("expired on {}, and must be renewed", format_utc_time(*.0))]
     Expired(i64),
-    #[error("is not valid before {}, and the local time is {}", date(*.0), date(.1.as_secs() as i64))]
+    #[error("is not valid before {}, and the local time is {}", format_utc_time(*.0), format_utc_time(.1.as_secs() as i64))]
     NotYetValid(i64, UnixTime),
     #[error("is revoked in ssl.crl.location, and must be replaced")]
     Revoked,
@@ -53,7 +53,7 @@ pub(super) enum Problem {
         "is not valid for {host}, but for {names}; connect by a listed name, or add this one to its subject alternative names"
     )]
     Host { host: String, names: String },
-    #[error("has a key usage or extended key usage that does not allow {}", usage(*.0))]
+    #[error("has a key usage or extended key usage that does not allow {}", describe_purpose(*.0))]
     Purpose(Purpose),
     #[error("{0}")]
     Weak(String),
@@ -84,14 +84,14 @@ pub(super) enum Problem {
 /// An error of rustls selects such an alert or carries a message, but not both. Outside this function, the error has the message
 /// and the alert is `certificate_unknown`.
 pub async fn with_specific_alerts<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let run = async { handshake.await.map_err(restore_message) };
+    let run = async { handshake.await.map_err(restore_rejection_details) };
     REJECTED.scope(Cell::new(None), run).await
 }
 
 /// Replaces the error that selected the alert with the detailed rejection.
-pub(super) fn restore_message(error: io::Error) -> io::Error {
+pub(super) fn restore_rejection_details(error: io::Error) -> io::Error {
     match REJECTED.try_with(Cell::take) {
-        Ok(Some(rejection)) => io::Error::new(error.kind(), rejection.into_message()),
+        Ok(Some(rejection)) => io::Error::new(error.kind(), rejection.into_detailed_error()),
         _ => error,
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn restore_message(error: io::Error) -> io::Error {
 impl Rejection {
     pub(super) fn new(certificate: &CertificateInfo, problem: Problem) -> Self {
         Rejection {
-            subject: printable(&certificate.subject),
+            subject: sanitize_name(&certificate.subject),
             issuer: None,
             problem,
         }
@@ -107,7 +107,7 @@ impl Rejection {
 
     /// Attributes the problem to a CA in the certificate's chain.
     pub(super) fn caused_by(self, issuer: &CertificateInfo) -> Self {
-        let issuer = Some(printable(&issuer.subject));
+        let issuer = Some(sanitize_name(&issuer.subject));
         Rejection { issuer, ..self }
     }
 
@@ -132,7 +132,7 @@ impl Rejection {
         })
     }
 
-    fn into_message(self) -> Error {
+    fn into_detailed_error(self) -> Error {
         CertificateError::Other(OtherError(Arc::new(self))).into()
     }
 }
@@ -144,7 +144,7 @@ impl From<Rejection> for Error {
                 REJECTED.with(|slot| slot.set(Some(rejection)));
                 alert.into()
             }
-            None => rejection.into_message(),
+            None => rejection.into_detailed_error(),
         }
     }
 }
@@ -161,7 +161,7 @@ impl fmt::Display for Rejection {
 
 impl std::error::Error for Rejection {}
 
-fn usage(purpose: Purpose) -> &'static str {
+fn describe_purpose(purpose: Purpose) -> &'static str {
     match purpose {
         Purpose::Client => "client authentication",
         Purpose::Server => "server authentication",
@@ -169,7 +169,7 @@ fn usage(purpose: Purpose) -> &'static str {
 }
 
 /// Truncates a name and replaces control characters, for logging.
-fn printable(name: &str) -> String {
+fn sanitize_name(name: &str) -> String {
     let visible = |it: char| if it.is_control() { '?' } else { it };
     name.chars().take(MAX_NAME_CHARS).map(visible).collect()
 }

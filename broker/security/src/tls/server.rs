@@ -87,7 +87,7 @@ impl Server {
         let new = old.next_state(&old.properties, &stores).or_else(|refusal| {
             // Apply the new trust store even if the key store was rejected, then retry: the key store may have needed
             // it.
-            let trusting = old.with_trust_of(&stores).ok_or(refusal)?;
+            let trusting = old.with_trust_store(&stores).ok_or(refusal)?;
             let new = trusting.next_state(&old.properties, &stores);
             self.current.store(Arc::new(trusting));
             new
@@ -125,7 +125,14 @@ impl Server {
     pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
         let mut seen = self.last_fingerprint.lock();
         let new = Self::open(properties, self.dialling().is_some())?;
-        let check_validity = |server: &Self| server.current.load().local.info.check_own_time(UnixTime::now());
+        let check_validity = |server: &Self| {
+            server
+                .current
+                .load()
+                .local
+                .info
+                .check_own_validity_period(UnixTime::now())
+        };
         if check_validity(self).is_ok() {
             check_validity(&new)?;
         }
@@ -142,8 +149,8 @@ impl Server {
     fn open(properties: &Properties, between_nodes: bool) -> Result<Self, TlsError> {
         let stores = Stores::read(properties)?;
         let state = State::new(properties, &stores, between_nodes)?;
-        match state.local.info.check_own_time(UnixTime::now()) {
-            Ok(()) => state.check_accepts(&state)?,
+        match state.local.info.check_own_validity_period(UnixTime::now()) {
+            Ok(()) => state.check_trusts_certificate_of(&state)?,
             Err(error) => tracing::warn!("{error}"),
         }
         Ok(Server {
@@ -166,12 +173,12 @@ impl State {
         let no_key = "a TLS listener needs a private key and its certificate; set it to a PEM, PKCS#12 or JKS file";
         let own = stores
             .local_identity()?
-            .ok_or_else(|| TlsError::setting(KEY_STORE, no_key))?;
+            .ok_or_else(|| TlsError::invalid_setting(KEY_STORE, no_key))?;
         Self::build(properties, own, stores.trust()?, between_nodes)
     }
 
     /// Keeps the key and takes the trust store from `stores`, if that combination is valid.
-    fn with_trust_of(&self, stores: &Stores) -> Option<Self> {
+    fn with_trust_store(&self, stores: &Stores) -> Option<Self> {
         let next = Self::build(
             &self.properties,
             self.local.clone(),
@@ -179,7 +186,7 @@ impl State {
             self.client_config.is_some(),
         )
         .ok()?;
-        next.check_accepts(&next).is_ok().then_some(next)
+        next.check_trusts_certificate_of(&next).is_ok().then_some(next)
     }
 
     fn build(
@@ -193,7 +200,12 @@ impl State {
             None | Some("none") => None,
             Some("requested") => Some(false),
             Some("required") => Some(true),
-            Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "must be required, requested or none")),
+            Some(_) => {
+                return Err(TlsError::invalid_setting(
+                    CLIENT_AUTH,
+                    "must be required, requested or none",
+                ));
+            }
         };
         let builder = cipher_suites::config_builder(properties, ServerConfig::builder_with_provider)?;
         let builder = match (requires_cert, trust.clone()) {
@@ -205,7 +217,7 @@ impl State {
             // Kafka falls back to the system's roots, which would admit anyone with a publicly issued certificate.
             (Some(_), None) => {
                 let problem = "needed to verify client certificates; set it to a store with their issuers";
-                return Err(TlsError::setting(TRUST_STORE, problem));
+                return Err(TlsError::invalid_setting(TRUST_STORE, problem));
             }
         };
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&local.key))));
@@ -241,9 +253,11 @@ impl State {
         if !allows("ssl.allow.san.changes") && !lost.is_empty() {
             return Err(TlsError::FewerHosts { lost: lost.join(", ") });
         }
-        match new.check_own_time(UnixTime::now()) {
+        match new.check_own_validity_period(UnixTime::now()) {
             // The other nodes may still have the old stores, or have the new ones already.
-            Ok(()) => self.check_accepts(&next).and_then(|()| next.check_accepts(&next))?,
+            Ok(()) => self
+                .check_trusts_certificate_of(&next)
+                .and_then(|()| next.check_trusts_certificate_of(&next))?,
             Err(error) if old != new => return Err(error),
             Err(_) => {}
         }
@@ -251,7 +265,7 @@ impl State {
     }
 
     /// For peer TLS, checks that this trust store accepts `other`'s certificate as both server and client.
-    fn check_accepts(&self, other: &State) -> Result<(), TlsError> {
+    fn check_trusts_certificate_of(&self, other: &State) -> Result<(), TlsError> {
         let (Some(mut trust), Some(_)) = (self.trust.clone(), &self.client_config) else {
             return Ok(());
         };

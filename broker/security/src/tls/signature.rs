@@ -34,10 +34,10 @@ pub(super) fn verify_tls13(message: &[u8], cert: &CertificateDer, signed: &Digit
 /// In TLS 1.2 a scheme does not fix the curve, so the key selects among the scheme's algorithms.
 pub(super) fn verify_tls12(message: &[u8], cert: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
     verify(message, cert, signed, |key| {
-        let [kind, bits] = der::exactly(der::first(key)?.content)?;
+        let [kind, bits] = der::parse_exactly(der::parse_first(key)?.content)?;
         let mut algorithms = algorithms(signed.scheme)?.iter();
         let algorithm = algorithms.find(|it| *it.public_key_alg_id() == *kind.content)?;
-        check(*algorithm, bits.content.strip_prefix(&[0])?, message, signed)
+        verify_with_algorithm(*algorithm, bits.content.strip_prefix(&[0])?, message, signed)
     })
 }
 
@@ -49,13 +49,13 @@ fn verify(
 ) -> Verified {
     let info = CertificateInfo::parse(cert).ok_or(CertificateError::BadEncoding)?;
     let verified = match PSS_KEY_SCHEMES.iter().find(|it| it.0 == u16::from(signed.scheme)) {
-        Some((_, scheme)) => with_pss_key(&info.key, *scheme, message, signed),
+        Some((_, scheme)) => verify_with_pss_key(&info.key, *scheme, message, signed),
         None => with_ordinary_key(&info.key),
     };
     verified.ok_or_else(|| Rejection::new(&info, Problem::HandshakeSignature).into())
 }
 
-fn with_pss_key(
+fn verify_with_pss_key(
     key: &[u8],
     scheme: SignatureScheme,
     message: &[u8],
@@ -65,7 +65,7 @@ fn with_pss_key(
     if key.algorithm.algorithm.to_id_string() != strength::RSA_PSS {
         return None;
     }
-    check(
+    verify_with_algorithm(
         *algorithms(scheme)?.first()?,
         &key.subject_public_key.data,
         message,
@@ -77,7 +77,7 @@ fn algorithms(scheme: SignatureScheme) -> Option<&'static [&'static dyn Signatur
     ALGORITHMS.mapping.iter().find(|it| it.0 == scheme).map(|it| it.1)
 }
 
-fn check(
+fn verify_with_algorithm(
     algorithm: &dyn SignatureVerificationAlgorithm,
     key: &[u8],
     message: &[u8],

@@ -21,9 +21,9 @@ const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTED: &str = "ssl.truststore.certificates";
 const STORE_PASSWORD: &str = "ssl.keystore.password";
 const TRUST_PASSWORD: &str = "ssl.truststore.password";
-const PASSWORDS: [&str; 3] = [STORE_PASSWORD, KEY_PASSWORD, TRUST_PASSWORD];
+const PASSWORD_PROPERTIES: [&str; 3] = [STORE_PASSWORD, KEY_PASSWORD, TRUST_PASSWORD];
 /// Each reload re-reads these properties from their [`crate::ValueSource`], if they have one.
-const RELOADED: [&str; 8] = [
+const RELOADED_PROPERTIES: [&str; 8] = [
     KEY_STORE,
     KEY,
     CHAIN,
@@ -46,7 +46,7 @@ pub(super) struct Password<'a> {
 }
 
 /// A private key, and certificates that include its chain in any order.
-pub(super) struct Entry {
+pub(super) struct KeyEntry {
     pub key: PrivateKeyDer<'static>,
     pub certificates: Vec<Vec<u8>>,
 }
@@ -61,17 +61,17 @@ pub(super) struct LocalIdentity {
 /// A snapshot of both stores' bytes.
 pub(super) struct Stores {
     properties: Properties,
-    keys: Option<Source>,
-    trusted: Option<Source>,
+    keys: Option<StoreSource>,
+    trusted: Option<StoreSource>,
 }
 
-struct Source {
+struct StoreSource {
     /// The property and file path, for error messages.
     origin: String,
     bytes: Zeroizing<Vec<u8>>,
 }
 
-enum Type {
+enum StoreFormat {
     Pem,
     Pkcs12,
     Jks,
@@ -81,22 +81,32 @@ impl Stores {
     pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
         // If the files are swapped between reading the key and the certificate, the second read differs and the third
         // is consistent.
-        let first = current(properties)?;
-        let properties = if first == current(properties)? {
+        let first = current_store_properties(properties)?;
+        let properties = if first == current_store_properties(properties)? {
             first
         } else {
-            current(properties)?
+            current_store_properties(properties)?
         };
         let key_text = match (properties.get(KEY), properties.get(CHAIN)) {
             (Some(key), Some(chain)) => Some([key, chain].join("\n")),
-            (Some(_), None) => return Err(TlsError::setting(KEY, format!("requires its certificate in {CHAIN}"))),
-            (None, Some(_)) => return Err(TlsError::setting(CHAIN, format!("requires its private key in {KEY}"))),
+            (Some(_), None) => {
+                return Err(TlsError::invalid_setting(
+                    KEY,
+                    format!("requires its certificate in {CHAIN}"),
+                ));
+            }
+            (None, Some(_)) => {
+                return Err(TlsError::invalid_setting(
+                    CHAIN,
+                    format!("requires its private key in {KEY}"),
+                ));
+            }
             (None, None) => None,
         };
         let trusted_text = properties.get(TRUSTED).map(str::to_owned);
         Ok(Stores {
-            keys: Source::load(&properties, KEY_STORE, KEY, key_text)?,
-            trusted: Source::load(&properties, TRUST_STORE, TRUSTED, trusted_text)?,
+            keys: StoreSource::load(&properties, KEY_STORE, KEY, key_text)?,
+            trusted: StoreSource::load(&properties, TRUST_STORE, TRUSTED, trusted_text)?,
             properties,
         })
     }
@@ -105,7 +115,7 @@ impl Stores {
     pub(super) fn fingerprint(&self) -> Vec<u8> {
         let mut context = Context::new(&SHA256);
         let stores = self.keys.iter().chain(&self.trusted).map(|it| &it.bytes[..]);
-        let passwords = PASSWORDS.map(|name| self.properties.get(name).unwrap_or_default().as_bytes());
+        let passwords = PASSWORD_PROPERTIES.map(|name| self.properties.get(name).unwrap_or_default().as_bytes());
         for bytes in stores.chain(passwords) {
             context.update(&bytes.len().to_be_bytes());
             context.update(bytes);
@@ -116,11 +126,11 @@ impl Stores {
     /// The key and its chain, if a key store is configured.
     pub(super) fn local_identity(&self) -> Result<Option<LocalIdentity>, TlsError> {
         let (store_password, key_password) = (self.password(STORE_PASSWORD), self.password(KEY_PASSWORD));
-        Source::open(self.keys.as_ref(), |kind, bytes| {
+        StoreSource::open(self.keys.as_ref(), |kind, bytes| {
             LocalIdentity::from_entry(match kind {
-                Type::Pem => pem::entry(bytes, key_password.text)?,
-                Type::Pkcs12 => pkcs12::entry(bytes, store_password)?,
-                Type::Jks => jks::entry(bytes, store_password, key_password)?,
+                StoreFormat::Pem => pem::read_key_entry(bytes, key_password.text)?,
+                StoreFormat::Pkcs12 => pkcs12::read_key_entry(bytes, store_password)?,
+                StoreFormat::Jks => jks::read_key_entry(bytes, store_password, key_password)?,
             })
         })
     }
@@ -128,11 +138,11 @@ impl Stores {
     /// The trusted certificates, if a trust store is configured.
     pub(super) fn trust(&self) -> Result<Option<Trust>, TlsError> {
         let password = self.password(TRUST_PASSWORD);
-        Source::open(self.trusted.as_ref(), |kind, bytes| {
+        StoreSource::open(self.trusted.as_ref(), |kind, bytes| {
             let certificates = match kind {
-                Type::Pem => pem::certificates(bytes)?,
-                Type::Pkcs12 => pkcs12::trusted(bytes, password)?,
-                Type::Jks => jks::trusted(bytes, password)?,
+                StoreFormat::Pem => pem::certificates(bytes)?,
+                StoreFormat::Pkcs12 => pkcs12::read_trusted_certificates(bytes, password)?,
+                StoreFormat::Jks => jks::read_trusted_certificates(bytes, password)?,
             };
             Trust::from_store(certificates).ok_or(StoreError::NoCertificate)
         })
@@ -145,16 +155,16 @@ impl Stores {
 }
 
 /// The settings of the stores, with the values that their sources have now.
-fn current(properties: &Properties) -> Result<Properties, TlsError> {
+fn current_store_properties(properties: &Properties) -> Result<Properties, TlsError> {
     let value = |name| {
-        let value = properties.current(name).transpose()?;
-        let unread = |error| TlsError::setting(name, error);
+        let value = properties.current_value(name).transpose()?;
+        let unread = |error| TlsError::invalid_setting(name, error);
         Some(value.map(|value| (name, value)).map_err(unread))
     };
-    RELOADED.into_iter().filter_map(value).collect()
+    RELOADED_PROPERTIES.into_iter().filter_map(value).collect()
 }
 
-impl Source {
+impl StoreSource {
     /// Loads the file named by `file_key`, or the inline PEM of `text_key`.
     fn load(
         properties: &Properties,
@@ -166,25 +176,25 @@ impl Source {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => {
                 let problem = format!("{text_key} is also set; remove one of them");
-                return Err(TlsError::setting(file_key, problem));
+                return Err(TlsError::invalid_setting(file_key, problem));
             }
             (None, Some(text)) => (text_key.to_owned(), Ok(text.into_bytes())),
             (Some(path), None) => (format!("{file_key} {path}"), read_file(path, MAX_STORE_BYTES)),
         };
         match bytes.map(Zeroizing::new).map_err(StoreError::Unread) {
-            Ok(bytes) => Ok(Some(Source { origin, bytes })),
+            Ok(bytes) => Ok(Some(StoreSource { origin, bytes })),
             Err(problem) => Err(TlsError::Store { place: origin, problem }),
         }
     }
 
     fn open<T>(
         source: Option<&Self>,
-        open: impl FnOnce(Type, &[u8]) -> Result<T, StoreError>,
+        open: impl FnOnce(StoreFormat, &[u8]) -> Result<T, StoreError>,
     ) -> Result<Option<T>, TlsError> {
-        let Some(Source { origin, bytes }) = source else {
+        let Some(StoreSource { origin, bytes }) = source else {
             return Ok(None);
         };
-        let opened = Type::detect(bytes).and_then(|kind| open(kind, bytes));
+        let opened = StoreFormat::detect(bytes).and_then(|kind| open(kind, bytes));
         let origin = origin.clone();
         opened
             .map(Some)
@@ -192,16 +202,16 @@ impl Source {
     }
 }
 
-impl Type {
+impl StoreFormat {
     fn detect(bytes: &[u8]) -> Result<Self, StoreError> {
         match bytes.first_chunk() {
-            Some(&jks::MAGIC) => Ok(Type::Jks),
+            Some(&jks::MAGIC) => Ok(StoreFormat::Jks),
             Some(&JCEKS_MAGIC) => Err(StoreError::Unsupported {
                 what: "JCEKS",
                 command: "keytool -importkeystore -srckeystore OLD -destkeystore NEW -deststoretype PKCS12",
             }),
-            _ if pkcs12::is_pkcs12(bytes) => Ok(Type::Pkcs12),
-            _ if pem::is_pem(bytes) => Ok(Type::Pem),
+            _ if pkcs12::is_pkcs12(bytes) => Ok(StoreFormat::Pkcs12),
+            _ if pem::is_pem(bytes) => Ok(StoreFormat::Pem),
             _ => Err(StoreError::UnknownType),
         }
     }
@@ -210,7 +220,7 @@ impl Type {
 impl LocalIdentity {
     /// Builds the chain from the key's certificate upwards, because a store may be unordered and contain unrelated
     /// certificates.
-    fn from_entry(entry: Entry) -> Result<Self, StoreError> {
+    fn from_entry(entry: KeyEntry) -> Result<Self, StoreError> {
         let key = any_supported_type(&Zeroizing::new(entry.key)).map_err(|_| StoreError::KindOfKey)?;
         let public = key.public_key().ok_or(StoreError::KindOfKey)?.to_vec();
         let read = |der: Vec<u8>| Some((CertificateInfo::parse(&der)?, CertificateDer::from(der)));

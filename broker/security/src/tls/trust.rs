@@ -13,7 +13,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
 use super::certificate::CertificateInfo;
-use super::crl::Revoked;
+use super::crl::RevokedCertificates;
 use super::issuer::IssuerLimits;
 use super::path::Anchors;
 use super::rejection::{Problem, Rejection};
@@ -39,7 +39,7 @@ pub(super) struct Trust {
     /// Whether a client certificate is mandatory.
     pub requires_cert: bool,
     /// Revoked server certificates and CAs.
-    pub revoked: Revoked,
+    pub revoked: RevokedCertificates,
 }
 
 impl Trust {
@@ -83,7 +83,7 @@ impl Trust {
             hints: Vec::new(),
             checks_host: true,
             requires_cert: true,
-            revoked: Revoked::default(),
+            revoked: RevokedCertificates::default(),
         }
     }
 
@@ -108,7 +108,7 @@ impl Trust {
             return Err(reject(Problem::Weak(weakness.clone())).into());
         }
         if self.listed.iter().any(|it| it[..] == leaf[..]) {
-            info.check_time(now).map_err(reject)?;
+            info.check_validity_period(now).map_err(reject)?;
         } else if !self.webpki_accepts(leaf, issuers, purpose, now) {
             self.anchors.verify(leaf, &info, issuers, purpose, now)?;
         }
@@ -131,7 +131,7 @@ impl Trust {
             let mut roots = self.roots.iter().zip(self.limits.iter());
             let is_allowed = cas().all(|ca| IssuerLimits::parse(&ca.der()).is_some_and(|it| it.allows(purpose)))
                 && roots.any(|(root, limits)| {
-                    root == path.anchor() && limits.allows(purpose) && limits.allows_cas_below(cas().count())
+                    root == path.anchor() && limits.allows(purpose) && limits.allows_path_length(cas().count())
                 });
             is_allowed.then_some(()).ok_or(webpki::Error::UnknownIssuer)
         };

@@ -18,7 +18,7 @@ pub(super) enum Purpose {
 
 /// A parsed certificate.
 #[derive(Debug)]
-pub(super) struct X509(Owned<sys::X509>);
+pub(super) struct X509(OwnedPtr<sys::X509>);
 
 // SAFETY: an `X509` is reference-counted atomically, and is not modified after parsing, except for caches that AWS-LC locks.
 unsafe impl Send for X509 {}
@@ -37,13 +37,13 @@ impl X509 {
     pub(super) fn parse(der: &[u8]) -> Option<Self> {
         let (mut cursor, length) = (der.as_ptr(), c_long::try_from(der.len()).ok()?);
         // SAFETY: `cursor` points to `length` readable bytes, which are copied. The result is null or ours to free.
-        let parsed = unsafe { Owned::new(sys::d2i_X509(ptr::null_mut(), &mut cursor, length), sys::X509_free) };
+        let parsed = unsafe { OwnedPtr::new(sys::d2i_X509(ptr::null_mut(), &mut cursor, length), sys::X509_free) };
         clear_errors();
         parsed.filter(|_| cursor == der.as_ptr_range().end).map(X509)
     }
 
     /// Whether this certificate's issuer name is the subject of `other`.
-    pub(super) fn names_issuer(&self, other: &X509) -> bool {
+    pub(super) fn issuer_name_matches(&self, other: &X509) -> bool {
         // SAFETY: both certificates are alive, and own their names.
         unsafe {
             sys::X509_NAME_cmp(
@@ -93,14 +93,14 @@ impl X509 {
 /// Purposes, host names and the strength of algorithms are left to the caller. `None` if memory runs out.
 pub(super) fn verify(presented: &[X509], anchor: Option<&X509>, unix_seconds: i64) -> Option<Verification> {
     let (leaf, others) = presented.split_first()?;
-    let (untrusted, trusted) = (stack(others)?, stack(anchor)?);
+    let (untrusted, trusted) = (new_x509_stack(others)?, new_x509_stack(anchor)?);
     let flags = sys::X509_V_FLAG_PARTIAL_CHAIN | sys::X509_V_FLAG_TRUSTED_FIRST | sys::X509_V_FLAG_POLICY_CHECK;
     // SAFETY: the context borrows the store, both stacks and the certificates. It is declared last, so it is freed first, also
     // after a failed initialization. Its chain may be null, which counts as empty; the elements are only compared. The
     // policy is a static object, which AWS-LC never frees.
     let verification = unsafe {
-        let store = Owned::new(sys::X509_STORE_new(), sys::X509_STORE_free)?;
-        let owner = Owned::new(sys::X509_STORE_CTX_new(), sys::X509_STORE_CTX_free)?;
+        let store = OwnedPtr::new(sys::X509_STORE_new(), sys::X509_STORE_free)?;
+        let owner = OwnedPtr::new(sys::X509_STORE_CTX_new(), sys::X509_STORE_CTX_free)?;
         let context = owner.raw();
         let is_ready = sys::X509_STORE_CTX_init(context, store.raw(), leaf.raw(), untrusted.raw().cast()) == 1
             // Any policy will do. Without saying so, AWS-LC fails on a CA that requires an explicit one.
@@ -109,7 +109,7 @@ pub(super) fn verify(presented: &[X509], anchor: Option<&X509>, unix_seconds: i6
             sys::X509_STORE_CTX_set0_trusted_stack(context, trusted.raw().cast());
             sys::X509_STORE_CTX_set_flags(context, flags as c_ulong);
             sys::X509_STORE_CTX_set_time_posix(context, 0, unix_seconds);
-            sys::X509_STORE_CTX_set_verify_cb(context, Some(exempt_anchor));
+            sys::X509_STORE_CTX_set_verify_cb(context, Some(lenient_anchor_callback));
             // A common name is often a user name. The caller never treats it as a host name if names are constrained.
             let host_flags = sys::X509_CHECK_FLAG_NEVER_CHECK_SUBJECT as c_uint;
             sys::X509_VERIFY_PARAM_set_hostflags(sys::X509_STORE_CTX_get0_param(context), host_flags);
@@ -130,7 +130,7 @@ pub(super) fn verify(presented: &[X509], anchor: Option<&X509>, unix_seconds: i6
 }
 
 /// AWS-LC's description of an `X509_V_ERR_*` code.
-pub(super) fn describe(code: c_int) -> String {
+pub(super) fn describe_verify_error(code: c_int) -> String {
     // SAFETY: the function returns a static C string for every code.
     let text = unsafe { CStr::from_ptr(sys::X509_verify_cert_error_string(c_long::from(code))) };
     text.to_string_lossy().into_owned()
@@ -139,7 +139,7 @@ pub(super) fn describe(code: c_int) -> String {
 /// Ignores a trust anchor's validity period and unknown extensions, as Java and webpki do (RFC 5280, section 6.1.1).
 /// The caller checks its path length.
 /// AWS-LC reports these errors only after it has found that the last certificate of the chain is trusted.
-unsafe extern "C" fn exempt_anchor(ok: c_int, context: *mut sys::X509_STORE_CTX) -> c_int {
+unsafe extern "C" fn lenient_anchor_callback(ok: c_int, context: *mut sys::X509_STORE_CTX) -> c_int {
     // SAFETY: AWS-LC passes the context that it is verifying.
     let (code, depth, length) = unsafe {
         (
@@ -160,9 +160,9 @@ unsafe extern "C" fn exempt_anchor(ok: c_int, context: *mut sys::X509_STORE_CTX)
 }
 
 /// A `STACK_OF(X509)` that does not own its elements, and so must not outlive them.
-fn stack<'a>(certificates: impl IntoIterator<Item = &'a X509>) -> Option<Owned<sys::OPENSSL_STACK>> {
+fn new_x509_stack<'a>(certificates: impl IntoIterator<Item = &'a X509>) -> Option<OwnedPtr<sys::OPENSSL_STACK>> {
     // SAFETY: the new stack is null or ours to free. `OPENSSL_sk_free` does not touch the elements.
-    let stack = unsafe { Owned::new(sys::OPENSSL_sk_new_null(), sys::OPENSSL_sk_free) }?;
+    let stack = unsafe { OwnedPtr::new(sys::OPENSSL_sk_new_null(), sys::OPENSSL_sk_free) }?;
     // SAFETY: the stack is alive.
     let push = |it: &X509| unsafe { sys::OPENSSL_sk_push(stack.raw(), it.raw().cast()) } != 0;
     certificates.into_iter().all(push).then_some(stack)
@@ -175,14 +175,14 @@ fn clear_errors() {
 
 /// An object of AWS-LC, with the function that frees it.
 #[derive(Debug)]
-struct Owned<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
+struct OwnedPtr<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
 
-impl<T> Owned<T> {
+impl<T> OwnedPtr<T> {
     /// # Safety
     ///
     /// `pointer` must be null, or an object that the caller owns and that `free` releases.
     unsafe fn new(pointer: *mut T, free: unsafe extern "C" fn(*mut T)) -> Option<Self> {
-        NonNull::new(pointer).map(|pointer| Owned(pointer, free))
+        NonNull::new(pointer).map(|pointer| OwnedPtr(pointer, free))
     }
 
     fn raw(&self) -> *mut T {
@@ -190,7 +190,7 @@ impl<T> Owned<T> {
     }
 }
 
-impl<T> Drop for Owned<T> {
+impl<T> Drop for OwnedPtr<T> {
     fn drop(&mut self) {
         // SAFETY: guaranteed by the caller of `new`.
         unsafe { (self.1)(self.raw()) }

@@ -3,14 +3,14 @@
 use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Subscript};
 use values::Type;
 
-use super::names::normalized;
+use super::names::normalize_ident;
 use super::{Binder, unsupported};
 use crate::tree::{Kind, Scalar};
 use crate::{Fault, Result};
 
 impl Binder<'_> {
     /// Subscripts and fields, as in `t.tags[1]` or `(row).name`.
-    pub(super) fn access_chain(&mut self, root: &Expr, mut chain: &[AccessExpr]) -> Result<Scalar> {
+    pub(super) fn bind_access_chain(&mut self, root: &Expr, mut chain: &[AccessExpr]) -> Result<Scalar> {
         let mut value = match root {
             Expr::Identifier(first) => {
                 let mut path = vec![first.clone()];
@@ -20,18 +20,18 @@ impl Binder<'_> {
                 }
                 self.resolve_name(&path)?
             }
-            _ => self.expression(root)?,
+            _ => self.bind_expr(root)?,
         };
         for (at, access) in chain.iter().enumerate() {
             value = match access {
-                AccessExpr::Dot(Expr::Identifier(name)) => self.field(value, &normalized(name))?,
+                AccessExpr::Dot(Expr::Identifier(name)) => self.bind_field_access(value, &normalize_ident(name))?,
                 AccessExpr::Subscript(_)
                     if value.of.element().is_some() && at > 0 && matches!(chain[at - 1], AccessExpr::Subscript(_)) =>
                 {
                     return Err(unsupported("an array with several dimensions"));
                 }
                 AccessExpr::Subscript(Subscript::Index { index }) => {
-                    let index = self.expression(index)?;
+                    let index = self.bind_expr(index)?;
                     let is_position = value.of != Type::Jsonb || index.of.category() == 'N';
                     let operands = vec![
                         value,
@@ -41,7 +41,7 @@ impl Binder<'_> {
                             index
                         },
                     ];
-                    self.call("[]", operands)?
+                    self.bind_call("[]", operands)?
                 }
                 AccessExpr::Subscript(Subscript::Slice {
                     lower_bound,
@@ -49,11 +49,11 @@ impl Binder<'_> {
                     stride: None,
                 }) => {
                     let mut bound = |bound: &Option<Expr>, default: i32| match bound {
-                        Some(bound) => self.expression(bound).and_then(|bound| self.convert(bound, Type::Int4)),
+                        Some(bound) => self.bind_expr(bound).and_then(|bound| self.convert(bound, Type::Int4)),
                         None => Ok(Scalar::constant(Type::Int4, default)),
                     };
                     let operands = vec![value, bound(lower_bound, i32::MIN)?, bound(upper_bound, i32::MAX)?];
-                    self.call("[:]", operands)?
+                    self.bind_call("[:]", operands)?
                 }
                 other => return Err(unsupported(format!("the access {other}"))),
             };
@@ -61,7 +61,7 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    pub(super) fn field(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
+    pub(super) fn bind_field_access(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
         let fields = self.fields_of(&record).unwrap_or_default().0;
         let missing = || Fault::NoColumn.because(format!("could not identify column \"{name}\" in type {}", record.of));
         let at = fields

@@ -7,44 +7,44 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::Type;
 
-use super::call::positional;
-use super::dialect::PERCENTILES;
+use super::call::positional_argument;
+use super::dialect::PERCENTILE_FUNCTIONS;
 use super::{Binder, invalid, names, unsupported};
 use crate::Result;
 use crate::execute::{FIRST, LAST, MAX, MIN};
-use crate::tree::{AggregateCall, Direction, Kind, Reducer, Scalar, is_native};
+use crate::tree::{AggregateCall, AggregateImpl, Kind, Scalar, SortDirection, compares_natively};
 
 const BUILTIN_AGGREGATES: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
 
 pub(super) fn is_aggregate(name: &str) -> bool {
     BUILTIN_AGGREGATES.split(' ').any(|it| it == name)
-        || PERCENTILES.contains(&name)
+        || PERCENTILE_FUNCTIONS.contains(&name)
         || values::aggregates().any(|aggregate| aggregate.name == name)
 }
 
-pub(super) fn direction(key: &OrderByExpr) -> Result<Direction> {
+pub(super) fn sort_direction(key: &OrderByExpr) -> Result<SortDirection> {
     let is_descending = match &key.options.sort {
         None | Some(OrderBySort::Asc) => false,
         Some(OrderBySort::Desc) => true,
         Some(OrderBySort::Using(_)) => return Err(unsupported("ORDER BY … USING")),
     };
-    Ok(Direction {
+    Ok(SortDirection {
         is_descending,
         nulls_first: key.options.nulls_first.unwrap_or(is_descending),
     })
 }
 
 impl Binder<'_> {
-    pub(super) fn aggregate_call(&mut self, name: &str, function: &ast::Function) -> Result<Scalar> {
-        let (of, call, operands) = self.aggregate_parts(name, function)?;
+    pub(super) fn bind_aggregate_call(&mut self, name: &str, function: &ast::Function) -> Result<Scalar> {
+        let (of, call, operands) = self.bind_aggregate_parts(name, function)?;
         for operand in &operands {
-            super::expression::require_single_row(operand, "an aggregate's arguments")?;
+            super::expression::require_per_row_expr(operand, "an aggregate's arguments")?;
         }
         Ok(Scalar::new(of, Kind::Aggregate(call), operands))
     }
 
     /// Binds an aggregate call and returns its result type, the call and its operands.
-    pub(super) fn aggregate_parts(
+    pub(super) fn bind_aggregate_parts(
         &mut self,
         name: &str,
         function: &ast::Function,
@@ -58,20 +58,20 @@ impl Binder<'_> {
             [FunctionArgumentClause::OrderBy(keys)] if function.within_group.is_empty() && takes_treatment => keys,
             _ => return Err(unsupported(function)),
         };
-        let (mut keys, mut directions) = self.sort_keys(order)?;
+        let (mut keys, mut directions) = self.bind_sort_keys(order)?;
         let mut arguments = Vec::new();
         for argument in &list.args {
             arguments.push(match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if name == "count" => Scalar::boolean(true),
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
-                    self.whole_row(&names::parts(table))?
+                    self.bind_whole_row(&names::parts(table))?
                 }
-                _ => self.expression(positional(argument)?)?,
+                _ => self.bind_expr(positional_argument(argument)?)?,
             });
         }
         arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::boolean(true)));
         let is_ordered_set = !function.within_group.is_empty();
-        let is_library = PERCENTILES.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
+        let is_library = PERCENTILE_FUNCTIONS.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
         if is_ordered_set && !is_library {
             if arguments.iter().any(Scalar::has_columns) {
                 return Err(unsupported(
@@ -94,7 +94,7 @@ impl Binder<'_> {
         }
         let mut filter = match &function.filter {
             Some(filter) => self
-                .expression(filter)
+                .bind_expr(filter)
                 .and_then(|filter| self.require_boolean(filter, "FILTER"))?,
             None => Scalar::boolean(true),
         };
@@ -102,17 +102,22 @@ impl Binder<'_> {
             name == "any_value" || function.null_treatment == Some(ast::NullTreatment::IgnoreNulls),
             &arguments[..],
         ) {
-            filter = Scalar::all([
+            filter = Scalar::conjunction([
                 filter,
-                Scalar::predicate(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
+                Scalar::predicate(
+                    Kind::IsNull { negated: true },
+                    [self.coerce_unknown_to_text(value.clone())?],
+                ),
             ]);
         }
         if name == "count" && !is_distinct && !is_ordered_set {
-            let others = arguments
-                .split_off(1)
-                .into_iter()
-                .map(|it| Ok(Scalar::predicate(Kind::IsNull { negated: true }, [self.typed(it)?])));
-            filter = Scalar::all([Ok(filter)].into_iter().chain(others).collect::<Result<Vec<_>>>()?);
+            let others = arguments.split_off(1).into_iter().map(|it| {
+                Ok(Scalar::predicate(
+                    Kind::IsNull { negated: true },
+                    [self.coerce_unknown_to_text(it)?],
+                ))
+            });
+            filter = Scalar::conjunction([Ok(filter)].into_iter().chain(others).collect::<Result<Vec<_>>>()?);
         }
         // Drop an argument that repeats the sort key, as in `percentile_cont(x, 0.5 ORDER BY x)`.
         if is_library && !is_ordered_set && !keys.is_empty() && arguments.first() == keys.first() {
@@ -122,7 +127,7 @@ impl Binder<'_> {
             true => self.percentile(name, arguments, &keys, &directions)?,
             false => self.resolve_aggregate(name, arguments, is_ordered_set, is_distinct)?,
         };
-        if let Reducer::Native(function) = &reducer {
+        if let AggregateImpl::Native(function) = &reducer {
             is_distinct &= !matches!(function.name(), "min" | "max");
             (keys, directions) = (Vec::new(), Vec::new());
         }
@@ -144,44 +149,48 @@ impl Binder<'_> {
         arguments: Vec<Scalar>,
         is_ordered_set: bool,
         is_distinct: bool,
-    ) -> Result<(Type, Reducer, Vec<Scalar>)> {
+    ) -> Result<(Type, AggregateImpl, Vec<Scalar>)> {
         let overloads: Vec<_> = values::aggregates()
             .filter(|it| it.name == name && it.is_ordered_set == is_ordered_set)
             .collect();
         let value = match (name, &arguments[..]) {
             ("median" | "approx_median", [value]) if !is_ordered_set => value.clone(),
             (_, [value]) if !is_ordered_set && BUILTIN_AGGREGATES.split(' ').any(|it| it == name) => {
-                self.typed(value.clone())?
+                self.coerce_unknown_to_text(value.clone())?
             }
             _ => {
                 let signatures: Vec<_> = overloads.iter().map(|aggregate| aggregate.signature).collect();
-                let (resolved, operands) = self.resolve(name, &signatures, arguments)?;
-                return Ok((resolved.returns, Reducer::Rowwise(overloads[resolved.index]), operands));
+                let (resolved, operands) = self.resolve_overload(name, &signatures, arguments)?;
+                return Ok((
+                    resolved.returns,
+                    AggregateImpl::Rowwise(overloads[resolved.index]),
+                    operands,
+                ));
             }
         };
         let (of, reducer, value) = match name {
             "count" => (
                 Type::Int8,
-                Reducer::Native(count::count_udaf()),
-                if is_distinct { value.comparable() } else { value },
+                AggregateImpl::Native(count::count_udaf()),
+                if is_distinct { value.into_sort_key() } else { value },
             ),
             "approx_distinct" => (
                 Type::Int8,
-                Reducer::Native(approx_distinct::approx_distinct_udaf()),
+                AggregateImpl::Native(approx_distinct::approx_distinct_udaf()),
                 self.convert(value, Type::Text)?,
             ),
             "median" => (
                 Type::Float8,
-                Reducer::Native(median::median_udaf()),
+                AggregateImpl::Native(median::median_udaf()),
                 self.float_argument(name, value)?,
             ),
             "approx_median" => (
                 Type::Float8,
-                Reducer::Native(approx_median::approx_median_udaf()),
+                AggregateImpl::Native(approx_median::approx_median_udaf()),
                 self.float_argument(name, value)?,
             ),
-            "first_value" | "any_value" => (value.of, Reducer::Rowwise(&FIRST), value),
-            "last_value" => (value.of, Reducer::Rowwise(&LAST), value),
+            "first_value" | "any_value" => (value.of, AggregateImpl::Rowwise(&FIRST), value),
+            "last_value" => (value.of, AggregateImpl::Rowwise(&LAST), value),
             "min" | "max"
                 if self.is_datafusion()
                     || (values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record)) =>
@@ -192,11 +201,14 @@ impl Binder<'_> {
                     value.of
                 };
                 // DataFusion's `min` and `max` start from the extreme finite float, so they mishandle infinities.
-                let reducer = match (name, is_native(of) && !matches!(of, Type::Float4 | Type::Float8)) {
-                    ("min", true) => Reducer::Native(min_max::min_udaf()),
-                    ("min", false) => Reducer::Rowwise(&MIN),
-                    (_, true) => Reducer::Native(min_max::max_udaf()),
-                    (_, false) => Reducer::Rowwise(&MAX),
+                let reducer = match (
+                    name,
+                    compares_natively(of) && !matches!(of, Type::Float4 | Type::Float8),
+                ) {
+                    ("min", true) => AggregateImpl::Native(min_max::min_udaf()),
+                    ("min", false) => AggregateImpl::Rowwise(&MIN),
+                    (_, true) => AggregateImpl::Native(min_max::max_udaf()),
+                    (_, false) => AggregateImpl::Rowwise(&MAX),
                 };
                 (of, reducer, self.convert(value, of)?)
             }
@@ -220,12 +232,12 @@ impl Binder<'_> {
         }
     }
 
-    pub(super) fn sort_keys(&mut self, keys: &[OrderByExpr]) -> Result<(Vec<Scalar>, Vec<Direction>)> {
+    pub(super) fn bind_sort_keys(&mut self, keys: &[OrderByExpr]) -> Result<(Vec<Scalar>, Vec<SortDirection>)> {
         keys.iter()
             .map(|key| {
                 Ok((
-                    self.expression(&key.expr).and_then(|key| self.sortable_key(key))?,
-                    direction(key)?,
+                    self.bind_expr(&key.expr).and_then(|key| self.sortable_key(key))?,
+                    sort_direction(key)?,
                 ))
             })
             .collect()
@@ -234,6 +246,6 @@ impl Binder<'_> {
     /// Prepares an expression for sorting or grouping.
     pub(super) fn sortable_key(&mut self, scalar: Scalar) -> Result<Scalar> {
         self.require_sortable(scalar.of)?;
-        self.typed(scalar)
+        self.coerce_unknown_to_text(scalar)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident};
 use values::{Function, Resolved, Signature, Type};
 
-use super::names::{self, normalized};
+use super::names::{self, normalize_ident};
 use super::{Binder, dialect, extensions, invalid, unsupported};
 use crate::tree::{Kind, Mode, Overload, Scalar};
 use crate::{Result, catalog};
@@ -31,7 +31,7 @@ pub(super) fn plain_arguments(function: &ast::Function) -> Result<Vec<&Expr>> {
         FunctionArguments::List(list)
             if !has_clauses && list.duplicate_treatment.is_none() && list.clauses.is_empty() =>
         {
-            list.args.iter().map(positional).collect()
+            list.args.iter().map(positional_argument).collect()
         }
         _ => Err(invalid(
             "42809",
@@ -40,7 +40,7 @@ pub(super) fn plain_arguments(function: &ast::Function) -> Result<Vec<&Expr>> {
     }
 }
 
-pub(super) fn positional(argument: &FunctionArg) -> Result<&Expr> {
+pub(super) fn positional_argument(argument: &FunctionArg) -> Result<&Expr> {
     match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expression)) => Ok(expression),
         other => Err(unsupported(format!("the argument {other}"))),
@@ -48,19 +48,21 @@ pub(super) fn positional(argument: &FunctionArg) -> Result<&Expr> {
 }
 
 impl Binder<'_> {
-    pub(super) fn function(&mut self, function: &ast::Function) -> Result<Scalar> {
+    pub(super) fn bind_function(&mut self, function: &ast::Function) -> Result<Scalar> {
         let written = names::unqualified(&function.name);
         let name = extensions::function_alias(&written);
         if self.is_datafusion()
             && let Some(function) = dialect::with_positional_arguments(name, function)
         {
-            return self.function(&function);
+            return self.bind_function(&function);
         }
         match &function.args {
-            _ if function.over.is_some() => return self.window_call(name, function),
+            _ if function.over.is_some() => return self.bind_window_call(name, function),
             _ if name == "nth_value" && self.is_datafusion() => return self.nth_value_aggregate(function),
-            _ if super::aggregate::is_aggregate(name) => return self.aggregate_call(name, function),
-            FunctionArguments::Subquery(query) if name == "array" => return self.subquery_value(query, Mode::Array),
+            _ if super::aggregate::is_aggregate(name) => return self.bind_aggregate_call(name, function),
+            FunctionArguments::Subquery(query) if name == "array" => {
+                return self.bind_subquery_expr(query, Mode::Array);
+            }
             FunctionArguments::List(list) if name == "make_interval" => return self.make_interval(&list.args),
             // A column named `user` takes precedence over the function.
             FunctionArguments::None if name == "user" => {
@@ -71,8 +73,8 @@ impl Binder<'_> {
             FunctionArguments::List(list) => {
                 if let [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))] = &list.args[..] {
                     return self
-                        .whole_row(&names::parts(table))
-                        .and_then(|row| self.call(name, vec![row]));
+                        .bind_whole_row(&names::parts(table))
+                        .and_then(|row| self.bind_call(name, vec![row]));
                 }
             }
             _ => {}
@@ -81,19 +83,19 @@ impl Binder<'_> {
         match (self.is_datafusion(), name, &arguments[..]) {
             (true, "arrow_typeof", [value]) => self.arrow_typeof(value),
             (true, ..) => self
-                .expressions(arguments)
+                .bind_exprs(arguments)
                 .and_then(|operands| self.datafusion_call(&written, operands)),
             (false, ..) => self
-                .expressions(arguments)
-                .and_then(|operands| self.named_call(name, operands)),
+                .bind_exprs(arguments)
+                .and_then(|operands| self.bind_call_by_name(name, operands)),
         }
     }
 
     /// Binds a call by name, including constructs such as `COALESCE` that only look like functions.
-    pub(super) fn named_call(&mut self, name: &str, operands: Vec<Scalar>) -> Result<Scalar> {
+    pub(super) fn bind_call_by_name(&mut self, name: &str, operands: Vec<Scalar>) -> Result<Scalar> {
         match (name, &operands[..]) {
             ("coalesce" | "greatest" | "least", [_, ..]) => {
-                let (of, operands) = self.unify(operands, &name.to_uppercase())?;
+                let (of, operands) = self.coerce_to_common_type(operands, &name.to_uppercase())?;
                 let kind = match name {
                     "coalesce" if operands.iter().any(|it| it.contains(Kind::returns_set)) => {
                         return Err(unsupported("a set-returning function in COALESCE"));
@@ -107,23 +109,23 @@ impl Binder<'_> {
                         })
                     })?,
                 };
-                Ok(self.fold(of, kind, operands))
+                Ok(self.build_and_fold(of, kind, operands))
             }
             ("nullif", [value, other]) => {
                 self.eval_once(value.clone(), |this, value| this.null_if(value, other.clone()))
             }
-            ("row", _) => self.record(operands),
+            ("row", _) => self.make_record(operands),
             ("grouping", [_, ..]) if operands.len() < 32 => Ok(Scalar::new(Type::Int4, Kind::Grouping, operands)),
             ("pg_typeof", [value]) => {
                 // Keep the argument in the tree, because it may be an aggregate.
                 let of = Scalar::constant(Type::RegType, value.of.oid());
-                let value = self.typed(value.clone())?;
-                Ok(self.fold(Type::RegType, Kind::Let, [value, of]))
+                let value = self.coerce_unknown_to_text(value.clone())?;
+                Ok(self.build_and_fold(Type::RegType, Kind::Let, [value, of]))
             }
             ("current_timestamp" | "localtimestamp" | "localtime" | "current_date", [] | [_]) => {
                 let precision = operands
                     .iter()
-                    .map(|it| it.value().filter(|_| it.of.is_integer()).map(values::Value::int));
+                    .map(|it| it.as_constant().filter(|_| it.of.is_integer()).map(values::Value::int));
                 let precision = precision
                     .collect::<Option<_>>()
                     .ok_or_else(|| unsupported("a variable precision"))?;
@@ -139,13 +141,13 @@ impl Binder<'_> {
                     precision,
                 )
             }
-            _ => match self.extension_call(name, &operands)? {
+            _ => match self.bind_extension_call(name, &operands)? {
                 Some(call) => Ok(call),
                 None => match (Type::by_name(name), operands) {
                     (Some(to), mut operands) if operands.len() == 1 && !OVERLOADS.contains_key(name) => {
                         self.convert(operands.remove(0), to)
                     }
-                    (_, operands) => self.call(name, operands),
+                    (_, operands) => self.bind_call(name, operands),
                 },
             },
         }
@@ -158,7 +160,7 @@ impl Binder<'_> {
             category => category == 'D' || left == Type::Name,
         };
         let (copy, is_kept) = (
-            self.copy(&value)?,
+            self.clone_within_budget(&value)?,
             keeps_type(value.of, other.of) || value.kind == Kind::JsonText,
         );
         let pair = self.coerce_pair("=", copy, other)?;
@@ -167,15 +169,15 @@ impl Binder<'_> {
         } else {
             self.convert(value, pair[0].of)?
         };
-        let is_equal = self.fold(Type::Bool, Kind::Compare(crate::tree::Comparison::Equal), pair);
-        Ok(self.fold(result.of, Kind::Case, [is_equal, Scalar::null(result.of), result]))
+        let is_equal = self.build_and_fold(Type::Bool, Kind::Compare(crate::tree::Comparison::Equal), pair);
+        Ok(self.build_and_fold(result.of, Kind::Case, [is_equal, Scalar::null(result.of), result]))
     }
 
     /// Binds the functions without parentheses that the parser treats as column names.
-    pub(super) fn keyword_function(&mut self, name: &Ident) -> Result<Option<Scalar>> {
-        match &*normalized(name) {
+    pub(super) fn bind_keyword_function(&mut self, name: &Ident) -> Result<Option<Scalar>> {
+        match &*normalize_ident(name) {
             name_ @ ("current_schema" | "current_role") if name.quote_style.is_none() => {
-                self.call(name_, Vec::new()).map(Some)
+                self.bind_call(name_, Vec::new()).map(Some)
             }
             _ => Ok(None),
         }
@@ -194,33 +196,36 @@ impl Binder<'_> {
                     name: Expr::Identifier(name),
                     arg: FunctionArgExpr::Expr(value),
                     ..
-                } => (INTERVAL_ARGUMENTS.iter().position(|it| *it == normalized(name)), value),
-                other => (Some(position), positional(other)?),
+                } => (
+                    INTERVAL_ARGUMENTS.iter().position(|it| *it == normalize_ident(name)),
+                    value,
+                ),
+                other => (Some(position), positional_argument(other)?),
             };
             let missing = || invalid("42883", format!("make_interval has no argument {argument}"));
-            *at.and_then(|at| operands.get_mut(at)).ok_or_else(missing)? = self.expression(value)?;
+            *at.and_then(|at| operands.get_mut(at)).ok_or_else(missing)? = self.bind_expr(value)?;
         }
-        self.call("make_interval", operands)
+        self.bind_call("make_interval", operands)
     }
 
-    pub(super) fn call_with(&mut self, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
-        let operands = self.expressions(arguments.iter().copied())?;
-        self.call(name, operands)
+    pub(super) fn bind_call_with_exprs(&mut self, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
+        let operands = self.bind_exprs(arguments.iter().copied())?;
+        self.bind_call(name, operands)
     }
 
-    pub(super) fn call(&mut self, name: &str, operands: Vec<Scalar>) -> Result<Scalar> {
+    pub(super) fn bind_call(&mut self, name: &str, operands: Vec<Scalar>) -> Result<Scalar> {
         let overloads = OVERLOADS.get(name).map_or(&[][..], Vec::as_slice);
         let signatures: Vec<_> = overloads.iter().map(|function| function.signature).collect();
         let returns_json_text =
             matches!(name, "->" | "#>" | "json_extract_path") && operands.first().is_some_and(|it| it.of == Type::Text);
-        let (resolved, operands) = self.resolve(name, &signatures, operands)?;
+        let (resolved, operands) = self.resolve_overload(name, &signatures, operands)?;
         let function = overloads[resolved.index];
         let overload = Overload {
             function,
             types: resolved.arguments,
         };
         let element = overload.types.first().and_then(|of| of.element());
-        let call = self.fold(resolved.returns, Kind::Function(overload), operands);
+        let call = self.build_and_fold(resolved.returns, Kind::Function(overload), operands);
         if matches!(name, "extract" | "date_part")
             && let Some(call) = self.fallback_date_part(&call)
         {
@@ -238,7 +243,7 @@ impl Binder<'_> {
             fields.push(Scalar::new(
                 element.filter(|_| *of == Type::AnyElement).unwrap_or(*of),
                 Kind::Field(at),
-                [self.copy(&call)?],
+                [self.clone_within_budget(&call)?],
             ));
         }
         Ok(Scalar::new(
@@ -249,7 +254,7 @@ impl Binder<'_> {
     }
 
     /// Chooses an overload, and converts the operands for it.
-    pub(super) fn resolve(
+    pub(super) fn resolve_overload(
         &mut self,
         name: &str,
         signatures: &[Signature],
@@ -265,12 +270,15 @@ impl Binder<'_> {
             let operands = operands
                 .into_iter()
                 .zip(&resolved.arguments)
-                .map(|(operand, to)| self.nearest_argument(operand, *to));
+                .map(|(operand, to)| self.coerce_for_nearest_overload(operand, *to));
             let operands = operands.collect::<Result<_>>()?;
             return Ok((resolved, operands));
         }
         let found = found.or_else(|left| {
-            let mut relaxed = self.fallback_types(name, &operands).into_iter().filter(|_| left == 0);
+            let mut relaxed = self
+                .fallback_argument_types(name, &operands)
+                .into_iter()
+                .filter(|_| left == 0);
             relaxed
                 .find_map(|types| values::resolve(signatures, &types, is_operator).ok())
                 .ok_or(left)

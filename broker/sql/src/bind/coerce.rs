@@ -7,7 +7,7 @@ use crate::tree::{Kind, Scalar};
 use crate::{Fault, Result};
 
 /// Maps `unknown` to `text`, the default type of an untyped literal.
-pub(super) fn or_text(of: Type) -> Type {
+pub(super) fn text_if_unknown(of: Type) -> Type {
     if of == Type::Unknown { Type::Text } else { of }
 }
 
@@ -18,9 +18,9 @@ impl Binder<'_> {
             _ if scalar.of == to => Ok(scalar),
             Kind::Parameter(number) if self.parameter_types[*number] == Type::Unknown => {
                 self.parameter_types[*number] = to;
-                self.parameter(*number)
+                self.bind_parameter(*number)
             }
-            Kind::Parameter(number) => self.parameter(*number).and_then(|typed| self.convert(typed, to)),
+            Kind::Parameter(number) => self.bind_parameter(*number).and_then(|typed| self.convert(typed, to)),
             Kind::Constant(Value::Text(text))
                 if self.is_datafusion() && to == Type::Interval && text.contains("nanosecond") =>
             {
@@ -28,7 +28,7 @@ impl Binder<'_> {
             }
             Kind::Constant(value) if scalar.of == Type::Unknown => {
                 let value = values::cast(value, Type::Unknown, to, &self.runtime.session)?;
-                self.count_copied(value.size() / 1_024)?;
+                self.count_copied_nodes(value.size() / 1_024)?;
                 Ok(Scalar::constant(to, value))
             }
             _ if self.is_datafusion() && values::coercion(scalar.of, to).is_none() => {
@@ -37,24 +37,24 @@ impl Binder<'_> {
             _ if values::coercion(scalar.of, to).is_none() => {
                 Err(invalid("42846", format!("cannot cast type {} to {to}", scalar.of)))
             }
-            _ => Ok(self.fold(to, Kind::Cast(Vec::new()), [scalar])),
+            _ => Ok(self.build_and_fold(to, Kind::Cast(Vec::new()), [scalar])),
         }
     }
 
     /// Gives an unknown literal the type `text`.
-    pub(super) fn typed(&mut self, scalar: Scalar) -> Result<Scalar> {
-        let to = or_text(scalar.of);
+    pub(super) fn coerce_unknown_to_text(&mut self, scalar: Scalar) -> Result<Scalar> {
+        let to = text_if_unknown(scalar.of);
         self.convert(scalar, to)
     }
 
     pub(super) fn cast(&mut self, scalar: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
         let converted = self
-            .inferred_cast(scalar, to)
+            .cast_inferred_column(scalar, to)
             .and_then(|scalar| self.convert(scalar, to))?;
         Ok(if modifiers.is_empty() {
             converted
         } else {
-            self.fold(to, Kind::Cast(modifiers), [converted])
+            self.build_and_fold(to, Kind::Cast(modifiers), [converted])
         })
     }
 
@@ -69,7 +69,7 @@ impl Binder<'_> {
     }
 
     /// Converts the parts of a `CASE`, an array or the like to their common type.
-    pub(super) fn unify(&mut self, scalars: Vec<Scalar>, context: &str) -> Result<(Type, Vec<Scalar>)> {
+    pub(super) fn coerce_to_common_type(&mut self, scalars: Vec<Scalar>, context: &str) -> Result<(Type, Vec<Scalar>)> {
         let to = self.inferred_common_type(&scalars, context)?;
         let converted = scalars.into_iter().map(|scalar| self.convert(scalar, to));
         Ok((to, converted.collect::<Result<_>>()?))
@@ -87,7 +87,7 @@ impl Binder<'_> {
     }
 
     /// Decodes a parameter if the client or an earlier use has set its type. The value is never parsed as SQL.
-    pub(super) fn parameter(&mut self, number: usize) -> Result<Scalar> {
+    pub(super) fn bind_parameter(&mut self, number: usize) -> Result<Scalar> {
         let missing = || invalid("42P02", format!("there is no parameter ${}", number + 1));
         let (parameter, session) = (self.parameters.get(number).ok_or_else(missing)?, &self.runtime.session);
         let value = match (self.parameter_types[number], &parameter.bytes) {
@@ -100,7 +100,7 @@ impl Binder<'_> {
                 values::from_text(of, text.ok_or_else(invalid)?, session)?
             }
         };
-        self.count_copied(value.size() / 1_024)?;
+        self.count_copied_nodes(value.size() / 1_024)?;
         Ok(Scalar::constant(self.parameter_types[number], value))
     }
 }

@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use values::Type;
 
 use super::call::plain_arguments;
-use super::coerce::or_text;
+use super::coerce::text_if_unknown;
 use super::expression::array_of;
 use super::{Binder, invalid, names};
 use crate::tree::{Cache, Comparison, Kind, Mode, Scalar, Subquery};
@@ -14,7 +14,7 @@ use crate::{Fault, Result};
 fn comparison_type(left: Type, right: Type) -> Option<Type> {
     let is_string = |of: Type| matches!(of.category(), 'S' | 'Z');
     let of = match (left, right) {
-        (Type::Unknown, other) | (other, Type::Unknown) => or_text(other),
+        (Type::Unknown, other) | (other, Type::Unknown) => text_if_unknown(other),
         _ if left == right => left,
         (Type::Bpchar, Type::Varchar) | (Type::Varchar, Type::Bpchar) => Type::Bpchar,
         _ if is_string(left) && is_string(right) => Type::Text,
@@ -35,19 +35,19 @@ fn comparison_type(left: Type, right: Type) -> Option<Type> {
 
 impl Binder<'_> {
     /// Binds a row constructor to its fields, and any other expression to a single value.
-    pub(super) fn row(&mut self, expression: &Expr) -> Result<Vec<Scalar>> {
+    pub(super) fn bind_row(&mut self, expression: &Expr) -> Result<Vec<Scalar>> {
         match expression {
-            Expr::Nested(inner) => self.row(inner),
-            Expr::Tuple(fields) => self.expressions(fields),
+            Expr::Nested(inner) => self.bind_row(inner),
+            Expr::Tuple(fields) => self.bind_exprs(fields),
             Expr::Function(function) if names::unqualified(&function.name) == "row" => {
-                let fields = self.expressions(plain_arguments(function)?)?;
+                let fields = self.bind_exprs(plain_arguments(function)?)?;
                 if fields.len() > 1 {
                     Ok(fields)
                 } else {
-                    Ok(vec![self.record(fields)?])
+                    Ok(vec![self.make_record(fields)?])
                 }
             }
-            _ => Ok(vec![self.expression(expression)?]),
+            _ => Ok(vec![self.bind_expr(expression)?]),
         }
     }
 
@@ -55,16 +55,16 @@ impl Binder<'_> {
         if row.len() == 1 {
             Ok(row.remove(0))
         } else {
-            self.record(row)
+            self.make_record(row)
         }
     }
 
-    pub(super) fn operator(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<Scalar> {
+    pub(super) fn bind_operator(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<Scalar> {
         match Comparison::from_symbol(symbol) {
             Some(comparison) => self
                 .coerce_pair(symbol, left, right)
-                .map(|pair| self.fold(Type::Bool, Kind::Compare(comparison), pair)),
-            None => self.call(symbol, vec![left, right]),
+                .map(|pair| self.build_and_fold(Type::Bool, Kind::Compare(comparison), pair)),
+            None => self.bind_call(symbol, vec![left, right]),
         }
     }
 
@@ -87,21 +87,21 @@ impl Binder<'_> {
             .ok_or_else(missing)
     }
 
-    pub(super) fn row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
+    pub(super) fn bind_row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
         if let ([left], [right]) = (&left[..], &right[..])
             && [left, right]
                 .iter()
                 .all(|it| matches!(&it.kind, Kind::Record(names) if names == &["f1"]))
         {
-            return self.operator(symbol, left.operands[0].clone(), right.operands[0].clone());
+            return self.bind_operator(symbol, left.operands[0].clone(), right.operands[0].clone());
         }
         let comparison = Comparison::from_symbol(symbol).filter(|_| left.len() > 1 && right.len() > 1);
         let Some(comparison) = comparison else {
             if symbol == "OVERLAPS" {
-                return self.call("overlaps", [left, right].concat());
+                return self.bind_call("overlaps", [left, right].concat());
             }
             let (left, right) = (self.row_to_scalar(left)?, self.row_to_scalar(right)?);
-            return self.operator(symbol, left, right);
+            return self.bind_operator(symbol, left, right);
         };
         let mut pairs = self.coerce_pairs(symbol, left, right)?;
         let compare = |comparison, pair: [Scalar; 2]| Scalar::predicate(Kind::Compare(comparison), pair);
@@ -119,7 +119,10 @@ impl Binder<'_> {
         // The first pair that is unequal or contains a NULL determines the result.
         let (last, mut operands) = (pairs.pop().expect("a row has fields"), Vec::new());
         for [left, right] in pairs {
-            let is_equal = compare(Comparison::Equal, [self.copy(&left)?, self.copy(&right)?]);
+            let is_equal = compare(
+                Comparison::Equal,
+                [self.clone_within_budget(&left)?, self.clone_within_budget(&right)?],
+            );
             operands.push(Scalar::predicate(
                 Kind::Not,
                 [Scalar::predicate(Kind::NotDistinct, [is_equal, Scalar::boolean(true)])],
@@ -140,44 +143,54 @@ impl Binder<'_> {
             .collect()
     }
 
-    pub(super) fn not_distinct(&mut self, left: &Expr, right: &Expr) -> Result<Scalar> {
-        let (mut left, mut right) = (self.row(left)?, self.row(right)?);
+    pub(super) fn bind_not_distinct(&mut self, left: &Expr, right: &Expr) -> Result<Scalar> {
+        let (mut left, mut right) = (self.bind_row(left)?, self.bind_row(right)?);
         if left.len() == 1 || right.len() == 1 {
             (left, right) = (vec![self.row_to_scalar(left)?], vec![self.row_to_scalar(right)?]);
         }
         let pairs = self.coerce_pairs("=", left, right)?.into_iter();
-        Ok(Scalar::all(
-            pairs.map(|pair| self.fold(Type::Bool, Kind::NotDistinct, pair)),
+        Ok(Scalar::conjunction(
+            pairs.map(|pair| self.build_and_fold(Type::Bool, Kind::NotDistinct, pair)),
         ))
     }
 
     /// Binds a value or row that `build` may use several times.
-    fn with_row(&mut self, value: &Expr, build: impl FnOnce(&mut Self, &[Scalar]) -> Result<Scalar>) -> Result<Scalar> {
-        match <[_; 1]>::try_from(self.row(value)?) {
+    fn with_bound_row(
+        &mut self,
+        value: &Expr,
+        build: impl FnOnce(&mut Self, &[Scalar]) -> Result<Scalar>,
+    ) -> Result<Scalar> {
+        match <[_; 1]>::try_from(self.bind_row(value)?) {
             Ok([value]) => self.eval_once(value, |this, value| build(this, &[value])),
             Err(row) => build(self, &row),
         }
     }
 
-    fn compare_copy(&mut self, symbol: &str, left: &[Scalar], right: Vec<Scalar>) -> Result<Scalar> {
-        let left = left.iter().map(|field| self.copy(field)).collect::<Result<_>>()?;
-        self.row_operator(symbol, left, right)
+    fn compare_cloned_row(&mut self, symbol: &str, left: &[Scalar], right: Vec<Scalar>) -> Result<Scalar> {
+        let left = left
+            .iter()
+            .map(|field| self.clone_within_budget(field))
+            .collect::<Result<_>>()?;
+        self.bind_row_operator(symbol, left, right)
     }
 
-    pub(super) fn between(&mut self, value: &Expr, low: &Expr, high: &Expr) -> Result<Scalar> {
-        self.with_row(value, |this, value| {
-            let (low, high) = (this.row(low)?, this.row(high)?);
+    pub(super) fn bind_between(&mut self, value: &Expr, low: &Expr, high: &Expr) -> Result<Scalar> {
+        self.with_bound_row(value, |this, value| {
+            let (low, high) = (this.bind_row(low)?, this.bind_row(high)?);
             let tests = [
-                this.compare_copy(">=", value, low)?,
-                this.compare_copy("<=", value, high)?,
+                this.compare_cloned_row(">=", value, low)?,
+                this.compare_cloned_row("<=", value, high)?,
             ];
-            Ok(this.fold(Type::Bool, Kind::And, tests))
+            Ok(this.build_and_fold(Type::Bool, Kind::And, tests))
         })
     }
 
-    pub(super) fn in_list(&mut self, value: &Expr, list: &[Expr]) -> Result<Scalar> {
-        self.with_row(value, |this, value| {
-            let items = list.iter().map(|item| this.row(item)).collect::<Result<Vec<_>>>()?;
+    pub(super) fn bind_in_list(&mut self, value: &Expr, list: &[Expr]) -> Result<Scalar> {
+        self.with_bound_row(value, |this, value| {
+            let items = list
+                .iter()
+                .map(|item| this.bind_row(item))
+                .collect::<Result<Vec<_>>>()?;
             let is_fixed = |item: &Vec<Scalar>| item.len() == 1 && !item[0].has_columns();
             let (fixed, mut others): (Vec<_>, Vec<_>) = items.into_iter().partition(is_fixed);
             // Several constants become an array of their common type with the value.
@@ -192,35 +205,38 @@ impl Binder<'_> {
                 Some((element, array)) => {
                     let elements = fixed.into_iter().flatten().map(|item| this.convert(item, element));
                     let elements = elements.collect::<Result<Vec<_>>>()?;
-                    let (value, array) = (this.copy(&value[0])?, this.fold(array, Kind::Array, elements));
-                    tests.push(this.quantified_array(value, "=", false, array)?);
+                    let (value, array) = (
+                        this.clone_within_budget(&value[0])?,
+                        this.build_and_fold(array, Kind::Array, elements),
+                    );
+                    tests.push(this.bind_any_all_array(value, "=", false, array)?);
                 }
                 None => others.extend(fixed),
             }
             for item in others {
-                tests.push(this.compare_copy("=", value, item)?);
+                tests.push(this.compare_cloned_row("=", value, item)?);
             }
             Ok(if tests.len() == 1 {
                 tests.remove(0)
             } else {
-                this.fold(Type::Bool, Kind::Or, tests)
+                this.build_and_fold(Type::Bool, Kind::Or, tests)
             })
         })
     }
 
     /// Binds `op ANY (...)` and `op ALL (...)`.
-    pub(super) fn quantified(&mut self, value: &Expr, symbol: &str, is_all: bool, right: &Expr) -> Result<Scalar> {
+    pub(super) fn bind_any_all(&mut self, value: &Expr, symbol: &str, is_all: bool, right: &Expr) -> Result<Scalar> {
         if let Expr::Subquery(query) = right {
-            return self.quantified_subquery(value, symbol, is_all, query);
+            return self.bind_any_all_subquery(value, symbol, is_all, query);
         }
         if self.is_datafusion() && matches!(right, Expr::Array(array) if array.elem.is_empty()) {
-            return self.expression(value).map(|_| Scalar::boolean(is_all));
+            return self.bind_expr(value).map(|_| Scalar::boolean(is_all));
         }
-        let (value, array) = (self.expression(value)?, self.expression(right)?);
-        self.quantified_array(value, symbol, is_all, array)
+        let (value, array) = (self.bind_expr(value)?, self.bind_expr(right)?);
+        self.bind_any_all_array(value, symbol, is_all, array)
     }
 
-    pub(super) fn quantified_array(
+    pub(super) fn bind_any_all_array(
         &mut self,
         value: Scalar,
         symbol: &str,
@@ -242,7 +258,7 @@ impl Binder<'_> {
         let of = if is_comparison {
             self.comparison_type(symbol, &value, &element)?
         } else {
-            or_text(value.of)
+            text_if_unknown(value.of)
         };
         let value = self.convert(value, of)?;
         if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) =
@@ -252,7 +268,7 @@ impl Binder<'_> {
             let varies = array.has_columns()
                 || array.is_volatile()
                 || array.contains(|it| it.is_aggregate() || it.is_window() || it.returns_set());
-            let test = self.fold(Type::Bool, Kind::In((!varies).then(Cache::default)), [value, array]);
+            let test = self.build_and_fold(Type::Bool, Kind::In((!varies).then(Cache::default)), [value, array]);
             return Ok(self.negate_if(is_all, test));
         }
         let element = if is_comparison {
@@ -260,19 +276,19 @@ impl Binder<'_> {
         } else {
             element
         };
-        let test = self.operator(symbol, Scalar::new(of, Kind::Local(1), []), element)?;
+        let test = self.bind_operator(symbol, Scalar::new(of, Kind::Local(1), []), element)?;
         let test = self.require_boolean(test, "ANY or ALL")?;
-        Ok(self.fold(Type::Bool, Kind::Quantified { is_all }, [value, array, test]))
+        Ok(self.build_and_fold(Type::Bool, Kind::Quantified { is_all }, [value, array, test]))
     }
 
-    pub(super) fn quantified_subquery(
+    pub(super) fn bind_any_all_subquery(
         &mut self,
         value: &Expr,
         symbol: &str,
         is_all: bool,
         query: &ast::Query,
     ) -> Result<Scalar> {
-        let (row, (relation, _)) = (self.row(value)?, self.subquery(query)?);
+        let (row, (relation, _)) = (self.bind_row(value)?, self.bind_subquery(query)?);
         if row.len() != relation.columns.len() {
             return Err(Fault::Syntax.because("subquery has the wrong number of columns"));
         }
@@ -281,26 +297,26 @@ impl Binder<'_> {
         {
             // Cast inside the subquery, so that each value is cast only once.
             let to = self
-                .comparison_type(symbol, value, &column.read())
+                .comparison_type(symbol, value, &column.to_scalar())
                 .ok()
                 .filter(|_| Comparison::from_symbol(symbol).is_some());
-            let converted = self.convert(column.read(), to.unwrap_or(column.of))?;
+            let converted = self.convert(column.to_scalar(), to.unwrap_or(column.of))?;
             let (of, relation) = (
                 converted.of.array().unwrap_or(of),
                 self.project(relation, vec![converted]),
             );
-            let array = Subquery::scalar(of, Mode::Array, relation, &mut self.next_id);
-            return self.quantified_array(value.clone(), symbol, is_all, array);
+            let array = Subquery::build_expr(of, Mode::Array, relation, &mut self.next_id);
+            return self.bind_any_all_array(value.clone(), symbol, is_all, array);
         }
         if symbol == "=" && !is_all && relation.outer_columns().is_empty() {
             let pairs = self.coerce_pairs(
                 symbol,
                 row,
-                relation.columns.iter().map(|column| column.read()).collect(),
+                relation.columns.iter().map(|column| column.to_scalar()).collect(),
             )?;
             let (mut values, columns): (Vec<_>, _) = pairs.into_iter().map(<(_, _)>::from).unzip();
             let relation = self.project(relation, columns);
-            let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
+            let rows = Subquery::build_expr(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
             values.push(rows);
             return Ok(Scalar::predicate(Kind::InRows(Cache::default()), values));
         }
@@ -309,13 +325,13 @@ impl Binder<'_> {
         let (mut values, mut left, mut right) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (value, column)) in row.into_iter().zip(&relation.columns).enumerate() {
             self.require_sortable(column.of)?;
-            let of = self.comparison_type(symbol, &value, &column.read())?;
+            let of = self.comparison_type(symbol, &value, &column.to_scalar())?;
             values.push(self.convert(value, of)?);
             left.push(field(1, at, of));
             right.push(self.convert(field(0, at, column.of), of)?);
         }
-        let (values, test) = (self.record(values)?, self.row_operator(symbol, left, right)?);
-        let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
+        let (values, test) = (self.make_record(values)?, self.bind_row_operator(symbol, left, right)?);
+        let rows = Subquery::build_expr(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
         Ok(Scalar::predicate(
             Kind::Quantified { is_all },
             [values, rows, self.require_boolean(test, "ANY or ALL")?],

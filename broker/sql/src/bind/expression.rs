@@ -9,38 +9,38 @@ use super::call::plain_arguments;
 use super::dialect::unsigned_type;
 use super::literal::signed_number;
 use super::{Binder, invalid, names, unsupported};
-use crate::execute::LibraryCall;
+use crate::execute::DataFusionCall;
 use crate::tree::{Kind, Mode, Scalar, Subquery};
 use crate::{Fault, Result};
 
 impl Binder<'_> {
-    pub(super) fn expression(&mut self, expression: &Expr) -> Result<Scalar> {
+    pub(super) fn bind_expr(&mut self, expression: &Expr) -> Result<Scalar> {
         self.runtime.cancellation.check()?;
-        self.expression_inner(expression)
+        self.bind_expr_inner(expression)
             .inspect(|_| self.bound_expressions += 1)
     }
 
-    fn expression_inner(&mut self, expression: &Expr) -> Result<Scalar> {
+    fn bind_expr_inner(&mut self, expression: &Expr) -> Result<Scalar> {
         match expression {
-            Expr::Identifier(name) => match self.keyword_function(name)? {
+            Expr::Identifier(name) => match self.bind_keyword_function(name)? {
                 Some(value) => Ok(value),
                 None => self.resolve_name(std::slice::from_ref(name)),
             },
             Expr::CompoundIdentifier(path) => self.resolve_name(path),
-            Expr::QualifiedWildcard(table, _) => self.whole_row(&names::parts(table)),
-            Expr::CompoundFieldAccess { root, access_chain } => self.access_chain(root, access_chain),
-            Expr::Nested(inner) => self.expression(inner),
-            Expr::Value(literal) => self.literal(&literal.value),
+            Expr::QualifiedWildcard(table, _) => self.bind_whole_row(&names::parts(table)),
+            Expr::CompoundFieldAccess { root, access_chain } => self.bind_access_chain(root, access_chain),
+            Expr::Nested(inner) => self.bind_expr(inner),
+            Expr::Value(literal) => self.bind_literal(&literal.value),
             Expr::TypedString(literal) => {
                 let (value, (to, modifiers)) = (
-                    self.literal(&literal.value.value)?,
+                    self.bind_literal(&literal.value.value)?,
                     names::data_type(&literal.data_type)?,
                 );
                 // Unlike a cast, `char 'abc'` has no default length.
                 let is_sized = literal.data_type.to_string().contains('(');
                 self.cast(value, to, if is_sized { modifiers } else { Vec::new() })
             }
-            Expr::Interval(interval) => self.interval(interval),
+            Expr::Interval(interval) => self.bind_interval(interval),
             Expr::Cast {
                 kind,
                 expr,
@@ -51,84 +51,90 @@ impl Binder<'_> {
                 let cast = if is_try { Self::try_cast } else { Self::cast };
                 if let Some((unsigned, to)) = unsigned_type(data_type).filter(|_| self.is_datafusion()) {
                     let value = self
-                        .expression(expr)
+                        .bind_expr(expr)
                         .and_then(|value| cast(self, value, Type::Int8, Vec::new()))?;
-                    return LibraryCall::cast(value, vec![unsigned], to, is_try, &self.runtime.session)
+                    return DataFusionCall::cast(value, vec![unsigned], to, is_try, &self.runtime.session)
                         .ok_or_else(|| unsupported(data_type));
                 }
                 let (to, modifiers) = names::data_type(data_type)?;
                 match (&**expr, to.element()) {
                     (Expr::Array(array), Some(element)) if !is_try => {
                         let elements = array.elem.iter().map(|it| {
-                            self.expression(it)
+                            self.bind_expr(it)
                                 .and_then(|it| self.cast(it, element, modifiers.clone()))
                         });
                         let elements = elements.collect::<Result<Vec<_>>>()?;
-                        Ok(self.fold(to, Kind::Array, elements))
+                        Ok(self.build_and_fold(to, Kind::Array, elements))
                     }
-                    _ => self.expression(expr).and_then(|value| cast(self, value, to, modifiers)),
+                    _ => self.bind_expr(expr).and_then(|value| cast(self, value, to, modifiers)),
                 }
             }
             Expr::UnaryOp {
                 op: UnaryOperator::Not,
                 expr,
-            } => self.logical(Kind::Not, "NOT", &[expr]),
+            } => self.bind_logical_op(Kind::Not, "NOT", &[expr]),
             Expr::UnaryOp { op, expr } => match signed_number(expression) {
                 Some(text) => self.number_literal(&text),
-                None => match self.expression(expr)? {
+                None => match self.bind_expr(expr)? {
                     value if *op == UnaryOperator::Plus && matches!(value.of.category(), 'D' | 'T') => Ok(value),
-                    value => self.call(&op.to_string(), vec![value]),
+                    value => self.bind_call(&op.to_string(), vec![value]),
                 },
             },
             Expr::BinaryOp { left, op, right } => match op {
-                BinaryOperator::And => self.logical(Kind::And, "AND", &[left, right]),
-                BinaryOperator::Or => self.logical(Kind::Or, "OR", &[left, right]),
-                BinaryOperator::Xor => self.call_with("#", &[left, right]),
-                BinaryOperator::Spaceship => self.not_distinct(left, right),
+                BinaryOperator::And => self.bind_logical_op(Kind::And, "AND", &[left, right]),
+                BinaryOperator::Or => self.bind_logical_op(Kind::Or, "OR", &[left, right]),
+                BinaryOperator::Xor => self.bind_call_with_exprs("#", &[left, right]),
+                BinaryOperator::Spaceship => self.bind_not_distinct(left, right),
                 _ => {
-                    let left = self.row(left)?;
+                    let left = self.bind_row(left)?;
                     let right = match &**right {
-                        Expr::Subquery(query) if left.len() > 1 => self.subquery_row(query)?,
-                        _ => self.row(right)?,
+                        Expr::Subquery(query) if left.len() > 1 => self.bind_row_subquery(query)?,
+                        _ => self.bind_row(right)?,
                     };
-                    self.row_operator(&op.to_string(), left, right)
+                    self.bind_row_operator(&op.to_string(), left, right)
                 }
             },
-            Expr::IsNull(value) => self.is_null(value, false),
-            Expr::IsNotNull(value) => self.is_null(value, true),
-            Expr::IsTrue(value) => self.boolean_test(value, true.into(), false),
-            Expr::IsNotTrue(value) => self.boolean_test(value, true.into(), true),
-            Expr::IsFalse(value) => self.boolean_test(value, false.into(), false),
-            Expr::IsNotFalse(value) => self.boolean_test(value, false.into(), true),
-            Expr::IsUnknown(value) => self.boolean_test(value, Value::Null, false),
-            Expr::IsNotUnknown(value) => self.boolean_test(value, Value::Null, true),
-            Expr::IsDistinctFrom(left, right) => self.not_distinct(left, right).map(|test| self.negate_if(true, test)),
-            Expr::IsNotDistinctFrom(left, right) => self.not_distinct(left, right),
+            Expr::IsNull(value) => self.bind_is_null(value, false),
+            Expr::IsNotNull(value) => self.bind_is_null(value, true),
+            Expr::IsTrue(value) => self.bind_boolean_test(value, true.into(), false),
+            Expr::IsNotTrue(value) => self.bind_boolean_test(value, true.into(), true),
+            Expr::IsFalse(value) => self.bind_boolean_test(value, false.into(), false),
+            Expr::IsNotFalse(value) => self.bind_boolean_test(value, false.into(), true),
+            Expr::IsUnknown(value) => self.bind_boolean_test(value, Value::Null, false),
+            Expr::IsNotUnknown(value) => self.bind_boolean_test(value, Value::Null, true),
+            Expr::IsDistinctFrom(left, right) => self
+                .bind_not_distinct(left, right)
+                .map(|test| self.negate_if(true, test)),
+            Expr::IsNotDistinctFrom(left, right) => self.bind_not_distinct(left, right),
             Expr::Between {
                 expr,
                 negated,
                 low,
                 high,
-            } => self.between(expr, low, high).map(|it| self.negate_if(*negated, it)),
-            Expr::InList { expr, list, negated } => self.in_list(expr, list).map(|test| self.negate_if(*negated, test)),
+            } => self
+                .bind_between(expr, low, high)
+                .map(|it| self.negate_if(*negated, it)),
+            Expr::InList { expr, list, negated } => {
+                self.bind_in_list(expr, list).map(|test| self.negate_if(*negated, test))
+            }
             Expr::InSubquery {
                 expr,
                 subquery,
                 negated,
             } => self
-                .quantified_subquery(expr, "=", false, subquery)
+                .bind_any_all_subquery(expr, "=", false, subquery)
                 .map(|test| self.negate_if(*negated, test)),
             Expr::AnyOp {
                 left,
                 compare_op,
                 right,
                 ..
-            } => self.quantified(left, &compare_op.to_string(), false, right),
+            } => self.bind_any_all(left, &compare_op.to_string(), false, right),
             Expr::AllOp {
                 left,
                 compare_op,
                 right,
-            } => self.quantified(left, &compare_op.to_string(), true, right),
+            } => self.bind_any_all(left, &compare_op.to_string(), true, right),
             Expr::Like {
                 negated,
                 any,
@@ -151,7 +157,7 @@ impl Binder<'_> {
                         ""
                     },
                 );
-                self.like(
+                self.bind_like(
                     &format!("{not}~~{any_case}"),
                     *any,
                     expr,
@@ -166,61 +172,66 @@ impl Binder<'_> {
                 escape_char,
             } => {
                 let arguments: Vec<_> = [&**pattern].into_iter().chain(escape_char.as_deref()).collect();
-                let operands = vec![self.expression(expr)?, self.call_with("similar_to_escape", &arguments)?];
-                self.call(if *negated { "!~" } else { "~" }, operands)
+                let operands = vec![
+                    self.bind_expr(expr)?,
+                    self.bind_call_with_exprs("similar_to_escape", &arguments)?,
+                ];
+                self.bind_call(if *negated { "!~" } else { "~" }, operands)
             }
             Expr::Case {
                 operand,
                 conditions,
                 else_result,
                 ..
-            } => self.case(operand.as_deref(), conditions, else_result.as_deref()),
+            } => self.bind_case(operand.as_deref(), conditions, else_result.as_deref()),
             Expr::Array(array) => {
-                let (element, elements) = self.expressions(&array.elem).and_then(|all| self.unify(all, "ARRAY"))?;
+                let (element, elements) = self
+                    .bind_exprs(&array.elem)
+                    .and_then(|all| self.coerce_to_common_type(all, "ARRAY"))?;
                 if elements.is_empty() {
                     return Err(invalid(
                         "42P18",
                         "cannot determine type of empty array; cast it, as in ARRAY[]::integer[]",
                     ));
                 }
-                Ok(self.fold(array_of(element)?, Kind::Array, elements))
+                Ok(self.build_and_fold(array_of(element)?, Kind::Array, elements))
             }
-            Expr::Tuple(fields) => self.expressions(fields).and_then(|fields| self.record(fields)),
+            Expr::Tuple(fields) => self.bind_exprs(fields).and_then(|fields| self.make_record(fields)),
             Expr::Exists { subquery, negated } => self
-                .subquery_value(subquery, Mode::Exists)
+                .bind_subquery_expr(subquery, Mode::Exists)
                 .map(|it| self.negate_if(*negated, it)),
-            Expr::Subquery(query) => self.subquery_value(query, Mode::Scalar),
-            Expr::Function(function) => self.function(function),
-            other => self.special_call(other),
+            Expr::Subquery(query) => self.bind_subquery_expr(query, Mode::Scalar),
+            Expr::Function(function) => self.bind_function(function),
+            other => self.bind_keyword_syntax_call(other),
         }
     }
 
-    pub(super) fn expressions<'e>(&mut self, expressions: impl IntoIterator<Item = &'e Expr>) -> Result<Vec<Scalar>> {
+    pub(super) fn bind_exprs<'e>(&mut self, expressions: impl IntoIterator<Item = &'e Expr>) -> Result<Vec<Scalar>> {
         expressions
             .into_iter()
-            .map(|expression| self.expression(expression))
+            .map(|expression| self.bind_expr(expression))
             .collect()
     }
 
     /// Binds an expression in a clause that forbids aggregate, window and set-returning functions.
-    pub(super) fn row_expression(&mut self, expression: &Expr, clause: &str) -> Result<Scalar> {
-        let scalar = self.expression(expression)?;
-        require_single_row(&scalar, clause)?;
+    pub(super) fn bind_per_row_expr(&mut self, expression: &Expr, clause: &str) -> Result<Scalar> {
+        let scalar = self.bind_expr(expression)?;
+        require_per_row_expr(&scalar, clause)?;
         Ok(scalar)
     }
 
     /// Binds calls with keyword syntax, such as `EXTRACT(year FROM x)`.
-    fn special_call(&mut self, expression: &Expr) -> Result<Scalar> {
-        const PLAIN: CeilFloorKind = CeilFloorKind::DateTimeField(DateTimeField::NoDateTime);
+    fn bind_keyword_syntax_call(&mut self, expression: &Expr) -> Result<Scalar> {
+        const NO_DATETIME_FIELD: CeilFloorKind = CeilFloorKind::DateTimeField(DateTimeField::NoDateTime);
         match expression {
-            Expr::AtTimeZone { timestamp, time_zone } => self.call_with("timezone", &[time_zone, timestamp]),
-            Expr::Ceil { expr, field } if *field == PLAIN => self.call_with("ceil", &[expr]),
-            Expr::Floor { expr, field } if *field == PLAIN => self.call_with("floor", &[expr]),
-            Expr::Position { expr, r#in } => self.call_with("position", &[r#in, expr]),
+            Expr::AtTimeZone { timestamp, time_zone } => self.bind_call_with_exprs("timezone", &[time_zone, timestamp]),
+            Expr::Ceil { expr, field } if *field == NO_DATETIME_FIELD => self.bind_call_with_exprs("ceil", &[expr]),
+            Expr::Floor { expr, field } if *field == NO_DATETIME_FIELD => self.bind_call_with_exprs("floor", &[expr]),
+            Expr::Position { expr, r#in } => self.bind_call_with_exprs("position", &[r#in, expr]),
             Expr::Extract { field, expr, .. } => {
                 let field = Scalar::constant(Type::Text, field.to_string().trim_matches(['\'', '"']).to_lowercase());
-                let operands = vec![field, self.expression(expr)?];
-                self.call("extract", operands)
+                let operands = vec![field, self.bind_expr(expr)?];
+                self.bind_call("extract", operands)
             }
             Expr::Substring {
                 expr,
@@ -229,7 +240,7 @@ impl Binder<'_> {
                 shorthand,
                 ..
             } => {
-                let mut operands = self.expressions(
+                let mut operands = self.bind_exprs(
                     [expr]
                         .into_iter()
                         .chain(substring_from)
@@ -240,7 +251,7 @@ impl Binder<'_> {
                     operands.insert(1, Scalar::constant(Type::Int4, 1));
                     operands[2] = self.convert(operands[2].clone(), Type::Int4)?;
                 }
-                self.call(if *shorthand { "substr" } else { "substring" }, operands)
+                self.bind_call(if *shorthand { "substr" } else { "substring" }, operands)
             }
             Expr::Trim {
                 trim_where,
@@ -252,7 +263,7 @@ impl Binder<'_> {
                     .into_iter()
                     .chain(trim_what.as_deref())
                     .chain(trim_characters.iter().flatten());
-                self.call_with(names::trim_function(*trim_where), &arguments.collect::<Vec<_>>())
+                self.bind_call_with_exprs(names::trim_function_name(*trim_where), &arguments.collect::<Vec<_>>())
             }
             Expr::Overlay {
                 expr,
@@ -261,31 +272,31 @@ impl Binder<'_> {
                 overlay_for,
             } => {
                 let arguments = [expr, overlay_what, overlay_from].into_iter().chain(overlay_for);
-                self.call_with("overlay", &arguments.map(|it| &**it).collect::<Vec<_>>())
+                self.bind_call_with_exprs("overlay", &arguments.map(|it| &**it).collect::<Vec<_>>())
             }
             Expr::Collate { collation, .. } => Err(unsupported(format!("the collation {collation}"))),
             other => Err(unsupported(format!("the expression {other}"))),
         }
     }
 
-    fn logical(&mut self, kind: Kind, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
+    fn bind_logical_op(&mut self, kind: Kind, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
         let operands = arguments
             .iter()
-            .map(|it| self.expression(it).and_then(|it| self.require_boolean(it, name)));
+            .map(|it| self.bind_expr(it).and_then(|it| self.require_boolean(it, name)));
         let operands = operands.collect::<Result<Vec<_>>>()?;
-        Ok(self.fold(Type::Bool, kind, operands))
+        Ok(self.build_and_fold(Type::Bool, kind, operands))
     }
 
     pub(super) fn negate_if(&mut self, negated: bool, test: Scalar) -> Scalar {
         if negated {
-            self.fold(Type::Bool, Kind::Not, [test])
+            self.build_and_fold(Type::Bool, Kind::Not, [test])
         } else {
             test
         }
     }
 
-    fn is_null(&mut self, value: &Expr, negated: bool) -> Result<Scalar> {
-        let value = self.expression(value)?;
+    fn bind_is_null(&mut self, value: &Expr, negated: bool) -> Result<Scalar> {
+        let value = self.bind_expr(value)?;
         Ok(match value.kind {
             // Leave the parameter untyped, because a later use may determine its type.
             Kind::Parameter(number) => Scalar::boolean(self.parameters[number].bytes.is_none() != negated),
@@ -294,15 +305,15 @@ impl Binder<'_> {
                 negated,
                 Scalar::predicate(Kind::NotDistinct, [Scalar::null(value.of), value]),
             ),
-            _ => self.fold(Type::Bool, Kind::IsNull { negated }, [value]),
+            _ => self.build_and_fold(Type::Bool, Kind::IsNull { negated }, [value]),
         })
     }
 
-    fn boolean_test(&mut self, value: &Expr, expected: Value, negated: bool) -> Result<Scalar> {
+    fn bind_boolean_test(&mut self, value: &Expr, expected: Value, negated: bool) -> Result<Scalar> {
         let value = self
-            .expression(value)
+            .bind_expr(value)
             .and_then(|value| self.require_boolean(value, "IS"))?;
-        let test = self.fold(
+        let test = self.build_and_fold(
             Type::Bool,
             Kind::NotDistinct,
             [value, Scalar::constant(Type::Bool, expected)],
@@ -310,7 +321,7 @@ impl Binder<'_> {
         Ok(self.negate_if(negated, test))
     }
 
-    fn like(
+    fn bind_like(
         &mut self,
         operator: &str,
         is_any: bool,
@@ -323,39 +334,39 @@ impl Binder<'_> {
                 let [patterns] = plain_arguments(list)?[..] else {
                     return Err(unsupported(list));
                 };
-                return self.quantified(value, operator, names::unqualified(&list.name) == "all", patterns);
+                return self.bind_any_all(value, operator, names::unqualified(&list.name) == "all", patterns);
             }
-            (true, _, None) => return self.quantified(value, operator, false, pattern),
+            (true, _, None) => return self.bind_any_all(value, operator, false, pattern),
             (true, ..) => return Err(unsupported("LIKE ANY with ESCAPE")),
-            (false, _, Some(escape)) => self.call_with("like_escape", &[pattern, escape])?,
-            (false, _, None) => self.expression(pattern)?,
+            (false, _, Some(escape)) => self.bind_call_with_exprs("like_escape", &[pattern, escape])?,
+            (false, _, None) => self.bind_expr(pattern)?,
         };
-        let operands = vec![self.expression(value)?, pattern];
-        self.call(operator, operands)
+        let operands = vec![self.bind_expr(value)?, pattern];
+        self.bind_call(operator, operands)
     }
 
-    fn case(&mut self, operand: Option<&Expr>, branches: &[CaseWhen], default: Option<&Expr>) -> Result<Scalar> {
+    fn bind_case(&mut self, operand: Option<&Expr>, branches: &[CaseWhen], default: Option<&Expr>) -> Result<Scalar> {
         let build = |this: &mut Self, operand: Option<Scalar>| {
             let (mut conditions, mut results) = (Vec::new(), Vec::new());
             for branch in branches {
-                let condition = this.expression(&branch.condition)?;
+                let condition = this.bind_expr(&branch.condition)?;
                 conditions.push(match &operand {
                     Some(operand) => this
-                        .copy(operand)
-                        .and_then(|operand| this.operator("=", operand, condition))?,
+                        .clone_within_budget(operand)
+                        .and_then(|operand| this.bind_operator("=", operand, condition))?,
                     None if this.is_datafusion() && condition.of.category() == 'N' => {
                         this.convert(condition, Type::Bool)?
                     }
                     None => this.require_boolean(condition, "CASE/WHEN")?,
                 });
-                results.push(this.expression(&branch.result)?);
+                results.push(this.bind_expr(&branch.result)?);
             }
             // The default comes first when the common type is chosen.
             results.insert(
                 0,
-                default.map_or(Ok(Scalar::null(Type::Unknown)), |it| this.expression(it))?,
+                default.map_or(Ok(Scalar::null(Type::Unknown)), |it| this.bind_expr(it))?,
             );
-            let (of, mut results) = this.unify(results, "CASE")?;
+            let (of, mut results) = this.coerce_to_common_type(results, "CASE")?;
             let default = results.remove(0);
             let operands: Vec<_> = conditions
                 .into_iter()
@@ -366,11 +377,13 @@ impl Binder<'_> {
             if operands.iter().any(|operand| operand.contains(Kind::returns_set)) {
                 return Err(unsupported("a set-returning function in CASE"));
             }
-            Ok(this.fold(of, Kind::Case, operands))
+            Ok(this.build_and_fold(of, Kind::Case, operands))
         };
         match operand {
             Some(operand) => {
-                let operand = self.expression(operand).and_then(|operand| self.typed(operand))?;
+                let operand = self
+                    .bind_expr(operand)
+                    .and_then(|operand| self.coerce_unknown_to_text(operand))?;
                 self.eval_once(operand, |this, operand| build(this, Some(operand)))
             }
             None => build(self, None),
@@ -389,19 +402,19 @@ impl Binder<'_> {
             return build(self, value);
         }
         let body = build(self, Scalar::new(value.of, Kind::Local(0), []))?;
-        Ok(self.fold(body.of, Kind::Let, [value, body]))
+        Ok(self.build_and_fold(body.of, Kind::Let, [value, body]))
     }
 
-    pub(super) fn record(&mut self, fields: Vec<Scalar>) -> Result<Scalar> {
+    pub(super) fn make_record(&mut self, fields: Vec<Scalar>) -> Result<Scalar> {
         let names = (1..=fields.len()).map(|number| format!("f{number}")).collect();
         let fields = fields
             .into_iter()
-            .map(|field| self.typed(field))
+            .map(|field| self.coerce_unknown_to_text(field))
             .collect::<Result<Vec<_>>>()?;
         Ok(Scalar::new(Type::Record, Kind::Record(names), fields))
     }
 
-    pub(super) fn subquery_value(&mut self, query: &ast::Query, mode: Mode) -> Result<Scalar> {
+    pub(super) fn bind_subquery_expr(&mut self, query: &ast::Query, mode: Mode) -> Result<Scalar> {
         // A repeated subquery must be the same expression, so that it matches `GROUP BY` and `DISTINCT`.
         let is_shared = self
             .scopes
@@ -416,7 +429,7 @@ impl Binder<'_> {
         if let Some((.., scalar)) = earlier.find(|(known, known_mode, _)| *known_mode == mode && known == query) {
             return Ok(scalar.clone());
         }
-        let (relation, _) = self.subquery(query)?;
+        let (relation, _) = self.bind_subquery(query)?;
         let is_repeatable = is_shared && !relation.is_volatile();
         let (of, relation) = match (mode, &relation.columns[..]) {
             (Mode::Exists, _) => (Type::Bool, self.project(relation, Vec::new())),
@@ -424,7 +437,7 @@ impl Binder<'_> {
             (_, [only]) => (only.of, relation),
             _ => return Err(Fault::Syntax.because("subquery must return only one column")),
         };
-        let scalar = Subquery::scalar(of, mode, relation, &mut self.next_id);
+        let scalar = Subquery::build_expr(of, mode, relation, &mut self.next_id);
         if let Some(scope) = self.scopes.last_mut().filter(|_| is_repeatable) {
             scope.subqueries.push((query.clone(), mode, scalar.clone()));
         }
@@ -432,11 +445,11 @@ impl Binder<'_> {
     }
 
     /// The columns of a subquery's only row.
-    fn subquery_row(&mut self, query: &ast::Query) -> Result<Vec<Scalar>> {
-        let (relation, _) = self.subquery(query)?;
+    fn bind_row_subquery(&mut self, query: &ast::Query) -> Result<Vec<Scalar>> {
+        let (relation, _) = self.bind_subquery(query)?;
         let columns = relation.columns.clone();
-        let record = self.record(columns.iter().map(|column| column.read()).collect())?;
-        let row = Subquery::scalar(
+        let record = self.make_record(columns.iter().map(|column| column.to_scalar()).collect())?;
+        let row = Subquery::build_expr(
             Type::Record,
             Mode::Scalar,
             self.project(relation, vec![record]),
@@ -450,7 +463,7 @@ impl Binder<'_> {
     }
 }
 
-pub(super) fn require_single_row(scalar: &Scalar, clause: &str) -> Result<()> {
+pub(super) fn require_per_row_expr(scalar: &Scalar, clause: &str) -> Result<()> {
     let (code, what) = match scalar {
         _ if scalar.contains(Kind::is_aggregate) => ("42803", "aggregate"),
         _ if scalar.contains(Kind::is_window) => ("42P20", "window"),

@@ -9,11 +9,11 @@ use values::{Type, Value};
 use super::Binder;
 use super::coerce::common_type;
 use crate::Result;
-use crate::execute::LibraryCall;
+use crate::execute::DataFusionCall;
 use crate::tree::{Kind, Scalar};
 
 /// DataFusion's scalar functions that PostgreSQL lacks, and four whose last digit depends on the math library in both.
-const LIBRARY_FUNCTIONS: &str = "acosh asinh atanh cbrt contains date_format ends_with find_in_set from_unixtime instr isnan iszero levenshtein log2 nanvl \
+const DATAFUSION_FUNCTIONS: &str = "acosh asinh atanh cbrt contains date_format ends_with find_in_set from_unixtime instr isnan iszero levenshtein log2 nanvl \
     signum substr_index substring_index to_local_time to_time to_timestamp_micros to_timestamp_millis to_timestamp_nanos \
     to_timestamp_seconds to_unixtime";
 
@@ -52,16 +52,16 @@ pub(super) fn type_alias(name: &str) -> Option<Type> {
 
 impl Binder<'_> {
     /// Whether the type may come from a topic's data, or from a driver that sends every parameter as a string.
-    fn is_inferred(&self, scalar: &Scalar) -> bool {
+    fn may_have_inferred_type(&self, scalar: &Scalar) -> bool {
         let has_string_parameters = self
             .parameters
             .iter()
             .any(|parameter| matches!(parameter.of, Text | Varchar));
-        scalar.value().is_none() || (has_string_parameters && matches!(scalar.of, Text | Varchar))
+        scalar.as_constant().is_none() || (has_string_parameters && matches!(scalar.of, Text | Varchar))
     }
 
     /// Argument types to try in order if no overload fits.
-    pub(super) fn fallback_types(&self, name: &str, operands: &[Scalar]) -> Vec<Vec<Type>> {
+    pub(super) fn fallback_argument_types(&self, name: &str, operands: &[Scalar]) -> Vec<Vec<Type>> {
         let is_json =
             name.starts_with("json") || matches!(name, "->" | "->>" | "#>" | "#>>" | "@>" | "<@" | "?" | "?|" | "?&");
         let is_time = matches!(
@@ -92,7 +92,7 @@ impl Binder<'_> {
         for (_, rule) in rules.into_iter().filter(|(applies, _)| *applies) {
             let relaxed = |it: &Scalar| {
                 rule.iter()
-                    .find(|(from, _)| *from == it.of && (is_json || self.is_inferred(it)))
+                    .find(|(from, _)| *from == it.of && (is_json || self.may_have_inferred_type(it)))
                     .map_or(it.of, |(_, to)| *to)
             };
             // Relax the type of one operand at a time, then of all.
@@ -117,7 +117,7 @@ impl Binder<'_> {
     pub(super) fn coerce_argument(&mut self, mut scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Text, Json | Jsonb) if scalar.kind == Kind::JsonText => self.convert(scalar.operands.remove(0), to),
-            (Text, Json | Jsonb) => Ok(self.fold(to, Kind::TryCast(Vec::new()), [scalar])),
+            (Text, Json | Jsonb) => Ok(self.build_and_fold(to, Kind::TryCast(Vec::new()), [scalar])),
             // A cast to `timestamp` would ignore an offset in the text.
             (Text, Type::Timestamp) => self.convert(scalar, TimestampTz).and_then(|it| self.convert(it, to)),
             _ => self.convert(scalar, to),
@@ -125,13 +125,15 @@ impl Binder<'_> {
     }
 
     /// The casts of a topic's columns that PostgreSQL lacks: between `bigint` and `boolean`, and to milliseconds since 1970.
-    pub(super) fn inferred_cast(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
+    pub(super) fn cast_inferred_column(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
-            (Int8, Type::Bool) | (Type::Bool, Int8) if self.is_inferred(&scalar) => self.convert(scalar, Int4),
+            (Int8, Type::Bool) | (Type::Bool, Int8) if self.may_have_inferred_type(&scalar) => {
+                self.convert(scalar, Int4)
+            }
             _ if to.category() == 'S' => Ok(self.format_struct(scalar)),
             (TimestampTz, Int8) if !self.is_datafusion() && matches!(scalar.kind, Kind::Column(_)) => {
-                let seconds = self.call("extract", vec![Scalar::constant(Text, "epoch"), scalar])?;
-                self.call("*", vec![seconds, Scalar::constant(Int4, 1_000)])
+                let seconds = self.bind_call("extract", vec![Scalar::constant(Text, "epoch"), scalar])?;
+                self.bind_call("*", vec![seconds, Scalar::constant(Int4, 1_000)])
             }
             _ => Ok(scalar),
         }
@@ -145,13 +147,15 @@ impl Binder<'_> {
                 _ if text.kind == Kind::JsonText && (other.of == Unknown || other.kind == Kind::JsonText) => {
                     Some(Jsonb)
                 }
-                (Text | Varchar, 'N') if self.is_inferred(text) && other.of.is_integer() && text.value().is_none() => {
+                (Text | Varchar, 'N')
+                    if self.may_have_inferred_type(text) && other.of.is_integer() && text.as_constant().is_none() =>
+                {
                     Some(Numeric)
                 }
-                (Text | Varchar, 'N' | 'B' | 'D' | 'T') if self.is_inferred(text) && !other.of.is_oid() => {
+                (Text | Varchar, 'N' | 'B' | 'D' | 'T') if self.may_have_inferred_type(text) && !other.of.is_oid() => {
                     Some(other.of)
                 }
-                (Text | Varchar, _) if self.is_inferred(text) && matches!(other.of, Type::Uuid | Jsonb) => {
+                (Text | Varchar, _) if self.may_have_inferred_type(text) && matches!(other.of, Type::Uuid | Jsonb) => {
                     Some(other.of)
                 }
                 _ => None,
@@ -160,24 +164,26 @@ impl Binder<'_> {
 
     /// A field with mixed types is `text`, so inferred text combines with numbers and booleans as text.
     pub(super) fn inferred_common_type(&self, scalars: &[Scalar], context: &str) -> Result<Type> {
-        let has_text = scalars.iter().any(|it| it.of == Text && it.value().is_none());
+        let has_text = scalars.iter().any(|it| it.of == Text && it.as_constant().is_none());
         let is_scalar = scalars
             .iter()
             .all(|it| matches!(it.of.category(), 'S' | 'N' | 'B' | 'X'));
         let pg_type = common_type(scalars.iter().map(|it| it.of), context)
             .or_else(|error| if has_text && is_scalar { Ok(Text) } else { Err(error) });
-        self.mixed_type(scalars, pg_type.clone().ok(), context)
+        self.common_type_with_strings(scalars, pg_type.clone().ok(), context)
             .map_or(pg_type, Ok)
     }
 
     pub(super) fn try_cast(&mut self, value: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
-        let value = self.typed(value).and_then(|value| self.inferred_cast(value, to))?;
+        let value = self
+            .coerce_unknown_to_text(value)
+            .and_then(|value| self.cast_inferred_column(value, to))?;
         let value = match values::coercion(value.of, to) {
             Some(_) => value,
             None if self.is_datafusion() => self.arrow_cast(value, to, true)?,
             None => self.convert(value, to)?,
         };
-        Ok(self.fold(to, Kind::TryCast(modifiers), [value]))
+        Ok(self.build_and_fold(to, Kind::TryCast(modifiers), [value]))
     }
 
     /// Falls back to DataFusion's `date_part` if PostgreSQL lacks this unit for the type, such as the hour of a date.
@@ -189,24 +195,24 @@ impl Binder<'_> {
             Value::Int(0)
         };
         let sample = [
-            Scalar::constant(Text, unit.value()?.clone()),
+            Scalar::constant(Text, unit.as_constant()?.clone()),
             Scalar::constant(time.of, zero),
         ];
         let has_unit = |call: &Scalar| {
             self.runtime
-                .constant(&Scalar::new(call.of, call.kind.clone(), sample.clone()))
+                .eval_constant(&Scalar::new(call.of, call.kind.clone(), sample.clone()))
                 .is_ok()
         };
         if has_unit(call) {
             return None;
         }
-        LibraryCall::bind("date_part", call.operands.clone(), &self.runtime.session)
+        DataFusionCall::bind("date_part", call.operands.clone(), &self.runtime.session)
             .ok()
             .filter(has_unit)
     }
 
-    pub(super) fn extension_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Option<Scalar>> {
-        let is_strftime = |pattern: &Scalar| match pattern.value() {
+    pub(super) fn bind_extension_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Option<Scalar>> {
+        let is_strftime = |pattern: &Scalar| match pattern.as_constant() {
             Some(Value::Text(pattern)) => pattern
                 .split('%')
                 .skip(1)
@@ -215,16 +221,19 @@ impl Binder<'_> {
         };
         let is_library = match (name, operands) {
             ("nvl2", [value, present, absent]) => {
-                let (of, mut operands) = self.unify(vec![present.clone(), absent.clone()], "NVL2")?;
+                let (of, mut operands) = self.coerce_to_common_type(vec![present.clone(), absent.clone()], "NVL2")?;
                 operands.insert(
                     0,
-                    Scalar::predicate(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
+                    Scalar::predicate(
+                        Kind::IsNull { negated: true },
+                        [self.coerce_unknown_to_text(value.clone())?],
+                    ),
                 );
-                return Ok(Some(self.fold(of, Kind::Case, operands)));
+                return Ok(Some(self.build_and_fold(of, Kind::Case, operands)));
             }
             ("date_bin", [stride, time, origin @ ..]) if origin.len() < 2 => {
                 let stride = self.convert(stride.clone(), Type::Interval)?;
-                if !matches!(stride.value(), Some(Value::Interval(stride)) if stride.months != 0) {
+                if !matches!(stride.as_constant(), Some(Value::Interval(stride)) if stride.months != 0) {
                     let epoch = Scalar::constant(
                         if matches!(time.of, Type::Timestamp | Text) {
                             Type::Timestamp
@@ -234,42 +243,45 @@ impl Binder<'_> {
                         0,
                     );
                     return self
-                        .call(
+                        .bind_call(
                             name,
                             vec![stride, time.clone(), origin.first().cloned().unwrap_or(epoch)],
                         )
                         .map(Some);
                 }
-                let times = [time].into_iter().chain(origin).map(|time| self.typed(time.clone()));
+                let times = [time]
+                    .into_iter()
+                    .chain(origin)
+                    .map(|time| self.coerce_unknown_to_text(time.clone()));
                 let operands = [Ok(stride)].into_iter().chain(times).collect::<Result<_>>()?;
-                return LibraryCall::bind(name, operands, &self.runtime.session).map(Some);
+                return DataFusionCall::bind(name, operands, &self.runtime.session).map(Some);
             }
             ("to_char", [value, pattern]) => value.of.category() != 'N' && is_strftime(pattern),
             ("to_timestamp" | "to_date", [_, pattern, ..]) => is_strftime(pattern),
-            ("to_timestamp", [value]) => match value.value() {
+            ("to_timestamp", [value]) => match value.as_constant() {
                 Some(Value::Text(text)) => text.trim().parse::<f64>().is_err(),
                 _ => matches!(value.of.category(), 'S' | 'D'),
             },
             ("to_date", [_]) => true,
-            _ => LIBRARY_FUNCTIONS.split(' ').any(|it| it == name),
+            _ => DATAFUSION_FUNCTIONS.split(' ').any(|it| it == name),
         };
-        is_library.then(|| self.library_call(name, operands)).transpose()
+        is_library.then(|| self.bind_datafusion_udf(name, operands)).transpose()
     }
 
-    pub(super) fn library_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Scalar> {
-        let operands = operands.iter().map(|operand| match operand.value() {
+    pub(super) fn bind_datafusion_udf(&mut self, name: &str, operands: &[Scalar]) -> Result<Scalar> {
+        let operands = operands.iter().map(|operand| match operand.as_constant() {
             Some(Value::Null) if self.is_datafusion() => Ok(operand.clone()),
-            _ => self.typed(operand.clone()),
+            _ => self.coerce_unknown_to_text(operand.clone()),
         });
         let operands = operands.collect::<Result<_>>()?;
-        LibraryCall::bind(name, operands, &self.runtime.session).map(|call| self.fold_library_call(call))
+        DataFusionCall::bind(name, operands, &self.runtime.session).map(|call| self.fold_datafusion_call(call))
     }
 
     /// Evaluates a constant call now, unless that would lose the unit of a timestamp.
-    pub(super) fn fold_library_call(&mut self, call: Scalar) -> Scalar {
+    pub(super) fn fold_datafusion_call(&mut self, call: Scalar) -> Scalar {
         match call.of {
             Type::Timestamp | TimestampTz if self.is_datafusion() => call,
-            _ => self.fold(call.of, call.kind, call.operands),
+            _ => self.build_and_fold(call.of, call.kind, call.operands),
         }
     }
 }

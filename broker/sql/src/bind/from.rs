@@ -6,31 +6,31 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::Type;
 
-use super::call::positional;
-use super::names::{self, normalized};
-use super::scope::{NamedColumn, Scope, find};
+use super::call::positional_argument;
+use super::names::{self, normalize_ident};
+use super::scope::{NamedColumn, Scope, find_column_in};
 use super::{Binder, invalid, reject_clauses, unsupported};
-use crate::tree::{Comparison, Direction, Kind, Mode, Op, Relation, Scalar, Subquery};
+use crate::tree::{Comparison, Kind, Mode, Op, Relation, Scalar, SortDirection, Subquery};
 use crate::{Fault, Result};
 
 pub(super) type FromItem = (Relation, Scope);
 
 impl Binder<'_> {
-    pub(super) fn from(&mut self, items: &[TableWithJoins]) -> Result<FromItem> {
+    pub(super) fn bind_from(&mut self, items: &[TableWithJoins]) -> Result<FromItem> {
         let Some((first, others)) = items.split_first() else {
-            return Ok((Relation::unit(), Scope::default()));
+            return Ok((Relation::single_empty_row(), Scope::default()));
         };
-        let mut left = self.table_with_joins(first, &Scope::default())?;
+        let mut left = self.bind_table_with_joins(first, &Scope::default())?;
         for item in others {
-            let right = self.table_with_joins(item, &left.1)?;
-            left = self.join(left, right, JoinType::Inner, &JoinConstraint::None, None)?;
+            let right = self.bind_table_with_joins(item, &left.1)?;
+            left = self.bind_join(left, right, JoinType::Inner, &JoinConstraint::None, None)?;
         }
         Ok(left)
     }
 
     /// Binds a table and its joins. `lateral_scope` holds the earlier `FROM` items, which `LATERAL` may reference.
-    fn table_with_joins(&mut self, item: &TableWithJoins, lateral_scope: &Scope) -> Result<FromItem> {
-        let mut left = self.table_factor(&item.relation, lateral_scope)?;
+    fn bind_table_with_joins(&mut self, item: &TableWithJoins, lateral_scope: &Scope) -> Result<FromItem> {
+        let mut left = self.bind_table_factor(&item.relation, lateral_scope)?;
         for join in &item.joins {
             let (kind, constraint) = match &join.join_operator {
                 JoinOperator::CrossJoin(constraint @ JoinConstraint::None) => (JoinType::Inner, constraint),
@@ -53,26 +53,27 @@ impl Binder<'_> {
             {
                 return Err(Fault::Syntax.because("syntax error: JOIN requires ON or USING"));
             }
-            let right = self.table_factor(&join.relation, &merge_scopes(lateral_scope.clone(), left.1.clone())?)?;
+            let right =
+                self.bind_table_factor(&join.relation, &merge_scopes(lateral_scope.clone(), left.1.clone())?)?;
             left = match &join.join_operator {
                 JoinOperator::RightSemi(_) | JoinOperator::RightAnti(_) => {
                     reject_clauses([(
-                        right.0.outer_columns().keys().any(|id| left.0.has(*id)),
+                        right.0.outer_columns().keys().any(|id| left.0.has_column(*id)),
                         "a LATERAL reference in a right join",
                     )])?;
-                    self.join(right, left, kind, constraint, None)?
+                    self.bind_join(right, left, kind, constraint, None)?
                 }
                 JoinOperator::AsOf { match_condition, .. } => {
-                    self.join(left, right, kind, constraint, Some(match_condition))?
+                    self.bind_join(left, right, kind, constraint, Some(match_condition))?
                 }
-                _ => self.join(left, right, kind, constraint, None)?,
+                _ => self.bind_join(left, right, kind, constraint, None)?,
             };
         }
         Ok(left)
     }
 
-    fn table_factor(&mut self, factor: &TableFactor, lateral_scope: &Scope) -> Result<FromItem> {
-        self.count_copied(lateral_scope.columns.len() / 8)?;
+    fn bind_table_factor(&mut self, factor: &TableFactor, lateral_scope: &Scope) -> Result<FromItem> {
+        self.count_copied_nodes(lateral_scope.columns.len() / 8)?;
         let lateral_scope = &mut lateral_scope.clone();
         match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
@@ -98,7 +99,12 @@ impl Binder<'_> {
                     (None, Some(table)) => {
                         let (names, types): (Vec<_>, Vec<_>) = table.columns.iter().cloned().unzip();
                         (
-                            Relation::new(Op::Scan(table.provider.clone()), [], Vec::new(), self.columns(&types)),
+                            Relation::new(
+                                Op::Scan(table.provider.clone()),
+                                [],
+                                Vec::new(),
+                                self.new_columns(&types),
+                            ),
                             names,
                         )
                     }
@@ -116,9 +122,9 @@ impl Binder<'_> {
                 ..
             } => {
                 let (relation, columns) = if *lateral {
-                    self.in_scope(lateral_scope, |this| this.subquery(subquery))?
+                    self.in_scope(lateral_scope, |this| this.bind_subquery(subquery))?
                 } else {
-                    self.subquery(subquery)?
+                    self.bind_subquery(subquery)?
                 };
                 new_from_item(relation, columns, String::new(), alias.as_ref())
             }
@@ -129,9 +135,13 @@ impl Binder<'_> {
                 with_ordinality,
                 ..
             } => {
-                let arguments = ast_arguments.args.iter().map(positional).collect::<Result<Vec<_>>>()?;
+                let arguments = ast_arguments
+                    .args
+                    .iter()
+                    .map(positional_argument)
+                    .collect::<Result<Vec<_>>>()?;
                 self.in_scope(lateral_scope, |this| {
-                    this.table_function(&names::unqualified(name), &arguments, *with_ordinality, alias.as_ref())
+                    this.bind_table_function(&names::unqualified(name), &arguments, *with_ordinality, alias.as_ref())
                 })
             }
             TableFactor::Function {
@@ -141,9 +151,9 @@ impl Binder<'_> {
                 alias,
                 ..
             } => {
-                let arguments = args.iter().map(positional).collect::<Result<Vec<_>>>()?;
+                let arguments = args.iter().map(positional_argument).collect::<Result<Vec<_>>>()?;
                 self.in_scope(lateral_scope, |this| {
-                    this.table_function(&names::unqualified(name), &arguments, *with_ordinality, alias.as_ref())
+                    this.bind_table_function(&names::unqualified(name), &arguments, *with_ordinality, alias.as_ref())
                 })
             }
             TableFactor::UNNEST {
@@ -155,21 +165,23 @@ impl Binder<'_> {
             } => {
                 let arguments: Vec<_> = array_exprs.iter().collect();
                 self.in_scope(lateral_scope, |this| {
-                    this.table_function("unnest", &arguments, *with_ordinality, alias.as_ref())
+                    this.bind_table_function("unnest", &arguments, *with_ordinality, alias.as_ref())
                 })
             }
             TableFactor::NestedJoin {
                 table_with_joins,
                 alias,
-            } => match (self.table_with_joins(table_with_joins, lateral_scope)?, alias) {
+            } => match (self.bind_table_with_joins(table_with_joins, lateral_scope)?, alias) {
                 (source, None) => Ok(source),
-                ((relation, scope), Some(_)) => Ok((relation, aliased(scope.columns, String::new(), alias.as_ref())?)),
+                ((relation, scope), Some(_)) => {
+                    Ok((relation, aliased_scope(scope.columns, String::new(), alias.as_ref())?))
+                }
             },
             other => Err(unsupported(format!("{other} in FROM"))),
         }
     }
 
-    fn join(
+    fn bind_join(
         &mut self,
         mut left: FromItem,
         mut right: FromItem,
@@ -178,9 +190,9 @@ impl Binder<'_> {
         as_of: Option<&Expr>,
     ) -> Result<FromItem> {
         let (left_scope, left_ranges) = (left.1.clone(), left.1.ranges.len());
-        let is_lateral = as_of.is_some() || right.0.outer_columns().keys().any(|id| left.0.has(*id));
+        let is_lateral = as_of.is_some() || right.0.outer_columns().keys().any(|id| left.0.has_column(*id));
         if matches!(kind, JoinType::Right | JoinType::Full) {
-            left = self.mark_presence(left);
+            left = self.add_outer_join_marker(left);
         }
         let shared: Vec<Vec<Ident>> = match constraint {
             JoinConstraint::Using(columns) => columns.iter().map(names::parts).collect(),
@@ -199,12 +211,12 @@ impl Binder<'_> {
         let (mut conditions, mut columns) = (Vec::new(), Vec::new());
         for name in shared {
             let (one, other) = (
-                take_column(&mut left.1, &name, "left")?,
-                take_column(&mut right.1, &name, "right")?,
+                take_using_column(&mut left.1, &name, "left")?,
+                take_using_column(&mut right.1, &name, "right")?,
             );
-            conditions.push(self.operator("=", one.value.clone(), other.value.clone())?);
+            conditions.push(self.bind_operator("=", one.value.clone(), other.value.clone())?);
             let types = [one.value.of, other.value.of];
-            let (of, mut both) = self.unify(vec![one.value, other.value], "JOIN/USING")?;
+            let (of, mut both) = self.coerce_to_common_type(vec![one.value, other.value], "JOIN/USING")?;
             let value = match kind {
                 JoinType::Full => Scalar::new(of, Kind::Coalesce, both),
                 // Prefer the side that needs no conversion.
@@ -213,19 +225,19 @@ impl Binder<'_> {
             };
             columns.push(NamedColumn {
                 name: one.name,
-                value: self.copy(&value)?,
+                value: self.clone_within_budget(&value)?,
             });
         }
         if matches!(kind, JoinType::Left | JoinType::Full) && !is_lateral {
-            right = self.mark_presence(right);
+            right = self.add_outer_join_marker(right);
         }
         let mut scope = merge_scopes(left.1, right.1)?;
         scope.columns.splice(0..0, columns);
         if let JoinConstraint::On(condition) = constraint {
-            let condition = self.in_scope(&mut scope, |this| this.row_expression(condition, "JOIN conditions"))?;
+            let condition = self.in_scope(&mut scope, |this| this.bind_per_row_expr(condition, "JOIN conditions"))?;
             conditions.push(self.require_boolean(condition, "JOIN/ON")?);
         }
-        let on = Scalar::all(conditions);
+        let on = Scalar::conjunction(conditions);
         match kind {
             JoinType::LeftSemi | JoinType::LeftAnti if !is_lateral => Ok((left.0.join(right.0, kind, on), left_scope)),
             _ if !is_lateral => Ok((left.0.join(right.0, kind, on), scope)),
@@ -235,14 +247,14 @@ impl Binder<'_> {
                     Some(condition) => asof_match(
                         right.0,
                         on,
-                        self.in_scope(&mut scope, |this| this.row_expression(condition, "MATCH_CONDITION"))?,
+                        self.in_scope(&mut scope, |this| this.bind_per_row_expr(condition, "MATCH_CONDITION"))?,
                     )?,
                     None => right.0.filter(on),
                 };
                 let (relation, is_present) = self.lateral_join(left.0, matches, true);
                 let marked = scope.ranges[left_ranges..]
                     .iter_mut()
-                    .filter(|range| range.is_present.value().is_some());
+                    .filter(|range| range.is_present.as_constant().is_some());
                 marked.for_each(|range| range.is_present = is_present.clone());
                 Ok((relation, scope))
             }
@@ -251,23 +263,23 @@ impl Binder<'_> {
     }
 
     /// Adds a marker column that distinguishes a table's rows from the NULL-extended rows of an outer join.
-    fn mark_presence(&mut self, (relation, mut scope): FromItem) -> FromItem {
+    fn add_outer_join_marker(&mut self, (relation, mut scope): FromItem) -> FromItem {
         let (marker, truth) = self.column_for(Scalar::boolean(true));
         scope
             .ranges
             .iter_mut()
             .filter(|range| range.is_present == truth)
-            .for_each(|range| range.is_present = marker.read());
-        (relation.extend([(marker, truth)]), scope)
+            .for_each(|range| range.is_present = marker.to_scalar());
+        (relation.append_columns([(marker, truth)]), scope)
     }
 
     /// Joins each left row with the rows that the right side returns for it. Also returns the test for a right row's presence.
     fn lateral_join(&mut self, left: Relation, right: Relation, is_outer: bool) -> (Relation, Scalar) {
         let is_present = |number: Scalar| Scalar::predicate(Kind::IsNull { negated: true }, [number]);
-        if matches!(right.op, Op::Unnest { .. }) && right.inputs[0].is_unit() {
-            let number = right.columns[right.columns.len() - 1].read();
+        if matches!(right.op, Op::Unnest { .. }) && right.inputs[0].is_single_empty_row() {
+            let number = right.columns[right.columns.len() - 1].to_scalar();
             return (
-                left.then(Op::Unnest { is_outer }, right.scalars, &right.columns),
+                left.apply_op(Op::Unnest { is_outer }, right.scalars, &right.columns),
                 is_present(number),
             );
         }
@@ -276,20 +288,20 @@ impl Binder<'_> {
             .columns
             .iter()
             .enumerate()
-            .map(|(at, it)| (*it, Scalar::new(it.of, Kind::Field(at), [row.read()])));
+            .map(|(at, it)| (*it, Scalar::new(it.of, Kind::Field(at), [row.to_scalar()])));
         let fields: Vec<_> = fields.collect();
-        let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, right, &mut self.next_id);
+        let rows = Subquery::build_expr(Type::Array(&Type::Record), Mode::Rows, right, &mut self.next_id);
         (
-            left.then(Op::Unnest { is_outer }, vec![rows], &[row, number])
-                .extend(fields),
-            is_present(number.read()),
+            left.apply_op(Op::Unnest { is_outer }, vec![rows], &[row, number])
+                .append_columns(fields),
+            is_present(number.to_scalar()),
         )
     }
 }
 
 /// Selects the right row of an `ASOF JOIN`: the closest row that satisfies the comparison.
 fn asof_match(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relation> {
-    let is_right = |side: &Scalar| side.columns().iter().any(|id| right.has(*id));
+    let is_right = |side: &Scalar| side.columns().iter().any(|id| right.has_column(*id));
     let is_descending = match (
         &comparison.kind,
         &comparison.operands.iter().map(is_right).collect::<Vec<_>>()[..],
@@ -305,15 +317,15 @@ fn asof_match(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relatio
     };
     let (key, order) = (
         comparison.operands[1].clone(),
-        Direction {
+        SortDirection {
             is_descending,
             nulls_first: false,
         },
     );
     let sorted = right
-        .filter(Scalar::all([on, comparison]))
-        .then(Op::Sort(vec![order]), vec![key], &[]);
-    Ok(sorted.then(Op::Limit, [0, 1].map(|it| Scalar::constant(Type::Int8, it)).into(), &[]))
+        .filter(Scalar::conjunction([on, comparison]))
+        .apply_op(Op::Sort(vec![order]), vec![key], &[]);
+    Ok(sorted.apply_op(Op::Limit, [0, 1].map(|it| Scalar::constant(Type::Int8, it)).into(), &[]))
 }
 
 fn new_from_item(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<FromItem> {
@@ -322,13 +334,13 @@ fn new_from_item(relation: Relation, names: Vec<String>, name: String, alias: Op
         .zip(&relation.columns)
         .map(|(name, column)| NamedColumn {
             name,
-            value: column.read(),
+            value: column.to_scalar(),
         });
-    let scope = aliased(columns.collect(), name, alias)?;
+    let scope = aliased_scope(columns.collect(), name, alias)?;
     Ok((relation, scope))
 }
 
-pub(super) fn aliased(mut columns: Vec<NamedColumn>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
+pub(super) fn aliased_scope(mut columns: Vec<NamedColumn>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
     let mut names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
     apply_column_aliases(&mut names, alias)?;
     columns
@@ -336,7 +348,7 @@ pub(super) fn aliased(mut columns: Vec<NamedColumn>, name: String, alias: Option
         .zip(names)
         .for_each(|(column, name)| column.name = name);
     Ok(Scope::for_table(
-        alias.map_or(name, |alias| normalized(&alias.name)),
+        alias.map_or(name, |alias| normalize_ident(&alias.name)),
         columns,
     ))
 }
@@ -356,7 +368,7 @@ pub(super) fn apply_column_aliases(names: &mut [String], alias: Option<&TableAli
     names
         .iter_mut()
         .zip(aliases)
-        .for_each(|(name, alias)| *name = normalized(&alias.name));
+        .for_each(|(name, alias)| *name = normalize_ident(&alias.name));
     Ok(())
 }
 
@@ -378,14 +390,16 @@ fn merge_scopes(mut left: Scope, right: Scope) -> Result<Scope> {
 }
 
 /// Removes a `USING` column from the unqualified names of one side.
-fn take_column(scope: &mut Scope, name: &[Ident], side: &str) -> Result<NamedColumn> {
+fn take_using_column(scope: &mut Scope, name: &[Ident], side: &str) -> Result<NamedColumn> {
     let missing = || {
         Fault::NoColumn.because(format!(
             "column {} in USING does not exist in the {side} table",
             name[0]
         ))
     };
-    let column = find(&scope.columns, name, false)?.ok_or_else(missing)?.clone();
+    let column = find_column_in(&scope.columns, name, false)?
+        .ok_or_else(missing)?
+        .clone();
     scope.columns.retain(|other| other.name != column.name);
     Ok(column)
 }

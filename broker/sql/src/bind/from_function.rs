@@ -3,15 +3,15 @@
 use datafusion::sql::sqlparser::ast::{DataType, Expr, TableAlias};
 use values::Type;
 
-use super::from::{FromItem, aliased};
-use super::names::{self, normalized};
+use super::from::{FromItem, aliased_scope};
+use super::names::{self, normalize_ident};
 use super::scope::{NamedColumn, Scope};
 use super::{Binder, reject_clauses, unsupported};
 use crate::tree::{Kind, Relation, Scalar};
 use crate::{Fault, Result};
 
 impl Binder<'_> {
-    pub(super) fn table_function(
+    pub(super) fn bind_table_function(
         &mut self,
         name: &str,
         arguments: &[&Expr],
@@ -20,7 +20,7 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let arguments = arguments
             .iter()
-            .map(|argument| self.row_expression(argument, "functions in FROM"))
+            .map(|argument| self.bind_per_row_expr(argument, "functions in FROM"))
             .collect::<Result<Vec<_>>>()?;
         let mut alias = alias.cloned();
         let (is_series, mut excluded) = (matches!(name, "generate_series" | "range"), None);
@@ -28,28 +28,28 @@ impl Binder<'_> {
             _ if is_series && self.is_datafusion() => {
                 let series = self
                     .series_arguments(arguments)
-                    .and_then(|it| self.call("generate_series", it))?;
+                    .and_then(|it| self.bind_call("generate_series", it))?;
                 excluded = (name == "range").then(|| series.operands[1].clone());
                 vec![series]
             }
             "json_to_record" | "jsonb_to_record" | "json_to_recordset" | "jsonb_to_recordset" => {
                 let definitions = alias.iter_mut().flat_map(|alias| &mut alias.columns);
                 let definitions = definitions
-                    .map(|it| Some((normalized(&it.name), it.data_type.take()?)))
+                    .map(|it| Some((normalize_ident(&it.name), it.data_type.take()?)))
                     .collect::<Option<Vec<_>>>();
-                vec![self.json_record(name, arguments, definitions.unwrap_or_default())?]
+                vec![self.bind_json_to_record(name, arguments, definitions.unwrap_or_default())?]
             }
             "unnest" => arguments
                 .into_iter()
-                .map(|array| self.call(name, vec![array]))
+                .map(|array| self.bind_call(name, vec![array]))
                 .collect::<Result<_>>()?,
-            _ => vec![self.named_call(name, arguments)?],
+            _ => vec![self.bind_call_by_name(name, arguments)?],
         };
         let (mut columns, mut is_scalar) = (Vec::new(), results.len() == 1 && !has_ordinality);
         let alias = alias.as_ref();
         let default_name = alias
             .filter(|_| results.len() == 1)
-            .map_or(name.to_owned(), |alias| normalized(&alias.name));
+            .map_or(name.to_owned(), |alias| normalize_ident(&alias.name));
         for value in results {
             match &value.kind {
                 Kind::Record(names) => {
@@ -76,19 +76,19 @@ impl Binder<'_> {
             }
         }
         let mut values: Vec<_> = columns.iter_mut().map(|column| &mut column.value).collect();
-        let mut relation = self.expand_sets(Relation::unit(), &mut values);
+        let mut relation = self.expand_set_returning_calls(Relation::single_empty_row(), &mut values);
         let number = relation
             .columns
             .last()
-            .map_or(Scalar::constant(Type::Int8, 1), |number| number.read());
+            .map_or(Scalar::constant(Type::Int8, 1), |number| number.to_scalar());
         // Compute each remaining value as a column, so that an outer join can set it to NULL.
         let computed = values
             .into_iter()
-            .filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has(*id))));
+            .filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has_column(*id))));
         let computed: Vec<_> = computed
             .map(|value| {
                 let (column, scalar) = self.column_for(value.clone());
-                *value = column.read();
+                *value = column.to_scalar();
                 (column, scalar)
             })
             .collect();
@@ -97,10 +97,10 @@ impl Binder<'_> {
                 has_ordinality,
                 "WITH ORDINALITY for a function that does not return a set",
             )])?;
-            relation = relation.extend(computed);
+            relation = relation.append_columns(computed);
         }
         if let Some(end) = excluded {
-            relation = relation.filter(self.operator("<>", columns[0].value.clone(), end)?);
+            relation = relation.filter(self.bind_operator("<>", columns[0].value.clone(), end)?);
         }
         // DataFusion calls this column `value`. The other dialect's name works too.
         let mut fallbacks = Vec::from_iter(is_series.then(|| NamedColumn {
@@ -116,14 +116,14 @@ impl Binder<'_> {
         }));
         let mut scope = Scope {
             fallbacks,
-            ..aliased(columns, name.to_owned(), alias)?
+            ..aliased_scope(columns, name.to_owned(), alias)?
         };
         scope.ranges[0].is_scalar = is_scalar;
         Ok((relation, scope))
     }
 
     /// The fields of an object, or of each object in an array, as the columns that the alias defines.
-    fn json_record(
+    fn bind_json_to_record(
         &mut self,
         name: &str,
         arguments: Vec<Scalar>,
@@ -139,7 +139,7 @@ impl Binder<'_> {
         };
         let mut object = self.coerce_argument(document, of)?;
         if name.ends_with("set") {
-            object = self.call(&format!("{of}_array_elements"), vec![object])?;
+            object = self.bind_call(&format!("{of}_array_elements"), vec![object])?;
         }
         let (mut names, mut fields) = (Vec::new(), Vec::new());
         for (name, data_type) in definitions {
@@ -147,12 +147,15 @@ impl Binder<'_> {
             // A cast would truncate a string, and would not read a JSON array.
             let is_cast = to.element().is_none() && (to.category() != 'S' || modifiers.is_empty());
             reject_clauses([(!is_cast, "an array or a string length in a column definition list")])?;
-            let operands = vec![self.copy(&object)?, Scalar::constant(Type::Text, name.as_str())];
-            let mut field = self.call("->>", operands.clone())?;
+            let operands = vec![
+                self.clone_within_budget(&object)?,
+                Scalar::constant(Type::Text, name.as_str()),
+            ];
+            let mut field = self.bind_call("->>", operands.clone())?;
             if matches!(to, Type::Json | Type::Jsonb) {
                 field = self
-                    .call("->", operands)?
-                    .only_if(Scalar::predicate(Kind::IsNull { negated: true }, [field]));
+                    .bind_call("->", operands)?
+                    .null_unless(Scalar::predicate(Kind::IsNull { negated: true }, [field]));
             }
             fields.push(self.cast(field, to, modifiers)?);
             names.push(name);

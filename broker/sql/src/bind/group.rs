@@ -4,11 +4,11 @@ use datafusion::logical_expr::JoinType;
 use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr};
 use values::{Type, Value};
 
-use super::expression::require_single_row;
-use super::names::normalized;
-use super::scope::{NamedColumn, find};
+use super::expression::require_per_row_expr;
+use super::names::normalize_ident;
+use super::scope::{NamedColumn, find_column_in};
 use super::{Binder, invalid, reject_clauses, unsupported};
-use crate::tree::{Column, Id, Kind, Op, Relation, Scalar};
+use crate::tree::{Column, ColumnId, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
 
 /// PostgreSQL's limit.
@@ -24,7 +24,7 @@ pub(super) struct Grouping {
 }
 
 impl Grouping {
-    pub(super) fn uses(&self, column: &Scalar) -> bool {
+    pub(super) fn any_key_uses(&self, column: &Scalar) -> bool {
         self.keys
             .iter()
             .any(|(_, key)| key.contains(|kind| *kind == column.kind))
@@ -32,7 +32,7 @@ impl Grouping {
 }
 
 impl Binder<'_> {
-    pub(super) fn grouping(&mut self, clause: &GroupByExpr, outputs: &[NamedColumn]) -> Result<Grouping> {
+    pub(super) fn bind_group_by(&mut self, clause: &GroupByExpr, outputs: &[NamedColumn]) -> Result<Grouping> {
         let mut grouping = Grouping {
             keys: Vec::new(),
             sets: vec![Vec::new()],
@@ -56,7 +56,7 @@ impl Binder<'_> {
         for item in items {
             let mut lists = |lists: &[Vec<Expr>]| -> Result<Vec<Vec<usize>>> {
                 let mut key = |key| {
-                    self.group_key(key, outputs)
+                    self.bind_group_key(key, outputs)
                         .and_then(|key| self.add_key(&mut grouping, key))
                 };
                 lists.iter().map(|list| list.iter().map(&mut key).collect()).collect()
@@ -89,18 +89,18 @@ impl Binder<'_> {
                 .iter()
                 .flat_map(|set| choices.iter().map(move |more| [&set[..], more].concat()))
                 .collect();
-            self.count_copied(grouping.sets.iter().map(Vec::len).sum::<usize>() / 8)?;
+            self.count_copied_nodes(grouping.sets.iter().map(Vec::len).sum::<usize>() / 8)?;
         }
         Ok(grouping)
     }
 
     /// Unlike in `ORDER BY`, an input column takes precedence over an output column.
-    fn group_key(&mut self, key: &Expr, outputs: &[NamedColumn]) -> Result<Scalar> {
+    fn bind_group_key(&mut self, key: &Expr, outputs: &[NamedColumn]) -> Result<Scalar> {
         let is_input = match (key, self.scopes.last()) {
             (Expr::Identifier(name), Some(scope)) => {
                 let name = std::slice::from_ref(name);
-                let is_output = outputs.iter().any(|output| output.name == normalized(&name[0]));
-                match find(&scope.columns, name, is_output) {
+                let is_output = outputs.iter().any(|output| output.name == normalize_ident(&name[0]));
+                match find_column_in(&scope.columns, name, is_output) {
                     Err(_) if is_output && self.is_datafusion() => false,
                     found => found?.is_some(),
                 }
@@ -108,16 +108,16 @@ impl Binder<'_> {
             _ => false,
         };
         if is_input {
-            self.expression(key)
+            self.bind_expr(key)
         } else {
-            self.output_or_expression(key, outputs, "GROUP BY")
+            self.bind_output_ref_or_expr(key, outputs, "GROUP BY")
         }
     }
 
     fn add_key(&mut self, grouping: &mut Grouping, key: Scalar) -> Result<usize> {
         let key = self.sortable_key(key)?;
         if !key.contains(Kind::returns_set) || key.contains(|kind| kind.is_aggregate() || kind.is_window()) {
-            require_single_row(&key, "GROUP BY")?;
+            require_per_row_expr(&key, "GROUP BY")?;
         }
         Ok(grouping
             .keys
@@ -130,7 +130,7 @@ impl Binder<'_> {
     }
 
     /// Groups the input, and rewrites the expressions to use the groups' columns.
-    pub(super) fn group(
+    pub(super) fn apply_grouping(
         &mut self,
         input: Relation,
         mut grouping: Grouping,
@@ -140,10 +140,10 @@ impl Binder<'_> {
         let is_partial = |at: &usize| !grouping.sets.iter().all(|set| set.contains(at));
         let has_constant = (0..grouping.keys.len())
             .filter(is_partial)
-            .any(|at| grouping.keys[at].1.value().is_some());
+            .any(|at| grouping.keys[at].1.as_constant().is_some());
         reject_clauses([(has_constant, "a constant key in only some grouping sets")])?;
         for scalar in scalars {
-            self.rewrite_grouped(scalar, &input, &mut grouping)?;
+            self.rewrite_grouped_expr(scalar, &input, &mut grouping)?;
         }
         let Grouping {
             mut keys,
@@ -151,7 +151,8 @@ impl Binder<'_> {
             set,
             mut calls,
         } = grouping;
-        let mut input = self.expand_sets(input, &mut keys.iter_mut().map(|(_, key)| key).collect::<Vec<_>>());
+        let mut input =
+            self.expand_set_returning_calls(input, &mut keys.iter_mut().map(|(_, key)| key).collect::<Vec<_>>());
         if sets.len() > 1 {
             // Each row is repeated for each set. An empty set has a group even without rows, which the outer join provides.
             let (is_row, truth) = self.column_for(Scalar::boolean(true));
@@ -159,34 +160,37 @@ impl Binder<'_> {
                 .map(|number| Scalar::constant(Type::Int4, number as i64))
                 .collect();
             let numbers = Relation::new(Op::Values(sets.len()), [], numbers, vec![set]);
-            let has_group = Scalar::predicate(Kind::Or, [is_row.read(), in_grouping_sets(set, &sets, <[_]>::is_empty)]);
+            let has_group = Scalar::predicate(
+                Kind::Or,
+                [is_row.to_scalar(), in_grouping_sets(set, &sets, <[_]>::is_empty)],
+            );
             input = numbers
-                .join(input.extend([(is_row, truth.clone())]), JoinType::Left, truth)
+                .join(input.append_columns([(is_row, truth.clone())]), JoinType::Left, truth)
                 .filter(has_group);
             for (at, (_, key)) in keys.iter_mut().enumerate() {
                 *key = key
                     .clone()
-                    .only_if(in_grouping_sets(set, &sets, |keys| keys.contains(&at)));
+                    .null_unless(in_grouping_sets(set, &sets, |keys| keys.contains(&at)));
             }
             for filter in calls.iter_mut().filter_map(|(_, call)| call.operands.last_mut()) {
-                *filter = filter.clone().only_if(is_row.read());
+                *filter = filter.clone().null_unless(is_row.to_scalar());
             }
-            keys.push((set, set.read()));
+            keys.push((set, set.to_scalar()));
         }
-        Ok(input.compute(Op::Aggregate, keys.into_iter().chain(calls)))
+        Ok(input.project_or_aggregate(Op::Aggregate, keys.into_iter().chain(calls)))
     }
 
-    fn rewrite_grouped(&mut self, scalar: &mut Scalar, input: &Relation, grouping: &mut Grouping) -> Result<()> {
+    fn rewrite_grouped_expr(&mut self, scalar: &mut Scalar, input: &Relation, grouping: &mut Grouping) -> Result<()> {
         if let Some((column, _)) = grouping
             .keys
             .iter()
-            .find(|(_, key)| key == scalar && key.value().is_none())
+            .find(|(_, key)| key == scalar && key.as_constant().is_none())
         {
-            *scalar = column.read();
+            *scalar = column.to_scalar();
             return Ok(());
         }
         match scalar.kind {
-            Kind::Aggregate(_) if scalar.has_columns() && !scalar.columns().iter().any(|id| input.has(*id)) => {
+            Kind::Aggregate(_) if scalar.has_columns() && !scalar.columns().iter().any(|id| input.has_column(*id)) => {
                 return Err(unsupported("an aggregate of only an outer query's columns"));
             }
             Kind::Aggregate(_) => *scalar = self.extract_call(scalar, &mut grouping.calls),
@@ -208,17 +212,17 @@ impl Binder<'_> {
                     grouping.sets.iter().map(mask).collect::<Vec<_>>(),
                 );
                 let set = if grouping.sets.len() > 1 {
-                    grouping.set.read()
+                    grouping.set.to_scalar()
                 } else {
                     Scalar::constant(Type::Int4, 0)
                 };
-                let position = self.call("+", vec![set, Scalar::constant(Type::Int4, 1)])?;
-                *scalar = self.call("[]", vec![masks, position])?;
+                let position = self.bind_call("+", vec![set, Scalar::constant(Type::Int4, 1)])?;
+                *scalar = self.bind_call("[]", vec![masks, position])?;
             }
             Kind::Column(id)
                 if self.is_datafusion()
                     && grouping.sets.len() == 1
-                    && depends_on_keys(
+                    && is_functionally_dependent(
                         input,
                         id,
                         &grouping.keys.iter().map(|(_, key)| key.clone()).collect::<Vec<_>>(),
@@ -226,9 +230,9 @@ impl Binder<'_> {
             {
                 let key = self.add_key(grouping, scalar.clone())?;
                 grouping.sets[0].push(key);
-                *scalar = grouping.keys[key].0.read();
+                *scalar = grouping.keys[key].0.to_scalar();
             }
-            Kind::Column(id) if input.has(id) => {
+            Kind::Column(id) if input.has_column(id) => {
                 let mut columns = self
                     .scopes
                     .iter()
@@ -244,7 +248,7 @@ impl Binder<'_> {
             _ => scalar
                 .operands
                 .iter_mut()
-                .try_for_each(|operand| self.rewrite_grouped(operand, input, grouping))?,
+                .try_for_each(|operand| self.rewrite_grouped_expr(operand, input, grouping))?,
         }
         Ok(())
     }
@@ -253,32 +257,32 @@ impl Binder<'_> {
         let mut calls = Vec::new();
         scalars
             .iter_mut()
-            .for_each(|scalar| self.extract_innermost(scalar, Kind::is_window, &mut calls));
+            .for_each(|scalar| self.extract_innermost_calls(scalar, Kind::is_window, &mut calls));
         let (columns, calls): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
         if calls.is_empty() {
             input
         } else {
-            input.then(Op::Window, calls, &columns)
+            input.apply_op(Op::Window, calls, &columns)
         }
     }
 
     /// Moves set-returning calls into `Unnest` operators. Calls at the same nesting level run in lockstep.
-    pub(super) fn expand_sets(&mut self, mut input: Relation, scalars: &mut [&mut Scalar]) -> Relation {
+    pub(super) fn expand_set_returning_calls(&mut self, mut input: Relation, scalars: &mut [&mut Scalar]) -> Relation {
         loop {
             let mut calls = Vec::new();
             scalars
                 .iter_mut()
-                .for_each(|scalar| self.extract_innermost(scalar, Kind::returns_set, &mut calls));
+                .for_each(|scalar| self.extract_innermost_calls(scalar, Kind::returns_set, &mut calls));
             if calls.is_empty() {
                 return input;
             }
             let (mut columns, calls): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
             columns.push(self.new_column(Type::Int8));
-            input = input.then(Op::Unnest { is_outer: false }, calls, &columns);
+            input = input.apply_op(Op::Unnest { is_outer: false }, calls, &columns);
         }
     }
 
-    pub(super) fn extract_innermost(
+    pub(super) fn extract_innermost_calls(
         &mut self,
         scalar: &mut Scalar,
         is_call: fn(&Kind) -> bool,
@@ -290,7 +294,7 @@ impl Binder<'_> {
             scalar
                 .operands
                 .iter_mut()
-                .for_each(|operand| self.extract_innermost(operand, is_call, calls));
+                .for_each(|operand| self.extract_innermost_calls(operand, is_call, calls));
         }
     }
 
@@ -304,7 +308,7 @@ impl Binder<'_> {
             calls.push(self.column_for(call.clone()));
             calls[calls.len() - 1].0
         });
-        column.read()
+        column.to_scalar()
     }
 }
 
@@ -315,24 +319,33 @@ fn in_grouping_sets(set: Column, sets: &[Vec<usize>], test: impl Fn(&[usize]) ->
         .filter(|(keys, _)| test(keys))
         .map(|(_, number)| Value::Int(number));
     let numbers = Scalar::constant(Type::Array(&Type::Int4), numbers.collect::<Vec<_>>());
-    Scalar::predicate(Kind::In(Some(Default::default())), [set.read(), numbers])
+    Scalar::predicate(Kind::In(Some(Default::default())), [set.to_scalar(), numbers])
 }
 
 /// Whether column `id` comes from a grouped subquery whose grouping keys are all in `keys`.
-fn depends_on_keys(relation: &Relation, id: Id, keys: &[Scalar]) -> bool {
+fn is_functionally_dependent(relation: &Relation, id: ColumnId, keys: &[Scalar]) -> bool {
     let mut computed = relation.columns.iter().zip(&relation.scalars);
     match relation.op {
-        _ if !relation.has(id) => false,
-        Op::Aggregate => computed.all(|(column, scalar)| scalar.kind.is_aggregate() || keys.contains(&column.read())),
+        _ if !relation.has_column(id) => false,
+        Op::Aggregate => {
+            computed.all(|(column, scalar)| scalar.kind.is_aggregate() || keys.contains(&column.to_scalar()))
+        }
         Op::Project => {
-            let keys = computed.clone().filter(|(column, _)| keys.contains(&column.read()));
+            let keys = computed
+                .clone()
+                .filter(|(column, _)| keys.contains(&column.to_scalar()));
             let keys: Vec<_> = keys.map(|(_, scalar)| scalar.clone()).collect();
             computed.any(|(column, scalar)| match scalar.kind {
-                Kind::Column(source) if column.id == id => depends_on_keys(&relation.inputs[0], source, &keys),
+                Kind::Column(source) if column.id == id => {
+                    is_functionally_dependent(&relation.inputs[0], source, &keys)
+                }
                 _ => false,
             })
         }
         Op::Union | Op::Recursive { .. } => false,
-        _ => relation.inputs.iter().any(|input| depends_on_keys(input, id, keys)),
+        _ => relation
+            .inputs
+            .iter()
+            .any(|input| is_functionally_dependent(input, id, keys)),
     }
 }

@@ -8,7 +8,7 @@ use crate::tree::Scalar;
 use crate::{Fault, Result};
 
 impl Binder<'_> {
-    pub(super) fn literal(&mut self, literal: &ast::Value) -> Result<Scalar> {
+    pub(super) fn bind_literal(&mut self, literal: &ast::Value) -> Result<Scalar> {
         use ast::Value::{DollarQuotedString, EscapedStringLiteral, SingleQuotedString, UnicodeStringLiteral};
         let text = match literal {
             ast::Value::Null => return Ok(Scalar::null(Type::Unknown)),
@@ -22,7 +22,7 @@ impl Binder<'_> {
                 let number = name
                     .strip_prefix('$')
                     .and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
-                return self.parameter(
+                return self.bind_parameter(
                     number.ok_or_else(|| Fault::Syntax.because(format!("syntax error at or near \"{name}\"")))?,
                 );
             }
@@ -46,8 +46,8 @@ impl Binder<'_> {
         })
     }
 
-    pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Scalar> {
-        let value = self.expression(&interval.value)?;
+    pub(super) fn bind_interval(&mut self, interval: &ast::Interval) -> Result<Scalar> {
+        let value = self.bind_expr(&interval.value)?;
         let unit = |field: &DateTimeField| field.to_string().to_lowercase().trim_end_matches('s').to_owned();
         let Some(first) = interval.leading_field.as_ref().map(unit) else {
             let value = if value.of.category() == 'N' {
@@ -58,7 +58,7 @@ impl Binder<'_> {
             return self.convert(value, Type::Interval);
         };
         let value = self.convert(value, Type::Text)?;
-        let Some(Value::Text(text)) = value.value() else {
+        let Some(Value::Text(text)) = value.as_constant() else {
             return Err(unsupported("a variable interval with a unit"));
         };
         let value = match &*first {

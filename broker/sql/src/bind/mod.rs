@@ -33,9 +33,9 @@ use values::Type;
 
 use crate::execute::Runtime;
 use crate::statement::Parameter;
-use crate::tree::{Column, Id, Kind, Relation, Scalar};
+use crate::tree::{Column, ColumnId, Kind, Relation, Scalar};
 use crate::{Error, Fault, Result};
-pub(crate) use dialect::{Dialect, is_overflow};
+pub(crate) use dialect::{Dialect, is_int4_overflow};
 use query::BoundCte;
 use scope::Scope;
 
@@ -91,12 +91,12 @@ struct Binder<'a> {
     /// The `WITH RECURSIVE` queries that are not bound yet, each with the index in `ctes` where its list starts.
     pending_ctes: Vec<(String, usize)>,
     /// The fields of columns of type `record`.
-    record_fields: HashMap<Id, RecordFields>,
+    record_fields: HashMap<ColumnId, RecordFields>,
     /// The Arrow types of computed columns. Only DataFusion's dialect uses them.
-    arrow_types: HashMap<Id, DataType>,
+    arrow_types: HashMap<ColumnId, DataType>,
     has_structs: bool,
     overflows: bool,
-    next_id: Id,
+    next_id: ColumnId,
     bound_expressions: usize,
     copied_nodes: usize,
     constant_bytes: usize,
@@ -129,7 +129,7 @@ pub(crate) fn bind(
         copied_nodes: 0,
         constant_bytes: 0,
     };
-    let result = binder.subquery(query);
+    let result = binder.bind_subquery(query);
     *bound_expressions = binder.bound_expressions;
     if let Some(name) = binder.missing {
         return Ok(BindOutcome::NeedsTable(name));
@@ -139,7 +139,7 @@ pub(crate) fn bind(
         let columns = relation
             .columns
             .iter()
-            .map(|it| binder.format_struct(it.read()))
+            .map(|it| binder.format_struct(it.to_scalar()))
             .collect();
         relation = binder.project(relation, columns);
     }
@@ -147,7 +147,11 @@ pub(crate) fn bind(
         relation.outer_columns().is_empty(),
         "the query uses a column that it does not produce"
     );
-    let parameter_types = binder.parameter_types.into_iter().map(coerce::or_text).collect();
+    let parameter_types = binder
+        .parameter_types
+        .into_iter()
+        .map(coerce::text_if_unknown)
+        .collect();
     Ok(BindOutcome::Done(BoundQuery {
         relation,
         names,
@@ -200,7 +204,7 @@ impl Binder<'_> {
     fn common_fields(&self, scalars: &[Scalar]) -> Option<RecordFields> {
         let records = scalars
             .iter()
-            .filter(|it| it.of == Type::Record && it.value() != Some(&values::Value::Null));
+            .filter(|it| it.of == Type::Record && it.as_constant() != Some(&values::Value::Null));
         let flat = |fields: RecordFields| fields.0.iter().map(|it| (it.0.clone(), it.1, None)).collect::<Vec<_>>();
         records.map(|it| self.fields_of(it)).reduce(|one, other| {
             let fields = flat(one?);
@@ -209,13 +213,13 @@ impl Binder<'_> {
     }
 
     /// Builds an expression and folds it if it is constant. An error is deferred until a row needs the value.
-    fn fold(&mut self, of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Scalar {
+    fn build_and_fold(&mut self, of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Scalar {
         let scalar = Scalar::new(of, kind, operands);
         let is_constant = match scalar.kind {
             Kind::Let | Kind::Quantified { .. } => {
                 !scalar.contains(|kind| matches!(kind, Kind::Column(_) | Kind::Subquery(_)))
             }
-            _ => scalar.operands.iter().all(|operand| operand.value().is_some()),
+            _ => scalar.operands.iter().all(|operand| operand.as_constant().is_some()),
         };
         if is_constant
             && self.constant_bytes < MAX_CONSTANT_BYTES
@@ -223,8 +227,8 @@ impl Binder<'_> {
             && !scalar.is_volatile()
             && let Ok(value) = self
                 .runtime
-                .constant(&scalar)
-                .inspect_err(|error| self.overflows |= is_overflow(error))
+                .eval_constant(&scalar)
+                .inspect_err(|error| self.overflows |= is_int4_overflow(error))
         {
             self.constant_bytes += value.size();
             if self.constant_bytes < MAX_CONSTANT_BYTES {
@@ -234,14 +238,14 @@ impl Binder<'_> {
         scalar
     }
 
-    fn copy(&mut self, scalar: &Scalar) -> Result<Scalar> {
+    fn clone_within_budget(&mut self, scalar: &Scalar) -> Result<Scalar> {
         let mut nodes = 0;
-        scalar.visit(&mut |node| nodes += 1 + node.value().map_or(0, |value| value.size() / 128));
-        self.count_copied(nodes)?;
+        scalar.visit(&mut |node| nodes += 1 + node.as_constant().map_or(0, |value| value.size() / 128));
+        self.count_copied_nodes(nodes)?;
         Ok(scalar.clone())
     }
 
-    fn count_copied(&mut self, nodes: usize) -> Result<()> {
+    fn count_copied_nodes(&mut self, nodes: usize) -> Result<()> {
         self.runtime.cancellation.check()?;
         self.copied_nodes += nodes;
         match self.copied_nodes <= MAX_COPIED_NODES {

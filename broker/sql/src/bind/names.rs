@@ -11,7 +11,7 @@ use crate::Result;
 const SCHEMAS: [&str; 2] = ["public", "information_schema"];
 
 /// Folds an unquoted identifier to lower case.
-pub(super) fn normalized(name: &Ident) -> String {
+pub(super) fn normalize_ident(name: &Ident) -> String {
     match name.quote_style {
         Some(_) => name.value.clone(),
         None => name.value.to_ascii_lowercase(),
@@ -23,12 +23,12 @@ pub(super) fn parts(name: &ObjectName) -> Vec<Ident> {
 }
 
 pub(super) fn unqualified(name: &ObjectName) -> String {
-    parts(name).last().map(normalized).unwrap_or_default()
+    parts(name).last().map(normalize_ident).unwrap_or_default()
 }
 
 /// Dots that do not follow a database or schema are part of a topic's name.
 pub(super) fn table_name(path: &[Ident]) -> TableName {
-    let mut parts: Vec<_> = path.iter().map(normalized).collect();
+    let mut parts: Vec<_> = path.iter().map(normalize_ident).collect();
     let schema = parts
         .iter()
         .take(path.len().saturating_sub(1).min(2))
@@ -91,28 +91,28 @@ pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
 
 /// What PostgreSQL calls a result column without an alias.
 pub(super) fn column_name(expression: &Expr) -> String {
-    strong_name(expression)
-        .or_else(|| weak_name(expression))
+    preferred_column_name(expression)
+        .or_else(|| fallback_column_name(expression))
         .unwrap_or_else(|| "?column?".to_owned())
 }
 
-fn strong_name(expression: &Expr) -> Option<String> {
+fn preferred_column_name(expression: &Expr) -> Option<String> {
     let fixed = match expression {
-        Expr::Identifier(name) => return Some(normalized(name)),
-        Expr::CompoundIdentifier(path) => return path.last().map(normalized),
+        Expr::Identifier(name) => return Some(normalize_ident(name)),
+        Expr::CompoundIdentifier(path) => return path.last().map(normalize_ident),
         Expr::CompoundFieldAccess { root, access_chain } => {
             let field = access_chain.iter().rev().find_map(|access| match access {
                 AccessExpr::Dot(field) => Some(field),
                 AccessExpr::Subscript(_) => None,
             });
-            return strong_name(field.unwrap_or(root));
+            return preferred_column_name(field.unwrap_or(root));
         }
         Expr::Function(function) => return Some(unqualified(&function.name)),
         Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::Collate { expr: inner, .. } => {
-            return strong_name(inner);
+            return preferred_column_name(inner);
         }
-        Expr::Case { else_result, .. } => return strong_name(else_result.as_ref()?),
-        Expr::Subquery(query) => return first_column(&query.body),
+        Expr::Case { else_result, .. } => return preferred_column_name(else_result.as_ref()?),
+        Expr::Subquery(query) => return first_column_name(&query.body),
         Expr::Exists { negated: false, .. } => "exists",
         Expr::BinaryOp {
             op: BinaryOperator::Overlaps,
@@ -128,15 +128,15 @@ fn strong_name(expression: &Expr) -> Option<String> {
         Expr::AtTimeZone { .. } => "timezone",
         Expr::Substring { shorthand: true, .. } => "substr",
         Expr::Substring { .. } => "substring",
-        Expr::Trim { trim_where, .. } => trim_function(*trim_where),
+        Expr::Trim { trim_where, .. } => trim_function_name(*trim_where),
         _ => return None,
     };
     Some(fixed.to_owned())
 }
 
-fn weak_name(expression: &Expr) -> Option<String> {
+fn fallback_column_name(expression: &Expr) -> Option<String> {
     let of = match expression {
-        Expr::Nested(inner) | Expr::CompoundFieldAccess { root: inner, .. } => return weak_name(inner),
+        Expr::Nested(inner) | Expr::CompoundFieldAccess { root: inner, .. } => return fallback_column_name(inner),
         Expr::Case { .. } => return Some("case".to_owned()),
         Expr::Cast { data_type: of, .. } => data_type(of).ok()?.0,
         Expr::TypedString(literal) => data_type(&literal.data_type).ok()?.0,
@@ -146,20 +146,20 @@ fn weak_name(expression: &Expr) -> Option<String> {
     Some(of.element().unwrap_or(of).short_name())
 }
 
-fn first_column(body: &SetExpr) -> Option<String> {
+fn first_column_name(body: &SetExpr) -> Option<String> {
     match body {
         SetExpr::Select(select) => match select.projection.first()? {
             SelectItem::UnnamedExpr(expression) => Some(column_name(expression)),
-            SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
+            SelectItem::ExprWithAlias { alias, .. } => Some(normalize_ident(alias)),
             _ => None,
         },
-        SetExpr::Query(query) => first_column(&query.body),
-        SetExpr::SetOperation { left, .. } => first_column(left),
+        SetExpr::Query(query) => first_column_name(&query.body),
+        SetExpr::SetOperation { left, .. } => first_column_name(left),
         _ => Some("column1".to_owned()),
     }
 }
 
-pub(super) fn trim_function(side: Option<TrimWhereField>) -> &'static str {
+pub(super) fn trim_function_name(side: Option<TrimWhereField>) -> &'static str {
     match side {
         Some(TrimWhereField::Leading) => "ltrim",
         Some(TrimWhereField::Trailing) => "rtrim",

@@ -4,17 +4,17 @@ use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::sql::sqlparser::ast::{self, Cte, Expr, LimitClause, OrderByKind, SetExpr, SetOperator, SetQuantifier};
 use values::Type;
 
-use super::coerce::{common_type, or_text};
+use super::coerce::{common_type, text_if_unknown};
 use super::from::apply_column_aliases;
-use super::names::normalized;
+use super::names::normalize_ident;
 use super::scope::{NamedColumn, Scope};
 use super::select::distinct;
 use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
-use crate::tree::{AggregateCall, Column, Kind, Op, Reducer, Relation, Scalar, is_native};
+use crate::tree::{AggregateCall, AggregateImpl, Column, Kind, Op, Relation, Scalar, compares_natively};
 use crate::{Fault, Result};
 
 /// A bound query. Its columns are expressions over the relation, and may be unknown literals.
-pub(super) struct Output {
+pub(super) struct QueryOutput {
     pub(super) relation: Relation,
     pub(super) columns: Vec<NamedColumn>,
 }
@@ -27,16 +27,16 @@ pub(super) struct BoundCte {
     uses: usize,
 }
 
-impl Output {
+impl QueryOutput {
     fn new(relation: Relation, names: Vec<String>) -> Self {
         let columns = names
             .into_iter()
             .zip(&relation.columns)
             .map(|(name, column)| NamedColumn {
                 name,
-                value: column.read(),
+                value: column.to_scalar(),
             });
-        Output {
+        QueryOutput {
             columns: columns.collect(),
             relation,
         }
@@ -49,9 +49,9 @@ impl Output {
 
 impl Binder<'_> {
     /// A query as a relation with exactly its result columns, and their names.
-    pub(super) fn subquery(&mut self, query: &ast::Query) -> Result<(Relation, Vec<String>)> {
+    pub(super) fn bind_subquery(&mut self, query: &ast::Query) -> Result<(Relation, Vec<String>)> {
         let uses: Vec<_> = self.ctes.iter().map(|table| table.uses).collect();
-        let (relation, names) = self.query(query).and_then(|output| self.project_output(output))?;
+        let (relation, names) = self.bind_query(query).and_then(|output| self.project_output(output))?;
         let is_volatile = self
             .ctes
             .iter()
@@ -64,19 +64,19 @@ impl Binder<'_> {
         Ok((relation, names))
     }
 
-    fn project_output(&mut self, output: Output) -> Result<(Relation, Vec<String>)> {
+    fn project_output(&mut self, output: QueryOutput) -> Result<(Relation, Vec<String>)> {
         let (names, types) = (
             output.names(),
             output
                 .columns
                 .iter()
-                .map(|column| or_text(column.value.of))
+                .map(|column| text_if_unknown(column.value.of))
                 .collect::<Vec<_>>(),
         );
         Ok((self.project_as(output, &types)?, names))
     }
 
-    fn project_as(&mut self, output: Output, types: &[Type]) -> Result<Relation> {
+    fn project_as(&mut self, output: QueryOutput, types: &[Type]) -> Result<Relation> {
         let converted = output
             .columns
             .into_iter()
@@ -87,16 +87,16 @@ impl Binder<'_> {
     }
 
     pub(super) fn project(&mut self, input: Relation, scalars: Vec<Scalar>) -> Relation {
-        input.compute(Op::Project, scalars.into_iter().map(|scalar| self.column_for(scalar)))
+        input.project_or_aggregate(Op::Project, scalars.into_iter().map(|scalar| self.column_for(scalar)))
     }
 
-    fn query(&mut self, query: &ast::Query) -> Result<Output> {
+    fn bind_query(&mut self, query: &ast::Query) -> Result<QueryOutput> {
         // `FOR UPDATE` and `FOR SHARE` lock nothing, because no SQL statement writes.
         let has_others = query.for_clause.is_some() || query.settings.is_some() || query.format_clause.is_some();
         reject_clauses([(has_others || !query.pipe_operators.is_empty(), "this clause of a query")])?;
         let visible = self.ctes.len();
         for table in query.with.iter().flat_map(|with| &with.cte_tables) {
-            let name = normalized(&table.alias.name);
+            let name = normalize_ident(&table.alias.name);
             if self.ctes[visible..].iter().any(|earlier| earlier.name == name) {
                 return Err(invalid(
                     "42712",
@@ -110,7 +110,7 @@ impl Binder<'_> {
                 .filter(|with| with.recursive)
                 .flat_map(|with| &with.cte_tables[self.ctes.len() - visible..]);
             self.pending_ctes
-                .extend(later.map(|it| (normalized(&it.alias.name), visible)));
+                .extend(later.map(|it| (normalize_ident(&it.alias.name), visible)));
             let table = self.bind_cte(table, query.with.as_ref().is_some_and(|with| with.recursive))?;
             self.pending_ctes.truncate(outer);
             self.ctes.push(table);
@@ -121,30 +121,32 @@ impl Binder<'_> {
             None => &[],
         };
         let mut output = match &*query.body {
-            SetExpr::Select(select) => self.select(select, order)?,
-            body if order.is_empty() => self.body(body)?,
+            SetExpr::Select(select) => self.bind_select(select, order)?,
+            body if order.is_empty() => self.bind_query_body(body)?,
             body => {
-                let (relation, names) = self.body(body).and_then(|output| self.project_output(output))?;
-                let Output { relation, columns } = Output::new(relation, names);
+                let (relation, names) = self
+                    .bind_query_body(body)
+                    .and_then(|output| self.project_output(output))?;
+                let QueryOutput { relation, columns } = QueryOutput::new(relation, names);
                 let mut scope = Scope {
                     columns: columns.clone(),
                     ..Scope::default()
                 };
-                let (keys, directions) = self.in_scope(&mut scope, |this| this.order_by(order, &columns))?;
+                let (keys, directions) = self.in_scope(&mut scope, |this| this.bind_order_by(order, &columns))?;
                 keys.iter()
-                    .try_for_each(|key| super::expression::require_single_row(key, "this ORDER BY"))?;
-                Output {
-                    relation: relation.then(Op::Sort(directions), keys, &[]),
+                    .try_for_each(|key| super::expression::require_per_row_expr(key, "this ORDER BY"))?;
+                QueryOutput {
+                    relation: relation.apply_op(Op::Sort(directions), keys, &[]),
                     columns,
                 }
             }
         };
-        output.relation = self.limit(output.relation, query)?;
+        output.relation = self.bind_limit(output.relation, query)?;
         self.ctes.truncate(visible);
         Ok(output)
     }
 
-    fn limit(&mut self, input: Relation, query: &ast::Query) -> Result<Relation> {
+    fn bind_limit(&mut self, input: Relation, query: &ast::Query) -> Result<Relation> {
         let one = Expr::value(ast::Value::Number("1".to_owned(), false));
         let (offset, limit) = match &query.limit_clause {
             None if query.fetch.is_none() => return Ok(input),
@@ -162,7 +164,7 @@ impl Binder<'_> {
             None => limit,
         };
         let mut count = |count: Option<&Expr>, default: Option<i64>| match count
-            .map(|it| self.row_expression(it, "LIMIT"))
+            .map(|it| self.bind_per_row_expr(it, "LIMIT"))
             .transpose()?
         {
             Some(count) if matches!(count.of.category(), 'N' | 'X') || !self.parameters.is_empty() => {
@@ -175,36 +177,36 @@ impl Binder<'_> {
             None => Ok(Scalar::constant(Type::Int8, default)),
         };
         let scalars = vec![count(offset, Some(0))?, count(limit, None)?];
-        Ok(input.then(Op::Limit, scalars, &[]))
+        Ok(input.apply_op(Op::Limit, scalars, &[]))
     }
 
-    fn body(&mut self, body: &SetExpr) -> Result<Output> {
+    fn bind_query_body(&mut self, body: &SetExpr) -> Result<QueryOutput> {
         match body {
-            SetExpr::Select(select) => self.select(select, &[]),
-            SetExpr::Query(query) => self.query(query),
-            SetExpr::Values(values) => self.values(values),
+            SetExpr::Select(select) => self.bind_select(select, &[]),
+            SetExpr::Query(query) => self.bind_query(query),
+            SetExpr::Values(values) => self.bind_values(values),
             SetExpr::SetOperation {
                 left,
                 op,
                 set_quantifier,
                 right,
             } => {
-                let (mut left, mut right) = (self.body(left)?, self.body(right)?);
+                let (mut left, mut right) = (self.bind_query_body(left)?, self.bind_query_body(right)?);
                 let is_all = match set_quantifier {
                     SetQuantifier::ByName | SetQuantifier::DistinctByName | SetQuantifier::AllByName => {
                         align_by_name(&mut left.columns, &mut right.columns)?;
                         *set_quantifier == SetQuantifier::AllByName
                     }
-                    other => is_all(*other)?,
+                    other => keeps_duplicates(*other)?,
                 };
-                self.set_operation(*op, is_all, left, right)
+                self.bind_set_operation(*op, is_all, left, right)
             }
             SetExpr::Table(_) => Err(unsupported("TABLE inside a query")),
             _ => Err(Fault::ReadOnly.because("the query would write, but SQL is read-only")),
         }
     }
 
-    fn values(&mut self, values: &ast::Values) -> Result<Output> {
+    fn bind_values(&mut self, values: &ast::Values) -> Result<QueryOutput> {
         let width = values.rows.first().map_or(0, |row| row.len());
         if values.rows.iter().any(|row| row.len() != width) {
             return Err(Fault::Syntax.because("VALUES lists must all be the same length"));
@@ -213,7 +215,7 @@ impl Binder<'_> {
             .rows
             .iter()
             .flat_map(|row| row.iter())
-            .map(|cell| self.row_expression(cell, "VALUES"));
+            .map(|cell| self.bind_per_row_expr(cell, "VALUES"));
         let cells = cells.collect::<Result<Vec<_>>>()?;
         let types =
             (0..width).map(|at| common_type(cells.iter().skip(at).step_by(width).map(|cell| cell.of), "VALUES"));
@@ -223,43 +225,49 @@ impl Binder<'_> {
             .zip(types.iter().cycle())
             .map(|(cell, to)| self.convert(cell, *to))
             .collect::<Result<_>>()?;
-        let relation = Relation::new(Op::Values(values.rows.len()), [], cells, self.columns(&types));
-        Ok(Output::new(
+        let relation = Relation::new(Op::Values(values.rows.len()), [], cells, self.new_columns(&types));
+        Ok(QueryOutput::new(
             relation,
             (1..=width).map(|number| format!("column{number}")).collect(),
         ))
     }
 
-    pub(super) fn columns(&mut self, types: &[Type]) -> Vec<Column> {
+    pub(super) fn new_columns(&mut self, types: &[Type]) -> Vec<Column> {
         types.iter().map(|of| self.new_column(*of)).collect()
     }
 
-    fn set_operation(&mut self, op: SetOperator, is_all: bool, left: Output, right: Output) -> Result<Output> {
-        let (names, types) = (left.names(), self.matching_types(op, &left, &right)?);
+    fn bind_set_operation(
+        &mut self,
+        op: SetOperator,
+        is_all: bool,
+        left: QueryOutput,
+        right: QueryOutput,
+    ) -> Result<QueryOutput> {
+        let (names, types) = (left.names(), self.common_column_types(op, &left, &right)?);
         if op != SetOperator::Union || !is_all {
             types.iter().try_for_each(|of| self.require_sortable(*of))?;
         }
         let (left, right, columns) = (
             self.project_as(left, &types)?,
             self.project_as(right, &types)?,
-            self.columns(&types),
+            self.new_columns(&types),
         );
         for (at, column) in columns.iter().enumerate() {
-            let fields = self.common_fields(&[left.columns[at].read(), right.columns[at].read()]);
+            let fields = self.common_fields(&[left.columns[at].to_scalar(), right.columns[at].to_scalar()]);
             self.record_fields.extend(fields.map(|fields| (column.id, fields)));
         }
         if op == SetOperator::Union {
             let union = Relation::new(Op::Union, [left, right], Vec::new(), columns);
-            return Ok(Output::new(if is_all { union } else { distinct(union) }, names));
+            return Ok(QueryOutput::new(if is_all { union } else { distinct(union) }, names));
         }
         // Counts how often each row occurs on each side.
         let is_left = self.new_column(Type::Bool);
         let sides = [(left, true), (right, false)]
-            .map(|(side, is_left)| side.extend([self.column_for(Scalar::boolean(is_left))]));
+            .map(|(side, is_left)| side.append_columns([self.column_for(Scalar::boolean(is_left))]));
         let union = Relation::new(Op::Union, sides, Vec::new(), [&columns[..], &[is_left]].concat());
-        let counts = [is_left.read(), Scalar::predicate(Kind::Not, [is_left.read()])].map(|filter| {
+        let counts = [is_left.to_scalar(), Scalar::predicate(Kind::Not, [is_left.to_scalar()])].map(|filter| {
             let call = AggregateCall {
-                reducer: Reducer::Native(count_udaf()),
+                reducer: AggregateImpl::Native(count_udaf()),
                 is_distinct: false,
                 order: Vec::new(),
             };
@@ -269,27 +277,27 @@ impl Binder<'_> {
                 [Scalar::boolean(true), filter],
             ))
         });
-        let [in_left, in_right] = [counts[0].0.read(), counts[1].0.read()];
-        let groups = union.compute(
+        let [in_left, in_right] = [counts[0].0.to_scalar(), counts[1].0.to_scalar()];
+        let groups = union.project_or_aggregate(
             Op::Aggregate,
-            columns.iter().map(|column| (*column, column.read())).chain(counts),
+            columns.iter().map(|column| (*column, column.to_scalar())).chain(counts),
         );
         let number = |number: i64| Scalar::constant(Type::Int8, number);
         let copies = match op {
-            SetOperator::Intersect => self.named_call("least", vec![in_left, in_right])?,
-            _ if is_all => self.call("-", vec![in_left, in_right])?,
-            _ => in_left.only_if(self.operator("=", in_right, number(0))?),
+            SetOperator::Intersect => self.bind_call_by_name("least", vec![in_left, in_right])?,
+            _ if is_all => self.bind_call("-", vec![in_left, in_right])?,
+            _ => in_left.null_unless(self.bind_operator("=", in_right, number(0))?),
         };
         let relation = match is_all {
             true => self
-                .call("generate_series", vec![number(1), copies])
-                .map(|mut copies| self.expand_sets(groups, &mut [&mut copies]))?,
-            false => groups.filter(self.operator(">", copies, number(0))?),
+                .bind_call("generate_series", vec![number(1), copies])
+                .map(|mut copies| self.expand_set_returning_calls(groups, &mut [&mut copies]))?,
+            false => groups.filter(self.bind_operator(">", copies, number(0))?),
         };
-        Ok(Output::new(relation, names))
+        Ok(QueryOutput::new(relation, names))
     }
 
-    fn matching_types(&self, op: SetOperator, left: &Output, right: &Output) -> Result<Vec<Type>> {
+    fn common_column_types(&self, op: SetOperator, left: &QueryOutput, right: &QueryOutput) -> Result<Vec<Type>> {
         if left.columns.len() != right.columns.len() {
             return Err(Fault::Syntax.because(format!("each {op} query must have the same number of columns")));
         }
@@ -300,7 +308,7 @@ impl Binder<'_> {
     }
 
     fn bind_cte(&mut self, table: &Cte, may_recurse: bool) -> Result<BoundCte> {
-        let (query, name) = (&table.query, normalized(&table.alias.name));
+        let (query, name) = (&table.query, normalize_ident(&table.alias.name));
         let is_plain =
             query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
         let (relation, mut columns) = match &*query.body {
@@ -309,8 +317,10 @@ impl Binder<'_> {
                 op: SetOperator::Union,
                 set_quantifier,
                 right,
-            } if may_recurse && is_plain => self.recursive_union(table, is_all(*set_quantifier)?, left, right)?,
-            _ => self.subquery(query)?,
+            } if may_recurse && is_plain => {
+                self.bind_recursive_union(table, keeps_duplicates(*set_quantifier)?, left, right)?
+            }
+            _ => self.bind_subquery(query)?,
         };
         apply_column_aliases(&mut columns, Some(&table.alias))?;
         Ok(BoundCte {
@@ -321,41 +331,41 @@ impl Binder<'_> {
         })
     }
 
-    fn recursive_union(
+    fn bind_recursive_union(
         &mut self,
         table: &Cte,
         is_all: bool,
         seed: &SetExpr,
         step: &SetExpr,
     ) -> Result<(Relation, Vec<String>)> {
-        let seed = self.body(seed)?;
+        let seed = self.bind_query_body(seed)?;
         let (mut names, types) = (
             seed.names(),
             seed.columns
                 .iter()
-                .map(|column| or_text(column.value.of))
+                .map(|column| text_if_unknown(column.value.of))
                 .collect::<Vec<_>>(),
         );
         apply_column_aliases(&mut names, Some(&table.alias))?;
-        let (id, name) = (self.new_column(Type::Record).id, normalized(&table.alias.name));
-        let relation = Relation::new(Op::WorkTable(id), [], Vec::new(), self.columns(&types));
+        let (id, name) = (self.new_column(Type::Record).id, normalize_ident(&table.alias.name));
+        let relation = Relation::new(Op::WorkTable(id), [], Vec::new(), self.new_columns(&types));
         self.ctes.push(BoundCte {
             name,
             relation,
             columns: names.clone(),
             uses: 0,
         });
-        let step = self.body(step)?;
+        let step = self.bind_query_body(step)?;
         let uses = self.ctes.pop().map_or(0, |table| table.uses);
         if uses == 0 {
             return self
-                .set_operation(SetOperator::Union, is_all, seed, step)
+                .bind_set_operation(SetOperator::Union, is_all, seed, step)
                 .and_then(|output| self.project_output(output));
         }
         if uses > 1
             || !step
                 .relation
-                .contains(|op| matches!(op, Op::WorkTable(table) if *table == id))
+                .contains_op(|op| matches!(op, Op::WorkTable(table) if *table == id))
         {
             return Err(invalid(
                 "42P19",
@@ -367,7 +377,7 @@ impl Binder<'_> {
             found == first || (self.is_datafusion() && (*found, *first) == (Type::Float8, Type::Numeric))
         };
         if !self
-            .matching_types(SetOperator::Union, &seed, &step)?
+            .common_column_types(SetOperator::Union, &seed, &step)?
             .iter()
             .zip(&types)
             .all(fits)
@@ -377,8 +387,9 @@ impl Binder<'_> {
                 "the types of a recursive query differ from those of its first term; cast that term",
             ));
         }
-        let is_identity =
-            |of: &Type| values::is_ordered(*of) && (is_native(*of) || of.element().is_some_and(values::is_canonical));
+        let is_identity = |of: &Type| {
+            values::is_ordered(*of) && (compares_natively(*of) || of.element().is_some_and(values::is_canonical))
+        };
         reject_clauses([(
             !is_all && !types.iter().all(is_identity),
             "a recursive UNION without ALL for these types",
@@ -392,7 +403,7 @@ impl Binder<'_> {
                 },
                 inputs,
                 Vec::new(),
-                self.columns(&types),
+                self.new_columns(&types),
             ),
             names,
         ))
@@ -418,13 +429,13 @@ impl Binder<'_> {
             "using a WITH query with a volatile function twice",
         )])?;
         let (relation, names) = (table.relation.clone(), table.columns.clone());
-        self.count_copied(relation.size())?;
-        let columns = relation.columns.iter().map(|column| column.read()).collect();
+        self.count_copied_nodes(relation.weighted_node_count())?;
+        let columns = relation.columns.iter().map(|column| column.to_scalar()).collect();
         Ok(Some((self.project(relation, columns), names)))
     }
 }
 
-fn is_all(quantifier: SetQuantifier) -> Result<bool> {
+fn keeps_duplicates(quantifier: SetQuantifier) -> Result<bool> {
     match quantifier {
         SetQuantifier::All => Ok(true),
         SetQuantifier::Distinct | SetQuantifier::None => Ok(false),

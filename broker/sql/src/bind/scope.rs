@@ -5,7 +5,7 @@
 use datafusion::sql::sqlparser::ast::{Ident, Query, WindowSpec};
 use values::Type;
 
-use super::names::{normalized, table_name};
+use super::names::{normalize_ident, table_name};
 use super::{Binder, invalid};
 use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
@@ -21,7 +21,7 @@ pub(super) struct NamedColumn {
 
 /// A table, subquery or function in `FROM`.
 #[derive(Debug, Clone)]
-pub(super) struct RangeEntry {
+pub(super) struct RangeTableEntry {
     pub(super) name: String,
     pub(super) columns: Vec<NamedColumn>,
     /// NULL in the rows that an outer join adds.
@@ -33,7 +33,7 @@ pub(super) struct RangeEntry {
 /// The names that one `FROM` provides.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Scope {
-    pub(super) ranges: Vec<RangeEntry>,
+    pub(super) ranges: Vec<RangeTableEntry>,
     /// The columns that `*` and unqualified names resolve to.
     pub(super) columns: Vec<NamedColumn>,
     /// Names that are tried only if no column matches.
@@ -47,7 +47,7 @@ pub(super) struct Scope {
 
 impl Scope {
     pub(super) fn for_table(name: String, columns: Vec<NamedColumn>) -> Self {
-        let range = RangeEntry {
+        let range = RangeTableEntry {
             name,
             columns: columns.clone(),
             is_present: Scalar::boolean(true),
@@ -60,7 +60,7 @@ impl Scope {
         }
     }
 
-    fn range(&self, path: &[Ident]) -> Option<&RangeEntry> {
+    fn find_table(&self, path: &[Ident]) -> Option<&RangeTableEntry> {
         let name = table_name(path).name;
         self.ranges.iter().find(|range| range.name == name)
     }
@@ -68,18 +68,24 @@ impl Scope {
     fn column(&self, path: &[Ident], is_exact: bool) -> Result<Option<&NamedColumn>> {
         let qualified = (1..path.len())
             .rev()
-            .find_map(|at| Some((self.range(&path[..at])?, &path[at..])));
+            .find_map(|at| Some((self.find_table(&path[..at])?, &path[at..])));
         match qualified {
-            Some((range, name)) if is_exact => find(&range.columns, name, true),
+            Some((range, name)) if is_exact => find_column_in(&range.columns, name, true),
             // A table can have the name of one of its fields.
-            Some((range, name)) => Ok(find(&range.columns, name, false)?.or(find(&self.columns, path, false)?)),
-            None => find(&self.columns, path, is_exact),
+            Some((range, name)) => {
+                Ok(find_column_in(&range.columns, name, false)?.or(find_column_in(&self.columns, path, false)?))
+            }
+            None => find_column_in(&self.columns, path, is_exact),
         }
     }
 }
 
-pub(super) fn find<'c>(columns: &'c [NamedColumn], path: &[Ident], is_exact: bool) -> Result<Option<&'c NamedColumn>> {
-    let folded = path.iter().map(normalized).collect::<Vec<_>>().join(".");
+pub(super) fn find_column_in<'c>(
+    columns: &'c [NamedColumn],
+    path: &[Ident],
+    is_exact: bool,
+) -> Result<Option<&'c NamedColumn>> {
+    let folded = path.iter().map(normalize_ident).collect::<Vec<_>>().join(".");
     let mut found: Vec<_> = columns.iter().filter(|column| column.name == folded).collect();
     if found.is_empty() && !is_exact && path.iter().all(|part| part.quote_style.is_none()) {
         let written = path
@@ -118,7 +124,7 @@ impl Binder<'_> {
         let path = std::slice::from_ref(name);
         self.scopes
             .iter()
-            .any(|scope| scope.range(path).is_some() || !matches!(scope.column(path, true), Ok(None)))
+            .any(|scope| scope.find_table(path).is_some() || !matches!(scope.column(path, true), Ok(None)))
     }
 
     pub(super) fn find_column(&self, path: &[Ident]) -> Result<Option<NamedColumn>> {
@@ -131,7 +137,7 @@ impl Binder<'_> {
                     return Ok(Some(column.clone()));
                 }
                 // An inner table shadows an outer table of the same name.
-                if path.len() > 1 && scope.range(&path[..path.len() - 1]).is_some() {
+                if path.len() > 1 && scope.find_table(&path[..path.len() - 1]).is_some() {
                     break;
                 }
             }
@@ -144,11 +150,11 @@ impl Binder<'_> {
         if let Some(column) = self.find_column(path)? {
             return Ok(column.value);
         }
-        if self.range(path).is_ok() {
-            return self.whole_row(path);
+        if self.resolve_table(path).is_ok() {
+            return self.bind_whole_row(path);
         }
         let (table, name) = path.split_at(path.len() - 1);
-        let range = self.range(table).ok().filter(|_| !table.is_empty());
+        let range = self.resolve_table(table).ok().filter(|_| !table.is_empty());
         let is_candidate = |it: &&NamedColumn| {
             table.is_empty() || range.is_some_and(|range| range.is_scalar && range.columns[0].value == it.value)
         };
@@ -160,22 +166,22 @@ impl Binder<'_> {
             .filter(is_candidate)
             .cloned()
             .collect();
-        if let Some(fallback) = find(&fallbacks, name, false)? {
-            return self.copy(&fallback.value);
+        if let Some(fallback) = find_column_in(&fallbacks, name, false)? {
+            return self.clone_within_budget(&fallback.value);
         }
         if self.has_structs
             && !table.is_empty()
             && path.len() <= MAX_PATH_LENGTH
             && let Ok(record) = self.resolve_name(table)
         {
-            return self.field(record, &normalized(&name[0]));
+            return self.bind_field_access(record, &normalize_ident(&name[0]));
         }
-        let name = path.iter().map(normalized).collect::<Vec<_>>().join(".");
+        let name = path.iter().map(normalize_ident).collect::<Vec<_>>().join(".");
         let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";
         Err(Fault::NoColumn.because(format!("column \"{name}\" does not exist. {advice}")))
     }
 
-    pub(super) fn range(&self, path: &[Ident]) -> Result<&RangeEntry> {
+    pub(super) fn resolve_table(&self, path: &[Ident]) -> Result<&RangeTableEntry> {
         let missing = || {
             Fault::NoTopic.because(format!(
                 "missing FROM-clause entry for table \"{}\"",
@@ -185,12 +191,12 @@ impl Binder<'_> {
         self.scopes
             .iter()
             .rev()
-            .find_map(|scope| scope.range(path))
+            .find_map(|scope| scope.find_table(path))
             .ok_or_else(missing)
     }
 
-    pub(super) fn whole_row(&mut self, path: &[Ident]) -> Result<Scalar> {
-        let range = self.range(path)?;
+    pub(super) fn bind_whole_row(&mut self, path: &[Ident]) -> Result<Scalar> {
+        let range = self.resolve_table(path)?;
         if range.is_scalar {
             return Ok(range.columns[0].value.clone());
         }
@@ -199,7 +205,7 @@ impl Binder<'_> {
             .iter()
             .map(|it| (it.name.clone(), it.value.clone()))
             .unzip();
-        let row = Scalar::new(Type::Record, Kind::Record(names), values).only_if(range.is_present.clone());
-        self.copy(&row)
+        let row = Scalar::new(Type::Record, Kind::Record(names), values).null_unless(range.is_present.clone());
+        self.clone_within_budget(&row)
     }
 }

@@ -8,13 +8,13 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::{Type, Value};
 
-use super::aggregate::direction;
-use super::names::{self, normalized};
-use super::query::Output;
-use super::scope::{NamedColumn, Scope, find};
-use super::window::Over;
+use super::aggregate::sort_direction;
+use super::names::{self, normalize_ident};
+use super::query::QueryOutput;
+use super::scope::{NamedColumn, Scope, find_column_in};
+use super::window::OverClause;
 use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
-use crate::tree::{Comparison, Direction, Kind, Op, Relation, Scalar};
+use crate::tree::{Comparison, Kind, Op, Relation, Scalar, SortDirection};
 use crate::{Fault, Result};
 
 /// The expressions that are computed after `WHERE`.
@@ -27,7 +27,7 @@ struct SelectExprs {
 }
 
 impl SelectExprs {
-    fn all(&mut self) -> Vec<&mut Scalar> {
+    fn all_exprs_mut(&mut self) -> Vec<&mut Scalar> {
         let outputs = self.outputs.iter_mut().map(|output| &mut output.value);
         outputs
             .chain(&mut self.sort_keys)
@@ -38,7 +38,7 @@ impl SelectExprs {
 }
 
 impl Binder<'_> {
-    pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr]) -> Result<Output> {
+    pub(super) fn bind_select(&mut self, select: &Select, order: &[OrderByExpr]) -> Result<QueryOutput> {
         if select.into.is_some() {
             return Err(Fault::ReadOnly.because("cannot execute SELECT INTO: SQL is read-only"));
         }
@@ -56,18 +56,23 @@ impl Binder<'_> {
                 "this BY clause",
             ),
         ])?;
-        let (input, mut scope) = self.from(&select.from)?;
+        let (input, mut scope) = self.bind_from(&select.from)?;
         self.in_scope(&mut scope, |this| {
-            let input = this.where_clause(input, select.selection.as_ref())?;
-            this.after_where(input, select, order)
+            let input = this.bind_where(input, select.selection.as_ref())?;
+            this.bind_clauses_after_where(input, select, order)
         })
     }
 
-    fn scope(&mut self) -> &mut Scope {
+    fn current_scope(&mut self) -> &mut Scope {
         self.scopes.last_mut().expect("a SELECT has a scope")
     }
 
-    fn after_where(&mut self, mut relation: Relation, select: &Select, order: &[OrderByExpr]) -> Result<Output> {
+    fn bind_clauses_after_where(
+        &mut self,
+        mut relation: Relation,
+        select: &Select,
+        order: &[OrderByExpr],
+    ) -> Result<QueryOutput> {
         for NamedWindowDefinition(name, definition) in &select.named_window {
             let spec = match definition {
                 NamedWindowExpr::WindowSpec(spec) => self.inherit_window(spec)?,
@@ -78,20 +83,20 @@ impl Binder<'_> {
                     window_frame: None,
                 })?,
             };
-            self.scope().windows.push((normalized(name), spec));
+            self.current_scope().windows.push((normalize_ident(name), spec));
         }
-        let mut outputs = self.select_list(&select.projection)?;
+        let mut outputs = self.bind_select_list(&select.projection)?;
         let is_distinct = select.distinct == Some(Distinct::Distinct);
         if is_distinct {
             for output in &mut outputs {
                 output.value = self.sortable_key(output.value.clone())?;
             }
         }
-        self.scope().fallbacks.extend(outputs.iter().cloned());
-        let grouping = self.grouping(&select.group_by, &outputs)?;
+        self.current_scope().fallbacks.extend(outputs.iter().cloned());
+        let grouping = self.bind_group_by(&select.group_by, &outputs)?;
         // In DataFusion's `sum(n) AS n … ORDER BY abs(n)`, the alias hides an ungrouped column.
         let inputs = if self.is_datafusion() {
-            self.scope().columns.clone()
+            self.current_scope().columns.clone()
         } else {
             Vec::new()
         };
@@ -99,28 +104,32 @@ impl Binder<'_> {
             output.value.contains(Kind::is_aggregate)
                 && inputs
                     .iter()
-                    .any(|it| it.name == output.name && !grouping.uses(&it.value))
+                    .any(|it| it.name == output.name && !grouping.any_key_uses(&it.value))
         };
         let mut aliases = Scope {
             columns: outputs.iter().filter(hides).cloned().collect(),
             ..Scope::default()
         };
-        let aliased = (!aliases.columns.is_empty())
-            .then(|| self.in_scope(&mut aliases, |this| this.order_by(order, &outputs)).ok());
-        let (sort_keys, directions) = aliased.flatten().map_or_else(|| self.order_by(order, &outputs), Ok)?;
+        let aliased = (!aliases.columns.is_empty()).then(|| {
+            self.in_scope(&mut aliases, |this| this.bind_order_by(order, &outputs))
+                .ok()
+        });
+        let (sort_keys, directions) = aliased
+            .flatten()
+            .map_or_else(|| self.bind_order_by(order, &outputs), Ok)?;
         let on = if let Some(Distinct::On(keys)) = &select.distinct {
             &keys[..]
         } else {
             &[]
         };
         let on = on.iter().map(|key| {
-            self.output_or_expression(key, &outputs, "DISTINCT ON")
+            self.bind_output_ref_or_expr(key, &outputs, "DISTINCT ON")
                 .and_then(|key| self.sortable_key(key))
         });
         let distinct_on = on.collect::<Result<Vec<_>>>()?;
         let (having, qualify) = (
-            self.condition(select.having.as_ref(), "HAVING")?,
-            self.condition(select.qualify.as_ref(), "QUALIFY")?,
+            self.bind_condition(select.having.as_ref(), "HAVING")?,
+            self.bind_condition(select.qualify.as_ref(), "QUALIFY")?,
         );
         if having.contains(|kind| kind.is_window() || kind.returns_set()) || qualify.contains(Kind::returns_set) {
             return Err(invalid(
@@ -128,7 +137,7 @@ impl Binder<'_> {
                 "window and set-returning functions are not allowed in HAVING",
             ));
         }
-        if is_distinct && !sort_keys.iter().all(|key| self.is_selected(key, &outputs)) {
+        if is_distinct && !sort_keys.iter().all(|key| self.is_in_select_list(key, &outputs)) {
             return Err(invalid(
                 "42P10",
                 "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
@@ -149,27 +158,35 @@ impl Binder<'_> {
             qualify,
         };
         let has_keys = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-        if has_keys || select.having.is_some() || computed.all().iter().any(|it| it.contains(Kind::is_aggregate)) {
+        if has_keys
+            || select.having.is_some()
+            || computed
+                .all_exprs_mut()
+                .iter()
+                .any(|it| it.contains(Kind::is_aggregate))
+        {
             relation = self
-                .group(relation, grouping, &mut computed.all())?
+                .apply_grouping(relation, grouping, &mut computed.all_exprs_mut())?
                 .filter(computed.having.clone());
         }
         relation = self
-            .apply_windows(relation, &mut computed.all())
+            .apply_windows(relation, &mut computed.all_exprs_mut())
             .filter(computed.qualify.clone());
-        relation = self.expand_sets(relation, &mut computed.all());
+        relation = self.expand_set_returning_calls(relation, &mut computed.all_exprs_mut());
         self.finish_select(relation, computed, directions, is_distinct)
     }
 
     /// Whether `key` is in the select list or, in DataFusion's dialect, is computed from it.
-    fn is_selected(&self, key: &Scalar, outputs: &[NamedColumn]) -> bool {
+    fn is_in_select_list(&self, key: &Scalar, outputs: &[NamedColumn]) -> bool {
         let is_computed = !(matches!(key.kind, Kind::Column(_))
             || key.kind.is_aggregate()
             || key.kind.is_window()
             || key.kind.returns_set()
             || key.is_volatile());
         outputs.iter().any(|output| output.value == *key)
-            || (self.is_datafusion() && is_computed && key.operands.iter().all(|it| self.is_selected(it, outputs)))
+            || (self.is_datafusion()
+                && is_computed
+                && key.operands.iter().all(|it| self.is_in_select_list(it, outputs)))
     }
 
     /// Computes the outputs, then applies `DISTINCT` and sorts.
@@ -177,11 +194,11 @@ impl Binder<'_> {
         &mut self,
         input: Relation,
         mut computed: SelectExprs,
-        order: Vec<Direction>,
+        order: Vec<SortDirection>,
         is_distinct: bool,
-    ) -> Result<Output> {
+    ) -> Result<QueryOutput> {
         let mut columns: Vec<(_, Scalar)> = Vec::new();
-        let (outputs, mut scalars) = (computed.outputs.len(), computed.all());
+        let (outputs, mut scalars) = (computed.outputs.len(), computed.all_exprs_mut());
         scalars.truncate(scalars.len() - 2);
         // A literal stays untyped until a UNION or the client gives it a type.
         for (at, scalar) in scalars
@@ -193,15 +210,15 @@ impl Binder<'_> {
             if known.is_none() {
                 columns.push(self.column_for(scalar.clone()));
             }
-            *scalar = columns[known.unwrap_or(columns.len() - 1)].0.read();
+            *scalar = columns[known.unwrap_or(columns.len() - 1)].0.to_scalar();
         }
-        let mut relation = input.compute(Op::Project, columns);
+        let mut relation = input.project_or_aggregate(Op::Project, columns);
         if is_distinct {
             relation = distinct(relation);
         }
         if !computed.distinct_on.is_empty() {
             let keys = [&computed.distinct_on[..], &computed.sort_keys].concat();
-            let mut number = Over {
+            let mut number = OverClause {
                 keys,
                 order: order.clone(),
                 frame: WindowFrame::new(None),
@@ -215,22 +232,22 @@ impl Binder<'_> {
             ));
         }
         if !order.is_empty() {
-            relation = relation.then(Op::Sort(order), computed.sort_keys, &[]);
+            relation = relation.apply_op(Op::Sort(order), computed.sort_keys, &[]);
         }
-        Ok(Output {
+        Ok(QueryOutput {
             relation,
             columns: computed.outputs,
         })
     }
 
-    fn condition(&mut self, condition: Option<&Expr>, clause: &str) -> Result<Scalar> {
+    fn bind_condition(&mut self, condition: Option<&Expr>, clause: &str) -> Result<Scalar> {
         condition.map_or(Ok(Scalar::boolean(true)), |it| {
-            self.expression(it).and_then(|it| self.require_boolean(it, clause))
+            self.bind_expr(it).and_then(|it| self.require_boolean(it, clause))
         })
     }
 
     /// Applies `WHERE`. Its `EXISTS` and `IN` conditions become joins where they can.
-    fn where_clause(&mut self, mut input: Relation, condition: Option<&Expr>) -> Result<Relation> {
+    fn bind_where(&mut self, mut input: Relation, condition: Option<&Expr>) -> Result<Relation> {
         let (mut pending, mut filters, mut joins) = (Vec::from_iter(condition), Vec::new(), Vec::new());
         while let Some(condition) = pending.pop() {
             match condition {
@@ -242,7 +259,7 @@ impl Binder<'_> {
                 } => pending.extend([&**right, &**left]),
                 _ => {
                     let bound = self
-                        .row_expression(condition, "WHERE")
+                        .bind_per_row_expr(condition, "WHERE")
                         .and_then(|it| self.require_boolean(it, "WHERE"))?;
                     match super::semi_join::from_condition(&bound, &input) {
                         Some(join) => joins.push(join),
@@ -251,7 +268,7 @@ impl Binder<'_> {
                 }
             }
         }
-        input = input.filter(Scalar::all(filters));
+        input = input.filter(Scalar::conjunction(filters));
         Ok(joins
             .into_iter()
             .fold(input, |input, (right, kind, on): (_, JoinType, _)| {
@@ -259,7 +276,7 @@ impl Binder<'_> {
             }))
     }
 
-    fn select_list(&mut self, items: &[SelectItem]) -> Result<Vec<NamedColumn>> {
+    fn bind_select_list(&mut self, items: &[SelectItem]) -> Result<Vec<NamedColumn>> {
         let mut outputs = Vec::new();
         for item in items {
             match item {
@@ -272,7 +289,7 @@ impl Binder<'_> {
                     let name = column.map_or_else(|| names::column_name(expression), |column| column.name);
                     outputs.push(NamedColumn {
                         name,
-                        value: self.expression(expression)?,
+                        value: self.bind_expr(expression)?,
                     });
                 }
                 // PostgreSQL would concatenate the strings, or fail.
@@ -290,19 +307,19 @@ impl Binder<'_> {
                         .flatten()
                         .filter(|field| field.name == alias.value);
                     outputs.push(NamedColumn {
-                        name: field.map_or_else(|| normalized(alias), |it| it.name),
-                        value: self.expression(expr)?,
+                        name: field.map_or_else(|| normalize_ident(alias), |it| it.name),
+                        value: self.bind_expr(expr)?,
                     });
                 }
-                SelectItem::Wildcard(_) if self.scope().ranges.is_empty() => {
+                SelectItem::Wildcard(_) if self.current_scope().ranges.is_empty() => {
                     return Err(Fault::Syntax.because("SELECT * with no tables specified is not valid"));
                 }
                 SelectItem::Wildcard(options) => {
-                    outputs.extend(without_excluded(self.scope().columns.clone(), options)?)
+                    outputs.extend(without_excluded(self.current_scope().columns.clone(), options)?)
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options) => {
                     outputs.extend(without_excluded(
-                        self.range(&names::parts(table))?.columns.clone(),
+                        self.resolve_table(&names::parts(table))?.columns.clone(),
                         options,
                     )?);
                 }
@@ -315,26 +332,31 @@ impl Binder<'_> {
         Ok(outputs)
     }
 
-    pub(super) fn order_by(
+    pub(super) fn bind_order_by(
         &mut self,
         keys: &[OrderByExpr],
         outputs: &[NamedColumn],
-    ) -> Result<(Vec<Scalar>, Vec<Direction>)> {
+    ) -> Result<(Vec<Scalar>, Vec<SortDirection>)> {
         let bound = |key: &OrderByExpr| {
-            let scalar = self.output_or_expression(&key.expr, outputs, "ORDER BY")?;
-            Ok((self.sortable_key(scalar)?, direction(key)?))
+            let scalar = self.bind_output_ref_or_expr(&key.expr, outputs, "ORDER BY")?;
+            Ok((self.sortable_key(scalar)?, sort_direction(key)?))
         };
         keys.iter().map(bound).collect()
     }
 
     /// An output column by its position or name, or else an expression.
-    pub(super) fn output_or_expression(&mut self, key: &Expr, outputs: &[NamedColumn], clause: &str) -> Result<Scalar> {
+    pub(super) fn bind_output_ref_or_expr(
+        &mut self,
+        key: &Expr,
+        outputs: &[NamedColumn],
+        clause: &str,
+    ) -> Result<Scalar> {
         let output = match key {
-            Expr::Nested(inner) => return self.output_or_expression(inner, outputs, clause),
-            Expr::Identifier(name) => find(outputs, std::slice::from_ref(name), self.has_exact_match(name))?,
+            Expr::Nested(inner) => return self.bind_output_ref_or_expr(inner, outputs, clause),
+            Expr::Identifier(name) => find_column_in(outputs, std::slice::from_ref(name), self.has_exact_match(name))?,
             Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
-                let constant = self.expression(key)?;
-                let Some(Value::Int(position)) = constant.value() else {
+                let constant = self.bind_expr(key)?;
+                let Some(Value::Int(position)) = constant.as_constant() else {
                     if self.is_datafusion() {
                         return Ok(constant);
                     }
@@ -350,14 +372,18 @@ impl Binder<'_> {
             _ => None,
         };
         output
-            .map_or_else(|| self.expression(key), |output| Ok(output.value.clone()))
-            .and_then(|key| self.copy(&key))
+            .map_or_else(|| self.bind_expr(key), |output| Ok(output.value.clone()))
+            .and_then(|key| self.clone_within_budget(&key))
     }
 }
 
 pub(super) fn distinct(relation: Relation) -> Relation {
-    let keys: Vec<_> = relation.columns.iter().map(|column| (*column, column.read())).collect();
-    relation.compute(Op::Aggregate, keys)
+    let keys: Vec<_> = relation
+        .columns
+        .iter()
+        .map(|column| (*column, column.to_scalar()))
+        .collect();
+    relation.project_or_aggregate(Op::Aggregate, keys)
 }
 
 fn without_excluded(mut columns: Vec<NamedColumn>, options: &WildcardAdditionalOptions) -> Result<Vec<NamedColumn>> {
@@ -370,7 +396,10 @@ fn without_excluded(mut columns: Vec<NamedColumn>, options: &WildcardAdditionalO
     };
     for path in excluded {
         let missing = || Fault::NoColumn.because("a column in EXCLUDE does not exist");
-        let name = find(&columns, &path, false)?.ok_or_else(missing)?.name.clone();
+        let name = find_column_in(&columns, &path, false)?
+            .ok_or_else(missing)?
+            .name
+            .clone();
         columns.retain(|column| column.name != name);
     }
     Ok(columns)

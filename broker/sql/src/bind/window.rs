@@ -9,25 +9,25 @@ use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArguments, Ident, Null
 use values::{Type, Value};
 
 use super::aggregate::is_aggregate;
-use super::call::positional;
-use super::names::normalized;
+use super::call::positional_argument;
+use super::names::normalize_ident;
 use super::{Binder, invalid, unsupported};
-use crate::tree::{AggregateCall, Direction, Kind, Reducer, Scalar, WindowCall};
+use crate::tree::{AggregateCall, AggregateImpl, Kind, Scalar, SortDirection, WindowCall};
 use crate::{Fault, Result};
 
 const DAY_MICROS: i64 = 86_400_000_000;
 
 /// A bound `OVER` clause.
-pub(super) struct Over {
+pub(super) struct OverClause {
     /// The partition keys, then the sort keys.
     pub(super) keys: Vec<Scalar>,
-    pub(super) order: Vec<Direction>,
+    pub(super) order: Vec<SortDirection>,
     pub(super) frame: WindowFrame,
     pub(super) ignores_nulls: bool,
 }
 
-impl Over {
-    fn call(&self, of: Type, function: AggregateCall, mut operands: Vec<Scalar>) -> Result<Scalar> {
+impl OverClause {
+    fn build_window_call(&self, of: Type, function: AggregateCall, mut operands: Vec<Scalar>) -> Result<Scalar> {
         operands.extend(self.keys.iter().cloned());
         if operands
             .iter()
@@ -48,43 +48,43 @@ impl Over {
         Ok(Scalar::new(of, Kind::Window(Box::new(call)), operands))
     }
 
-    fn function(
+    fn build_udwf_call(
         &self,
         of: Type,
         function: std::sync::Arc<datafusion::logical_expr::WindowUDF>,
         arguments: &[Scalar],
     ) -> Result<Scalar> {
         let call = AggregateCall {
-            reducer: Reducer::Window(function),
+            reducer: AggregateImpl::Window(function),
             is_distinct: false,
             order: Vec::new(),
         };
-        self.call(of, call, [arguments, &[Scalar::boolean(true)]].concat())
+        self.build_window_call(of, call, [arguments, &[Scalar::boolean(true)]].concat())
     }
 
     pub(super) fn row_number(&self) -> Result<Scalar> {
-        self.function(Type::Int8, row_number::row_number_udwf(), &[])
+        self.build_udwf_call(Type::Int8, row_number::row_number_udwf(), &[])
     }
 }
 
 impl Binder<'_> {
-    pub(super) fn window_call(&mut self, name: &str, function: &ast::Function) -> Result<Scalar> {
-        let mut over = self.over(function)?;
+    pub(super) fn bind_window_call(&mut self, name: &str, function: &ast::Function) -> Result<Scalar> {
+        let mut over = self.bind_over_clause(function)?;
         let FunctionArguments::List(list) = &function.args else {
             return Err(unsupported(function));
         };
         if is_aggregate(name) && !name.ends_with("t_value") {
-            let (of, mut call, operands) = self.aggregate_parts(name, function)?;
+            let (of, mut call, operands) = self.bind_aggregate_parts(name, function)?;
             // In a window, DataFusion's `min` and `max` handle floats correctly, and do not rescan sliding frames.
             match (name, of) {
-                ("min", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::min_udaf()),
-                ("max", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::max_udaf()),
+                ("min", Type::Float4 | Type::Float8) => call.reducer = AggregateImpl::Native(min_max::min_udaf()),
+                ("max", Type::Float4 | Type::Float8) => call.reducer = AggregateImpl::Native(min_max::max_udaf()),
                 _ => {}
             }
             if !call.order.is_empty() {
                 return Err(unsupported("ORDER BY in a window aggregate"));
             }
-            return over.call(of, call, operands);
+            return over.build_window_call(of, call, operands);
         }
         if function.filter.is_some()
             || list.duplicate_treatment.is_some()
@@ -95,30 +95,32 @@ impl Binder<'_> {
         }
         over.ignores_nulls =
             function.null_treatment == Some(NullTreatment::IgnoreNulls) && !list.args.is_empty() && name != "ntile";
-        let arguments = self.expressions(list.args.iter().map(positional).collect::<Result<Vec<_>>>()?)?;
+        let arguments = self.bind_exprs(list.args.iter().map(positional_argument).collect::<Result<Vec<_>>>()?)?;
         match (name, &arguments[..]) {
             ("row_number", []) => over.row_number(),
-            ("rank", []) => over.function(Type::Int8, rank::rank_udwf(), &[]),
-            ("dense_rank", []) => over.function(Type::Int8, rank::dense_rank_udwf(), &[]),
-            ("percent_rank", []) => over.function(Type::Float8, rank::percent_rank_udwf(), &[]),
-            ("cume_dist", []) => over.function(Type::Float8, cume_dist::cume_dist_udwf(), &[]),
-            ("ntile", [count]) => over.function(Type::Int4, ntile::ntile_udwf(), &[self.constant_int(name, count, 1)?]),
+            ("rank", []) => over.build_udwf_call(Type::Int8, rank::rank_udwf(), &[]),
+            ("dense_rank", []) => over.build_udwf_call(Type::Int8, rank::dense_rank_udwf(), &[]),
+            ("percent_rank", []) => over.build_udwf_call(Type::Float8, rank::percent_rank_udwf(), &[]),
+            ("cume_dist", []) => over.build_udwf_call(Type::Float8, cume_dist::cume_dist_udwf(), &[]),
+            ("ntile", [count]) => {
+                over.build_udwf_call(Type::Int4, ntile::ntile_udwf(), &[self.constant_int(name, count, 1)?])
+            }
             ("first_value" | "last_value", [value]) => {
                 let function = if name == "first_value" {
                     nth_value::first_value_udwf()
                 } else {
                     nth_value::last_value_udwf()
                 };
-                self.typed(value.clone())
-                    .and_then(|value| over.function(value.of, function, &[value]))
+                self.coerce_unknown_to_text(value.clone())
+                    .and_then(|value| over.build_udwf_call(value.of, function, &[value]))
             }
             ("nth_value", [value, position]) => {
-                let is_from_end = self.is_datafusion() && matches!(position.value(), Some(Value::Int(..0)));
+                let is_from_end = self.is_datafusion() && matches!(position.as_constant(), Some(Value::Int(..0)));
                 let arguments = [
-                    self.typed(value.clone())?,
+                    self.coerce_unknown_to_text(value.clone())?,
                     self.constant_int(name, position, if is_from_end { i32::MIN.into() } else { 1 })?,
                 ];
-                over.function(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
+                over.build_udwf_call(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
             }
             ("lag" | "lead", [value, rest @ ..]) if rest.len() <= 2 => {
                 let offset = self.constant_int(
@@ -126,7 +128,8 @@ impl Binder<'_> {
                     rest.first().unwrap_or(&Scalar::constant(Type::Int4, 1)),
                     -i64::from(i32::MAX),
                 )?;
-                let (of, mut values) = self.unify([value].into_iter().chain(rest.get(1)).cloned().collect(), name)?;
+                let (of, mut values) =
+                    self.coerce_to_common_type([value].into_iter().chain(rest.get(1)).cloned().collect(), name)?;
                 let function = || {
                     if name == "lag" {
                         lead_lag::lag_udwf()
@@ -140,14 +143,14 @@ impl Binder<'_> {
                 } else {
                     Scalar::boolean(true)
                 };
-                let shifted = over.function(of, function(), &[value, offset.clone()])?;
+                let shifted = over.build_udwf_call(of, function(), &[value, offset.clone()])?;
                 // DataFusion takes only a constant default.
                 let Some(default) = values.pop() else {
                     return Ok(shifted);
                 };
                 let is_outside = Scalar::predicate(
                     Kind::IsNull { negated: false },
-                    [over.function(marker.of, function(), &[marker, offset])?],
+                    [over.build_udwf_call(marker.of, function(), &[marker, offset])?],
                 );
                 Ok(Scalar::new(of, Kind::Case, [is_outside, default, shifted]))
             }
@@ -161,7 +164,7 @@ impl Binder<'_> {
     fn constant_int(&mut self, function: &str, argument: &Scalar, min: i64) -> Result<Scalar> {
         let is_integer = argument.of.is_integer() || argument.of == Type::Unknown;
         let position = self.convert(argument.clone(), Type::Int4)?;
-        match position.value() {
+        match position.as_constant() {
             Some(Value::Int(number)) if is_integer && *number >= min => Ok(position),
             // A parameter has no value while its statement is described.
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Ok(Scalar::constant(Type::Int4, 1)),
@@ -169,7 +172,7 @@ impl Binder<'_> {
         }
     }
 
-    fn over(&mut self, function: &ast::Function) -> Result<Over> {
+    fn bind_over_clause(&mut self, function: &ast::Function) -> Result<OverClause> {
         let spec = match &function.over {
             Some(WindowType::NamedWindow(name)) => self.named_window(name)?,
             Some(WindowType::WindowSpec(spec)) => self.inherit_window(spec)?,
@@ -178,15 +181,15 @@ impl Binder<'_> {
         let partitions = spec
             .partition_by
             .iter()
-            .map(|key| self.expression(key).and_then(|key| self.sortable_key(key)));
+            .map(|key| self.bind_expr(key).and_then(|key| self.sortable_key(key)));
         let mut keys = partitions.collect::<Result<Vec<_>>>()?;
-        let (mut sort_keys, order) = self.sort_keys(&spec.order_by)?;
+        let (mut sort_keys, order) = self.bind_sort_keys(&spec.order_by)?;
         let frame = match &spec.window_frame {
-            Some(frame) => self.frame(frame, &mut sort_keys)?,
+            Some(frame) => self.bind_frame(frame, &mut sort_keys)?,
             None => WindowFrame::new((!order.is_empty()).then_some(false)),
         };
         keys.extend(sort_keys);
-        Ok(Over {
+        Ok(OverClause {
             keys,
             order,
             frame,
@@ -198,7 +201,7 @@ impl Binder<'_> {
         let found = self
             .scopes
             .last()
-            .and_then(|scope| scope.windows.iter().find(|(known, _)| *known == normalized(name)));
+            .and_then(|scope| scope.windows.iter().find(|(known, _)| *known == normalize_ident(name)));
         found
             .map(|(_, spec)| spec.clone())
             .ok_or_else(|| invalid("42704", format!("window \"{name}\" does not exist")))
@@ -224,7 +227,7 @@ impl Binder<'_> {
         Ok(base)
     }
 
-    fn frame(&mut self, frame: &ast::WindowFrame, keys: &mut [Scalar]) -> Result<WindowFrame> {
+    fn bind_frame(&mut self, frame: &ast::WindowFrame, keys: &mut [Scalar]) -> Result<WindowFrame> {
         use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
         let units = WindowFrameUnits::from(frame.units);
         let (start, end) = (&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&CurrentRow));
@@ -239,7 +242,7 @@ impl Binder<'_> {
         }
         let mut bound = |bound: &ast::WindowFrameBound| -> Result<_> {
             let mut offset = |offset: &Option<Box<Expr>>| match offset {
-                Some(offset) => self.frame_offset(offset, units, keys),
+                Some(offset) => self.bind_frame_offset(offset, units, keys),
                 None => Ok(ScalarValue::UInt64(None)),
             };
             Ok(match bound {
@@ -275,11 +278,16 @@ impl Binder<'_> {
         }
     }
 
-    fn frame_offset(&mut self, offset: &Expr, units: WindowFrameUnits, keys: &mut [Scalar]) -> Result<ScalarValue> {
+    fn bind_frame_offset(
+        &mut self,
+        offset: &Expr,
+        units: WindowFrameUnits,
+        keys: &mut [Scalar],
+    ) -> Result<ScalarValue> {
         let offset = match offset {
             // The parser treats every string in a frame bound as an interval.
-            Expr::Interval(interval) if interval.leading_field.is_none() => self.expression(&interval.value)?,
-            _ => self.expression(offset)?,
+            Expr::Interval(interval) if interval.leading_field.is_none() => self.bind_expr(&interval.value)?,
+            _ => self.bind_expr(offset)?,
         };
         let (is_range, is_utc) = (
             units == WindowFrameUnits::Range,
@@ -312,7 +320,7 @@ impl Binder<'_> {
                 ));
             }
         };
-        let offset = match self.convert(offset, to)?.value() {
+        let offset = match self.convert(offset, to)?.as_constant() {
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Some(ScalarValue::UInt64(Some(0))),
             Some(Value::Int(count)) if !is_range => u64::try_from(*count).ok().map(|it| it.min(1 << 48).into()),
             Some(Value::Int(distance)) if *distance >= 0 => Some(widen_offset(*distance)),

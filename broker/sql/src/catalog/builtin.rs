@@ -20,8 +20,8 @@ pub(super) static TABLE_DEFS: LazyLock<Vec<TableDef>> = LazyLock::new(|| {
 });
 
 /// The rows of `pg_type`, by OID.
-pub(super) static TYPES: LazyLock<HashMap<i64, &Row>> =
-    LazyLock::new(|| fixed_rows("pg_type").iter().map(|row| (row.oid(), row)).collect());
+pub(super) static PG_TYPE_ROWS: LazyLock<HashMap<i64, &Row>> =
+    LazyLock::new(|| builtin_rows("pg_type").iter().map(|row| (row.oid(), row)).collect());
 
 /// The definition and fixed rows of a catalog table.
 pub(super) struct TableDef {
@@ -52,7 +52,7 @@ macro_rules! row {
 }
 pub(super) use row;
 
-pub(super) fn fixed_rows(table: &str) -> &'static [Row] {
+pub(super) fn builtin_rows(table: &str) -> &'static [Row] {
     let layout = TABLE_DEFS.iter().find(|layout| layout.name == table);
     &layout.expect("a table in builtin.txt").rows
 }

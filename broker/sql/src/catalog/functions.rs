@@ -8,23 +8,23 @@ use values::Type::{
 };
 use values::{Call, Error, Function, Objects, Result, Value};
 
-use super::builtin::{Row, TYPES, fixed_rows, keywords};
+use super::builtin::{PG_TYPE_ROWS, Row, builtin_rows, keywords};
 use super::objects::{format_type, procedure, type_name};
-use super::tables::UTF8;
+use super::tables::UTF8_ENCODING_ID;
 use super::{Catalog, ClassKind, PG_CATALOG, PUBLIC, privileges};
-use crate::settings::{Change, VERSION};
+use crate::settings::{Change, POSTGRES_VERSION};
 
 #[rustfmt::skip]
 static SESSION_FUNCTIONS: &[Function] = &[
-    Function::new("version", &[], Text, |_, _| Ok(format!("PostgreSQL {VERSION} (Weir {})", env!("CARGO_PKG_VERSION")).into())),
-    Function::new("current_user", &[], Name, user),
-    Function::new("current_role", &[], Name, user),
-    Function::new("session_user", &[], Name, user),
-    Function::new("user", &[], Name, user),
+    Function::new("version", &[], Text, |_, _| Ok(format!("PostgreSQL {POSTGRES_VERSION} (Weir {})", env!("CARGO_PKG_VERSION")).into())),
+    Function::new("current_user", &[], Name, current_user),
+    Function::new("current_role", &[], Name, current_user),
+    Function::new("session_user", &[], Name, current_user),
+    Function::new("user", &[], Name, current_user),
     Function::new("current_database", &[], Name, |_, call| Ok(catalog(call).settings.database().into())),
     Function::new("current_catalog", &[], Name, |_, call| Ok(catalog(call).settings.database().into())),
-    Function::new("current_schema", &[], Name, |_, call| Ok(schemas(false, call).swap_remove(0))),
-    Function::new("current_schemas", &[Bool], Array(&Name), |it, call| Ok(schemas(it[0].bool(), call).into())),
+    Function::new("current_schema", &[], Name, |_, call| Ok(current_schemas(false, call).swap_remove(0))),
+    Function::new("current_schemas", &[Bool], Array(&Name), |it, call| Ok(current_schemas(it[0].bool(), call).into())),
     Function::new("current_setting", &[Text], Text, current_setting),
     Function::new("current_setting", &[Text, Bool], Text, current_setting),
     Function::new("set_config", &[Text, Text, Bool], Text, set_config).accepts_null().volatile(),
@@ -51,11 +51,11 @@ static CATALOG_FUNCTIONS: &[Function] = &[
     }).accepts_null(),
     Function::new("pg_table_is_visible", &[Oid], Bool, |it, call| {
         let classes = catalog(call).classes();
-        Ok(classes.with_oid(it[0].int()).map(|class| classes.is_visible(class)).into())
+        Ok(classes.find_by_oid(it[0].int()).map(|class| classes.is_visible(class)).into())
     }),
-    Function::new("pg_type_is_visible", &[Oid], Bool, |it, _| Ok(TYPES.get(&it[0].int()).map(|_| true).into())),
+    Function::new("pg_type_is_visible", &[Oid], Bool, |it, _| Ok(PG_TYPE_ROWS.get(&it[0].int()).map(|_| true).into())),
     Function::new("pg_function_is_visible", &[Oid], Bool, |it, _| Ok(procedure(it[0].int()).map(|_| true).into())),
-    Function::new("pg_collation_is_visible", &[Oid], Bool, |it, _| Ok(fixed_row("pg_collation", &it[0]).map(|_| true).into())),
+    Function::new("pg_collation_is_visible", &[Oid], Bool, |it, _| Ok(builtin_row_by_oid("pg_collation", &it[0]).map(|_| true).into())),
     Function::new("pg_tablespace_location", &[Oid], Text, |_, _| Ok("".into())),
     Function::new("pg_relation_is_publishable", &[RegClass], Bool, |_, _| Ok(false.into())),
     Function::new("pg_partition_ancestors", &[RegClass], RegClass, |_, _| Ok(Value::Array(Vec::new()))).set(&[("relid", RegClass)]),
@@ -63,7 +63,7 @@ static CATALOG_FUNCTIONS: &[Function] = &[
         let name = catalog(call).roles().find(|(oid, _)| *oid == it[0].int());
         Ok(name.map_or_else(|| format!("unknown (OID={})", it[0].int()), |(_, name)| name.to_owned()).into())
     }),
-    Function::new("pg_get_function_result", &[Oid], Text, |it, _| Ok(procedure(it[0].int()).and_then(function_result).into())),
+    Function::new("pg_get_function_result", &[Oid], Text, |it, _| Ok(procedure(it[0].int()).and_then(function_result_type).into())),
     Function::new("pg_get_function_arguments", &[Oid], Text, function_arguments),
     Function::new("pg_get_function_identity_arguments", &[Oid], Text, function_arguments),
     Function::new("pg_get_serial_sequence", &[Text, Text], Text, |it, call| catalog(call).oid(RegClass, it[0].text()).map(|_| Value::Null)),
@@ -75,19 +75,19 @@ static CATALOG_FUNCTIONS: &[Function] = &[
     Function::new("pg_get_keywords", &[], Record, list_keywords)
         .set(&[("word", Text), ("catcode", Char), ("barelabel", Bool), ("catdesc", Text), ("baredesc", Text)]),
     Function::new("pg_char_to_encoding", &[Name], Int4, |it, _| match it[0].text().eq_ignore_ascii_case("UTF8") {
-        true => Ok(UTF8.into()),
+        true => Ok(UTF8_ENCODING_ID.into()),
         false => Err(Error::unsupported("an encoding other than UTF8")),
     }),
     Function::new("pg_encoding_to_char", &[Int4], Name, |it, _| match it[0].int() {
         ..0 => Ok("".into()),
-        number if number == i64::from(UTF8) => Ok("UTF8".into()),
+        number if number == i64::from(UTF8_ENCODING_ID) => Ok("UTF8".into()),
         _ => Err(Error::unsupported("an encoding other than UTF8")),
     }),
 ];
 
 /// Functions that return NULL: there are no comments, defaults, constraints, indexes or triggers, and sizes are unknown.
 #[rustfmt::skip]
-static ALWAYS_NULL: &[(&str, &[&[values::Type]], values::Type)] = &[
+static ALWAYS_NULL_FUNCTIONS: &[(&str, &[&[values::Type]], values::Type)] = &[
     ("obj_description", &[&[Oid], &[Oid, Name]], Text),
     ("shobj_description", &[&[Oid, Name]], Text),
     ("col_description", &[&[Oid, Int4]], Text),
@@ -103,9 +103,9 @@ static ALWAYS_NULL: &[(&str, &[&[values::Type]], values::Type)] = &[
 ];
 
 pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
-    static GENERATED: LazyLock<Vec<Function>> = LazyLock::new(|| {
+    static GENERATED_FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
         let mut all: Vec<_> = privileges::functions().collect();
-        for (names, overloads, returns) in ALWAYS_NULL {
+        for (names, overloads, returns) in ALWAYS_NULL_FUNCTIONS {
             for name in names.split(' ') {
                 all.extend((overloads.iter()).map(|it| Function::new(name, it, *returns, |_, _| Ok(Value::Null))));
             }
@@ -115,7 +115,7 @@ pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
     SESSION_FUNCTIONS
         .iter()
         .chain(CATALOG_FUNCTIONS)
-        .chain(GENERATED.iter())
+        .chain(GENERATED_FUNCTIONS.iter())
 }
 
 pub(super) fn catalog<'c>(call: &Call<'c>) -> &'c Catalog {
@@ -123,12 +123,12 @@ pub(super) fn catalog<'c>(call: &Call<'c>) -> &'c Catalog {
     objects.downcast_ref().expect("a query's objects are its catalog")
 }
 
-fn user(_: &[Value], call: &Call<'_>) -> Result<Value> {
+fn current_user(_: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(catalog(call).settings.user.as_str().into())
 }
 
 /// Returns the existing schemas on the search path, which always include `public`.
-fn schemas(with_implicit: bool, call: &Call<'_>) -> Vec<Value> {
+fn current_schemas(with_implicit: bool, call: &Call<'_>) -> Vec<Value> {
     let path = catalog(call).settings.search_path();
     let position = |schema: &str| path.iter().position(|it| it == schema);
     let mut schemas = vec![PG_CATALOG, PUBLIC];
@@ -154,7 +154,7 @@ fn set_config(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         value: Some(value.clone()),
         is_local: *is_local == Value::Bool(true),
     };
-    let shown = catalog(call).settings.defer(change);
+    let shown = catalog(call).settings.defer_change(change);
     shown
         .map(Into::into)
         .map_err(|error| Error::new(error.code, error.message))
@@ -168,11 +168,11 @@ fn lookup_oid(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     }
 }
 
-fn fixed_row(table: &str, oid: &Value) -> Option<&'static Row> {
-    fixed_rows(table).iter().find(|row| row.oid() == oid.int())
+fn builtin_row_by_oid(table: &str, oid: &Value) -> Option<&'static Row> {
+    builtin_rows(table).iter().find(|row| row.oid() == oid.int())
 }
 
-fn function_result(procedure: &Row) -> Option<String> {
+fn function_result_type(procedure: &Row) -> Option<String> {
     let returns_set = procedure.get("proretset").is_some_and(Value::bool);
     let name = type_name(procedure.get("prorettype")?.int())?;
     Some(if returns_set { format!("SETOF {name}") } else { name })
@@ -190,7 +190,7 @@ fn function_arguments(oid: &[Value], _: &Call<'_>) -> Result<Value> {
 fn view_definition(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     match catalog(call)
         .classes()
-        .with_oid(arguments[0].int())
+        .find_by_oid(arguments[0].int())
         .map(|class| &class.kind)
     {
         Some(ClassKind::Builtin(layout)) if layout.is_view => {

@@ -41,7 +41,7 @@ const DATABASE_OID: i64 = 5;
 /// Longer strings do not fit the type `name`.
 const MAX_NAME_BYTES: usize = 63;
 /// Applies to topics that the query does not name, so that a leaderless topic does not block the listing.
-const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
+const SCHEMA_SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The catalog as one query sees it.
 pub(crate) struct Catalog {
@@ -52,15 +52,15 @@ pub(crate) struct Catalog {
     cancellation: Cancellation,
     /// When the query began, as a `timestamptz`.
     started: i64,
-    classes: OnceLock<Classes>,
-    columns: OnceCell<Columns>,
+    classes: OnceLock<PgClasses>,
+    columns: OnceCell<ColumnsByClass>,
 }
 
-/// The columns of each class, in the order of [`Classes::all`].
-pub(crate) struct Columns(Vec<Vec<Attribute>>);
+/// The columns of each class, in the order of [`PgClasses::all`].
+pub(crate) struct ColumnsByClass(Vec<Vec<Attribute>>);
 
 /// A row of `pg_class`.
-struct Class {
+struct PgClass {
     oid: i64,
     schema: &'static str,
     name: String,
@@ -73,8 +73,8 @@ enum ClassKind {
 }
 
 #[derive(Default)]
-struct Classes {
-    all: Vec<Class>,
+struct PgClasses {
+    all: Vec<PgClass>,
     by_oid: HashMap<i64, usize>,
     by_name: HashMap<(&'static str, String), usize>,
 }
@@ -101,12 +101,15 @@ impl Catalog {
         let Some(layout) = TABLE_DEFS.iter().find(|layout| (layout.schema, layout.name) == name) else {
             return Ok(None);
         };
-        let columns = match tables::lists_columns(layout) {
+        let columns = match tables::is_column_catalog(layout) {
             true => self.columns(literals).await?.0.as_slice(),
             false => &[],
         };
         let rows = tables::rows(layout, self, columns);
-        let rows: Vec<_> = rows.into_iter().map(|row| cells(layout, row)).collect();
+        let rows: Vec<_> = rows
+            .into_iter()
+            .map(|row| values_in_column_order(layout, row))
+            .collect();
         // Topics and fields can have longer names than PostgreSQL's tables and columns.
         let is_long =
             |at: usize| (rows.iter()).any(|row| matches!(&row[at], Value::Text(it) if it.len() > MAX_NAME_BYTES));
@@ -116,19 +119,19 @@ impl Catalog {
         });
         let columns: Vec<_> = columns.collect();
         Ok(Some(Table {
-            provider: arrays::table(&columns, &rows)?,
+            provider: arrays::memory_table(&columns, &rows)?,
             columns,
         }))
     }
 
-    pub(crate) async fn columns(&self, literals: &HashSet<String>) -> Result<&Columns> {
+    pub(crate) async fn columns(&self, literals: &HashSet<String>) -> Result<&ColumnsByClass> {
         self.columns.get_or_try_init(|| self.sample_columns(literals)).await
     }
 
     /// A topic's OID is a hash of its name, so that it is the same for every query and node.
-    fn classes(&self) -> &Classes {
+    fn classes(&self) -> &PgClasses {
         self.classes.get_or_init(|| {
-            let (mut classes, mut topics) = (Classes::default(), self.source.topics());
+            let (mut classes, mut topics) = (PgClasses::default(), self.source.topics());
             for layout in TABLE_DEFS.iter() {
                 classes.add(
                     layout.oid,
@@ -148,7 +151,7 @@ impl Catalog {
         })
     }
 
-    fn may_read(&self, class: &Class) -> bool {
+    fn may_read(&self, class: &PgClass) -> bool {
         class.schema != PUBLIC || self.source.may_read(&class.name, false).is_ok()
     }
 
@@ -159,7 +162,7 @@ impl Catalog {
     }
 
     /// Returns the columns of each class. Topics that the query names bypass the schema cache.
-    async fn sample_columns(&self, literals: &HashSet<String>) -> Result<Columns> {
+    async fn sample_columns(&self, literals: &HashSet<String>) -> Result<ColumnsByClass> {
         let mut all = Vec::new();
         for class in &self.classes().all {
             let topic = match &class.kind {
@@ -175,7 +178,7 @@ impl Catalog {
                 _ if !self.may_read(class) => Arc::<InferredSchema>::default(),
                 _ if is_named => sample.await?.0,
                 Some(recent) => recent,
-                None => match tokio::time::timeout(SAMPLE_TIMEOUT, sample).await {
+                None => match tokio::time::timeout(SCHEMA_SAMPLE_TIMEOUT, sample).await {
                     Ok(Ok((schema, _))) => schema,
                     Ok(Err(_)) | Err(_) => Arc::default(),
                 },
@@ -189,18 +192,18 @@ impl Catalog {
                 });
             all.push(columns.collect());
         }
-        Ok(Columns(all))
+        Ok(ColumnsByClass(all))
     }
 }
 
-impl Classes {
+impl PgClasses {
     fn add(&mut self, mut oid: i64, schema: &'static str, name: String, kind: ClassKind) {
         while self.by_oid.contains_key(&oid) {
             oid += 1;
         }
         self.by_oid.insert(oid, self.all.len());
         self.by_name.insert((schema, name.clone()), self.all.len());
-        self.all.push(Class {
+        self.all.push(PgClass {
             oid,
             schema,
             name,
@@ -208,28 +211,28 @@ impl Classes {
         });
     }
 
-    fn with_oid(&self, oid: i64) -> Option<&Class> {
+    fn find_by_oid(&self, oid: i64) -> Option<&PgClass> {
         self.by_oid.get(&oid).map(|at| &self.all[*at])
     }
 
-    fn with_name(&self, schema: &'static str, name: &str) -> Option<&Class> {
+    fn find_by_name(&self, schema: &'static str, name: &str) -> Option<&PgClass> {
         self.by_name.get(&(schema, name.to_owned())).map(|at| &self.all[*at])
     }
 
     /// Whether the class can be referenced without its schema.
-    fn is_visible(&self, class: &Class) -> bool {
-        class.schema == PG_CATALOG || (class.schema == PUBLIC && self.with_name(PG_CATALOG, &class.name).is_none())
+    fn is_visible(&self, class: &PgClass) -> bool {
+        class.schema == PG_CATALOG || (class.schema == PUBLIC && self.find_by_name(PG_CATALOG, &class.name).is_none())
     }
 }
 
-impl Class {
+impl PgClass {
     fn is_view(&self) -> bool {
         matches!(self.kind, ClassKind::Builtin(layout) if layout.is_view)
     }
 }
 
 /// A row's values in the order of its table's columns.
-fn cells(layout: &TableDef, row: Row) -> Vec<Value> {
+fn values_in_column_order(layout: &TableDef, row: Row) -> Vec<Value> {
     let mut cells: Vec<_> = layout.columns.iter().map(Attribute::default).collect();
     for (name, value) in row.0 {
         let at = layout.columns.iter().position(|column| column.name == name);

@@ -4,16 +4,16 @@ use std::sync::LazyLock;
 
 use values::{Error, Objects, Result, Signature, Type, quote_identifier};
 
-use super::builtin::{Row, TYPES, fixed_rows, row};
-use super::{Catalog, Class, OWNER_OID, PG_CATALOG, PUBLIC};
+use super::builtin::{PG_TYPE_ROWS, Row, builtin_rows, row};
+use super::{Catalog, OWNER_OID, PG_CATALOG, PUBLIC, PgClass};
 use crate::settings::split_names;
 
 const SCHEMAS: [&str; 3] = [PG_CATALOG, PUBLIC, "information_schema"];
 /// Callable functions are numbered from here, in a range that PostgreSQL 15 leaves unused.
 const FIRST_FUNCTION_OID: i64 = 7_000;
-const INTERNAL_LANGUAGE: i32 = 12;
+const INTERNAL_LANGUAGE_OID: i32 = 12;
 /// A type modifier of strings and `numeric` includes the size of a length header.
-const HEADER_BYTES: i64 = 4;
+const VARLENA_HEADER_BYTES: i64 = 4;
 
 /// The rows of `pg_proc`.
 pub(super) static PROCEDURES: LazyLock<Vec<Row>> = LazyLock::new(|| {
@@ -25,13 +25,13 @@ pub(super) static PROCEDURES: LazyLock<Vec<Row>> = LazyLock::new(|| {
         let (name, Signature { arguments, returns, .. }, kind, is_strict, returns_set, is_volatile) = procedure;
         let types: Vec<_> = arguments.iter().map(|of| type_oid(*of).to_string()).collect();
         row! {
-            oid: oid, proname: name, pronamespace: namespace_oid(PG_CATALOG), proowner: OWNER_OID, prolang: INTERNAL_LANGUAGE,
+            oid: oid, proname: name, pronamespace: namespace_oid(PG_CATALOG), proowner: OWNER_OID, prolang: INTERNAL_LANGUAGE_OID,
             procost: 1.0, prokind: kind, proisstrict: is_strict, proretset: returns_set, proparallel: "s", prosrc: name,
             provolatile: if is_volatile { "v" } else { "s" }, pronargs: types.len() as i64, prorettype: type_oid(returns),
             proargtypes: types.join(" "),
         }
     });
-    fixed_rows("pg_proc").iter().cloned().chain(callable).collect()
+    builtin_rows("pg_proc").iter().cloned().chain(callable).collect()
 });
 
 impl Objects for Catalog {
@@ -57,7 +57,7 @@ impl Objects for Catalog {
         match of {
             Type::RegClass => self
                 .classes()
-                .with_oid(oid)
+                .find_by_oid(oid)
                 .map(|class| match self.classes().is_visible(class) {
                     true => quote_identifier(&class.name),
                     false => format!("{}.{}", class.schema, quote_identifier(&class.name)),
@@ -78,19 +78,19 @@ impl Objects for Catalog {
 
 impl Catalog {
     /// As in `FROM`, dots that do not follow a database or schema are part of a topic's name.
-    pub(super) fn find_class(&self, name: &str) -> Result<Option<&Class>> {
+    pub(super) fn find_class(&self, name: &str) -> Result<Option<&PgClass>> {
         let (parts, classes) = (name_parts(name)?, self.classes());
         let schema = parts[..parts.len() - 1].iter().take(2).enumerate();
         let mut schema = schema.filter_map(|(at, part)| Some((at, SCHEMAS.into_iter().find(|it| it == part)?)));
         Ok(match schema.next() {
-            Some((at, schema)) => classes.with_name(schema, &parts[at + 1..].join(".")),
-            None => (SCHEMAS[..2].iter()).find_map(|schema| classes.with_name(schema, &parts.join("."))),
+            Some((at, schema)) => classes.find_by_name(schema, &parts[at + 1..].join(".")),
+            None => (SCHEMAS[..2].iter()).find_map(|schema| classes.find_by_name(schema, &parts.join("."))),
         })
     }
 }
 
 pub(super) fn namespace_oid(name: &str) -> Option<i64> {
-    let mut schemas = fixed_rows("pg_namespace").iter();
+    let mut schemas = builtin_rows("pg_namespace").iter();
     schemas.find(|row| row.text("nspname") == name).map(Row::oid)
 }
 
@@ -100,7 +100,7 @@ pub(super) fn procedure(oid: i64) -> Option<&'static Row> {
 
 pub(super) fn type_name(oid: i64) -> Option<String> {
     let known = Type::by_oid(oid.try_into().ok()?).map(|of| of.to_string());
-    known.or_else(|| TYPES.get(&oid).map(|row| quote_identifier(row.text("typname"))))
+    known.or_else(|| PG_TYPE_ROWS.get(&oid).map(|row| quote_identifier(row.text("typname"))))
 }
 
 /// PostgreSQL's `format_type`.
@@ -108,7 +108,7 @@ pub(super) fn format_type(oid: i64, modifier: Option<i64>) -> Result<String> {
     let (Some(of), Some(modifier)) = (u32::try_from(oid).ok().and_then(Type::by_oid), modifier) else {
         return Ok(type_name(oid).unwrap_or_else(|| if oid == 0 { "-" } else { "???" }.to_owned()));
     };
-    let size = modifier - HEADER_BYTES;
+    let size = modifier - VARLENA_HEADER_BYTES;
     Ok(match of {
         Type::Array(element) => format_type(element.oid().into(), Some(modifier))? + "[]",
         Type::Bpchar if modifier < 0 => of.short_name(),
@@ -173,7 +173,7 @@ fn find_type(written: &str) -> Result<Option<i64>> {
         None => split_names(name, '.').and_then(|parts| {
             let name = parts.join(".");
             let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
-            TYPES
+            PG_TYPE_ROWS
                 .values()
                 .find(|row| row.text("typname") == name)
                 .map(|row| row.oid())
@@ -182,7 +182,7 @@ fn find_type(written: &str) -> Result<Option<i64>> {
     Ok(match bounds {
         "" => oid,
         _ => oid
-            .and_then(|oid| TYPES.get(&oid)?.get("typarray"))
+            .and_then(|oid| PG_TYPE_ROWS.get(&oid)?.get("typarray"))
             .map(values::Value::int),
     })
 }

@@ -40,7 +40,7 @@ fn has_table_privilege(arguments: &[Value], count: usize, known: &str, call: &Ca
     let catalog = catalog(call);
     let oid = oid_of(catalog, RegClass, object_arg(catalog, arguments, count)?)?;
     let is_granted = any_granted(arguments, &["select"], known)?;
-    let class = catalog.classes().with_oid(oid);
+    let class = catalog.classes().find_by_oid(oid);
     Ok(class.map(|class| is_granted && catalog.may_read(class)).into())
 }
 
@@ -98,19 +98,19 @@ fn has_database_privilege(arguments: &[Value], call: &Call<'_>) -> Result<Value>
 
 fn has_role(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let catalog = catalog(call);
-    let is_member = role(catalog, object_arg(catalog, arguments, 2)?)? == catalog.settings.user;
+    let is_member = resolve_role_name(catalog, object_arg(catalog, arguments, 2)?)? == catalog.settings.user;
     Ok((any_granted(arguments, &["usage", "member"], "usage member")? && is_member).into())
 }
 
 /// Returns the first of the last `count` arguments. A role argument before it must be the current user.
 fn object_arg<'v>(catalog: &Catalog, arguments: &'v [Value], count: usize) -> Result<&'v Value> {
-    if arguments.len() > count && role(catalog, &arguments[0])? != catalog.settings.user {
+    if arguments.len() > count && resolve_role_name(catalog, &arguments[0])? != catalog.settings.user {
         return Err(Error::unsupported("asking for the privileges of another role"));
     }
     Ok(&arguments[arguments.len() - count])
 }
 
-fn role<'c>(catalog: &'c Catalog, role: &Value) -> Result<&'c str> {
+fn resolve_role_name<'c>(catalog: &'c Catalog, role: &Value) -> Result<&'c str> {
     let found = (catalog.roles()).find(|(oid, name)| *role == Value::Int(*oid) || *role == Value::from(*name));
     let missing = || Error::new("42704", "the role does not exist, or is not visible");
     found.map(|(_, name)| name).ok_or_else(missing)

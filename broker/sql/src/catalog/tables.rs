@@ -2,20 +2,20 @@
 
 use values::{Interval, Type, Value, Zone};
 
-use super::builtin::{Attribute, Row, TYPES, TableDef, fixed_rows, row};
+use super::builtin::{Attribute, PG_TYPE_ROWS, Row, TableDef, builtin_rows, row};
 use super::objects::{PROCEDURES, namespace_oid};
-use super::{Catalog, Class, ClassKind, DATABASE_OID, OWNER, OWNER_OID, PG_CATALOG, PUBLIC};
+use super::{Catalog, ClassKind, DATABASE_OID, OWNER, OWNER_OID, PG_CATALOG, PUBLIC, PgClass};
 
-pub(super) const UTF8: i32 = 6;
+pub(super) const UTF8_ENCODING_ID: i32 = 6;
 const HEAP_AM_OID: i32 = 2;
 const DEFAULT_TABLESPACE: i32 = 1663;
 const MAX_TEXT_BYTES: i32 = 1 << 30;
 
-pub(super) fn lists_columns(layout: &TableDef) -> bool {
+pub(super) fn is_column_catalog(layout: &TableDef) -> bool {
     matches!(layout.name, "pg_attribute" | "columns")
 }
 
-/// Builds the rows of a catalog table. `columns` holds the columns of each class if [`lists_columns`] is true.
+/// Builds the rows of a catalog table. `columns` holds the columns of each class if [`is_column_catalog`] is true.
 #[rustfmt::skip]
 pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribute>]) -> Vec<Row> {
     let (database, user) = (catalog.settings.database(), catalog.settings.user.as_str());
@@ -25,7 +25,7 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
         "pg_attribute" => attributes().map(|(class, column, number)| attribute_row(class, column, number)).collect(),
         "pg_class" => classes().map(class_row).collect(),
         "pg_database" => vec![row! {
-            oid: DATABASE_OID, datname: database, datdba: OWNER_OID, encoding: UTF8, datlocprovider: "c", datallowconn: true,
+            oid: DATABASE_OID, datname: database, datdba: OWNER_OID, encoding: UTF8_ENCODING_ID, datlocprovider: "c", datallowconn: true,
             datconnlimit: -1, dattablespace: DEFAULT_TABLESPACE, datcollate: "C.UTF-8", datctype: "C.UTF-8",
         }],
         "pg_proc" => PROCEDURES.clone(),
@@ -33,7 +33,7 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
             oid: oid, rolname: name, rolsuper: false, rolinherit: true, rolcreaterole: false, rolcreatedb: false,
             rolcanlogin: name == user, rolreplication: false, rolconnlimit: -1, rolpassword: "********", rolbypassrls: false,
         }).collect(),
-        "pg_settings" => catalog.settings.all().map(|it| row! {
+        "pg_settings" => catalog.settings.pg_settings_rows().map(|it| row! {
             name: it.name, setting: it.value, unit: it.unit, vartype: it.kind, boot_val: it.default, pending_restart: false,
         }).collect(),
         "pg_stat_user_tables" => classes().filter(|it| it.schema == PUBLIC).map(|it| row! {
@@ -51,7 +51,7 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
             schemaname: it.schema, viewname: &*it.name, viewowner: OWNER,
         }).collect(),
         "columns" => attributes().map(|(class, it, number)| column_row(database, class, it, number)).collect(),
-        "schemata" => fixed_rows("pg_namespace").iter().map(|it| row! {
+        "schemata" => builtin_rows("pg_namespace").iter().map(|it| row! {
             catalog_name: database, schema_name: it.text("nspname"), schema_owner: OWNER,
         }).collect(),
         "table_privileges" => classes().filter(|it| it.schema == PUBLIC && catalog.may_read(it)).map(|it| row! {
@@ -71,7 +71,7 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
 }
 
 #[rustfmt::skip]
-fn class_row(class: &Class) -> Row {
+fn class_row(class: &PgClass) -> Row {
     let (kind, method, identity) = if class.is_view() { ("v", 0, "n") } else { ("r", HEAP_AM_OID, "d") };
     // NULL for topics, because counting their columns would require sampling every topic.
     let columns = match class.kind {
@@ -85,8 +85,8 @@ fn class_row(class: &Class) -> Row {
 }
 
 #[rustfmt::skip]
-fn attribute_row(class: &Class, column: &Attribute, number: i32) -> Row {
-    let of = TYPES[&column.of.oid().into()];
+fn attribute_row(class: &PgClass, column: &Attribute, number: i32) -> Row {
+    let of = PG_TYPE_ROWS[&column.of.oid().into()];
     row! {
         attrelid: class.oid, attname: &*column.name, atttypid: column.of.oid(), attstattarget: -1, attnum: number,
         attlen: i32::from(column.of.length()), attndims: i32::from(column.of.element().is_some()), attcacheoff: -1, atttypmod: -1,
@@ -97,7 +97,7 @@ fn attribute_row(class: &Class, column: &Attribute, number: i32) -> Row {
 
 /// A row of `information_schema.columns`.
 #[rustfmt::skip]
-fn column_row(database: &str, class: &Class, column: &Attribute, number: i32) -> Row {
+fn column_row(database: &str, class: &PgClass, column: &Attribute, number: i32) -> Row {
     let of = column.of;
     let precision = match of {
         Type::Float4 => Some(24),

@@ -16,7 +16,7 @@ use values::{Aggregate, Call, Type, Value};
 
 use super::{Runtime, arrays};
 use crate::Result;
-use crate::tree::{AggregateCall, Direction, Scalar, Shared};
+use crate::tree::{AggregateCall, ByAddress, Scalar, SortDirection};
 
 /// A call of a row-wise aggregate. Its input columns are the arguments, the sort keys and the filter.
 pub(super) struct RowwiseAgg {
@@ -26,7 +26,7 @@ pub(super) struct RowwiseAgg {
     arguments: usize,
     returns: Type,
     is_distinct: bool,
-    order: Vec<Direction>,
+    order: Vec<SortDirection>,
     runtime: Arc<Runtime>,
     signature: Signature,
 }
@@ -65,11 +65,11 @@ impl RowwiseAgg {
         }
     }
 
-    pub(super) fn into_function(self) -> Arc<AggregateUDF> {
-        Arc::new(AggregateUDF::from(Shared(Arc::new(self))))
+    pub(super) fn into_udaf(self) -> Arc<AggregateUDF> {
+        Arc::new(AggregateUDF::from(ByAddress(Arc::new(self))))
     }
 
-    fn call(&self) -> Call<'_> {
+    fn call_context(&self) -> Call<'_> {
         Call {
             types: &self.types[..self.arguments],
             returns: self.returns,
@@ -80,14 +80,14 @@ impl RowwiseAgg {
     pub(super) fn new_group(&self) -> Group {
         Group {
             state: (self.aggregate.start)(),
-            is_stale: self.is_sorted(),
+            is_stale: self.needs_sort(),
             rows: VecDeque::new(),
             row_bytes: 0,
         }
     }
 
     /// Loads input row `at` into `row`, which is left empty if the aggregate skips that row.
-    fn read(&self, columns: &[ArrayRef], at: usize, row: &mut Vec<Value>) -> Result<()> {
+    fn read_row(&self, columns: &[ArrayRef], at: usize, row: &mut Vec<Value>) -> Result<()> {
         row.clear();
         let filter = columns[self.types.len()].as_boolean();
         if filter.is_valid(at)
@@ -103,35 +103,35 @@ impl RowwiseAgg {
         Ok(())
     }
 
-    fn is_sorted(&self) -> bool {
+    fn needs_sort(&self) -> bool {
         self.is_distinct || !self.order.is_empty()
     }
 
     /// Adds the arguments and sort keys of a row that passed the filter.
     pub(super) fn add_values(&self, group: &mut Group, row: &[Value]) -> Result<()> {
         let is_skipped = row[..self.aggregate.strict_arguments].iter().any(Value::is_null);
-        self.add(group, if is_skipped { &[] } else { row }, false)
+        self.add_row(group, if is_skipped { &[] } else { row }, false)
     }
 
-    fn add(&self, group: &mut Group, row: &[Value], is_sliding: bool) -> Result<()> {
+    fn add_row(&self, group: &mut Group, row: &[Value], is_sliding: bool) -> Result<()> {
         self.runtime.cancellation.check()?;
-        if is_sliding || (self.is_sorted() && !row.is_empty()) {
+        if is_sliding || (self.needs_sort() && !row.is_empty()) {
             group.row_bytes += row_bytes(row);
             group.rows.push_back(row.to_vec());
         }
         if !row.is_empty() && !group.is_stale {
-            group.state.add(row, &self.call())?;
+            group.state.add(row, &self.call_context())?;
         }
         Ok(())
     }
 
     pub(super) fn result(&self, group: &Group) -> Result<Value> {
         if !group.is_stale {
-            return Ok(group.state.result(&self.call())?);
+            return Ok(group.state.result(&self.call_context())?);
         }
         self.runtime.cancellation.check()?;
         let mut rows: Vec<_> = group.rows.iter().filter(|row| !row.is_empty()).collect();
-        if self.is_sorted() {
+        if self.needs_sort() {
             rows.sort_by_cached_key(|row| self.sort_key(row));
         }
         if self.is_distinct {
@@ -140,15 +140,15 @@ impl RowwiseAgg {
         let mut state = (self.aggregate.start)();
         for row in rows {
             self.runtime.cancellation.check()?;
-            state.add(&row[..self.arguments], &self.call())?;
+            state.add(&row[..self.arguments], &self.call_context())?;
         }
-        Ok(state.result(&self.call())?)
+        Ok(state.result(&self.call_context())?)
     }
 
     fn sort_key(&self, row: &[Value]) -> Vec<u8> {
         let mut key = Vec::new();
         for (at, direction) in (self.arguments..).zip(&self.order) {
-            order_key(self.types[at], &row[at], *direction, &mut key);
+            append_sort_key(self.types[at], &row[at], *direction, &mut key);
         }
         if self.is_distinct {
             (0..self.arguments).for_each(|at| values::sort_key(self.types[at], &row[at], &mut key));
@@ -158,7 +158,7 @@ impl RowwiseAgg {
 }
 
 /// Appends a key that sorts in this direction.
-pub(super) fn order_key(of: Type, value: &Value, direction: Direction, key: &mut Vec<u8>) {
+pub(super) fn append_sort_key(of: Type, value: &Value, direction: SortDirection, key: &mut Vec<u8>) {
     key.push(u8::from(value.is_null() != direction.nulls_first));
     let start = key.len();
     values::sort_key(of, value, key);
@@ -177,9 +177,9 @@ impl Group {
     }
 }
 
-impl Shared<RowwiseAgg> {
+impl ByAddress<RowwiseAgg> {
     fn new_accumulator(&self, is_sliding: bool) -> Box<dyn Accumulator> {
-        Box::new(SingleGroup {
+        Box::new(SingleGroupAccumulator {
             call: self.clone(),
             group: self.new_group(),
             is_sliding,
@@ -187,7 +187,7 @@ impl Shared<RowwiseAgg> {
     }
 }
 
-impl AggregateUDFImpl for Shared<RowwiseAgg> {
+impl AggregateUDFImpl for ByAddress<RowwiseAgg> {
     fn name(&self) -> &str {
         self.aggregate.name
     }
@@ -197,7 +197,7 @@ impl AggregateUDFImpl for Shared<RowwiseAgg> {
     }
 
     fn return_type(&self, _: &[DataType]) -> Planned<DataType> {
-        Ok(arrays::layout(self.returns))
+        Ok(arrays::storage_type(self.returns))
     }
 
     fn default_value(&self, _: &DataType) -> Planned<ScalarValue> {
@@ -217,7 +217,7 @@ impl AggregateUDFImpl for Shared<RowwiseAgg> {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(Groups {
+        Ok(Box::new(MultiGroupAccumulator {
             call: self.clone(),
             groups: Vec::new(),
             bytes: 0,
@@ -233,18 +233,18 @@ fn cannot_spill<T>() -> Planned<T> {
 }
 
 /// The accumulator for a query without `GROUP BY`, or for one window partition.
-struct SingleGroup {
-    call: Shared<RowwiseAgg>,
+struct SingleGroupAccumulator {
+    call: ByAddress<RowwiseAgg>,
     group: Group,
     is_sliding: bool,
 }
 
-impl Accumulator for SingleGroup {
+impl Accumulator for SingleGroupAccumulator {
     fn update_batch(&mut self, columns: &[ArrayRef]) -> Planned<()> {
         let mut row = Vec::new();
         for at in 0..columns[0].len() {
-            self.call.read(columns, at, &mut row)?;
-            self.call.add(&mut self.group, &row, self.is_sliding)?;
+            self.call.read_row(columns, at, &mut row)?;
+            self.call.add_row(&mut self.group, &row, self.is_sliding)?;
         }
         Ok(())
     }
@@ -279,19 +279,19 @@ impl Accumulator for SingleGroup {
     }
 }
 
-impl fmt::Debug for SingleGroup {
+impl fmt::Debug for SingleGroupAccumulator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.call.aggregate.name)
     }
 }
 
-struct Groups {
-    call: Shared<RowwiseAgg>,
+struct MultiGroupAccumulator {
+    call: ByAddress<RowwiseAgg>,
     groups: Vec<Group>,
     bytes: usize,
 }
 
-impl GroupsAccumulator for Groups {
+impl GroupsAccumulator for MultiGroupAccumulator {
     fn update_batch(
         &mut self,
         columns: &[ArrayRef],
@@ -308,8 +308,8 @@ impl GroupsAccumulator for Groups {
         for (at, group) in groups.iter().enumerate() {
             let group = &mut self.groups[*group];
             self.bytes -= group.size();
-            self.call.read(columns, at, &mut row)?;
-            self.call.add(group, &row, false)?;
+            self.call.read_row(columns, at, &mut row)?;
+            self.call.add_row(group, &row, false)?;
             self.bytes += group.size();
         }
         Ok(())

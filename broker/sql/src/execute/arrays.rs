@@ -15,7 +15,7 @@ use values::{Interval, Numeric, Type, Value};
 
 use crate::Result;
 
-pub(crate) fn layout(of: Type) -> DataType {
+pub(crate) fn storage_type(of: Type) -> DataType {
     match of {
         Type::Bool => DataType::Boolean,
         Type::Float4 | Type::Float8 => DataType::Float64,
@@ -55,7 +55,7 @@ pub(crate) enum Builder {
 
 impl Builder {
     pub(crate) fn new(of: Type, rows: usize) -> Self {
-        match layout(of) {
+        match storage_type(of) {
             DataType::Boolean => Builder::Bool(BooleanBuilder::with_capacity(rows)),
             DataType::Int64 => Builder::Int(Int64Builder::with_capacity(rows)),
             DataType::Float64 => Builder::Float(Float64Builder::with_capacity(rows)),
@@ -111,8 +111,10 @@ pub(super) fn literal(of: Type, value: &Value) -> Result<ScalarValue> {
 }
 
 /// Builds an in-memory table from `rows`.
-pub(crate) fn table(columns: &[(String, Type)], rows: &[Vec<Value>]) -> Result<Arc<dyn TableProvider>> {
-    let fields = columns.iter().map(|(name, of)| Field::new(name, layout(*of), true));
+pub(crate) fn memory_table(columns: &[(String, Type)], rows: &[Vec<Value>]) -> Result<Arc<dyn TableProvider>> {
+    let fields = columns
+        .iter()
+        .map(|(name, of)| Field::new(name, storage_type(*of), true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let arrays = columns.iter().enumerate().map(|(at, (_, of))| {
         let mut builder = Builder::new(*of, rows.len());
@@ -165,11 +167,11 @@ pub(super) fn encode(value: &Value, out: &mut Vec<u8>) {
 }
 
 fn decode(input: &mut &[u8]) -> Result<Value> {
-    fn bytes<'i>(input: &mut &'i [u8]) -> &'i [u8] {
+    fn take_length_prefixed<'i>(input: &mut &'i [u8]) -> &'i [u8] {
         let length = input.get_u32() as usize;
         input.split_off(..length).expect("the length that `encode` wrote")
     }
-    let text = |input: &mut &[u8]| String::from_utf8_lossy(bytes(input)).into_owned();
+    let text = |input: &mut &[u8]| String::from_utf8_lossy(take_length_prefixed(input)).into_owned();
     Ok(match input.get_u8() {
         b'0' => Value::Null,
         tag @ (b't' | b'f') => Value::Bool(tag == b't'),
@@ -177,7 +179,7 @@ fn decode(input: &mut &[u8]) -> Result<Value> {
         b'd' => Value::Float(input.get_f64()),
         b'n' => Numeric::parse(&text(input))?.into(),
         b's' => text(input).into(),
-        b'b' => bytes(input).to_vec().into(),
+        b'b' => take_length_prefixed(input).to_vec().into(),
         b'v' => Value::Interval(Interval {
             months: input.get_i32(),
             days: input.get_i32(),

@@ -14,7 +14,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 
 use crate::cancellation::Cancellation;
-use crate::tree::Shared;
+use crate::tree::ByAddress;
 
 #[derive(Debug)]
 pub(super) struct Cancellable<T>(pub(super) T, pub(super) Cancellation);
@@ -53,7 +53,7 @@ impl PhysicalOptimizerRule for Cancellation {
 /// Makes the join conditions of an optimized plan fail after a cancellation.
 pub(super) fn wrap_joins(plan: LogicalPlan, cancellation: &Cancellation) -> Planned<LogicalPlan> {
     let signature = Signature::any(1, Volatility::Immutable);
-    let function = ScalarUDF::from(Shared(Arc::new(Cancellable(signature, cancellation.clone()))));
+    let function = ScalarUDF::from(ByAddress(Arc::new(Cancellable(signature, cancellation.clone()))));
     let checked = plan.transform_down(|plan| match plan {
         LogicalPlan::Join(mut join) => {
             // Always check semi and anti joins: they visit all pairs with equal keys without returning them.
@@ -68,7 +68,7 @@ pub(super) fn wrap_joins(plan: LogicalPlan, cancellation: &Cancellation) -> Plan
 }
 
 /// Returns its argument unchanged, or fails if the query is canceled.
-impl ScalarUDFImpl for Shared<Cancellable<Signature>> {
+impl ScalarUDFImpl for ByAddress<Cancellable<Signature>> {
     fn name(&self) -> &str {
         "unless_canceled"
     }

@@ -4,15 +4,23 @@ use std::cmp::Ordering;
 
 use values::{Aggregate, Call, Type, Value};
 
-const ELEMENT: &[Type] = &[Type::AnyElement];
-pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || pick_one(|order| order.is_le()));
-pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || pick_one(|order| order.is_ge()));
-pub(crate) static FIRST: Aggregate =
-    Aggregate::new("first_value", ELEMENT, Type::AnyElement, || pick_one(|_| false)).strict_in(0);
-pub(crate) static LAST: Aggregate =
-    Aggregate::new("last_value", ELEMENT, Type::AnyElement, || pick_one(|_| true)).strict_in(0);
+const ANY_ELEMENT_ARGS: &[Type] = &[Type::AnyElement];
+pub(crate) static MIN: Aggregate = Aggregate::new("min", ANY_ELEMENT_ARGS, Type::AnyElement, || {
+    keep_one_accumulator(|order| order.is_le())
+});
+pub(crate) static MAX: Aggregate = Aggregate::new("max", ANY_ELEMENT_ARGS, Type::AnyElement, || {
+    keep_one_accumulator(|order| order.is_ge())
+});
+pub(crate) static FIRST: Aggregate = Aggregate::new("first_value", ANY_ELEMENT_ARGS, Type::AnyElement, || {
+    keep_one_accumulator(|_| false)
+})
+.strict_in(0);
+pub(crate) static LAST: Aggregate = Aggregate::new("last_value", ANY_ELEMENT_ARGS, Type::AnyElement, || {
+    keep_one_accumulator(|_| true)
+})
+.strict_in(0);
 
-pub(super) static COUNT: Aggregate = Aggregate::new("count", ELEMENT, Type::Int8, || Box::new(Count(0)));
+pub(super) static COUNT: Aggregate = Aggregate::new("count", ANY_ELEMENT_ARGS, Type::Int8, || Box::new(Count(0)));
 
 struct Count(i64);
 
@@ -28,16 +36,16 @@ impl values::Accumulator for Count {
 }
 
 /// Keeps one input value. `replaces` decides from their ordering whether the next value replaces it.
-struct PickOne {
+struct KeepOneAccumulator {
     replaces: fn(Ordering) -> bool,
     chosen: Option<(Value, usize)>,
 }
 
-fn pick_one(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
-    Box::new(PickOne { replaces, chosen: None })
+fn keep_one_accumulator(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
+    Box::new(KeepOneAccumulator { replaces, chosen: None })
 }
 
-impl values::Accumulator for PickOne {
+impl values::Accumulator for KeepOneAccumulator {
     fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> values::Result<()> {
         let next = &arguments[0];
         if self

@@ -8,22 +8,22 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use values::{Call, Field, Type, Value, key};
 
 use super::Runtime;
-use crate::tree::{Cache, Id, Kind, Overload, RowIndex, Scalar};
+use crate::tree::{Cache, ColumnId, Kind, Overload, Scalar, SubqueryRowSet};
 use crate::{Fault, Result};
 
 /// Smaller intermediate values are not counted as query memory.
-const MIN_COUNTED_BYTES: usize = 64 << 10;
+const MIN_TRACKED_VALUE_BYTES: usize = 64 << 10;
 
 pub(super) struct Evaluator<'a> {
     runtime: &'a Arc<Runtime>,
-    column: &'a dyn Fn(Id, Type) -> Result<Value>,
+    column: &'a dyn Fn(ColumnId, Type) -> Result<Value>,
     locals: Vec<Value>,
     /// Memory reserved for the operands of the expressions under evaluation.
     operand_memory: Vec<MemoryReservation>,
 }
 
 impl<'a> Evaluator<'a> {
-    pub(super) fn new(runtime: &'a Arc<Runtime>, column: &'a dyn Fn(Id, Type) -> Result<Value>) -> Self {
+    pub(super) fn new(runtime: &'a Arc<Runtime>, column: &'a dyn Fn(ColumnId, Type) -> Result<Value>) -> Self {
         Evaluator {
             runtime,
             column,
@@ -35,9 +35,9 @@ impl<'a> Evaluator<'a> {
     pub(super) fn evaluate(&mut self, scalar: &Scalar) -> Result<Value> {
         self.runtime.cancellation.check()?;
         let outer = self.operand_memory.len();
-        let value = self.compute(scalar)?;
+        let value = self.eval_node(scalar)?;
         self.operand_memory.truncate(outer);
-        if let bytes @ MIN_COUNTED_BYTES.. = value.size() {
+        if let bytes @ MIN_TRACKED_VALUE_BYTES.. = value.size() {
             let memory = self.runtime.reservation();
             memory.try_grow(bytes)?;
             self.operand_memory.push(memory);
@@ -45,12 +45,12 @@ impl<'a> Evaluator<'a> {
         Ok(value)
     }
 
-    fn compute(&mut self, scalar: &Scalar) -> Result<Value> {
+    fn eval_node(&mut self, scalar: &Scalar) -> Result<Value> {
         let (operands, session) = (&scalar.operands[..], &self.runtime.session);
         Ok(match &scalar.kind {
             Kind::Column(id) => (self.column)(*id, scalar.of)?,
             Kind::Constant(value) => value.clone(),
-            Kind::Function(overload) => self.call(overload, scalar)?,
+            Kind::Function(overload) => self.eval_call(overload, scalar)?,
             Kind::Library(call) => call.invoke(&self.eval_all(operands)?, scalar, session)?,
             Kind::Cast(modifiers) => {
                 let value = values::cast(&*self.eval_cow(&operands[0])?, operands[0].of, scalar.of, session)?;
@@ -73,8 +73,8 @@ impl<'a> Evaluator<'a> {
                 let (left, right) = (self.eval_cow(&operands[0])?, self.eval_cow(&operands[1])?);
                 values::compare(operands[0].of, &left, &right).is_eq().into()
             }
-            Kind::And => short_circuit(false, operands.iter().map(|operand| self.evaluate(operand)))?,
-            Kind::Or => short_circuit(true, operands.iter().map(|operand| self.evaluate(operand)))?,
+            Kind::And => eval_and_or(false, operands.iter().map(|operand| self.evaluate(operand)))?,
+            Kind::Or => eval_and_or(true, operands.iter().map(|operand| self.evaluate(operand)))?,
             Kind::Not => match self.evaluate(&operands[0])? {
                 Value::Bool(truth) => Value::Bool(!truth),
                 null => null,
@@ -131,19 +131,19 @@ impl<'a> Evaluator<'a> {
             },
             Kind::Let => {
                 let value = self.evaluate(&operands[0])?;
-                self.with_local(value, |this| this.evaluate(&operands[1]))?
+                self.with_local_variable(value, |this| this.evaluate(&operands[1]))?
             }
             Kind::Local(depth) => self.locals[self.locals.len() - 1 - depth].clone(),
-            Kind::Quantified { is_all } => self.quantified(*is_all, operands)?,
-            Kind::In(keys) => self.is_in(keys.as_ref(), &operands[0], &operands[1])?,
-            Kind::InRows(index) => self.is_in_rows(index, operands)?,
+            Kind::Quantified { is_all } => self.eval_any_all(*is_all, operands)?,
+            Kind::In(keys) => self.eval_in_array(keys.as_ref(), &operands[0], &operands[1])?,
+            Kind::InRows(index) => self.eval_in_rows(index, operands)?,
             Kind::SortKey => match self.evaluate(&operands[0])? {
                 Value::Null => Value::Null,
                 Value::Float(number) => Value::Float(number + 0.0),
                 value => key(operands[0].of, &value).into(),
             },
             Kind::Subquery(subquery) => subquery.result(&self.eval_all(operands)?, self.runtime)?.into_owned(),
-            Kind::Zip => zip(self.eval_all(operands)?),
+            Kind::Zip => zip_row_sets(self.eval_all(operands)?),
             Kind::Parameter(_) | Kind::Aggregate(_) | Kind::Grouping | Kind::Window(_) => {
                 return Err(Fault::Internal.because("an expression was not fully bound"));
             }
@@ -171,7 +171,7 @@ impl<'a> Evaluator<'a> {
         Ok(values)
     }
 
-    fn call(&mut self, overload: &Overload, scalar: &Scalar) -> Result<Value> {
+    fn eval_call(&mut self, overload: &Overload, scalar: &Scalar) -> Result<Value> {
         let arguments = self.eval_all(&scalar.operands)?;
         if overload.function.is_strict && arguments.iter().any(Value::is_null) {
             return Ok(Value::Null);
@@ -189,27 +189,32 @@ impl<'a> Evaluator<'a> {
         Ok(value)
     }
 
-    fn with_local(&mut self, value: Value, work: impl FnOnce(&mut Self) -> Result<Value>) -> Result<Value> {
+    fn with_local_variable(&mut self, value: Value, work: impl FnOnce(&mut Self) -> Result<Value>) -> Result<Value> {
         self.locals.push(value);
         let result = work(self);
         self.locals.pop();
         result
     }
 
-    fn quantified(&mut self, is_all: bool, operands: &[Scalar]) -> Result<Value> {
+    fn eval_any_all(&mut self, is_all: bool, operands: &[Scalar]) -> Result<Value> {
         let (value, array) = (self.evaluate(&operands[0])?, self.eval_cow(&operands[1])?);
         let Value::Array(elements) = &*array else {
             return Ok(Value::Null);
         };
-        self.with_local(value, |this| {
+        self.with_local_variable(value, |this| {
             let tests = elements
                 .iter()
-                .map(|it| this.with_local(it.clone(), |this| this.evaluate(&operands[2])));
-            short_circuit(!is_all, tests)
+                .map(|it| this.with_local_variable(it.clone(), |this| this.evaluate(&operands[2])));
+            eval_and_or(!is_all, tests)
         })
     }
 
-    fn is_in(&mut self, keys: Option<&Cache<HashSet<Vec<u8>>>>, value: &Scalar, array: &Scalar) -> Result<Value> {
+    fn eval_in_array(
+        &mut self,
+        keys: Option<&Cache<HashSet<Vec<u8>>>>,
+        value: &Scalar,
+        array: &Scalar,
+    ) -> Result<Value> {
         let (of, value) = (value.of, self.evaluate(value)?);
         if keys.is_none_or(|keys| keys.0.get().is_none()) {
             let array = self.eval_cow(array)?;
@@ -221,7 +226,7 @@ impl<'a> Evaluator<'a> {
             }
             let test =
                 |it: &Value| (!it.is_null() && !value.is_null()).then(|| values::compare(of, it, &value).is_eq());
-            return short_circuit(true, elements.iter().map(|element| Ok(test(element).into())));
+            return eval_and_or(true, elements.iter().map(|element| Ok(test(element).into())));
         }
         Ok(
             match keys.and_then(|keys| keys.0.get()).filter(|keys| !keys.is_empty()) {
@@ -233,13 +238,13 @@ impl<'a> Evaluator<'a> {
         )
     }
 
-    fn is_in_rows(&mut self, index: &Cache<RowIndex>, operands: &[Scalar]) -> Result<Value> {
+    fn eval_in_rows(&mut self, index: &Cache<SubqueryRowSet>, operands: &[Scalar]) -> Result<Value> {
         let (rows, fields) = operands.split_last().expect("the last operand is the subquery");
         let (row, rows) = (self.eval_all(fields)?, self.eval_cow(rows)?);
         let (types, rows) = (fields.iter().map(|field| field.of), rows.array());
         let row_key = |row: &[Value]| values::row_key(types.clone(), row);
         let has_null = |row: &[Value]| row.iter().any(Value::is_null);
-        let index = index.0.get_or_init(|| RowIndex {
+        let index = index.0.get_or_init(|| SubqueryRowSet {
             keys: rows.iter().map(|row| row_key(row.array())).collect(),
             with_nulls: (0..rows.len()).filter(|at| has_null(rows[*at].array())).collect(),
         });
@@ -257,7 +262,7 @@ impl<'a> Evaluator<'a> {
 }
 
 /// Three-valued `OR` if `decisive` is true, otherwise `AND`. Stops at the first value equal to `decisive`.
-fn short_circuit(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Result<Value> {
+fn eval_and_or(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Result<Value> {
     let mut otherwise = Value::Bool(!decisive);
     for result in results {
         match result? {
@@ -269,7 +274,7 @@ fn short_circuit(decisive: bool, results: impl Iterator<Item = Result<Value>>) -
     Ok(otherwise)
 }
 
-pub(super) fn zip(sets: Vec<Value>) -> Value {
+pub(super) fn zip_row_sets(sets: Vec<Value>) -> Value {
     let rows_of = |set| {
         if let Value::Array(rows) = set {
             rows.into_iter()

@@ -22,17 +22,17 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::Runtime;
-use crate::tree::Shared;
+use crate::tree::ByAddress;
 
 /// The initial batch size of operators that copy values of variable length.
-pub(crate) const COPY_BATCH_ROWS: usize = 256;
+pub(crate) const INITIAL_COPY_BATCH_ROWS: usize = 256;
 /// The factor by which a restart lowers the batch size.
-const BATCH_REDUCTION: usize = 16;
+const BATCH_SHRINK_FACTOR: usize = 16;
 
 type PlanRef = Arc<dyn ExecutionPlan>;
 
 #[derive(Debug, Clone, Copy)]
-enum Role {
+enum GuardKind {
     /// Runs its operator with this batch size.
     Output(Option<usize>),
     /// Each row may be copied into a batch of this size.
@@ -43,47 +43,49 @@ enum Role {
 
 /// Every guard also checks for cancellation, and yields to other queries.
 #[derive(Debug, Clone)]
-struct Guard {
+struct ResourceGuardExec {
     input: PlanRef,
-    role: Role,
-    runtime: Shared<Runtime>,
+    role: GuardKind,
+    runtime: ByAddress<Runtime>,
 }
 
-pub(super) fn add_guards(plan: PlanRef, runtime: &Arc<Runtime>) -> Planned<PlanRef> {
+pub(super) fn add_resource_guards(plan: PlanRef, runtime: &Arc<Runtime>) -> Planned<PlanRef> {
     let guard = |input, role| {
-        let runtime = Shared(runtime.clone());
-        Ok(Transformed::yes(Arc::new(Guard { input, role, runtime }) as PlanRef))
+        let runtime = ByAddress(runtime.clone());
+        Ok(Transformed::yes(
+            Arc::new(ResourceGuardExec { input, role, runtime }) as PlanRef
+        ))
     };
     let guarded = plan.transform_up(|node| {
         // By default a filter buffers thousands of rows, regardless of their size.
         if let Some(filter) = node.downcast_ref::<FilterExec>() {
             return Ok(Transformed::yes(Arc::new(filter.with_batch_size(1)?) as PlanRef));
         } else if node.name().ends_with("WindowAggExec") {
-            return node.map_children(|input| guard(input, Role::Buffered));
+            return node.map_children(|input| guard(input, GuardKind::Buffered));
         } else if !node.name().ends_with("JoinExec") && node.name() != "UnnestExec" {
             return Ok(Transformed::no(node));
         } else if !node.children().into_iter().any(has_variable_width) {
-            return guard(node, Role::Output(None));
+            return guard(node, GuardKind::Output(None));
         }
         let rows = runtime.copy_batch_rows.load(Ordering::Relaxed);
         // All joins except hash joins pair a left row with a whole right batch.
         let mut splits = [false, node.name() != "HashJoinExec"].into_iter();
         let node = node.map_children(|input| {
             let splits_batches = splits.next() == Some(true);
-            guard(input, Role::Copied { rows, splits_batches })
+            guard(input, GuardKind::Copied { rows, splits_batches })
         })?;
-        guard(node.data, Role::Output(Some(rows)))
+        guard(node.data, GuardKind::Output(Some(rows)))
     });
     Ok(guarded?.data)
 }
 
-impl DisplayAs for Guard {
+impl DisplayAs for ResourceGuardExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for Guard {
+impl ExecutionPlan for ResourceGuardExec {
     fn name(&self) -> &str {
         "Guard"
     }
@@ -105,7 +107,7 @@ impl ExecutionPlan for Guard {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<PlanRef>) -> Planned<PlanRef> {
         let input = children.remove(0);
-        Ok(Arc::new(Guard {
+        Ok(Arc::new(ResourceGuardExec {
             input,
             ..(*self).clone()
         }))
@@ -113,24 +115,24 @@ impl ExecutionPlan for Guard {
 
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Planned<SendableRecordBatchStream> {
         let (role, runtime, memory) = (self.role, self.runtime.clone(), self.runtime.reservation());
-        let context = runtime.context(if let Role::Output(rows) = role { rows } else { None });
+        let context = runtime.task_context(if let GuardKind::Output(rows) = role { rows } else { None });
         let batches = self.input.execute(partition, context)?.map(move |batch| -> Planned<_> {
             let (batch, mut max_rows) = (batch?, usize::MAX);
             runtime.cancellation.check()?;
             match role {
-                Role::Output(_) => {}
+                GuardKind::Output(_) => {}
                 // The window adds a result to each row, even if the row has no columns.
-                Role::Buffered => {
+                GuardKind::Buffered => {
                     memory.try_grow(
                         batch.num_rows() * size_of::<u64>() + batch.columns().iter().map(size).sum::<usize>(),
                     )?;
                 }
-                Role::Copied { rows, splits_batches } => {
-                    let bytes = copied_bytes(&batch, rows);
-                    if bytes > runtime.session.max_value_bytes / BATCH_REDUCTION {
+                GuardKind::Copied { rows, splits_batches } => {
+                    let bytes = max_copied_bytes(&batch, rows);
+                    if bytes > runtime.session.max_value_bytes / BATCH_SHRINK_FACTOR {
                         runtime
                             .copy_batch_rows
-                            .fetch_min(rows.div_ceil(BATCH_REDUCTION), Ordering::Relaxed);
+                            .fetch_min(rows.div_ceil(BATCH_SHRINK_FACTOR), Ordering::Relaxed);
                     }
                     memory.try_resize(bytes.max(memory.size()))?;
                     max_rows = if splits_batches { rows } else { max_rows };
@@ -150,7 +152,7 @@ fn has_variable_width(node: &PlanRef) -> bool {
 }
 
 /// An upper bound for what an output batch of this size copies from these rows.
-fn copied_bytes(batch: &RecordBatch, rows: usize) -> usize {
+fn max_copied_bytes(batch: &RecordBatch, rows: usize) -> usize {
     let (mut widths, mut copies) = (vec![0; batch.num_rows()], vec![rows; batch.num_rows()]);
     for column in batch.columns() {
         let (sums, offsets) = match column.data_type() {

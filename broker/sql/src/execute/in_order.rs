@@ -26,9 +26,9 @@ type PlanRef = Arc<dyn ExecutionPlan>;
 
 /// Runs before DataFusion's rules, which remove sorts that no operator requires.
 #[derive(Debug)]
-pub(super) struct KeepOrder;
+pub(super) struct PreserveOrderRule;
 
-impl PhysicalOptimizerRule for KeepOrder {
+impl PhysicalOptimizerRule for PreserveOrderRule {
     fn optimize(&self, plan: PlanRef, _: &ConfigOptions) -> Planned<PlanRef> {
         let kept = plan.transform_up(|node| {
             let (inputs, order) = match node.downcast_ref::<SortExec>() {
@@ -46,7 +46,7 @@ impl PhysicalOptimizerRule for KeepOrder {
                 EmissionType::Incremental,
                 Boundedness::Bounded,
             ));
-            Ok(Transformed::yes(Arc::new(InOrder {
+            Ok(Transformed::yes(Arc::new(PreserveOrderExec {
                 inputs,
                 order,
                 properties,
@@ -65,19 +65,19 @@ impl PhysicalOptimizerRule for KeepOrder {
 }
 
 #[derive(Debug, Clone)]
-struct InOrder {
+struct PreserveOrderExec {
     inputs: Vec<PlanRef>,
     order: Option<OrderingRequirements>,
     properties: Arc<PlanProperties>,
 }
 
-impl DisplayAs for InOrder {
+impl DisplayAs for PreserveOrderExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for InOrder {
+impl ExecutionPlan for PreserveOrderExec {
     fn name(&self) -> &str {
         "InOrder"
     }
@@ -106,7 +106,7 @@ impl ExecutionPlan for InOrder {
     }
 
     fn with_new_children(self: Arc<Self>, inputs: Vec<PlanRef>) -> Planned<PlanRef> {
-        Ok(Arc::new(InOrder {
+        Ok(Arc::new(PreserveOrderExec {
             inputs,
             ..(*self).clone()
         }))

@@ -1,4 +1,4 @@
-//! Interprets an [`Inline`] subquery for one outer row.
+//! Interprets an [`InterpretedPlan`] subquery for one outer row.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 use datafusion::execution::memory_pool::MemoryReservation;
 use values::{Type, Value};
 
-use super::aggregate::{RowwiseAgg, order_key, row_bytes};
-use super::evaluate::{Evaluator, zip};
-use super::program::Parameters;
-use super::subquery::get_or_try;
+use super::aggregate::{RowwiseAgg, append_sort_key, row_bytes};
+use super::evaluate::{Evaluator, zip_row_sets};
+use super::program::OuterColumnValues;
+use super::subquery::get_or_try_init;
 use super::{Runtime, choice};
-use crate::tree::{Id, Inline, Kind, Op, Reducer, Relation, Scalar, Step};
+use crate::tree::{AggregateImpl, ColumnId, InterpretedPlan, Kind, Op, PlanStep, Relation, Scalar};
 use crate::{Fault, Result};
 
 type Rows = Vec<Vec<Value>>;
@@ -19,43 +19,50 @@ type Rows = Vec<Vec<Value>>;
 type Sink<'a> = &'a mut dyn FnMut(&[Value]) -> Result<bool>;
 
 #[derive(Default)]
-pub(crate) struct StoredRows(OnceLock<(HashMap<Vec<u8>, Rows>, MemoryReservation)>);
+pub(crate) struct MaterializedRows(OnceLock<(HashMap<Vec<u8>, Rows>, MemoryReservation)>);
 
 pub(super) struct Interpreter<'a> {
     pub(super) runtime: &'a Arc<Runtime>,
-    pub(super) parameters: &'a Parameters,
+    pub(super) parameters: &'a OuterColumnValues,
 }
 
 impl Interpreter<'_> {
     /// Passes the rows of `node` to `sink`. Returns `false` if the sink stopped early.
-    pub(super) fn run(&self, node: &Inline, sink: Sink<'_>) -> Result<bool> {
+    pub(super) fn run(&self, node: &InterpretedPlan, sink: Sink<'_>) -> Result<bool> {
         let scalars = &node.scalars[..];
         let op = match &node.step {
-            Step::Stored(relation, rows) => return self.lookup_stored(node, relation, rows, sink),
-            Step::Run(op) => op,
+            PlanStep::Stored(relation, rows) => return self.lookup_materialized_rows(node, relation, rows, sink),
+            PlanStep::Run(op) => op,
         };
         match (op, &node.inputs[..]) {
             (Op::Values(rows), _) => {
                 let width = node.columns.len();
-                try_all((0..*rows).map(|row| sink(&self.values(&scalars[row * width..][..width], &[], &[])?)))
+                try_all((0..*rows).map(|row| sink(&self.eval_scalars(&scalars[row * width..][..width], &[], &[])?)))
             }
             (Op::Union, inputs) => try_all(inputs.iter().map(|input| self.run(input, sink))),
-            (Op::Project, [input]) => self.run(input, &mut |row| sink(&self.values(scalars, &input.columns, row)?)),
-            (Op::Filter, [input]) => self.run(input, &mut |row| match self.value(&scalars[0], &input.columns, row)? {
+            (Op::Project, [input]) => self.run(input, &mut |row| {
+                sink(&self.eval_scalars(scalars, &input.columns, row)?)
+            }),
+            (Op::Filter, [input]) => self.run(input, &mut |row| match self.eval_scalar(
+                &scalars[0],
+                &input.columns,
+                row,
+            )? {
                 Value::Bool(true) => sink(row),
                 _ => Ok(true),
             }),
             (Op::Unnest { is_outer }, [input]) => {
                 self.run(
                     input,
-                    &mut |row| match zip(self.values(scalars, &input.columns, row)?).array() {
+                    &mut |row| match zip_row_sets(self.eval_scalars(scalars, &input.columns, row)?).array() {
                         [] if *is_outer => sink(&[row, &vec![Value::Null; scalars.len() + 1]].concat()),
                         sets => try_all(sets.iter().map(|added| sink(&[row, added.array()].concat()))),
                     },
                 )
             }
             (Op::Limit, [input]) => {
-                let count = |at: usize, clause| self.runtime.row_count(&scalars[at], self.parameters, clause);
+                let count =
+                    |at: usize, clause| self.runtime.eval_limit_or_offset(&scalars[at], self.parameters, clause);
                 let (offset, limit, mut seen, mut is_wanted) =
                     (count(0, "OFFSET")?.unwrap_or(0), count(1, "LIMIT")?, 0, true);
                 if limit != Some(0) {
@@ -70,8 +77,9 @@ impl Interpreter<'_> {
             (Op::Sort(directions), [input]) => {
                 let (mut rows, memory) = (Vec::new(), self.runtime.reservation());
                 self.run(input, &mut |row| {
-                    let (values, mut key) = (self.values(scalars, &input.columns, row)?, Vec::new());
-                    (0..values.len()).for_each(|at| order_key(scalars[at].of, &values[at], directions[at], &mut key));
+                    let (values, mut key) = (self.eval_scalars(scalars, &input.columns, row)?, Vec::new());
+                    (0..values.len())
+                        .for_each(|at| append_sort_key(scalars[at].of, &values[at], directions[at], &mut key));
                     memory.try_grow(key.len() + row_bytes(row))?;
                     rows.push((key, row.to_vec()));
                     Ok(true)
@@ -84,13 +92,19 @@ impl Interpreter<'_> {
         }
     }
 
-    fn lookup_stored(&self, node: &Inline, relation: &Relation, rows: &StoredRows, sink: Sink<'_>) -> Result<bool> {
-        let (rows, _) = get_or_try(&rows.0, || {
+    fn lookup_materialized_rows(
+        &self,
+        node: &InterpretedPlan,
+        relation: &Relation,
+        rows: &MaterializedRows,
+        sink: Sink<'_>,
+    ) -> Result<bool> {
+        let (rows, _) = get_or_try_init(&rows.0, || {
             let (mut rows, memory) = (HashMap::<_, Rows>::new(), self.runtime.reservation());
             self.runtime.for_each_row(relation, Arc::default(), |mut row| {
                 let values = row.split_off(node.columns.len());
                 if !values.iter().any(Value::is_null) {
-                    let key = key(&node.scalars, &values);
+                    let key = hash_key(&node.scalars, &values);
                     memory.try_grow(key.len() + row_bytes(&row) + row_bytes(&values))?;
                     rows.entry(key).or_default().push(row);
                 }
@@ -99,18 +113,18 @@ impl Interpreter<'_> {
             Ok((rows, memory))
         })?;
         self.runtime.cancellation.check()?;
-        let found = rows.get(&key(&node.scalars, &self.values(&node.scalars, &[], &[])?));
+        let found = rows.get(&hash_key(&node.scalars, &self.eval_scalars(&node.scalars, &[], &[])?));
         try_all(found.into_iter().flatten().map(|row| sink(row)))
     }
 
-    fn aggregate(&self, scalars: &[Scalar], input: &Inline, sink: Sink<'_>) -> Result<bool> {
+    fn aggregate(&self, scalars: &[Scalar], input: &InterpretedPlan, sink: Sink<'_>) -> Result<bool> {
         let (keys, calls) = scalars.split_at(scalars.partition_point(|scalar| !scalar.kind.is_aggregate()));
         let aggregates = calls.iter().map(|scalar| {
             let Kind::Aggregate(call) = &scalar.kind else {
                 unreachable!("the keys come before the calls")
             };
             let aggregate = match (&call.reducer, call.reducer.name()) {
-                (Reducer::Rowwise(aggregate), _) => *aggregate,
+                (AggregateImpl::Rowwise(aggregate), _) => *aggregate,
                 (_, "min") => &choice::MIN,
                 (_, "max") => &choice::MAX,
                 _ => &choice::COUNT,
@@ -126,16 +140,16 @@ impl Interpreter<'_> {
             .collect();
         let (memory, mut bytes) = (self.runtime.reservation(), 0);
         self.run(input, &mut |row| {
-            let values = self.values(keys, &input.columns, row)?;
-            let (_, states) = groups.entry(key(keys, &values)).or_insert_with(|| {
+            let values = self.eval_scalars(keys, &input.columns, row)?;
+            let (_, states) = groups.entry(hash_key(keys, &values)).or_insert_with(|| {
                 bytes += 2 * row_bytes(&values) + 256 * calls.len();
                 start(values)
             });
             for ((aggregate, state), call) in aggregates.iter().zip(states).zip(calls) {
                 let (filter, operands) = call.operands.split_last().expect("the last operand is the filter");
-                if self.value(filter, &input.columns, row)? == Value::Bool(true) {
+                if self.eval_scalar(filter, &input.columns, row)? == Value::Bool(true) {
                     let before = state.size();
-                    aggregate.add_values(state, &self.values(operands, &input.columns, row)?)?;
+                    aggregate.add_values(state, &self.eval_scalars(operands, &input.columns, row)?)?;
                     bytes += state.size().saturating_sub(before);
                 }
             }
@@ -152,8 +166,8 @@ impl Interpreter<'_> {
         }))
     }
 
-    fn value(&self, scalar: &Scalar, columns: &[Id], row: &[Value]) -> Result<Value> {
-        let column = |id: Id, _: Type| {
+    fn eval_scalar(&self, scalar: &Scalar, columns: &[ColumnId], row: &[Value]) -> Result<Value> {
+        let column = |id: ColumnId, _: Type| {
             Ok(columns
                 .iter()
                 .position(|it| *it == id)
@@ -163,10 +177,10 @@ impl Interpreter<'_> {
         Evaluator::new(self.runtime, &column).evaluate(scalar)
     }
 
-    fn values(&self, scalars: &[Scalar], columns: &[Id], row: &[Value]) -> Result<Vec<Value>> {
+    fn eval_scalars(&self, scalars: &[Scalar], columns: &[ColumnId], row: &[Value]) -> Result<Vec<Value>> {
         let mut bytes = 0;
         let each = scalars.iter().map(|scalar| {
-            let value = self.value(scalar, columns, row)?;
+            let value = self.eval_scalar(scalar, columns, row)?;
             bytes += value.size();
             self.runtime.session.check_size(bytes / 2)?;
             Ok(value)
@@ -175,7 +189,7 @@ impl Interpreter<'_> {
     }
 }
 
-fn key(scalars: &[Scalar], values: &[Value]) -> Vec<u8> {
+fn hash_key(scalars: &[Scalar], values: &[Value]) -> Vec<u8> {
     values::row_key(scalars.iter().map(|scalar| scalar.of), values)
 }
 

@@ -23,10 +23,10 @@ use crate::{Fault, Result};
 const MAX_LEVENSHTEIN_STEPS: usize = 1 << 26;
 
 /// How much longer than its `strftime` pattern a result can be.
-const MAX_FORMAT_GROWTH: usize = 16;
+const MAX_STRFTIME_EXPANSION: usize = 16;
 
 #[derive(Debug)]
-pub(crate) struct LibraryCall {
+pub(crate) struct DataFusionCall {
     operation: Operation,
     zone: Arc<str>,
 }
@@ -45,12 +45,12 @@ enum Operation {
     Display,
 }
 
-impl LibraryCall {
+impl DataFusionCall {
     pub(crate) fn bind(name: &str, operands: Vec<Scalar>, session: &Session) -> Result<Scalar> {
         let mut all = datafusion::functions::all_default_functions().into_iter();
         let function = all.find(|it| it.name() == name || it.aliases().iter().any(|alias| alias == name));
         let function = function.ok_or_else(|| Fault::Internal.because(format!("DataFusion has no function {name}")))?;
-        let zone = named_zone(session);
+        let zone = arrow_zone_name(session);
         if zone.is_none() && ["time", "date", "to_char"].iter().any(|it| name.contains(it)) {
             return Err(Fault::Unsupported.because(format!("{name} requires a named time zone, such as Europe/Oslo")));
         }
@@ -62,7 +62,7 @@ impl LibraryCall {
             .map_or(function, Arc::new);
         let given = operands
             .iter()
-            .map(|it| to_datafusion(it.of, it.value().unwrap_or(&Value::Null), &zone));
+            .map(|it| to_datafusion(it.of, it.as_constant().unwrap_or(&Value::Null), &zone));
         let given = given.collect::<Result<Vec<_>>>()?;
         let fields: Vec<_> = given
             .iter()
@@ -72,7 +72,7 @@ impl LibraryCall {
         let constants: Vec<_> = operands
             .iter()
             .zip(&given)
-            .map(|(it, value)| it.value().map(|_| value))
+            .map(|(it, value)| it.as_constant().map(|_| value))
             .collect();
         let returns = function.return_field_from_args(ReturnFieldArgs {
             arg_fields: &arguments,
@@ -115,7 +115,7 @@ impl LibraryCall {
         Operation::Display.into_scalar(vec![value], Type::Text, session)
     }
 
-    pub(crate) fn returns(&self) -> DataType {
+    pub(crate) fn return_type(&self) -> DataType {
         match &self.operation {
             Operation::Function { returns, .. } => returns.data_type().clone(),
             Operation::Cast { steps, .. } => steps[steps.len() - 1].clone(),
@@ -136,7 +136,7 @@ impl LibraryCall {
                     "levenshtein" if values[0].size().saturating_mul(values[1].size()) > MAX_LEVENSHTEIN_STEPS => {
                         return Err(Fault::TooLarge.because("the arguments of levenshtein are too long"));
                     }
-                    "to_char" => session.check_size(values[1].size() * MAX_FORMAT_GROWTH)?,
+                    "to_char" => session.check_size(values[1].size() * MAX_STRFTIME_EXPANSION)?,
                     _ => {}
                 }
                 let args = arguments
@@ -161,7 +161,11 @@ impl LibraryCall {
                 })?
             }
             Operation::Display if values[0].is_null() => return Ok(Value::Null),
-            Operation::Display => return self.text(scalar.operands[0].of, &values[0], session).map(Value::Text),
+            Operation::Display => {
+                return self
+                    .format_value(scalar.operands[0].of, &values[0], session)
+                    .map(Value::Text);
+            }
         };
         let result = match result.data_type() {
             DataType::Timestamp(_, zone) => result.cast_to(&DataType::Timestamp(TimeUnit::Microsecond, zone), None)?,
@@ -186,24 +190,28 @@ impl LibraryCall {
             _ => result,
         };
         arrays::get(
-            &result.cast_to(&arrays::layout(scalar.of), None)?.into_array(1)?,
+            &result.cast_to(&arrays::storage_type(scalar.of), None)?.into_array(1)?,
             scalar.of,
             0,
         )
     }
 
-    fn text(&self, of: Type, value: &Value, session: &Session) -> Result<String> {
+    fn format_value(&self, of: Type, value: &Value, session: &Session) -> Result<String> {
         let text = match value {
             Value::Record(fields) => {
-                let fields = fields
-                    .iter()
-                    .map(|it| Ok(format!("{}: {}", it.name, self.text(it.of, &it.value, session)?)));
+                let fields = fields.iter().map(|it| {
+                    Ok(format!(
+                        "{}: {}",
+                        it.name,
+                        self.format_value(it.of, &it.value, session)?
+                    ))
+                });
                 format!("{{{}}}", fields.collect::<Result<Vec<_>>>()?.join(", "))
             }
             Value::Array(elements) => {
                 let elements = elements
                     .iter()
-                    .map(|it| self.text(of.element().unwrap_or(of), it, session));
+                    .map(|it| self.format_value(of.element().unwrap_or(of), it, session));
                 format!("[{}]", elements.collect::<Result<Vec<_>>>()?.join(", "))
             }
             Value::Numeric(number) => number.to_string(),
@@ -216,12 +224,16 @@ impl LibraryCall {
 
 impl Operation {
     fn into_scalar(self, operands: Vec<Scalar>, of: Type, session: &Session) -> Scalar {
-        let (operation, zone) = (self, named_zone(session).unwrap_or("UTC").into());
-        Scalar::new(of, Kind::Library(Arc::new(LibraryCall { operation, zone })), operands)
+        let (operation, zone) = (self, arrow_zone_name(session).unwrap_or("UTC").into());
+        Scalar::new(
+            of,
+            Kind::Library(Arc::new(DataFusionCall { operation, zone })),
+            operands,
+        )
     }
 }
 
-impl PartialEq for LibraryCall {
+impl PartialEq for DataFusionCall {
     fn eq(&self, other: &Self) -> bool {
         use Operation::{Cast, Display, Function};
         match (&self.operation, &other.operation) {
@@ -239,7 +251,7 @@ impl PartialEq for LibraryCall {
 }
 
 /// The session's zone, if Arrow reads its name as PostgreSQL does.
-fn named_zone(session: &Session) -> Option<&str> {
+fn arrow_zone_name(session: &Session) -> Option<&str> {
     Some(session.zone.name()).filter(|zone| !zone.starts_with(['+', '-']) && zone.parse::<Tz>().is_ok())
 }
 

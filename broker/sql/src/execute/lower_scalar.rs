@@ -9,10 +9,10 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Operator, binary_expr, ident, lit, when};
 use values::{Type, Value};
 
-use super::program::{Parameters, Program};
+use super::program::{OuterColumnValues, Program};
 use super::{Runtime, arrays};
 use crate::Result;
-use crate::tree::{Comparison, Id, Kind, Op, Relation, Scalar, is_native};
+use crate::tree::{ColumnId, Comparison, Kind, Op, Relation, Scalar, compares_natively};
 
 /// A longer `IN` list is not pushed down.
 const MAX_IN_LIST: usize = 10_000;
@@ -21,60 +21,63 @@ const MAX_LITERAL_BYTES: usize = 4_096;
 /// A lower limit for a literal that fills a whole column, because a query can have hundreds of columns.
 const MAX_COLUMN_LITERAL_BYTES: usize = 32;
 /// The optimizer inlines stacked projections into the filters above them, which can grow exponentially.
-const MAX_SUBSTITUTED_PROJECTIONS: usize = 2;
+const MAX_PROJECTION_INLINE_DEPTH: usize = 2;
 
 pub(super) struct Lowering<'a> {
     pub(super) runtime: &'a Arc<Runtime>,
-    pub(super) parameters: Parameters,
+    pub(super) parameters: OuterColumnValues,
 }
 
-pub(super) fn name(id: Id) -> String {
+pub(super) fn column_name(id: ColumnId) -> String {
     format!("c{id}")
 }
 
-pub(super) fn column(id: Id) -> Expr {
-    ident(name(id))
+pub(super) fn column(id: ColumnId) -> Expr {
+    ident(column_name(id))
 }
 
 impl Lowering<'_> {
-    pub(super) fn scalar(&self, scalar: &Scalar) -> Result<Expr> {
-        if let Some(native) = self.native(scalar)? {
+    pub(super) fn lower_scalar(&self, scalar: &Scalar) -> Result<Expr> {
+        if let Some(native) = self.try_lower_natively(scalar)? {
             return Ok(native);
         }
         Ok(match (&scalar.kind, &scalar.operands[..]) {
             (Kind::Compare(Comparison::Equal), [left, right]) => self
-                .scalar(&left.clone().comparable())?
-                .eq(self.scalar(&right.clone().comparable())?),
-            _ => Program::call(scalar, false, &self.parameters, self.runtime),
+                .lower_scalar(&left.clone().into_sort_key())?
+                .eq(self.lower_scalar(&right.clone().into_sort_key())?),
+            _ => Program::wrap_in_udf(scalar, false, &self.parameters, self.runtime),
         })
     }
 
     /// Lowers one column of a projection over `input`.
-    pub(super) fn projected(&self, scalar: &Scalar, input: &Relation) -> Result<Expr> {
-        match scalar.operands.is_empty() || projection_depth(input) < MAX_SUBSTITUTED_PROJECTIONS {
-            true => self.column_value(scalar),
-            false => Ok(Program::call(scalar, true, &self.parameters, self.runtime)),
+    pub(super) fn lower_projection_expr(&self, scalar: &Scalar, input: &Relation) -> Result<Expr> {
+        match scalar.operands.is_empty() || projection_depth(input) < MAX_PROJECTION_INLINE_DEPTH {
+            true => self.lower_column_value(scalar),
+            false => Ok(Program::wrap_in_udf(scalar, true, &self.parameters, self.runtime)),
         }
     }
 
-    pub(super) fn column_value(&self, scalar: &Scalar) -> Result<Expr> {
-        Ok(match self.scalar(scalar)? {
+    pub(super) fn lower_column_value(&self, scalar: &Scalar) -> Result<Expr> {
+        Ok(match self.lower_scalar(scalar)? {
             Expr::Literal(value, _) if value.size() - size_of_val(&value) > MAX_COLUMN_LITERAL_BYTES => {
-                Program::call(scalar, false, &self.parameters, self.runtime)
+                Program::wrap_in_udf(scalar, false, &self.parameters, self.runtime)
             }
             lowered => lowered,
         })
     }
 
-    pub(super) fn condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
+    pub(super) fn lower_condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
         let parts = condition.clone().conjuncts();
         Ok(conjunction(
-            parts.iter().map(|part| self.scalar(part)).collect::<Result<Vec<_>>>()?,
+            parts
+                .iter()
+                .map(|part| self.lower_scalar(part))
+                .collect::<Result<Vec<_>>>()?,
         ))
     }
 
     /// Evaluates an expression that is constant for all rows. An error is deferred until a row needs the value.
-    fn constant(&self, scalar: &Scalar) -> Option<Value> {
+    fn try_eval_constant(&self, scalar: &Scalar) -> Option<Value> {
         let varies = |kind: &Kind| match kind {
             Kind::Column(id) => !self.parameters.contains_key(id),
             Kind::Function(call) => call.function.is_volatile || call.function.returns_set,
@@ -82,12 +85,12 @@ impl Lowering<'_> {
         };
         let is_constant = !scalar.contains(varies)
             && (matches!(scalar.kind, Kind::Constant(_) | Kind::Library(_)) || scalar.has_columns());
-        is_constant.then(|| self.runtime.constant_with(scalar, &self.parameters).ok())?
+        is_constant.then(|| self.runtime.eval_with_parameters(scalar, &self.parameters).ok())?
     }
 
     /// Lowers to a native DataFusion expression, if there is an equivalent one that cannot fail.
-    fn native(&self, scalar: &Scalar) -> Result<Option<Expr>> {
-        if let Some(value) = self.constant(scalar) {
+    fn try_lower_natively(&self, scalar: &Scalar) -> Result<Option<Expr>> {
+        if let Some(value) = self.try_eval_constant(scalar) {
             return (value.size() <= MAX_LITERAL_BYTES)
                 .then(|| arrays::literal(scalar.of, &value).map(lit))
                 .transpose();
@@ -96,7 +99,7 @@ impl Lowering<'_> {
         let all = || -> Result<Option<Vec<Expr>>> {
             let mut natives = Vec::new();
             for operand in operands {
-                let Some(native) = self.native(operand)? else {
+                let Some(native) = self.try_lower_natively(operand)? else {
                     return Ok(None);
                 };
                 natives.push(native);
@@ -109,34 +112,36 @@ impl Lowering<'_> {
         match (&scalar.kind, operands) {
             (Kind::Column(id), _) => Ok(Some(column(*id))),
             (Kind::Cast(modifiers), [value]) if modifiers.is_empty() && is_noop_cast(value.of, scalar.of) => {
-                self.native(value)
+                self.try_lower_natively(value)
             }
-            (Kind::Compare(comparison), [left, _]) if is_native(left.of) => joined(operator(*comparison)),
-            (Kind::NotDistinct, [left, _]) if is_native(left.of) => joined(Operator::IsNotDistinctFrom),
+            (Kind::Compare(comparison), [left, _]) if compares_natively(left.of) => joined(operator(*comparison)),
+            (Kind::NotDistinct, [left, _]) if compares_natively(left.of) => joined(Operator::IsNotDistinctFrom),
             (Kind::And, _) => joined(Operator::And),
             (Kind::Or, _) => joined(Operator::Or),
-            (Kind::Not, [value]) => Ok(self.native(value)?.map(|value| !value)),
+            (Kind::Not, [value]) => Ok(self.try_lower_natively(value)?.map(|value| !value)),
             (Kind::IsNull { negated }, [value]) if value.of != Type::Record => Ok(self
-                .native(value)?
+                .try_lower_natively(value)?
                 .map(if *negated { Expr::is_not_null } else { Expr::is_null })),
-            (Kind::In(_), [value, list]) if is_native(value.of) => match (self.native(value)?, self.constant(list)) {
-                (Some(native), Some(Value::Array(list)))
-                    if (1..=MAX_IN_LIST).contains(&list.len()) && !list.contains(&Value::Null) =>
-                {
-                    let list = list.iter().map(|element| arrays::literal(value.of, element).map(lit));
-                    Ok(Some(native.in_list(list.collect::<Result<_>>()?, false)))
+            (Kind::In(_), [value, list]) if compares_natively(value.of) => {
+                match (self.try_lower_natively(value)?, self.try_eval_constant(list)) {
+                    (Some(native), Some(Value::Array(list)))
+                        if (1..=MAX_IN_LIST).contains(&list.len()) && !list.contains(&Value::Null) =>
+                    {
+                        let list = list.iter().map(|element| arrays::literal(value.of, element).map(lit));
+                        Ok(Some(native.in_list(list.collect::<Result<_>>()?, false)))
+                    }
+                    _ => Ok(None),
                 }
-                _ => Ok(None),
-            },
+            }
             (Kind::Function(call), [value, pattern]) if call.function.name == "~~" && value.of == Type::Text => {
                 let is_prefix = |pattern: &str| {
                     pattern
                         .strip_suffix('%')
                         .is_some_and(|it| !it.contains(['%', '_', '\\']))
                 };
-                Ok(match self.constant(pattern) {
+                Ok(match self.try_eval_constant(pattern) {
                     Some(Value::Text(pattern)) if is_prefix(&pattern) => {
-                        self.native(value)?.map(|it| it.like(lit(pattern)))
+                        self.try_lower_natively(value)?.map(|it| it.like(lit(pattern)))
                     }
                     _ => None,
                 })
@@ -173,14 +178,14 @@ fn operator(comparison: Comparison) -> Operator {
 
 /// In an optimized plan, runs each program only for rows that passed the earlier conditions, as in `b <> 0 AND a / b > 1`.
 /// DataFusion evaluates both sides of `AND` for all rows.
-pub(super) fn guard_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
+pub(super) fn short_circuit_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
     let guarded = plan.transform_up(|plan| match plan {
         LogicalPlan::Filter(filter) => Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(
-            guard(filter.predicate)?,
+            short_circuit_conjuncts(filter.predicate)?,
             filter.input,
         )?))),
         LogicalPlan::Join(mut join) => {
-            join.filter = join.filter.take().map(guard).transpose()?;
+            join.filter = join.filter.take().map(short_circuit_conjuncts).transpose()?;
             Ok(Transformed::yes(LogicalPlan::Join(join)))
         }
         other => Ok(Transformed::no(other)),
@@ -188,10 +193,10 @@ pub(super) fn guard_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
     Ok(guarded?.data)
 }
 
-fn guard(condition: Expr) -> Planned<Expr> {
+fn short_circuit_conjuncts(condition: Expr) -> Planned<Expr> {
     let mut parts = split_conjunction_owned(condition);
-    parts.sort_by_cached_key(Program::max_number);
-    let programs = parts.split_off(parts.partition_point(|part| Program::max_number(part).is_none()));
+    parts.sort_by_cached_key(Program::max_sequence_number);
+    let programs = parts.split_off(parts.partition_point(|part| Program::max_sequence_number(part).is_none()));
     let mut steps = conjunction(parts).into_iter().chain(programs);
     let first = steps.next().unwrap_or(lit(true));
     steps.try_fold(first, |earlier, next| when(earlier, next).otherwise(lit(false)))

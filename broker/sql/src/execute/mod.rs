@@ -21,8 +21,8 @@ mod subquery;
 mod window_guard;
 
 pub(crate) use choice::{FIRST, LAST, MAX, MIN};
-pub(crate) use guard::COPY_BATCH_ROWS;
-pub(crate) use inline::StoredRows;
-pub(crate) use library::LibraryCall;
+pub(crate) use guard::INITIAL_COPY_BATCH_ROWS;
+pub(crate) use inline::MaterializedRows;
+pub(crate) use library::DataFusionCall;
 pub(crate) use runtime::Runtime;
 pub(crate) use subquery::SubqueryResults;

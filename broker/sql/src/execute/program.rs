@@ -16,16 +16,16 @@ use values::{Type, Value};
 use super::evaluate::Evaluator;
 use super::{Runtime, arrays};
 use crate::Result;
-use crate::tree::{Id, Kind, Scalar, Shared};
+use crate::tree::{ByAddress, ColumnId, Kind, Scalar};
 
 /// The values of outer columns during one run of a correlated subquery.
-pub(super) type Parameters = Arc<HashMap<Id, Value>>;
+pub(super) type OuterColumnValues = Arc<HashMap<ColumnId, Value>>;
 
 pub(super) struct Program {
     scalar: Scalar,
     /// The column id of each argument.
-    columns: Vec<Id>,
-    parameters: Parameters,
+    columns: Vec<ColumnId>,
+    parameters: OuterColumnValues,
     runtime: Arc<Runtime>,
     /// A sequence number that follows the order of the conditions in the query, inner queries first.
     number: usize,
@@ -35,7 +35,12 @@ pub(super) struct Program {
 
 impl Program {
     /// Wraps `scalar` in a UDF call. If `is_pinned`, the optimizer neither copies nor moves the call.
-    pub(super) fn call(scalar: &Scalar, is_pinned: bool, parameters: &Parameters, runtime: &Arc<Runtime>) -> Expr {
+    pub(super) fn wrap_in_udf(
+        scalar: &Scalar,
+        is_pinned: bool,
+        parameters: &OuterColumnValues,
+        runtime: &Arc<Runtime>,
+    ) -> Expr {
         let columns: Vec<_> = scalar
             .columns()
             .into_iter()
@@ -61,18 +66,18 @@ impl Program {
             name: format!("expression{number}"),
             signature: Signature::one_of(vec![TypeSignature::Nullary, TypeSignature::VariadicAny], volatility),
         };
-        ScalarUDF::from(Shared(Arc::new(program))).call(arguments)
+        ScalarUDF::from(ByAddress(Arc::new(program))).call(arguments)
     }
 
     /// The highest number among the programs in an expression.
-    pub(super) fn max_number(expression: &Expr) -> Option<usize> {
+    pub(super) fn max_sequence_number(expression: &Expr) -> Option<usize> {
         let mut last = None;
         _ = expression.apply(|part| {
             if let Expr::ScalarFunction(call) = part {
                 last = last.max(
                     call.func
                         .inner()
-                        .downcast_ref::<Shared<Program>>()
+                        .downcast_ref::<ByAddress<Program>>()
                         .map(|program| program.number),
                 );
             }
@@ -86,7 +91,7 @@ impl Program {
         let is_set = self.scalar.kind == Kind::Zip;
         let (mut results, mut lengths) = (arrays::Builder::new(self.scalar.of, rows), Vec::new());
         for row in 0..rows {
-            let column = |id: Id, of: Type| match self.columns.binary_search(&id) {
+            let column = |id: ColumnId, of: Type| match self.columns.binary_search(&id) {
                 Ok(at) => arrays::get(&arguments[at], of, row.min(arguments[at].len() - 1)),
                 Err(_) => Ok(self.parameters[&id].clone()),
             };
@@ -102,7 +107,7 @@ impl Program {
             }
         }
         let mut results = results.finish();
-        if let DataType::List(field) = self.layout() {
+        if let DataType::List(field) = self.result_data_type() {
             results = Arc::new(ListArray::try_new(
                 field,
                 OffsetBuffer::from_lengths(lengths),
@@ -114,15 +119,15 @@ impl Program {
         Ok(results)
     }
 
-    fn layout(&self) -> DataType {
+    fn result_data_type(&self) -> DataType {
         match self.scalar.kind {
             Kind::Zip => DataType::new_list(DataType::Binary, true),
-            _ => arrays::layout(self.scalar.of),
+            _ => arrays::storage_type(self.scalar.of),
         }
     }
 }
 
-impl ScalarUDFImpl for Shared<Program> {
+impl ScalarUDFImpl for ByAddress<Program> {
     fn name(&self) -> &str {
         &self.name
     }
@@ -132,7 +137,7 @@ impl ScalarUDFImpl for Shared<Program> {
     }
 
     fn return_type(&self, _: &[DataType]) -> Planned<DataType> {
-        Ok(self.layout())
+        Ok(self.result_data_type())
     }
 
     fn invoke_with_args(&self, called: ScalarFunctionArgs) -> Planned<ColumnarValue> {

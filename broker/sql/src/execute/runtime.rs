@@ -18,12 +18,12 @@ use values::{Session, Type, Value};
 
 use super::cancellable::{self, Cancellable};
 use super::evaluate::Evaluator;
-use super::lower_scalar::{Lowering, guard_conditions};
-use super::program::Parameters;
+use super::lower_scalar::{Lowering, short_circuit_conditions};
+use super::program::OuterColumnValues;
 use super::{arrays, guard, in_order};
 use crate::cancellation::Cancellation;
 use crate::job::Job;
-use crate::tree::{Id, Relation, Scalar};
+use crate::tree::{ColumnId, Relation, Scalar};
 use crate::{Fault, Result, pushdown};
 
 /// How often a waiting subquery checks whether its query was canceled.
@@ -48,7 +48,7 @@ impl Runtime {
         let mut logical_rules = Optimizer::new().rules;
         logical_rules.retain(|rule| rule.name() != EliminateOuterJoin::new().name());
         rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
-        rules.insert(0, Arc::new(in_order::KeepOrder));
+        rules.insert(0, Arc::new(in_order::PreserveOrderRule));
         let logical_rules = logical_rules
             .into_iter()
             .map(|rule| Arc::new(Cancellable(rule, cancellation.clone())) as _)
@@ -78,28 +78,31 @@ impl Runtime {
 
     /// Plans a relation that uses no outer columns.
     pub(crate) async fn plan(self: &Arc<Self>, relation: &Relation) -> Result<Arc<dyn ExecutionPlan>> {
-        self.plan_with(relation, Parameters::default()).await
+        self.plan_with(relation, OuterColumnValues::default()).await
     }
 
     async fn plan_with(
         self: &Arc<Self>,
         relation: &Relation,
-        parameters: Parameters,
+        parameters: OuterColumnValues,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = Lowering {
             runtime: self,
             parameters,
         }
-        .relation(relation)?;
+        .lower_relation(relation)?;
         // The analyzer is skipped: it would apply DataFusion's type coercions.
         let plan = self.state.optimizer().optimize(plan, &self.state, |_, _| {})?;
-        let plan = cancellable::wrap_joins(guard_conditions(pushdown::push_down_top_n(plan)?)?, &self.cancellation)?;
+        let plan = cancellable::wrap_joins(
+            short_circuit_conditions(pushdown::push_down_top_n(plan)?)?,
+            &self.cancellation,
+        )?;
         let physical = self
             .state
             .query_planner()
             .create_physical_plan(&plan, &self.state)
             .await?;
-        Ok(guard::add_guards(physical, self)?)
+        Ok(guard::add_resource_guards(physical, self)?)
     }
 
     pub(crate) fn execute(&self, physical: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream> {
@@ -107,24 +110,28 @@ impl Runtime {
     }
 
     /// Evaluates an expression without columns.
-    pub(crate) fn constant(self: &Arc<Self>, scalar: &Scalar) -> Result<Value> {
-        self.constant_with(scalar, &Parameters::default())
+    pub(crate) fn eval_constant(self: &Arc<Self>, scalar: &Scalar) -> Result<Value> {
+        self.eval_with_parameters(scalar, &OuterColumnValues::default())
     }
 
-    pub(super) fn constant_with(self: &Arc<Self>, scalar: &Scalar, parameters: &Parameters) -> Result<Value> {
+    pub(super) fn eval_with_parameters(
+        self: &Arc<Self>,
+        scalar: &Scalar,
+        parameters: &OuterColumnValues,
+    ) -> Result<Value> {
         let unbound = || Fault::Unsupported.because("this expression must be a constant");
-        let column = |id: Id, _: Type| parameters.get(&id).cloned().ok_or_else(unbound);
+        let column = |id: ColumnId, _: Type| parameters.get(&id).cloned().ok_or_else(unbound);
         Evaluator::new(self, &column).evaluate(scalar)
     }
 
     /// The value of `LIMIT` or `OFFSET`.
-    pub(super) fn row_count(
+    pub(super) fn eval_limit_or_offset(
         self: &Arc<Self>,
         scalar: &Scalar,
-        parameters: &Parameters,
+        parameters: &OuterColumnValues,
         clause: &str,
     ) -> Result<Option<usize>> {
-        match self.constant_with(scalar, parameters)? {
+        match self.eval_with_parameters(scalar, parameters)? {
             Value::Int(count) if count < 0 => Err(Fault::Data.because(format!("{clause} must not be negative"))),
             // Clamp the value, so that `OFFSET` plus `LIMIT` cannot overflow.
             Value::Int(count) => Ok(Some(count.min(i64::MAX / 4) as usize)),
@@ -136,7 +143,7 @@ impl Runtime {
     pub(super) fn for_each_row(
         self: &Arc<Self>,
         relation: &Relation,
-        parameters: Parameters,
+        parameters: OuterColumnValues,
         mut each: impl FnMut(Vec<Value>) -> Result<bool>,
     ) -> Result<()> {
         let work = async {
@@ -169,7 +176,7 @@ impl Runtime {
     }
 
     /// Returns a task context with this batch size, or with the default size if `None`.
-    pub(super) fn context(&self, batch_rows: Option<usize>) -> Arc<TaskContext> {
+    pub(super) fn task_context(&self, batch_rows: Option<usize>) -> Arc<TaskContext> {
         let context = TaskContext::from(&self.state);
         Arc::new(match batch_rows {
             Some(rows) => context.with_session_config(self.state.config().clone().with_batch_size(rows)),

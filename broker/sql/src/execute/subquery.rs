@@ -10,13 +10,13 @@ use values::Value;
 
 use super::inline::Interpreter;
 use super::{Runtime, arrays};
-use crate::tree::{Decorrelated, Inline, Mode, Subquery};
+use crate::tree::{Decorrelated, InterpretedPlan, Mode, Subquery};
 use crate::{Error, Fault, Result};
 
 /// Limits the results that one subquery caches by parameter values.
 const MAX_CACHED_BYTES: usize = 4 << 20;
 /// The overhead of a hash table entry, excluding its key and rows.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 type RowsByKey = HashMap<Vec<u8>, Vec<Value>>;
 
@@ -39,8 +39,8 @@ impl Subquery {
             .as_ref()
             .filter(|_| self.results.keyed_failed.get().is_none())
         {
-            Some(keyed) => match get_or_try(&self.results.by_key, || self.run_keyed(keyed, runtime)) {
-                Err(error) if falls_back(&error, &self.results.keyed_failed) => None,
+            Some(keyed) => match get_or_try_init(&self.results.by_key, || self.run_decorrelated(keyed, runtime)) {
+                Err(error) if fall_back_on_error(&error, &self.results.keyed_failed) => None,
                 result => Some((keyed, &result?.0)),
             },
             None => None,
@@ -48,13 +48,13 @@ impl Subquery {
         if let Some((keyed, by_key)) = by_key {
             let key = values::row_key(keyed.keys.iter().map(|column| column.of), keys);
             if let Some(rows) = by_key.get(&key) {
-                return self.combine(rows.clone()).map(Cow::Owned);
+                return self.rows_to_result(rows.clone()).map(Cow::Owned);
             }
         }
         if by_key.is_some() || operands.is_empty() {
             let nulls = vec![Value::Null; operands.len()];
             return Ok(Cow::Borrowed(
-                &get_or_try(&self.results.default, || self.run(&nulls, None, runtime))?.0,
+                &get_or_try_init(&self.results.default, || self.run(&nulls, None, runtime))?.0,
             ));
         }
         let mut key = Vec::new();
@@ -67,13 +67,13 @@ impl Subquery {
             .as_ref()
             .filter(|_| self.results.inline_failed.get().is_none());
         let (value, _) = match self.run(operands, inline, runtime) {
-            Err(error) if inline.is_some() && falls_back(&error, &self.results.inline_failed) => {
+            Err(error) if inline.is_some() && fall_back_on_error(&error, &self.results.inline_failed) => {
                 self.run(operands, None, runtime)?
             }
             result => result?,
         };
         let (cached, bytes) = &mut *self.results.by_parameters.lock();
-        *bytes += ENTRY_BYTES + key.len() + value.size();
+        *bytes += ENTRY_OVERHEAD_BYTES + key.len() + value.size();
         if *bytes <= MAX_CACHED_BYTES && !self.is_volatile {
             cached.insert(key, value.clone());
         }
@@ -83,7 +83,7 @@ impl Subquery {
     fn run(
         &self,
         parameters: &[Value],
-        inline: Option<&Inline>,
+        inline: Option<&InterpretedPlan>,
         runtime: &Arc<Runtime>,
     ) -> Result<(Value, MemoryReservation)> {
         let parameters = Arc::new(
@@ -95,7 +95,7 @@ impl Subquery {
         );
         let (mut rows, memory) = (Vec::new(), runtime.reservation());
         let mut add = |row| {
-            let row = self.element(row);
+            let row = self.row_to_value(row);
             // Reserve twice the size, because `IN` also keeps each element's key.
             memory.try_grow(2 * row.size())?;
             rows.push(row);
@@ -111,10 +111,10 @@ impl Subquery {
             }
             None => runtime.for_each_row(&self.relation, parameters, add)?,
         }
-        Ok((self.combine(rows)?, memory))
+        Ok((self.rows_to_result(rows)?, memory))
     }
 
-    fn run_keyed(&self, keyed: &Decorrelated, runtime: &Arc<Runtime>) -> Result<(RowsByKey, MemoryReservation)> {
+    fn run_decorrelated(&self, keyed: &Decorrelated, runtime: &Arc<Runtime>) -> Result<(RowsByKey, MemoryReservation)> {
         let (mut groups, memory) = (HashMap::<_, Vec<_>>::new(), runtime.reservation());
         let width = self.relation.columns.len();
         assert_eq!(
@@ -128,10 +128,10 @@ impl Subquery {
                 return Ok(true);
             }
             let key = values::row_key(keyed.keys.iter().map(|column| column.of), &values);
-            let key_bytes = ENTRY_BYTES + key.len();
+            let key_bytes = ENTRY_OVERHEAD_BYTES + key.len();
             let rows = groups.entry(key).or_insert_with(|| Vec::with_capacity(1));
             if rows.len() < keyed.limit.min(self.rows_needed()) {
-                let row = self.element(row);
+                let row = self.row_to_value(row);
                 memory.try_grow(row.size() + if rows.is_empty() { key_bytes } else { 0 })?;
                 rows.push(row);
             }
@@ -148,7 +148,7 @@ impl Subquery {
         }
     }
 
-    fn element(&self, mut row: Vec<Value>) -> Value {
+    fn row_to_value(&self, mut row: Vec<Value>) -> Value {
         match self.mode {
             Mode::Exists => Value::Null,
             Mode::Scalar | Mode::Array => row.swap_remove(0),
@@ -156,7 +156,7 @@ impl Subquery {
         }
     }
 
-    fn combine(&self, mut rows: Vec<Value>) -> Result<Value> {
+    fn rows_to_result(&self, mut rows: Vec<Value>) -> Result<Value> {
         match self.mode {
             Mode::Exists => Ok(Value::Bool(!rows.is_empty())),
             Mode::Scalar if rows.len() > 1 => Err(Fault::Data.with_code(
@@ -170,7 +170,7 @@ impl Subquery {
 }
 
 /// Whether the error may come from rows that no outer row needs. If so, disables the strategy that read them.
-fn falls_back(error: &Error, has_failed: &OnceLock<()>) -> bool {
+fn fall_back_on_error(error: &Error, has_failed: &OnceLock<()>) -> bool {
     let may_be_spurious = matches!(error.fault, Fault::Data | Fault::Memory);
     if may_be_spurious {
         _ = has_failed.set(());
@@ -178,7 +178,7 @@ fn falls_back(error: &Error, has_failed: &OnceLock<()>) -> bool {
     may_be_spurious
 }
 
-pub(super) fn get_or_try<T>(cell: &OnceLock<T>, compute: impl FnOnce() -> Result<T>) -> Result<&T> {
+pub(super) fn get_or_try_init<T>(cell: &OnceLock<T>, compute: impl FnOnce() -> Result<T>) -> Result<&T> {
     match cell.get() {
         Some(value) => Ok(value),
         None => compute().map(|value| cell.get_or_init(|| value)),

@@ -18,11 +18,11 @@ use datafusion::scalar::ScalarValue;
 
 use super::Runtime;
 use crate::cancellation::Cancellation;
-use crate::tree::{Shared, WindowCall};
+use crate::tree::{ByAddress, WindowCall};
 
 /// Wraps a window function, or its state for one partition.
 #[derive(Debug)]
-struct Guarded<T> {
+struct ResourceGuarded<T> {
     inner: T,
     cancellation: Cancellation,
     results: Arc<MemoryReservation>,
@@ -30,12 +30,12 @@ struct Guarded<T> {
     copies: Option<usize>,
 }
 
-pub(super) fn add(
+pub(super) fn with_resource_guard(
     function: WindowFunctionDefinition,
     call: &WindowCall,
     runtime: &Runtime,
 ) -> WindowFunctionDefinition {
-    let guard = Guarded {
+    let guard = ResourceGuarded {
         inner: (),
         cancellation: runtime.cancellation.clone(),
         results: Arc::new(runtime.reservation()),
@@ -43,19 +43,19 @@ pub(super) fn add(
     };
     match function {
         WindowFunctionDefinition::AggregateUDF(it) => {
-            Arc::new(AggregateUDF::from(Shared(Arc::new(guard.wrap(it))))).into()
+            Arc::new(AggregateUDF::from(ByAddress(Arc::new(guard.wrap(it))))).into()
         }
         WindowFunctionDefinition::WindowUDF(it) if it.name().ends_with("_value") || call.ignores_nulls => {
-            Arc::new(WindowUDF::from(Shared(Arc::new(guard.wrap(it))))).into()
+            Arc::new(WindowUDF::from(ByAddress(Arc::new(guard.wrap(it))))).into()
         }
         // The other functions need no guard: they take constant time per row and never duplicate a value.
         WindowFunctionDefinition::WindowUDF(_) => function,
     }
 }
 
-impl<T> Guarded<T> {
-    fn wrap<U>(&self, inner: U) -> Guarded<U> {
-        Guarded {
+impl<T> ResourceGuarded<T> {
+    fn wrap<U>(&self, inner: U) -> ResourceGuarded<U> {
+        ResourceGuarded {
             inner,
             cancellation: self.cancellation.clone(),
             results: self.results.clone(),
@@ -73,7 +73,7 @@ impl<T> Guarded<T> {
     }
 }
 
-impl AggregateUDFImpl for Shared<Guarded<Arc<AggregateUDF>>> {
+impl AggregateUDFImpl for ByAddress<ResourceGuarded<Arc<AggregateUDF>>> {
     fn name(&self) -> &str {
         self.inner.name()
     }
@@ -103,7 +103,7 @@ impl AggregateUDFImpl for Shared<Guarded<Arc<AggregateUDF>>> {
     }
 }
 
-impl Accumulator for Guarded<Box<dyn Accumulator>> {
+impl Accumulator for ResourceGuarded<Box<dyn Accumulator>> {
     fn update_batch(&mut self, columns: &[ArrayRef]) -> Planned<()> {
         self.copies = self.copies.map(|rows| rows + columns[0].len());
         self.inner.update_batch(columns)
@@ -135,7 +135,7 @@ impl Accumulator for Guarded<Box<dyn Accumulator>> {
     }
 }
 
-impl WindowUDFImpl for Shared<Guarded<Arc<WindowUDF>>> {
+impl WindowUDFImpl for ByAddress<ResourceGuarded<Arc<WindowUDF>>> {
     fn name(&self) -> &str {
         self.inner.name()
     }
@@ -157,7 +157,7 @@ impl WindowUDFImpl for Shared<Guarded<Arc<WindowUDF>>> {
     }
 }
 
-impl PartitionEvaluator for Guarded<Box<dyn PartitionEvaluator>> {
+impl PartitionEvaluator for ResourceGuarded<Box<dyn PartitionEvaluator>> {
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> Planned<ScalarValue> {
         let result = self.inner.evaluate(values, range)?;
         self.reserve_result(result, 1)

@@ -24,7 +24,7 @@ const MAX_RELATIONS: usize = 100;
 
 /// The names and literals in a query, collected before its tables are opened.
 #[derive(Debug, Default)]
-pub(crate) struct References {
+pub(crate) struct NamesAndLiterals {
     /// Every dotted name and its suffixes, in lower case. They may be nested fields.
     pub(crate) paths: HashSet<String>,
     /// String and numeric literals, which may identify topics in a catalog query.
@@ -37,7 +37,7 @@ pub(crate) fn parse(
     tokens: &[TokenWithSpan],
     dialect: Dialect,
     cancellation: &Cancellation,
-) -> Result<(Box<Query>, References)> {
+) -> Result<(Box<Query>, NamesAndLiterals)> {
     let dialect = dialect::Postgres {
         base: PostgreSqlDialect {},
         is_extended: dialect == Dialect::DataFusion,
@@ -48,14 +48,14 @@ pub(crate) fn parse(
         .with_tokens_with_locations(tokens::rewrite(tokens)?);
     let query = parser.parse_query()?;
     parser.expect_token(&Token::EOF)?;
-    let mut references = References::default();
+    let mut references = NamesAndLiterals::default();
     query
         .visit(&mut references)
         .break_value()
         .map_or(Ok((query, references)), Err)
 }
 
-impl References {
+impl NamesAndLiterals {
     fn add_path<'i>(&mut self, path: impl IntoIterator<Item = &'i Ident>) {
         let parts: Vec<_> = path.into_iter().map(|part| part.value.to_lowercase()).collect();
         self.paths
@@ -63,7 +63,7 @@ impl References {
     }
 }
 
-impl Visitor for References {
+impl Visitor for NamesAndLiterals {
     type Break = Error;
 
     fn pre_visit_table_factor(&mut self, _: &TableFactor) -> ControlFlow<Error> {

@@ -10,7 +10,7 @@ use crate::plan::now;
 use crate::{Fault, Result};
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
-    pub(super) fn command(&mut self, command: &Command) -> Result<()> {
+    pub(super) fn run_command(&mut self, command: &Command) -> Result<()> {
         if !command.is_allowed_after_failure() {
             self.transaction.start_statement(now())?;
         }
@@ -34,7 +34,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             }
             Command::End { commits, chains } => {
                 if *chains {
-                    self.transaction.require_block("AND CHAIN")?;
+                    self.transaction.require_transaction_block("AND CHAIN")?;
                 } else if !is_in_block {
                     self.warn("25P01", "there is no transaction in progress");
                 }
@@ -46,7 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                 if has_committed { "COMMIT" } else { "ROLLBACK" }
             }
             Command::Savepoint(name) => self.transaction.add_savepoint(name).map(|()| "SAVEPOINT")?,
-            Command::Release(name) => self.transaction.release(name).map(|()| "RELEASE")?,
+            Command::Release(name) => self.transaction.release_savepoint(name).map(|()| "RELEASE")?,
             Command::RollbackTo(name) => self.transaction.roll_back_to(name).map(|()| "ROLLBACK")?,
             Command::Deallocate(Some(name)) => {
                 self.prepared.remove(name).ok_or_else(|| missing_statement(name))?;
@@ -75,7 +75,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             }
             Command::NoOp(tag) => tag,
         };
-        self.conn.complete(tag);
+        self.conn.write_command_complete(tag);
         Ok(())
     }
 

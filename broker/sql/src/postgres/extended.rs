@@ -10,7 +10,7 @@ use pgwire::messages::response::EmptyQueryResponse;
 use tokio::io::{AsyncRead, AsyncWrite};
 use values::Type;
 
-use super::session::{OpenResult, Session};
+use super::session::{ResultCursor, Session};
 use crate::encode::{RowFormat, is_binary};
 use crate::job::ResultHeader;
 use crate::statement::{Parameter, Statement};
@@ -19,7 +19,7 @@ use crate::{Error, Fault, Result};
 /// Per-session limits. `MAX_BYTES` applies to prepared statements and portals separately.
 const MAX_PREPARED: usize = 2_000;
 const MAX_PORTALS: usize = 64;
-const MAX_BYTES: usize = 16 << 20;
+const MAX_RETAINED_BYTES: usize = 16 << 20;
 
 pub(super) struct Prepared {
     /// `None` for an empty query string.
@@ -37,7 +37,7 @@ pub(super) struct Portal {
     prepared: String,
     formats: Vec<bool>,
     described: Option<Vec<Type>>,
-    result: Option<OpenResult>,
+    result: Option<ResultCursor>,
     bytes: usize,
 }
 
@@ -60,7 +60,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         if let Some(Statement::Query(query)) = &statement {
             oids.resize(oids.len().max(query.parameter_count()), 0);
         }
-        let bytes = name.len() + text.len() + 4 * oids.len() + size(statement.as_ref());
+        let bytes = name.len() + text.len() + 4 * oids.len() + statement_bytes(statement.as_ref());
         check_limits(
             "prepared statements",
             MAX_PREPARED,
@@ -119,7 +119,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             }
             other => other.clone(),
         };
-        let bytes = name.len() + prepared.bytes + formats.len() + size(statement.as_ref());
+        let bytes = name.len() + prepared.bytes + formats.len() + statement_bytes(statement.as_ref());
         check_limits("portals", MAX_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
         let portal = Portal {
             statement,
@@ -136,7 +136,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 
     pub(super) async fn describe(&mut self, message: Describe) -> Result<()> {
         let name = message.name.unwrap_or_default();
-        if is_statement(message.target_type)? {
+        if is_statement_target(message.target_type)? {
             let header = self.infer_types(&name).await?;
             let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing_statement(&name))?;
             prepared.described = header.as_ref().map(|header| header.types.clone());
@@ -171,7 +171,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                 return Err(Fault::Changed.because(problem));
             }
             (Some(result), _) => self.send_rows(result, max_rows.unwrap_or(usize::MAX)).await?,
-            (None, Some(Statement::Command(command))) => self.command(command)?,
+            (None, Some(Statement::Command(command))) => self.run_command(command)?,
             (None, _) => self.conn.write(EmptyQueryResponse::new()),
         }
         self.portals.insert(name, portal);
@@ -180,7 +180,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 
     pub(super) fn close(&mut self, message: Close) -> Result<()> {
         let name = message.name.unwrap_or_default();
-        match is_statement(message.target_type)? {
+        match is_statement_target(message.target_type)? {
             true => drop(self.prepared.remove(&name)),
             false => drop(self.portals.remove(&name)),
         }
@@ -223,7 +223,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 
     fn describe_rows(&mut self, header: Option<&ResultHeader>, formats: &[bool]) {
         match header {
-            Some(header) => self.conn.describe(header, formats),
+            Some(header) => self.conn.write_row_description(header, formats),
             None => self.conn.write(NoData::new()),
         }
     }
@@ -233,7 +233,7 @@ fn type_of(oid: u32) -> Type {
     Type::by_oid(oid).unwrap_or(Type::Unknown)
 }
 
-fn size(statement: Option<&Statement>) -> usize {
+fn statement_bytes(statement: Option<&Statement>) -> usize {
     match statement {
         Some(Statement::Query(query)) => query.size(),
         _ => 0,
@@ -241,16 +241,16 @@ fn size(statement: Option<&Statement>) -> usize {
 }
 
 fn check_limits(what: &str, max: usize, bytes: usize, sizes: impl ExactSizeIterator<Item = usize>) -> Result<()> {
-    match sizes.len() < max && bytes + sizes.sum::<usize>() <= MAX_BYTES {
+    match sizes.len() < max && bytes + sizes.sum::<usize>() <= MAX_RETAINED_BYTES {
         true => Ok(()),
         false => Err(Fault::TooLarge.because(format!(
-            "too many {what}: a session can keep {max}, totaling {MAX_BYTES} bytes; close some"
+            "too many {what}: a session can keep {max}, totaling {MAX_RETAINED_BYTES} bytes; close some"
         ))),
     }
 }
 
 /// Whether `Describe` or `Close` means a statement rather than a portal.
-fn is_statement(target: u8) -> Result<bool> {
+fn is_statement_target(target: u8) -> Result<bool> {
     match target {
         b'S' | b'P' => Ok(target == b'S'),
         _ => Err(Fault::Invalid.with_code("08P01", format!("invalid message subtype {target}"))),

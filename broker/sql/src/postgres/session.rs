@@ -37,7 +37,7 @@ pub(super) struct Session<'e, S> {
 }
 
 /// A result whose rows are being sent to the client.
-pub(super) struct OpenResult {
+pub(super) struct ResultCursor {
     pub(super) header: ResultHeader,
     running: RunningQuery,
     /// The current chunk, and how many of its rows have been sent.
@@ -140,7 +140,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             self.transaction.end(true);
         }
         let settings = self.transaction.settings();
-        for (name, value) in settings.reported() {
+        for (name, value) in settings.reported_to_client() {
             if self
                 .reported
                 .as_ref()
@@ -163,27 +163,27 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             match statement {
                 Statement::Query(query) => {
                     let mut result = self.start_query(query, Some(RowFormat::Postgres(Vec::new()))).await?;
-                    self.conn.describe(&result.header, &[]);
+                    self.conn.write_row_description(&result.header, &[]);
                     self.send_rows(&mut result, usize::MAX).await?;
                 }
-                Statement::Command(command) => self.command(&command)?,
+                Statement::Command(command) => self.run_command(&command)?,
             }
         }
         Ok(())
     }
 
     /// Starts a query, and waits until its columns are known.
-    pub(super) async fn start_query(&mut self, query: Query, format: Option<RowFormat>) -> Result<OpenResult> {
+    pub(super) async fn start_query(&mut self, query: Query, format: Option<RowFormat>) -> Result<ResultCursor> {
         let mut settings = self.transaction.settings().clone();
         settings.transaction_start = Some(self.transaction.start_statement(now())?);
         settings.deferred = Arc::default();
         let (tag, config_changes) = (query.tag, settings.deferred.clone());
         // Ignore cancel requests that arrived before this query.
         self.cancelled.mark_unchanged();
-        wait(&mut self.conn, &mut self.cancelled, self.source.admit()).await?;
+        run_until_cancelled(&mut self.conn, &mut self.cancelled, self.source.admit()).await?;
         let mut running = self.engine.start(self.source.clone(), settings, query, format)?;
-        Ok(OpenResult {
-            header: wait(&mut self.conn, &mut self.cancelled, running.header()).await?,
+        Ok(ResultCursor {
+            header: run_until_cancelled(&mut self.conn, &mut self.cancelled, running.header()).await?,
             running,
             pending: None,
             has_ended: false,
@@ -193,12 +193,12 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     }
 
     /// Sends up to `max_rows` rows, followed by `PortalSuspended` or `CommandComplete`.
-    pub(super) async fn send_rows(&mut self, result: &mut OpenResult, max_rows: usize) -> Result<()> {
+    pub(super) async fn send_rows(&mut self, result: &mut ResultCursor, max_rows: usize) -> Result<()> {
         self.transaction.start_statement(now())?;
         let mut count = 0;
         while count < max_rows && !result.has_ended {
             let Some((rows, from)) = result.pending.take() else {
-                let rows = wait(&mut self.conn, &mut self.cancelled, result.running.rows()).await?;
+                let rows = run_until_cancelled(&mut self.conn, &mut self.cancelled, result.running.rows()).await?;
                 result.has_ended = rows.is_none();
                 result.pending = rows.map(|rows| (rows, 0));
                 continue;
@@ -215,13 +215,14 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         }
         let changes = std::mem::take(&mut *result.config_changes.lock());
         changes.iter().try_for_each(|change| self.transaction.set(change))?;
-        self.conn.complete(result.tag.unwrap_or(&format!("SELECT {count}")));
+        self.conn
+            .write_command_complete(result.tag.unwrap_or(&format!("SELECT {count}")));
         Ok(())
     }
 }
 
 /// Awaits `work`, but fails if the client cancels the query or disconnects.
-async fn wait<S: AsyncRead + AsyncWrite + Unpin, T>(
+async fn run_until_cancelled<S: AsyncRead + AsyncWrite + Unpin, T>(
     conn: &mut Connection<S>,
     cancelled: &mut watch::Receiver<()>,
     work: impl Future<Output = Result<T>>,

@@ -11,7 +11,7 @@ use crate::{Error, Fault, Result};
 
 const MAX_SAVEPOINTS: usize = 10_000;
 /// Limits the distinct copies of the settings. Savepoints share a copy until a setting changes.
-const MAX_SAVED_SCOPES: usize = 100;
+const MAX_SETTINGS_SNAPSHOTS: usize = 100;
 
 pub(super) struct Transaction {
     status: Status,
@@ -20,12 +20,12 @@ pub(super) struct Transaction {
     initial: Settings,
     /// The settings that a rollback restores.
     committed: Settings,
-    current: Arc<Scope>,
-    savepoints: Vec<(String, Arc<Scope>)>,
+    current: Arc<SettingsSnapshot>,
+    savepoints: Vec<(String, Arc<SettingsSnapshot>)>,
 }
 
 #[derive(Clone)]
-struct Scope {
+struct SettingsSnapshot {
     effective: Settings,
     /// The settings that survive a commit, which exclude `SET LOCAL` changes.
     session: Settings,
@@ -36,7 +36,7 @@ impl Transaction {
         Transaction {
             status: Status::Idle,
             started: None,
-            current: Scope::new(&settings),
+            current: SettingsSnapshot::new(&settings),
             committed: settings.clone(),
             initial: settings,
             savepoints: Vec::new(),
@@ -69,7 +69,7 @@ impl Transaction {
         if commits {
             self.committed = self.current.session.clone();
         }
-        (self.status, self.started, self.current) = (Status::Idle, None, Scope::new(&self.committed));
+        (self.status, self.started, self.current) = (Status::Idle, None, SettingsSnapshot::new(&self.committed));
         self.savepoints.clear();
         commits
     }
@@ -91,41 +91,41 @@ impl Transaction {
     }
 
     pub(super) fn reset_settings(&mut self) {
-        self.current = Scope::new(&self.initial);
+        self.current = SettingsSnapshot::new(&self.initial);
     }
 
     pub(super) fn add_savepoint(&mut self, name: &str) -> Result<()> {
-        self.require_block("SAVEPOINT")?;
+        self.require_transaction_block("SAVEPOINT")?;
         let scopes = self
             .savepoints
             .chunk_by(|one, next| Arc::ptr_eq(&one.1, &next.1))
             .count();
-        if self.savepoints.len() >= MAX_SAVEPOINTS || scopes >= MAX_SAVED_SCOPES {
+        if self.savepoints.len() >= MAX_SAVEPOINTS || scopes >= MAX_SETTINGS_SNAPSHOTS {
             return Err(Fault::TooLarge.because(format!(
-                "a transaction can have {MAX_SAVEPOINTS} savepoints, {MAX_SAVED_SCOPES} of them with different settings; release some"
+                "a transaction can have {MAX_SAVEPOINTS} savepoints, {MAX_SETTINGS_SNAPSHOTS} of them with different settings; release some"
             )));
         }
         self.savepoints.push((name.to_owned(), self.current.clone()));
         Ok(())
     }
 
-    pub(super) fn release(&mut self, name: &str) -> Result<()> {
-        self.require_block("RELEASE SAVEPOINT")?;
+    pub(super) fn release_savepoint(&mut self, name: &str) -> Result<()> {
+        self.require_transaction_block("RELEASE SAVEPOINT")?;
         self.savepoints.truncate(self.find_savepoint(name)?);
         Ok(())
     }
 
     pub(super) fn roll_back_to(&mut self, name: &str) -> Result<()> {
-        self.require_block("ROLLBACK TO SAVEPOINT")?;
+        self.require_transaction_block("ROLLBACK TO SAVEPOINT")?;
         let at = self.find_savepoint(name)?;
         self.savepoints.truncate(at + 1);
         (self.status, self.current) = (Status::Transaction, self.savepoints[at].1.clone());
         Ok(())
     }
 
-    pub(super) fn require_block(&self, statement: &str) -> Result<()> {
+    pub(super) fn require_transaction_block(&self, statement: &str) -> Result<()> {
         match self.status {
-            Status::Idle => Err(outside_block(statement)),
+            Status::Idle => Err(no_transaction_error(statement)),
             Status::Transaction | Status::Error => Ok(()),
         }
     }
@@ -136,15 +136,15 @@ impl Transaction {
     }
 }
 
-impl Scope {
+impl SettingsSnapshot {
     fn new(settings: &Settings) -> Arc<Self> {
-        Arc::new(Scope {
+        Arc::new(SettingsSnapshot {
             effective: settings.clone(),
             session: settings.clone(),
         })
     }
 }
 
-fn outside_block(statement: &str) -> Error {
+fn no_transaction_error(statement: &str) -> Error {
     Fault::Invalid.with_code("25P01", format!("{statement} can only be used in transaction blocks"))
 }

@@ -105,7 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         (message.encode(&mut self.output)).expect("tags, settings and errors are shorter than the codec's limits");
     }
 
-    pub(super) fn complete(&mut self, tag: &str) {
+    pub(super) fn write_command_complete(&mut self, tag: &str) {
         self.write(CommandComplete::new(tag.to_owned()));
     }
 
@@ -117,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.write(NoticeResponse::new(error_fields("WARNING", warning)));
     }
 
-    pub(super) fn describe(&mut self, header: &ResultHeader, formats: &[bool]) {
+    pub(super) fn write_row_description(&mut self, header: &ResultHeader, formats: &[bool]) {
         let columns = header.names.iter().zip(&header.types).enumerate();
         // Report no source table or column, and no type modifier.
         let fields = columns.map(|(at, (name, of))| {

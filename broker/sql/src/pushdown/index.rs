@@ -1,7 +1,7 @@
 //! Chooses a secondary index for a query, and builds the index lookups.
 //!
 //! An index follows the table engine's comparison rules, where `"30"` is not a number and `null` sorts first. These
-//! agree with SQL's only if all values of a field have the column's type. A [`Probe`] therefore first searches the
+//! agree with SQL's only if all values of a field have the column's type. A [`TypeMismatchProbe`] therefore first searches the
 //! index for a value of another type, which widens the column as a full scan would.
 
 use std::fmt;
@@ -25,7 +25,7 @@ const SORT_PREFIX_BYTES: usize = 250;
 pub(crate) struct IndexScan {
     index: Index,
     pub(crate) condition: Condition,
-    pub(crate) probes: Vec<Probe>,
+    pub(crate) probes: Vec<TypeMismatchProbe>,
     pub(crate) top_n: Option<OrderedLimit>,
     /// The number of leading index fields that are fixed by `=` or `IS NULL`.
     fixed_fields: usize,
@@ -34,7 +34,7 @@ pub(crate) struct IndexScan {
 
 /// An index lookup that finds a row only if the field has a value of a type other than `kind`.
 #[derive(Debug)]
-pub(crate) struct Probe {
+pub(crate) struct TypeMismatchProbe {
     pub(crate) path: Vec<String>,
     pub(crate) kind: Kind,
     pub(crate) find: Find,
@@ -78,7 +78,9 @@ impl IndexScan {
             });
             let Some((column, kind)) = found else { break };
             let of_field = terms.iter().filter(|term| *term.part == column.part);
-            let tests: Vec<_> = of_field.filter_map(|term| index_test(&term.comparison, kind)).collect();
+            let tests: Vec<_> = of_field
+                .filter_map(|term| to_index_predicate(&term.comparison, kind))
+                .collect();
             let is_fixed = tests.iter().any(|test| matches!(test, Test::Eq(_) | Test::IsNull));
             chosen.pushed_filters += tests.len();
             // Push the limit down only if the index evaluates every filter. Any other filter could reject the first
@@ -91,7 +93,9 @@ impl IndexScan {
             if tests.is_empty() && top.is_none() {
                 break;
             }
-            chosen.probes.extend(probes(&chosen.condition, field, kind));
+            chosen
+                .probes
+                .extend(type_mismatch_probes(&chosen.condition, field, kind));
             let tests = tests.into_iter().map(|test| Condition::test(field.clone(), test));
             chosen.condition = tests.fold(chosen.condition, |all, one| all & one);
             chosen.top_n = top.map(|top| OrderedLimit {
@@ -111,8 +115,8 @@ impl IndexScan {
 
 impl OrderedLimit {
     /// Builds the lookup of the first N rows whose sort field is not NULL.
-    pub(crate) fn find(&self, condition: &Condition) -> Find {
-        let mut find = self.find_with(condition, Test::Gte(min_value(self.kind)));
+    pub(crate) fn first_rows_lookup(&self, condition: &Condition) -> Find {
+        let mut find = self.lookup_by_sort_field(condition, Test::Gte(min_value(self.kind)));
         find.order = vec![Order {
             field: self.field.clone(),
             descending: self.top.descending,
@@ -121,32 +125,32 @@ impl OrderedLimit {
         find
     }
 
-    /// The lookups still needed for ties and NULLs, after [`Self::find`] returned `found` rows ending with `last`.
-    pub(crate) fn remaining_finds(&self, condition: &Condition, found: usize, last: Option<&str>) -> Vec<Find> {
+    /// The lookups still needed for ties and NULLs, after [`Self::first_rows_lookup`] returned `found` rows ending with `last`.
+    pub(crate) fn tie_and_null_lookups(&self, condition: &Condition, found: usize, last: Option<&str>) -> Vec<Find> {
         let TopN { rows, is_only_key, .. } = self.top;
         let mut rest = Vec::new();
         if found >= rows {
-            match last.and_then(|last| exact_value(last, self.kind)) {
+            match last.and_then(|last| parse_exact_value(last, self.kind)) {
                 None => return vec![Find::all(condition.clone())],
-                Some(last) if !is_only_key => rest.push(self.find_with(condition, Test::Eq(last))),
+                Some(last) if !is_only_key => rest.push(self.lookup_by_sort_field(condition, Test::Eq(last))),
                 Some(_) => {}
             }
         }
         if (self.top.nulls_first || found < rows) && !condition.fields().contains(&&self.field) {
-            let mut nulls = self.find_with(condition, Test::IsNull);
+            let mut nulls = self.lookup_by_sort_field(condition, Test::IsNull);
             nulls.limit = is_only_key.then_some(rows);
             rest.push(nulls);
         }
         rest
     }
 
-    fn find_with(&self, condition: &Condition, test: Test) -> Find {
+    fn lookup_by_sort_field(&self, condition: &Condition, test: Test) -> Find {
         Find::all(condition.clone() & Condition::test(self.field.clone(), test))
     }
 }
 
 /// Parses a value, or returns `None` if SQL and the index might order it differently.
-fn exact_value(value: &str, kind: Kind) -> Option<Value> {
+fn parse_exact_value(value: &str, kind: Kind) -> Option<Value> {
     match kind {
         Kind::Bool => value.parse::<bool>().ok().map(Value::from),
         Kind::Int => value.parse::<i64>().ok().map(Value::from),
@@ -162,7 +166,7 @@ fn exact_value(value: &str, kind: Kind) -> Option<Value> {
 }
 
 /// Translates a SQL comparison into the table engine's equivalent test.
-fn index_test(comparison: &Comparison, kind: Kind) -> Option<Test> {
+fn to_index_predicate(comparison: &Comparison, kind: Kind) -> Option<Test> {
     let value = |value: &ScalarValue| match (kind, value) {
         (Kind::Bool, ScalarValue::Boolean(truth)) => truth.map(Value::from),
         (Kind::Int, ScalarValue::Int64(number)) => number.map(Value::from),
@@ -194,7 +198,7 @@ fn min_value(kind: Kind) -> Value {
 }
 
 /// Builds one probe for each type that sorts before `kind` in an index, and one for anything that sorts after it.
-fn probes(prefix: &Condition, field: &FieldPath, kind: Kind) -> Vec<Probe> {
+fn type_mismatch_probes(prefix: &Condition, field: &FieldPath, kind: Kind) -> Vec<TypeMismatchProbe> {
     let (before, last): (&[Kind], _) = match kind {
         Kind::Bool => (&[], Found::Bool(true)),
         Kind::Int | Kind::Float => (
@@ -210,7 +214,7 @@ fn probes(prefix: &Condition, field: &FieldPath, kind: Kind) -> Vec<Probe> {
     }];
     after.after = Some(Cursor::behind(&after.order, vec![last], b""));
     let any = |kind: &Kind| Find::all(prefix.clone() & Condition::test(field.clone(), Test::Gte(min_value(*kind))));
-    let probe = |find: Find| Probe {
+    let probe = |find: Find| TypeMismatchProbe {
         path: field.names().to_vec(),
         kind,
         find: Find { limit: Some(1), ..find },

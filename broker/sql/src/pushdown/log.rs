@@ -14,24 +14,24 @@ use crate::read::RecordPart;
 
 /// Bounds on the partition, offset and timestamp of matching records.
 #[derive(Debug, Default)]
-pub(crate) struct Bounds {
-    partition: Span,
-    offset: Span,
-    time: Span,
+pub(crate) struct ScanBounds {
+    partition: IntBounds,
+    offset: IntBounds,
+    time: IntBounds,
 }
 
 /// An inclusive range of integers.
 #[derive(Debug, Default)]
-struct Span {
+struct IntBounds {
     min: Option<i64>,
     max: Option<i64>,
     /// The sorted values of an `IN` list, which restricts the range further.
     in_list: Option<Vec<i64>>,
 }
 
-impl Bounds {
+impl ScanBounds {
     pub(super) fn from_predicates(terms: &[Predicate<'_>]) -> Self {
-        let mut bounds = Bounds::default();
+        let mut bounds = ScanBounds::default();
         for Predicate { part, comparison } in terms {
             match part {
                 RecordPart::Partition => bounds.partition.narrow(comparison, 1),
@@ -54,7 +54,11 @@ impl Bounds {
 
     /// Returns the part of each partition's `available` range to read. `time_offsets` has each partition's offset for
     /// the minimum timestamp.
-    pub(crate) fn offsets(&self, available: &[Range<i64>], time_offsets: &[i64]) -> Vec<(i32, Range<i64>)> {
+    pub(crate) fn offset_ranges_to_read(
+        &self,
+        available: &[Range<i64>],
+        time_offsets: &[i64],
+    ) -> Vec<(i32, Range<i64>)> {
         let end = self.offset.max.map_or(i64::MAX, |max| max.saturating_add(1));
         let each = available.iter().zip(0..).map(|(available, partition)| {
             let from = self.offset.min.max(time_offsets.get(partition as usize).copied());
@@ -68,7 +72,7 @@ impl Bounds {
     }
 }
 
-impl Span {
+impl IntBounds {
     /// Intersects the range with a comparison, whose values are first divided by `unit`.
     fn narrow(&mut self, comparison: &Comparison, unit: i64) -> Option<()> {
         let number = |value: &ScalarValue| match value {
@@ -106,7 +110,7 @@ impl Span {
     }
 }
 
-impl fmt::Display for Bounds {
+impl fmt::Display for ScanBounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
         for (name, span) in [

@@ -19,7 +19,7 @@ use crate::read::{RecordPart, TopicTable};
 use predicate::{Comparison, Predicate};
 
 pub(crate) use index::{IndexScan, OrderedLimit};
-pub(crate) use log::Bounds;
+pub(crate) use log::ScanBounds;
 pub(crate) use top_n::{TopN, push_down_top_n};
 
 /// How a topic is read.
@@ -32,7 +32,7 @@ pub(crate) enum AccessPath {
     /// A secondary index scan.
     Index(Box<IndexScan>),
     /// A range scan of a topic that is not a table.
-    Log(Bounds),
+    Log(ScanBounds),
 }
 
 impl AccessPath {
@@ -43,7 +43,7 @@ impl AccessPath {
             .filter_map(|filter| Predicate::from_filter(filter, &relation.columns));
         let terms: Vec<_> = terms.collect();
         if !relation.topic.is_table {
-            return AccessPath::Log(Bounds::from_predicates(&terms));
+            return AccessPath::Log(ScanBounds::from_predicates(&terms));
         }
         if let Some(keys) = terms.iter().find_map(lookup_keys) {
             return AccessPath::Keys(keys);

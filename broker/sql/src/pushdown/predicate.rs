@@ -6,7 +6,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use crate::read::{Column, RecordPart};
 
 /// A longer `IN` list is not pushed down.
-const MAX_VALUES: usize = 10_000;
+const MAX_IN_LIST_LEN: usize = 10_000;
 
 /// A condition on one column.
 pub(super) struct Predicate<'c> {
@@ -34,7 +34,7 @@ impl<'c> Predicate<'c> {
                 (_, Some(value), _) => (&**right, Comparison::Compare(op.swap()?, value.clone())),
                 _ => return None,
             },
-            Expr::InList(in_list) if !in_list.negated && in_list.list.len() <= MAX_VALUES => {
+            Expr::InList(in_list) if !in_list.negated && in_list.list.len() <= MAX_IN_LIST_LEN => {
                 let values = in_list.list.iter().map(|value| value.as_literal().cloned());
                 (&*in_list.expr, Comparison::OneOf(values.collect::<Option<_>>()?))
             }
@@ -47,7 +47,7 @@ impl<'c> Predicate<'c> {
             Expr::Not(column) => (&**column, is(false)),
             column => (column, is(true)),
         };
-        let part = column_part(column, columns)?;
+        let part = referenced_record_part(column, columns)?;
         Some(Predicate { part, comparison })
     }
 
@@ -59,7 +59,7 @@ impl<'c> Predicate<'c> {
         };
         let mut all = values(self.comparison)?;
         all.extend(values(other.comparison)?);
-        (self.part == other.part && all.len() <= MAX_VALUES).then_some(Predicate {
+        (self.part == other.part && all.len() <= MAX_IN_LIST_LEN).then_some(Predicate {
             part: self.part,
             comparison: Comparison::OneOf(all),
         })
@@ -67,7 +67,7 @@ impl<'c> Predicate<'c> {
 }
 
 /// Returns the record part that `expression` refers to, if it is a plain column.
-fn column_part<'c>(expression: &Expr, columns: &'c [Column]) -> Option<&'c RecordPart> {
+fn referenced_record_part<'c>(expression: &Expr, columns: &'c [Column]) -> Option<&'c RecordPart> {
     match expression {
         Expr::Column(named) => columns.iter().find(|it| it.name == named.name).map(|it| &it.part),
         _ => None,

@@ -59,13 +59,15 @@ impl Decoder {
 
     pub(super) fn decode(&self, chunk: &Records) -> Result<RecordBatch> {
         match chunk {
-            Records::Owned(records) => self.batch(records, records, |it| (it.key.as_deref(), it.value.as_deref())),
-            Records::Shared(rows) => self.batch(&rows.rows(), &[], |(key, value)| (Some(key), Some(value))),
+            Records::Owned(records) => {
+                self.build_batch(records, records, |it| (it.key.as_deref(), it.value.as_deref()))
+            }
+            Records::Shared(rows) => self.build_batch(&rows.rows(), &[], |(key, value)| (Some(key), Some(value))),
         }
     }
 
     /// `parts` returns a row's key and value; `records` supplies partition, offset, timestamp and headers.
-    fn batch<'r, R>(
+    fn build_batch<'r, R>(
         &self,
         rows: &'r [R],
         records: &[Record],
@@ -76,7 +78,7 @@ impl Decoder {
             for (row, found) in rows.iter().zip(found.chunks_mut(self.field_count)) {
                 let value = parts(row).1.unwrap_or_default();
                 let text = || str::from_utf8(value).unwrap_or_default();
-                if !self.extract_fast(value, found) && !self.projected.extract_fields(text(), found) {
+                if !self.try_extract_fields_fast(value, found) && !self.projected.extract_fields(text(), found) {
                     found.fill("null");
                 }
             }
@@ -97,7 +99,7 @@ impl Decoder {
                 RecordPart::Value => Arc::new(StringArray::from_iter(
                     rows.iter().map(|it| parts(it).1.map(json::text_or_hex)),
                 )),
-                RecordPart::Headers => Arc::new(StringArray::from_iter_values(each.map(headers))),
+                RecordPart::Headers => Arc::new(StringArray::from_iter_values(each.map(headers_as_json))),
                 RecordPart::Field(path, kind) => {
                     let values = found.chunks_exact(self.field_count).map(move |row| row[slot]);
                     slot += 1;
@@ -114,7 +116,7 @@ impl Decoder {
     }
 
     /// Extracts the projected fields without validating the value. Returns `false` if this fast path does not apply.
-    fn extract_fast<'j>(&self, row: &'j [u8], found: &mut [&'j str]) -> bool {
+    fn try_extract_fields_fast<'j>(&self, row: &'j [u8], found: &mut [&'j str]) -> bool {
         let take = |number: usize, mut value: Scanner<'j>| {
             let Some(Ok(value)) = value.value().map(str::from_utf8) else {
                 return;
@@ -178,7 +180,7 @@ impl Decoder {
             return Ok(());
         }
         let TopicTable { schemas, topic, .. } = &self.relation;
-        schemas.widen(topic, path, wider);
+        schemas.widen_field_type(topic, path, wider);
         Err(Fault::Changed.because(format!(
             "the column type of field {} in {} was widened to fit the value {value:.60}; run the query again",
             path.join("."),
@@ -202,7 +204,7 @@ impl FieldNode {
 
     /// Returns `false` if `object` is not a JSON object. Of duplicate fields, the last wins.
     fn extract_fields<'j>(&self, object: &'j str, found: &mut [&'j str]) -> bool {
-        json::fields(object, |name, value| {
+        json::for_each_field(object, |name, value| {
             if let Ok(index) = self.find(name) {
                 self.children[index].1.extract(value, found);
             }
@@ -211,23 +213,25 @@ impl FieldNode {
 
     /// Stores this field's value and extracts its projected nested fields.
     fn extract<'j>(&self, value: &'j str, found: &mut [&'j str]) {
-        self.set(value, found);
+        self.store_value(value, found);
         if !self.children.is_empty() {
             self.extract_fields(value, found);
         }
     }
 
     /// Stores this field's value and resets its nested fields to `null`.
-    fn set<'j>(&self, value: &'j str, found: &mut [&'j str]) {
+    fn store_value<'j>(&self, value: &'j str, found: &mut [&'j str]) {
         if let Some(slot) = self.slot {
             found[slot] = value;
         }
-        self.children.iter().for_each(|(_, node)| node.set("null", found));
+        self.children
+            .iter()
+            .for_each(|(_, node)| node.store_value("null", found));
     }
 }
 
 /// Formats a record's headers as a JSON object. Of duplicate names, the last wins.
-fn headers(record: &Record) -> String {
+fn headers_as_json(record: &Record) -> String {
     let each = record.headers.iter().map(|(name, value)| {
         let value = value
             .as_deref()

@@ -22,7 +22,7 @@ const MAX_NAME_BYTES: usize = 255;
 /// How long catalog queries reuse a sample, and how long a column stays widened after a query found a value that did
 /// not fit.
 const SAMPLE_TTL: Duration = Duration::from_secs(60);
-const WIDENED_TTL: Duration = Duration::from_secs(3_600);
+const WIDENED_TYPE_TTL: Duration = Duration::from_secs(3_600);
 const MAX_CACHED_TOPICS: usize = 4_096;
 
 /// The inferred type of a JSON field. Every type is nullable.
@@ -76,7 +76,7 @@ pub(crate) struct InferredSchema {
 impl InferredSchema {
     fn add_object(&mut self, object: &str, path: &mut Vec<String>) {
         let mut found = Vec::new();
-        if !json::fields(object, |name, value| found.push((name.to_vec(), value))) {
+        if !json::for_each_field(object, |name, value| found.push((name.to_vec(), value))) {
             return;
         }
         let is_name = |name: &String| (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains('\0');
@@ -134,7 +134,7 @@ impl SchemaCache {
             }
             false => sample_log(source, topic).await?,
         };
-        for (path, kind) in cache_get(&self.widened, topic, WIDENED_TTL)
+        for (path, kind) in cache_get(&self.widened, topic, WIDENED_TYPE_TTL)
             .iter()
             .flat_map(|widened| &widened.fields)
         {
@@ -151,9 +151,11 @@ impl SchemaCache {
     }
 
     /// Widens a field to `kind`, after a query found a value that did not fit its type.
-    pub(crate) fn widen(&self, topic: &Topic, path: &[String], kind: Kind) {
+    pub(crate) fn widen_field_type(&self, topic: &Topic, path: &[String], kind: Kind) {
         let mut widened = self.widened.lock();
-        let before = widened.remove(&topic.id).filter(|(at, _)| at.elapsed() < WIDENED_TTL);
+        let before = widened
+            .remove(&topic.id)
+            .filter(|(at, _)| at.elapsed() < WIDENED_TYPE_TTL);
         let mut schema = before.map(|(_, schema)| schema).unwrap_or_default();
         Arc::make_mut(&mut schema).add_field(path, kind);
         cache_insert(&mut widened, topic, schema);

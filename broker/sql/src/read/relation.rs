@@ -15,7 +15,7 @@ use values::Type;
 
 use super::scan::Scan;
 use super::{InferredSchema, Kind, SchemaCache};
-use crate::execute::arrays::layout;
+use crate::execute::arrays::storage_type;
 use crate::pushdown::{AccessPath, TopN};
 use crate::{Source, Topic};
 
@@ -105,7 +105,7 @@ impl fmt::Debug for TopicTable {
 #[async_trait]
 impl TableProvider for TopicTable {
     fn schema(&self) -> SchemaRef {
-        let field = |column: &Column| Field::new(&column.name, layout(column.sql_type()), true);
+        let field = |column: &Column| Field::new(&column.name, storage_type(column.sql_type()), true);
         Arc::new(Schema::new(self.columns.iter().map(field).collect::<Vec<_>>()))
     }
 

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 
 use super::TopicTable;
 use super::decode::Decoder;
-use crate::pushdown::{AccessPath, Bounds, IndexScan, OrderedLimit};
+use crate::pushdown::{AccessPath, IndexScan, OrderedLimit, ScanBounds};
 use crate::{At, Chunks, Fault, Record, Records, Result, Wanted, json};
 
 /// The physical operator that reads a topic.
@@ -118,7 +118,7 @@ impl Reader {
                 find.limit = *limit;
                 let mut chunks = self.read(scan_request(find)).await?;
                 while let Some(chunk) = chunks.try_next().await? {
-                    self.decode(chunk).await?;
+                    self.spawn_decode(chunk).await?;
                 }
             }
             AccessPath::Keys(keys) => {
@@ -133,14 +133,14 @@ impl Reader {
             AccessPath::Index(indexed) => self.scan_index(indexed).await?,
             AccessPath::Log(bounds) => self.scan_log(bounds).await?,
         }
-        self.drain(0).await
+        self.emit_decoded_batches(0).await
     }
 
     async fn scan_index(&mut self, indexed: &IndexScan) -> Result<()> {
         for probe in &indexed.probes {
             let chunks = self.read(scan_request(probe.find.clone())).await?;
             let found: Vec<Record> = chunks.map_ok(Records::into_owned).try_concat().await?;
-            for value in found.iter().filter_map(|row| field(row, &probe.path)) {
+            for value in found.iter().filter_map(|row| json_field_at(row, &probe.path)) {
                 self.decoder.check_type(&probe.path, probe.kind, value)?;
             }
         }
@@ -157,18 +157,19 @@ impl Reader {
     async fn scan_top_n(&mut self, condition: &Condition, top_n: &OrderedLimit) -> Result<()> {
         let (mut keys, mut last) = (HashSet::<Option<Bytes>>::new(), None);
         let track = |row: &Record| {
-            last = field(row, &top_n.path).map(str::to_owned);
+            last = json_field_at(row, &top_n.path).map(str::to_owned);
             keys.insert(row.key.as_deref().map(Bytes::copy_from_slice))
         };
-        self.scan_filtered(scan_request(top_n.find(condition)), track).await?;
-        for find in top_n.remaining_finds(condition, keys.len(), last.as_deref()) {
+        self.scan_filtered(scan_request(top_n.first_rows_lookup(condition)), track)
+            .await?;
+        for find in top_n.tie_and_null_lookups(condition, keys.len(), last.as_deref()) {
             self.scan_filtered(scan_request(find), |row| !keys.contains(&row.key))
                 .await?;
         }
         Ok(())
     }
 
-    async fn scan_log(&mut self, bounds: &Bounds) -> Result<()> {
+    async fn scan_log(&mut self, bounds: &ScanBounds) -> Result<()> {
         let TopicTable {
             source, topic, offsets, ..
         } = &self.decoder.relation;
@@ -176,7 +177,7 @@ impl Reader {
             Some(since) => source.offsets(topic, At::Time(since)).await?,
             None => Vec::new(),
         };
-        let wanted = Wanted::Records(bounds.offsets(offsets, &time_offsets));
+        let wanted = Wanted::Records(bounds.offset_ranges_to_read(offsets, &time_offsets));
         self.scan_filtered(wanted, |record| bounds.contains_timestamp(record.timestamp))
             .await
     }
@@ -191,24 +192,25 @@ impl Reader {
         let mut chunks = self.read(wanted).await?;
         while let Some(mut chunk) = chunks.try_next().await?.map(Records::into_owned) {
             chunk.retain(&mut keep);
-            self.decode(Records::Owned(chunk)).await?;
+            self.spawn_decode(Records::Owned(chunk)).await?;
         }
         Ok(())
     }
 
     /// Decodes a chunk in a task of its own.
-    async fn decode(&mut self, chunk: Records) -> Result<()> {
+    async fn spawn_decode(&mut self, chunk: Records) -> Result<()> {
         let (decoder, memory) = (self.decoder.clone(), self.memory.new_empty());
         memory.try_grow(chunk.size())?;
         self.decoding.push_back(SpawnedTask::spawn(async move {
             let _memory = memory;
             decoder.decode(&chunk)
         }));
-        self.drain(Handle::current().metrics().num_workers()).await
+        self.emit_decoded_batches(Handle::current().metrics().num_workers())
+            .await
     }
 
     /// Emits decoded batches in order until at most `max_pending` decode tasks remain.
-    async fn drain(&mut self, max_pending: usize) -> Result<()> {
+    async fn emit_decoded_batches(&mut self, max_pending: usize) -> Result<()> {
         while self.decoding.len() > max_pending
             && let Some(decoding) = self.decoding.pop_front()
         {
@@ -226,7 +228,7 @@ fn scan_request(find: Find) -> Wanted {
     Wanted::Rows(Box::new(Find { scan: true, ..find }))
 }
 
-fn field<'r>(row: &'r Record, path: &[String]) -> Option<&'r str> {
+fn json_field_at<'r>(row: &'r Record, path: &[String]) -> Option<&'r str> {
     path.iter()
-        .try_fold(row.json()?, |value, name| json::child(value, name))
+        .try_fold(row.json()?, |value, name| json::get_field(value, name))
 }

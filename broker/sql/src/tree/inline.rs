@@ -4,41 +4,41 @@
 
 use std::collections::BTreeSet;
 
-use super::{Column, Comparison, Id, Kind, Op, Reducer, Relation, Scalar};
-use crate::execute::StoredRows;
+use super::{AggregateImpl, Column, ColumnId, Comparison, Kind, Op, Relation, Scalar};
+use crate::execute::MaterializedRows;
 
-pub(crate) struct Inline {
-    pub(crate) step: Step,
-    pub(crate) inputs: Vec<Inline>,
+pub(crate) struct InterpretedPlan {
+    pub(crate) step: PlanStep,
+    pub(crate) inputs: Vec<InterpretedPlan>,
     pub(crate) scalars: Vec<Scalar>,
-    pub(crate) columns: Vec<Id>,
+    pub(crate) columns: Vec<ColumnId>,
 }
 
-pub(crate) enum Step {
+pub(crate) enum PlanStep {
     Run(Op),
     /// An uncorrelated part that runs once. Its output is the node's columns, followed by one hash key per scalar.
-    Stored(Relation, StoredRows),
+    Stored(Relation, MaterializedRows),
 }
 
-impl Inline {
+impl InterpretedPlan {
     /// Returns `None` if a correlated operator needs DataFusion.
-    pub(super) fn try_new(relation: &Relation, next_id: &mut Id) -> Option<Inline> {
+    pub(super) fn try_new(relation: &Relation, next_id: &mut ColumnId) -> Option<InterpretedPlan> {
         let mut used = relation.columns.iter().map(|column| column.id).collect();
-        Inline::build(relation, &mut used, next_id)
+        InterpretedPlan::build(relation, &mut used, next_id)
     }
 
     /// `used` holds the columns that the operators above `relation` need.
-    fn build(relation: &Relation, used: &mut BTreeSet<Id>, next_id: &mut Id) -> Option<Inline> {
+    fn build(relation: &Relation, used: &mut BTreeSet<ColumnId>, next_id: &mut ColumnId) -> Option<InterpretedPlan> {
         let is_correlated = |relation: &Relation| !relation.outer_columns().is_empty();
-        if !is_correlated(relation) && !relation.is_unit() {
-            return Inline::stored(relation.clone(), Vec::new(), used, next_id);
+        if !is_correlated(relation) && !relation.is_single_empty_row() {
+            return InterpretedPlan::materialized_node(relation.clone(), Vec::new(), used, next_id);
         }
         let (mut scalars, mut inputs) = (relation.scalars.clone(), Vec::new());
         match (&relation.op, &relation.inputs[..]) {
-            (Op::Filter, [input]) if !is_correlated(input) && !input.is_unit() => {
+            (Op::Filter, [input]) if !is_correlated(input) && !input.is_single_empty_row() => {
                 let (mut own, mut keys, mut others) = (Vec::new(), Vec::new(), Vec::new());
-                let is_inner = |scalar: &Scalar| scalar.columns().iter().all(|id| input.has(*id));
-                let is_outer = |scalar: &Scalar| !scalar.columns().iter().any(|id| input.has(*id));
+                let is_inner = |scalar: &Scalar| scalar.columns().iter().all(|id| input.has_column(*id));
+                let is_outer = |scalar: &Scalar| !scalar.columns().iter().any(|id| input.has_column(*id));
                 for condition in scalars.remove(0).conjuncts() {
                     match (&condition.kind, &condition.operands[..]) {
                         _ if condition.is_volatile() => others.push(condition),
@@ -51,10 +51,10 @@ impl Inline {
                         _ => others.push(condition),
                     }
                 }
-                scalars.push(Scalar::all(others));
+                scalars.push(Scalar::conjunction(others));
                 used.extend(scalars[0].columns());
-                inputs.push(Inline::stored(
-                    input.clone().filter(Scalar::all(own)),
+                inputs.push(InterpretedPlan::materialized_node(
+                    input.clone().filter(Scalar::conjunction(own)),
                     keys,
                     used,
                     next_id,
@@ -73,7 +73,7 @@ impl Inline {
             ) => {
                 let needs_library = |it: &Scalar| match &it.kind {
                     Kind::Aggregate(call) => {
-                        matches!(call.reducer, Reducer::Native(_))
+                        matches!(call.reducer, AggregateImpl::Native(_))
                             && !["count", "min", "max"].contains(&call.reducer.name())
                     }
                     _ => false,
@@ -90,7 +90,7 @@ impl Inline {
                             .map(|it| it.id)
                             .filter(|_| matches!(relation.op, Op::Union)),
                     );
-                    inputs.push(Inline::build(input, used, next_id)?);
+                    inputs.push(InterpretedPlan::build(input, used, next_id)?);
                 }
             }
             _ => return None,
@@ -105,8 +105,8 @@ impl Inline {
                 .chain(all.skip(relation.inputs[0].columns.len()))
                 .collect(),
         };
-        Some(Inline {
-            step: Step::Run(relation.op.clone()),
+        Some(InterpretedPlan {
+            step: PlanStep::Run(relation.op.clone()),
             inputs,
             scalars,
             columns,
@@ -114,14 +114,14 @@ impl Inline {
     }
 
     /// `keys` are pairs of an inner and an outer expression.
-    fn stored(
+    fn materialized_node(
         relation: Relation,
         keys: Vec<(Scalar, Scalar)>,
-        used: &BTreeSet<Id>,
-        next_id: &mut Id,
-    ) -> Option<Inline> {
+        used: &BTreeSet<ColumnId>,
+        next_id: &mut ColumnId,
+    ) -> Option<InterpretedPlan> {
         let kept = relation.columns.iter().filter(|column| used.contains(&column.id));
-        let mut computed: Vec<_> = kept.map(|column| (*column, column.read())).collect();
+        let mut computed: Vec<_> = kept.map(|column| (*column, column.to_scalar())).collect();
         let (columns, mut scalars) = (computed.iter().map(|(column, _)| column.id).collect(), Vec::new());
         for (inner, outer) in keys {
             *next_id += 1;
@@ -134,9 +134,10 @@ impl Inline {
             ));
             scalars.push(outer);
         }
-        let relation = Some(relation.compute(Op::Project, computed)).filter(|relation| !relation.is_volatile())?;
-        Some(Inline {
-            step: Step::Stored(relation, StoredRows::default()),
+        let relation =
+            Some(relation.project_or_aggregate(Op::Project, computed)).filter(|relation| !relation.is_volatile())?;
+        Some(InterpretedPlan {
+            step: PlanStep::Stored(relation, MaterializedRows::default()),
             inputs: Vec::new(),
             scalars,
             columns,
@@ -144,10 +145,14 @@ impl Inline {
     }
 
     /// Returns the uncorrelated parts, which run once.
-    pub(crate) fn stored_relations(&self) -> Vec<&Relation> {
+    pub(crate) fn materialized_relations(&self) -> Vec<&Relation> {
         match &self.step {
-            Step::Stored(relation, _) => vec![relation],
-            Step::Run(_) => self.inputs.iter().flat_map(Inline::stored_relations).collect(),
+            PlanStep::Stored(relation, _) => vec![relation],
+            PlanStep::Run(_) => self
+                .inputs
+                .iter()
+                .flat_map(InterpretedPlan::materialized_relations)
+                .collect(),
         }
     }
 }

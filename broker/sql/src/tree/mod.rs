@@ -7,10 +7,10 @@ mod relation;
 mod scalar;
 mod subquery;
 
-pub(crate) use inline::{Inline, Step};
+pub(crate) use inline::{InterpretedPlan, PlanStep};
 pub(crate) use relation::{Column, Op, Relation};
 pub(crate) use scalar::{
-    AggregateCall, Cache, Comparison, Direction, Id, Kind, Overload, Reducer, RowIndex, Scalar, Shared, WindowCall,
-    is_native,
+    AggregateCall, AggregateImpl, ByAddress, Cache, ColumnId, Comparison, Kind, Overload, Scalar, SortDirection,
+    SubqueryRowSet, WindowCall, compares_natively,
 };
 pub(crate) use subquery::{Decorrelated, Mode, Subquery};

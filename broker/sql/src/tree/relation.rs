@@ -7,7 +7,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::logical_expr::JoinType;
 use values::Type;
 
-use super::{Direction, Id, Kind, Scalar, Subquery};
+use super::{ColumnId, Kind, Scalar, SortDirection, Subquery};
 
 /// An operator with its inputs.
 #[derive(Debug, Clone)]
@@ -37,27 +37,27 @@ pub(crate) enum Op {
     Unnest {
         is_outer: bool,
     },
-    Sort(Vec<Direction>),
+    Sort(Vec<SortDirection>),
     /// The scalars are the offset and the count.
     Limit,
     /// `UNION ALL`. The inputs' columns match by position.
     Union,
     /// A recursive union, whose second input reads the work table with this id.
     Recursive {
-        table: Id,
+        table: ColumnId,
         is_distinct: bool,
     },
-    WorkTable(Id),
+    WorkTable(ColumnId),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Column {
-    pub(crate) id: Id,
+    pub(crate) id: ColumnId,
     pub(crate) of: Type,
 }
 
 impl Column {
-    pub(crate) fn read(self) -> Scalar {
+    pub(crate) fn to_scalar(self) -> Scalar {
         Scalar::new(self.of, Kind::Column(self.id), [])
     }
 }
@@ -74,16 +74,16 @@ impl Relation {
     }
 
     /// One row without columns: the input of a `SELECT` without `FROM`.
-    pub(crate) fn unit() -> Self {
+    pub(crate) fn single_empty_row() -> Self {
         Relation::new(Op::Values(1), [], Vec::new(), Vec::new())
     }
 
-    pub(crate) fn is_unit(&self) -> bool {
+    pub(crate) fn is_single_empty_row(&self) -> bool {
         matches!(self.op, Op::Values(1)) && self.columns.is_empty()
     }
 
     /// Applies an operator that keeps the input columns and appends `added`.
-    pub(crate) fn then(self, op: Op, scalars: Vec<Scalar>, added: &[Column]) -> Self {
+    pub(crate) fn apply_op(self, op: Op, scalars: Vec<Scalar>, added: &[Column]) -> Self {
         let columns = [&self.columns, added].concat();
         Relation::new(op, [self], scalars, columns)
     }
@@ -91,20 +91,24 @@ impl Relation {
     pub(crate) fn filter(self, condition: Scalar) -> Self {
         match condition == Scalar::boolean(true) {
             true => self,
-            false => self.then(Op::Filter, vec![condition], &[]),
+            false => self.apply_op(Op::Filter, vec![condition], &[]),
         }
     }
 
     /// Applies `Project` or `Aggregate`.
-    pub(crate) fn compute(self, op: Op, computed: impl IntoIterator<Item = (Column, Scalar)>) -> Self {
+    pub(crate) fn project_or_aggregate(self, op: Op, computed: impl IntoIterator<Item = (Column, Scalar)>) -> Self {
         let (columns, scalars) = computed.into_iter().unzip();
         Relation::new(op, [self], scalars, columns)
     }
 
     /// Keeps all columns, and computes more.
-    pub(crate) fn extend(self, computed: impl IntoIterator<Item = (Column, Scalar)>) -> Self {
-        let kept: Vec<_> = self.columns.iter().map(|column| (*column, column.read())).collect();
-        self.compute(Op::Project, kept.into_iter().chain(computed))
+    pub(crate) fn append_columns(self, computed: impl IntoIterator<Item = (Column, Scalar)>) -> Self {
+        let kept: Vec<_> = self
+            .columns
+            .iter()
+            .map(|column| (*column, column.to_scalar()))
+            .collect();
+        self.project_or_aggregate(Op::Project, kept.into_iter().chain(computed))
     }
 
     pub(crate) fn join(self, right: Relation, kind: JoinType, on: Scalar) -> Self {
@@ -115,7 +119,7 @@ impl Relation {
         Relation::new(Op::Join(kind), [self, right], vec![on], columns)
     }
 
-    pub(crate) fn has(&self, id: Id) -> bool {
+    pub(crate) fn has_column(&self, id: ColumnId) -> bool {
         self.columns.iter().any(|column| column.id == id)
     }
 
@@ -123,33 +127,33 @@ impl Relation {
     pub(crate) fn sort_key(&self, key: &Scalar) -> Scalar {
         match key.kind {
             // Scanned floats are never negative zero, and an index can serve only a plain column.
-            Kind::Column(id) if self.is_scanned(id) => key.clone().comparable(),
+            Kind::Column(id) if self.is_scan_column(id) => key.clone().into_sort_key(),
             _ if matches!(key.of, Type::Float4 | Type::Float8) => Scalar::new(key.of, Kind::SortKey, [key.clone()]),
-            _ => key.clone().comparable(),
+            _ => key.clone().into_sort_key(),
         }
     }
 
-    fn is_scanned(&self, id: Id) -> bool {
+    fn is_scan_column(&self, id: ColumnId) -> bool {
         let Some(at) = self.columns.iter().position(|column| column.id == id) else {
             return false;
         };
         match self.op {
             Op::Scan(_) => true,
-            Op::Project => matches!(self.scalars[at].kind, Kind::Column(id) if self.inputs[0].is_scanned(id)),
-            _ => self.inputs.iter().any(|input| input.is_scanned(id)),
+            Op::Project => matches!(self.scalars[at].kind, Kind::Column(id) if self.inputs[0].is_scan_column(id)),
+            _ => self.inputs.iter().any(|input| input.is_scan_column(id)),
         }
     }
 
     /// Visits every part of every scalar, except inside subqueries.
-    pub(crate) fn visit<'r>(&'r self, each: &mut impl FnMut(&'r Scalar)) {
+    pub(crate) fn visit_scalars<'r>(&'r self, each: &mut impl FnMut(&'r Scalar)) {
         self.scalars.iter().for_each(|scalar| scalar.visit(each));
-        self.inputs.iter().for_each(|input| input.visit(each));
+        self.inputs.iter().for_each(|input| input.visit_scalars(each));
     }
 
     /// Returns the relation's subqueries, excluding nested ones.
     pub(crate) fn subqueries(&self) -> Vec<&Subquery> {
         let mut all = Vec::new();
-        self.visit(&mut |part| {
+        self.visit_scalars(&mut |part| {
             if let Kind::Subquery(subquery) = &part.kind {
                 all.push(&**subquery);
             }
@@ -157,15 +161,15 @@ impl Relation {
         all
     }
 
-    pub(crate) fn contains(&self, test: impl Fn(&Op) -> bool + Copy) -> bool {
-        test(&self.op) || self.inputs.iter().any(|input| input.contains(test))
+    pub(crate) fn contains_op(&self, test: impl Fn(&Op) -> bool + Copy) -> bool {
+        test(&self.op) || self.inputs.iter().any(|input| input.contains_op(test))
     }
 
     /// Returns the columns of enclosing queries that the relation references.
-    pub(crate) fn outer_columns(&self) -> BTreeMap<Id, Type> {
+    pub(crate) fn outer_columns(&self) -> BTreeMap<ColumnId, Type> {
         let mut outer: BTreeMap<_, _> = self.inputs.iter().flat_map(Relation::outer_columns).collect();
         let mut note = |part: &Scalar| match part.kind {
-            Kind::Column(id) if !self.inputs.iter().any(|input| input.has(id)) => _ = outer.insert(id, part.of),
+            Kind::Column(id) if !self.inputs.iter().any(|input| input.has_column(id)) => _ = outer.insert(id, part.of),
             _ => {}
         };
         self.scalars.iter().for_each(|scalar| scalar.visit(&mut note));
@@ -174,7 +178,7 @@ impl Relation {
 
     pub(crate) fn is_volatile(&self) -> bool {
         let mut is_volatile = false;
-        self.visit(&mut |part| match &part.kind {
+        self.visit_scalars(&mut |part| match &part.kind {
             Kind::Function(call) => is_volatile |= call.function.is_volatile,
             Kind::Subquery(subquery) => is_volatile |= subquery.is_volatile,
             _ => {}
@@ -183,14 +187,14 @@ impl Relation {
     }
 
     /// A weighted count of the operators and expression nodes, including those of subqueries.
-    pub(crate) fn size(&self) -> usize {
+    pub(crate) fn weighted_node_count(&self) -> usize {
         let mut size = self.columns.len() + 50;
         for scalar in &self.scalars {
             scalar.visit(&mut |part| match &part.kind {
                 Kind::Subquery(subquery) => size += subquery.size,
-                _ => size += 1 + part.value().map_or(0, |value| value.size() / 256),
+                _ => size += 1 + part.as_constant().map_or(0, |value| value.size() / 256),
             });
         }
-        size + self.inputs.iter().map(Relation::size).sum::<usize>()
+        size + self.inputs.iter().map(Relation::weighted_node_count).sum::<usize>()
     }
 }

@@ -10,10 +10,10 @@ use datafusion::logical_expr::{AggregateUDF, WindowFrame, WindowUDF};
 use values::{Aggregate, Function, Type, Value};
 
 use super::Subquery;
-use crate::execute::LibraryCall;
+use crate::execute::DataFusionCall;
 
 /// Identifies a column within a query.
-pub(crate) type Id = usize;
+pub(crate) type ColumnId = usize;
 
 /// A typed expression tree.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,12 +26,12 @@ pub(crate) struct Scalar {
 /// What an expression computes from its operands.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Kind {
-    Column(Id),
+    Column(ColumnId),
     Constant(Value),
     /// A parameter whose type is still unknown. Binding replaces it with a constant.
     Parameter(usize),
     Function(Overload),
-    Library(Arc<LibraryCall>),
+    Library(Arc<DataFusionCall>),
     /// A cast with the target type's modifiers, such as the length in `varchar(10)`.
     Cast(Vec<i64>),
     /// A cast that returns NULL on failure.
@@ -67,11 +67,11 @@ pub(crate) enum Kind {
     /// Tests whether a value is in an array. The elements' sort keys are cached if the array is constant.
     In(Option<Cache<HashSet<Vec<u8>>>>),
     /// `(a, b) IN (SELECT ...)`. Operands: the row's fields, then an uncorrelated subquery with matching types.
-    InRows(Cache<RowIndex>),
+    InRows(Cache<SubqueryRowSet>),
     /// Encodes the operand as order-preserving bytes. A float stays a float, with negative zero normalized.
     SortKey,
     /// The operands are the values of the subquery's parameters, then of its keys.
-    Subquery(Shared<Subquery>),
+    Subquery(ByAddress<Subquery>),
     /// Combines arrays of rows into one, padding the shorter with NULL, and numbers the rows.
     Zip,
     /// The operands are the arguments, the sort keys, and the filter.
@@ -101,14 +101,14 @@ pub(crate) struct Overload {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct AggregateCall {
-    pub(crate) reducer: Reducer,
+    pub(crate) reducer: AggregateImpl,
     pub(crate) is_distinct: bool,
-    pub(crate) order: Vec<Direction>,
+    pub(crate) order: Vec<SortDirection>,
 }
 
 /// The implementation of an aggregate or a window function.
 #[derive(Debug, Clone)]
-pub(crate) enum Reducer {
+pub(crate) enum AggregateImpl {
     Rowwise(&'static Aggregate),
     /// A DataFusion aggregate. These skip rows whose first argument is NULL.
     Native(Arc<AggregateUDF>),
@@ -119,33 +119,33 @@ pub(crate) enum Reducer {
 pub(crate) struct WindowCall {
     pub(crate) function: AggregateCall,
     pub(crate) partitions: usize,
-    pub(crate) order: Vec<Direction>,
+    pub(crate) order: Vec<SortDirection>,
     pub(crate) frame: WindowFrame,
     pub(crate) ignores_nulls: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Direction {
+pub(crate) struct SortDirection {
     pub(crate) is_descending: bool,
     pub(crate) nulls_first: bool,
 }
 
 /// The sort keys of a subquery's rows, and the positions of the rows that have a NULL.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct RowIndex {
+pub(crate) struct SubqueryRowSet {
     pub(crate) keys: HashSet<Vec<u8>>,
     pub(crate) with_nulls: Vec<usize>,
 }
 
 /// An `Arc` that is compared and hashed by pointer.
-pub(crate) struct Shared<T>(pub(crate) Arc<T>);
+pub(crate) struct ByAddress<T>(pub(crate) Arc<T>);
 
 /// Filled during execution, and ignored when expressions are compared.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cache<T>(pub(crate) Arc<OnceLock<T>>);
 
 /// Whether DataFusion compares, sorts and groups values of this type as PostgreSQL does. Others go through [`Kind::SortKey`].
-pub(crate) fn is_native(of: Type) -> bool {
+pub(crate) fn compares_natively(of: Type) -> bool {
     values::is_canonical(of) || matches!(of, Type::Float4 | Type::Float8)
 }
 
@@ -171,7 +171,7 @@ impl Scalar {
         Scalar::new(Type::Bool, kind, operands)
     }
 
-    pub(crate) fn all(conditions: impl IntoIterator<Item = Scalar>) -> Self {
+    pub(crate) fn conjunction(conditions: impl IntoIterator<Item = Scalar>) -> Self {
         let mut conditions: Vec<_> = conditions.into_iter().flat_map(Scalar::conjuncts).collect();
         match conditions.len() {
             0 => Scalar::boolean(true),
@@ -190,7 +190,7 @@ impl Scalar {
     }
 
     /// Builds `CASE WHEN condition THEN self END`.
-    pub(crate) fn only_if(self, condition: Scalar) -> Self {
+    pub(crate) fn null_unless(self, condition: Scalar) -> Self {
         match condition == Scalar::boolean(true) {
             true => self,
             false => Scalar::new(self.of, Kind::Case, [condition, self.clone(), Scalar::null(self.of)]),
@@ -198,14 +198,14 @@ impl Scalar {
     }
 
     /// Returns an expression that DataFusion sorts in the order that PostgreSQL gives `self`.
-    pub(crate) fn comparable(self) -> Self {
-        match is_native(self.of) {
+    pub(crate) fn into_sort_key(self) -> Self {
+        match compares_natively(self.of) {
             true => self,
             false => Scalar::new(Type::Bytea, Kind::SortKey, [self]),
         }
     }
 
-    pub(crate) fn value(&self) -> Option<&Value> {
+    pub(crate) fn as_constant(&self) -> Option<&Value> {
         match &self.kind {
             Kind::Constant(value) => Some(value),
             _ => None,
@@ -221,7 +221,7 @@ impl Scalar {
         test(&self.kind) || self.operands.iter().any(|operand| operand.contains(test))
     }
 
-    pub(crate) fn columns(&self) -> BTreeSet<Id> {
+    pub(crate) fn columns(&self) -> BTreeSet<ColumnId> {
         let mut ids = BTreeSet::new();
         self.visit(&mut |part| {
             if let Kind::Column(id) = part.kind {
@@ -289,18 +289,18 @@ impl PartialEq for Overload {
     }
 }
 
-impl Reducer {
+impl AggregateImpl {
     pub(crate) fn name(&self) -> &str {
         match self {
-            Reducer::Rowwise(aggregate) => aggregate.name,
-            Reducer::Native(aggregate) => aggregate.name(),
-            Reducer::Window(function) => function.name(),
+            AggregateImpl::Rowwise(aggregate) => aggregate.name,
+            AggregateImpl::Native(aggregate) => aggregate.name(),
+            AggregateImpl::Window(function) => function.name(),
         }
     }
 }
 
 /// Comparing names is enough, because the operands determine the overload.
-impl PartialEq for Reducer {
+impl PartialEq for AggregateImpl {
     fn eq(&self, other: &Self) -> bool {
         self.name() == other.name()
     }
@@ -312,13 +312,13 @@ impl<T> PartialEq for Cache<T> {
     }
 }
 
-impl<T> Clone for Shared<T> {
+impl<T> Clone for ByAddress<T> {
     fn clone(&self) -> Self {
-        Shared(self.0.clone())
+        ByAddress(self.0.clone())
     }
 }
 
-impl<T> Deref for Shared<T> {
+impl<T> Deref for ByAddress<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -326,21 +326,21 @@ impl<T> Deref for Shared<T> {
     }
 }
 
-impl<T> PartialEq for Shared<T> {
+impl<T> PartialEq for ByAddress<T> {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl<T> Eq for Shared<T> {}
+impl<T> Eq for ByAddress<T> {}
 
-impl<T> std::hash::Hash for Shared<T> {
+impl<T> std::hash::Hash for ByAddress<T> {
     fn hash<H: std::hash::Hasher>(&self, hasher: &mut H) {
         Arc::as_ptr(&self.0).hash(hasher);
     }
 }
 
-impl<T> fmt::Debug for Shared<T> {
+impl<T> fmt::Debug for ByAddress<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(std::any::type_name::<T>())
     }

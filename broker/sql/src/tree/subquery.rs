@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use values::{Type, Value};
 
-use super::{Column, Comparison, Id, Inline, Kind, Op, Relation, Scalar, Shared};
+use super::{ByAddress, Column, ColumnId, Comparison, InterpretedPlan, Kind, Op, Relation, Scalar};
 use crate::execute::SubqueryResults;
 
 pub(crate) struct Subquery {
     pub(crate) mode: Mode,
     pub(crate) relation: Relation,
     /// The outer columns that the subquery references. Their values are the expression's first operands.
-    pub(crate) parameters: Vec<Id>,
+    pub(crate) parameters: Vec<ColumnId>,
     pub(crate) keyed: Option<Decorrelated>,
-    pub(crate) inline: Option<Inline>,
+    pub(crate) inline: Option<InterpretedPlan>,
     pub(crate) is_volatile: bool,
     pub(crate) size: usize,
     pub(crate) results: SubqueryResults,
@@ -45,8 +45,8 @@ pub(crate) struct Decorrelated {
 }
 
 struct Decorrelation<'a> {
-    outer: &'a BTreeMap<Id, Type>,
-    next_id: &'a mut Id,
+    outer: &'a BTreeMap<ColumnId, Type>,
+    next_id: &'a mut ColumnId,
     keys: Vec<Column>,
     operands: Vec<Scalar>,
     limit: usize,
@@ -55,7 +55,7 @@ struct Decorrelation<'a> {
 }
 
 impl Subquery {
-    pub(crate) fn scalar(of: Type, mode: Mode, relation: Relation, next_id: &mut Id) -> Scalar {
+    pub(crate) fn build_expr(of: Type, mode: Mode, relation: Relation, next_id: &mut ColumnId) -> Scalar {
         let (outer, is_volatile) = (relation.outer_columns(), relation.is_volatile());
         let (keys, operands, limit, has_global_agg) = (Vec::new(), Vec::new(), usize::MAX, false);
         let mut state = Decorrelation {
@@ -66,51 +66,54 @@ impl Subquery {
             limit,
             has_global_agg,
         };
-        let keyed = (!outer.is_empty() && !is_volatile).then(|| state.pull_up(relation.clone(), true));
+        let keyed = (!outer.is_empty() && !is_volatile).then(|| state.pull_up_correlation(relation.clone(), true));
         let keyed = keyed.flatten().map(|relation| Decorrelated {
             relation,
             keys: state.keys,
             limit: state.limit,
         });
-        let mut operands: Vec<_> = outer.iter().map(|(&id, &of)| Column { id, of }.read()).collect();
+        let mut operands: Vec<_> = outer.iter().map(|(&id, &of)| Column { id, of }.to_scalar()).collect();
         operands.extend(state.operands.into_iter().filter(|_| keyed.is_some()));
         let subquery = Subquery {
             mode,
             inline: (!outer.is_empty())
-                .then(|| Inline::try_new(&relation, next_id))
+                .then(|| InterpretedPlan::try_new(&relation, next_id))
                 .flatten(),
-            size: relation.size(),
+            size: relation.weighted_node_count(),
             relation,
             parameters: outer.keys().copied().collect(),
             keyed,
             is_volatile,
             results: SubqueryResults::default(),
         };
-        Scalar::new(of, Kind::Subquery(Shared(Arc::new(subquery))), operands)
+        Scalar::new(of, Kind::Subquery(ByAddress(Arc::new(subquery))), operands)
     }
 }
 
 impl Decorrelation<'_> {
     /// Replaces correlated equalities with key columns for their inner sides. If `is_top`, only projections are above.
-    fn pull_up(&mut self, mut relation: Relation, is_top: bool) -> Option<Relation> {
+    fn pull_up_correlation(&mut self, mut relation: Relation, is_top: bool) -> Option<Relation> {
         let [input] = <[_; 1]>::try_from(std::mem::take(&mut relation.inputs)).ok()?;
         if input.outer_columns().is_empty() {
-            return matches!(relation.op, Op::Filter).then(|| self.split(input, relation.scalars.pop()?))?;
+            return matches!(relation.op, Op::Filter)
+                .then(|| self.split_correlated_filter(input, relation.scalars.pop()?))?;
         }
         if relation.scalars.iter().any(|scalar| self.is_correlated(scalar)) {
             return None;
         }
-        let input = self.pull_up(input, is_top && matches!(relation.op, Op::Project))?;
+        let input = self.pull_up_correlation(input, is_top && matches!(relation.op, Op::Project))?;
         match (&relation.op, &relation.scalars[..]) {
-            (Op::Limit, [offset, count]) if is_top && offset.value() == Some(&Value::Int(0)) => {
-                let Value::Int(count) = count.value()? else { return None };
+            (Op::Limit, [offset, count]) if is_top && offset.as_constant() == Some(&Value::Int(0)) => {
+                let Value::Int(count) = count.as_constant()? else {
+                    return None;
+                };
                 self.limit = usize::try_from(*count).ok().filter(|count| *count > 0)?;
                 return Some(input);
             }
             (Op::Project | Op::Aggregate, scalars) => {
                 self.has_global_agg |=
                     matches!(relation.op, Op::Aggregate) && scalars.iter().all(|it| it.kind.is_aggregate());
-                relation.scalars.extend(self.keys.iter().map(|key| key.read()));
+                relation.scalars.extend(self.keys.iter().map(|key| key.to_scalar()));
             }
             (Op::Sort(_), _) => {}
             // Above a global aggregate, a filtered-out key would look like a key without rows, whose empty aggregate
@@ -123,7 +126,7 @@ impl Decorrelation<'_> {
         Some(relation)
     }
 
-    fn split(&mut self, input: Relation, condition: Scalar) -> Option<Relation> {
+    fn split_correlated_filter(&mut self, input: Relation, condition: Scalar) -> Option<Relation> {
         let (correlated, others): (Vec<_>, Vec<_>) =
             condition.conjuncts().into_iter().partition(|it| self.is_correlated(it));
         let mut computed = Vec::new();
@@ -147,7 +150,7 @@ impl Decorrelation<'_> {
             self.operands.push(outer);
             computed.push((key, inner));
         }
-        Some(input.filter(Scalar::all(others)).extend(computed))
+        Some(input.filter(Scalar::conjunction(others)).append_columns(computed))
     }
 
     fn is_correlated(&self, scalar: &Scalar) -> bool {

@@ -16,11 +16,11 @@ pub enum Coercion {
 }
 
 /// The numeric types. Each converts implicitly to the later ones.
-const NUMBERS: [Type; 6] = [Int2, Int4, Int8, Numeric, Float4, Float8];
+const NUMERIC_PROMOTION_ORDER: [Type; 6] = [Int2, Int4, Int8, Numeric, Float4, Float8];
 
 /// The cast between two types, if there is one.
 pub fn coercion(from: Type, to: Type) -> Option<Coercion> {
-    let rank = |of: Type| NUMBERS.iter().position(|it| *it == of);
+    let rank = |of: Type| NUMERIC_PROMOTION_ORDER.iter().position(|it| *it == of);
     let is_implicit = match (from, to) {
         _ if from == to || from == Unknown => true,
         (Type::Array(from), Type::Array(to)) => return coercion(*from, *to),

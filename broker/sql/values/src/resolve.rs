@@ -37,7 +37,7 @@ impl Signature {
     }
 
     /// Resolves a call to this overload, if each argument converts implicitly.
-    fn accept(&self, index: usize, given: &[Type]) -> Option<Resolved> {
+    fn match_arguments(&self, index: usize, given: &[Type]) -> Option<Resolved> {
         let mut declared = self.arguments.to_vec();
         if self.is_variadic && given.len() > declared.len() {
             declared.resize(given.len(), *declared.last()?);
@@ -81,7 +81,7 @@ pub fn resolve(candidates: &[Signature], given: &[Type], is_operator: bool) -> R
     let accepted = candidates
         .iter()
         .enumerate()
-        .filter_map(|(index, it)| it.accept(index, given));
+        .filter_map(|(index, it)| it.match_arguments(index, given));
     let mut remaining: Vec<_> = accepted.collect();
     let assumed = match *given {
         [Unknown, known] | [known, Unknown] if is_operator => vec![known, known],
@@ -109,7 +109,7 @@ pub fn resolve(candidates: &[Signature], given: &[Type], is_operator: bool) -> R
         let assumed = vec![*first; given.len()];
         let fitting = remaining
             .iter()
-            .filter(|it| candidates[it.index].accept(0, &assumed).is_some());
+            .filter(|it| candidates[it.index].match_arguments(0, &assumed).is_some());
         if let [only] = fitting.collect::<Vec<_>>()[..] {
             return Ok(only.clone());
         }

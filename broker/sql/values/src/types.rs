@@ -47,10 +47,10 @@ pub enum Type {
 }
 
 /// Type, OID, OID of its array type, `typname`, SQL name, `typlen` and `typcategory`.
-type Entry = (Type, u32, u32, &'static str, &'static str, i16, char);
+type TypeInfo = (Type, u32, u32, &'static str, &'static str, i16, char);
 
 #[rustfmt::skip]
-static ENTRIES: [Entry; 27] = [
+static TYPE_INFOS: [TypeInfo; 27] = [
     (Type::Bool, 16, 1000, "bool", "boolean", 1, 'B'),
     (Type::Bytea, 17, 1001, "bytea", "bytea", -1, 'U'),
     (Type::Char, 18, 1002, "char", "\"char\"", 1, 'Z'),
@@ -79,12 +79,12 @@ static ENTRIES: [Entry; 27] = [
     (Type::RegNamespace, 4089, 4090, "regnamespace", "regnamespace", 4, 'N'),
     (Type::Record, 2249, 2287, "record", "record", -1, 'P'),
 ];
-const UNKNOWN: Entry = (Type::Unknown, 705, 0, "unknown", "unknown", -2, 'X');
+const UNKNOWN: TypeInfo = (Type::Unknown, 705, 0, "unknown", "unknown", -2, 'X');
 
 impl Type {
     /// Every type that a value can have, each followed by its array type.
     pub fn all() -> impl Iterator<Item = Type> {
-        ENTRIES.iter().flat_map(|entry| [entry.0, Type::Array(&entry.0)])
+        TYPE_INFOS.iter().flat_map(|entry| [entry.0, Type::Array(&entry.0)])
     }
 
     /// The type with this OID.
@@ -103,13 +103,13 @@ impl Type {
             "decimal" | "dec" => Type::Numeric,
             "char" => Type::Bpchar,
             "char varying" => Type::Varchar,
-            _ => ENTRIES.iter().find(|entry| entry.3 == name || entry.4 == name)?.0,
+            _ => TYPE_INFOS.iter().find(|entry| entry.3 == name || entry.4 == name)?.0,
         })
     }
 
     /// The type of arrays with these elements.
     pub fn array(self) -> Option<Type> {
-        let entry = ENTRIES.iter().find(|entry| entry.0 == self)?;
+        let entry = TYPE_INFOS.iter().find(|entry| entry.0 == self)?;
         Some(Type::Array(&entry.0))
     }
 
@@ -122,25 +122,26 @@ impl Type {
     }
 
     pub fn oid(self) -> u32 {
-        self.element().map_or(self.entry().1, |element| element.entry().2)
+        self.element()
+            .map_or(self.type_info().1, |element| element.type_info().2)
     }
 
     /// `pg_type.typname`.
     pub fn short_name(self) -> String {
         match self {
-            Type::Array(element) => format!("_{}", element.entry().3),
-            _ => self.entry().3.to_owned(),
+            Type::Array(element) => format!("_{}", element.type_info().3),
+            _ => self.type_info().3.to_owned(),
         }
     }
 
     /// `pg_type.typlen`.
     pub fn length(self) -> i16 {
-        self.element().map_or(self.entry().5, |_| -1)
+        self.element().map_or(self.type_info().5, |_| -1)
     }
 
     /// `pg_type.typcategory`.
     pub fn category(self) -> char {
-        self.element().map_or(self.entry().6, |_| 'A')
+        self.element().map_or(self.type_info().6, |_| 'A')
     }
 
     /// `pg_type.typispreferred`.
@@ -160,8 +161,8 @@ impl Type {
         matches!(self, Oid | RegClass | RegType | RegProc | RegNamespace)
     }
 
-    fn entry(self) -> &'static Entry {
-        ENTRIES.iter().find(|entry| entry.0 == self).unwrap_or(&UNKNOWN)
+    fn type_info(self) -> &'static TypeInfo {
+        TYPE_INFOS.iter().find(|entry| entry.0 == self).unwrap_or(&UNKNOWN)
     }
 }
 
@@ -170,7 +171,7 @@ impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Type::Array(element) => write!(f, "{element}[]"),
-            _ => f.write_str(self.entry().4),
+            _ => f.write_str(self.type_info().4),
         }
     }
 }

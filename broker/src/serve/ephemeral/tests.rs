@@ -12,7 +12,7 @@ fn directory_survives_sweep_and_is_removed_on_drop() {
     let dir = tempfile::tempdir().unwrap();
     let folder = EphemeralDir::create(Some(dir.path())).unwrap();
     fs::create_dir(folder.data_dir()).unwrap();
-    sweep(dir.path());
+    remove_abandoned_dirs(dir.path());
     assert!(folder.data_dir().exists());
     drop(folder);
     assert!(entry_names(dir.path()).is_empty());
@@ -35,14 +35,14 @@ fn sweep_removes_only_abandoned_directories() {
     // Another user could create such a symlink in a world-writable directory.
     File::create(elsewhere.path().join(LOCK)).unwrap();
     std::os::unix::fs::symlink(elsewhere.path(), dir.path().join("weir-ephemeral-link")).unwrap();
-    sweep(dir.path());
+    remove_abandoned_dirs(dir.path());
     let stay = ["somebody-elses", "weir-ephemeral-in-the-making", "weir-ephemeral-link"];
     assert_eq!(entry_names(dir.path()), stay);
     assert_eq!(entry_names(elsewhere.path()), [LOCK]);
     let long_ago = std::time::SystemTime::now() - 2 * CREATION_GRACE;
     let making = File::open(dir.path().join(stay[1])).unwrap();
     making.set_modified(long_ago).unwrap();
-    sweep(dir.path());
+    remove_abandoned_dirs(dir.path());
     assert_eq!(entry_names(dir.path()), [stay[0], stay[2]]);
 }
 
@@ -54,7 +54,7 @@ fn concurrent_sweeps_keep_live_directories() {
             scope.spawn(|| {
                 for _ in 0..100 {
                     let folder = EphemeralDir::create(Some(dir.path())).unwrap();
-                    sweep(dir.path());
+                    remove_abandoned_dirs(dir.path());
                     assert!(folder.path.join(LOCK).exists());
                 }
             });

@@ -6,7 +6,7 @@ use weir_coordinator::group;
 use weir_gateways::admin_http::{Readiness, ReadinessReport};
 use weir_kafka::api::test_node::{TestNode, text};
 
-use super::{NodeReadiness, add_coordinators};
+use super::{NodeReadiness, report_unready_coordinators};
 
 const PROPERTIES: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "1"),
@@ -79,8 +79,8 @@ async fn reports_share_state_partition_that_fails_to_load() {
 fn not_ready_while_groups_are_loading() {
     let mut report = ReadinessReport::default();
     let lost = Service::Closed("it is damaged".into());
-    add_coordinators::<group::Shard>(&mut report, vec![(3, lost.clone()), (4, Service::Loading)]);
-    add_coordinators::<group::Shard>(&mut report, vec![(3, lost)]);
+    report_unready_coordinators::<group::Shard>(&mut report, vec![(3, lost.clone()), (4, Service::Loading)]);
+    report_unready_coordinators::<group::Shard>(&mut report, vec![(3, lost)]);
     assert_eq!(
         report.to_string(),
         "not ready: the groups of __consumer_offsets-4 are being loaded\n\

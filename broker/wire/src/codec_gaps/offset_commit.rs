@@ -20,12 +20,12 @@ pub fn decode(body: &Bytes, version: i16) -> Result<OffsetCommitRequest, DecodeE
     request.generation_id_or_member_epoch = reader.i32()?;
     request.member_id = reader.string()?;
     request.group_instance_id = reader.nullable_string()?;
-    request.topics = reader.structures(18, topic)?;
+    request.topics = reader.structures(18, decode_topic)?;
     reader.skip_tagged_fields()?;
     Ok(request)
 }
 
-pub(super) fn topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
+pub(super) fn decode_topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
     let mut topic = OffsetCommitRequestTopic::default();
     topic.topic_id = reader.uuid()?;
     topic.partitions = reader.structures(18, |reader| {

@@ -16,25 +16,25 @@ pub fn decode(body: &Bytes, version: i16) -> Result<OffsetFetchRequest, DecodeEr
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
     let mut request = OffsetFetchRequest::default();
-    request.groups = reader.structures(8, group)?;
+    request.groups = reader.structures(8, decode_group)?;
     request.require_stable = reader.bool()?;
     reader.skip_tagged_fields()?;
     Ok(request)
 }
 
-fn group(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestGroup, DecodeError> {
+fn decode_group(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestGroup, DecodeError> {
     let mut group = OffsetFetchRequestGroup::default();
     group.group_id = reader.string()?.into();
     group.member_id = reader.nullable_string()?;
     group.member_epoch = reader.i32()?;
     group.topics = match reader.nullable_count(18)? {
         None => None,
-        Some(count) => Some((0..count).map(|_| topic(reader)).collect::<Result<_, _>>()?),
+        Some(count) => Some((0..count).map(|_| decode_topic(reader)).collect::<Result<_, _>>()?),
     };
     Ok(group)
 }
 
-fn topic(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestTopics, DecodeError> {
+fn decode_topic(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestTopics, DecodeError> {
     let mut topic = OffsetFetchRequestTopics::default();
     topic.topic_id = reader.uuid()?;
     for _ in 0..reader.count(4)? {

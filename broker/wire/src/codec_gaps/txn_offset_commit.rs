@@ -43,7 +43,7 @@ pub fn decode(body: &Bytes, version: i16) -> Result<TxnOffsetCommit, DecodeError
     commit.generation_id_or_member_epoch = reader.i32()?;
     commit.member_id = reader.string()?;
     commit.group_instance_id = reader.nullable_string()?;
-    commit.topics = reader.structures(18, offset_commit::topic)?;
+    commit.topics = reader.structures(18, offset_commit::decode_topic)?;
     Ok(TxnOffsetCommit {
         transactional_id,
         producer_id,

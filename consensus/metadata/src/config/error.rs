@@ -20,7 +20,7 @@ pub enum InvalidValue {
     #[error("expected true or false")]
     NotABoolean,
     /// A number outside its bounds.
-    #[error("expected a number {}", Range(*.least, *.most, *.exception))]
+    #[error("expected a number {}", AllowedRange(*.least, *.most, *.exception))]
     OutOfRange {
         /// The minimum.
         least: f64,
@@ -49,9 +49,9 @@ pub enum InvalidValue {
     Hinted { hint: String },
 }
 
-struct Range(f64, f64, Option<i64>);
+struct AllowedRange(f64, f64, Option<i64>);
 
-impl fmt::Display for Range {
+impl fmt::Display for AllowedRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.0.is_finite(), self.1.is_finite()) {
             (true, true) => write!(f, "from {} to {}", self.0, self.1)?,

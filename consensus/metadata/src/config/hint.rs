@@ -4,12 +4,13 @@
 
 use super::properties::{self, ConfigType, Property};
 use super::settings::Origin;
-use super::unit::{bytes, milliseconds};
+use super::unit::{bytes_per_unit, millis_per_unit};
 
 /// Properties that accept any text, so validation would not catch a mistake.
-const FREE_TEXTS: [&str; 3] = ["broker.rack", "log.dir", "log.dirs"];
+const FREE_TEXT_PROPERTIES: [&str; 3] = ["broker.rack", "log.dir", "log.dirs"];
 
-const UNRESOLVED: &str = "unresolved ${…} reference: use the value itself, or list its provider in config.providers";
+const UNRESOLVED_REFERENCE_HINT: &str =
+    "unresolved ${…} reference: use the value itself, or list its provider in config.providers";
 
 /// Suggests a replacement for a rejected value.
 pub fn of_refused(property: &Property, text: &str, origin: &Origin) -> Option<String> {
@@ -32,12 +33,12 @@ pub fn of_secret(text: &str) -> Option<String> {
     let mut references = text.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
     references
         .any(|(it, _)| it.contains(':'))
-        .then(|| UNRESOLVED.to_owned())
+        .then(|| UNRESOLVED_REFERENCE_HINT.to_owned())
 }
 
 /// Detects likely mistakes in the value of a free-text property.
 pub fn of_free_text(name: &str, text: &str, origin: &Origin) -> Option<String> {
-    if !FREE_TEXTS.contains(&name) {
+    if !FREE_TEXT_PROPERTIES.contains(&name) {
         return None;
     }
     let text = text.trim();
@@ -73,7 +74,7 @@ pub fn of_form(text: &str, origin: &Origin) -> Option<String> {
         return Some("move the comment to its own line; after a value it is read as part of the value".to_owned());
     }
     if text.contains("${") {
-        return Some(UNRESOLVED.to_owned());
+        return Some(UNRESOLVED_REFERENCE_HINT.to_owned());
     }
     None
 }
@@ -92,11 +93,11 @@ fn number_hint(name: &str, text: &str) -> Option<String> {
     }
     let own_unit = name
         .rsplit('.')
-        .find_map(|word| Some((word, bytes(word).or_else(|| milliseconds(word))?)));
+        .find_map(|word| Some((word, bytes_per_unit(word).or_else(|| millis_per_unit(word))?)));
     let is_size = name.contains("bytes") || name.ends_with("buffer.size");
     let (unit_name, factor, own) = match own_unit {
-        _ if is_size => ("bytes", bytes(&unit.to_ascii_lowercase())?, 1.0),
-        Some((word, own)) => (word, milliseconds(&unit.to_ascii_lowercase())?, own),
+        _ if is_size => ("bytes", bytes_per_unit(&unit.to_ascii_lowercase())?, 1.0),
+        Some((word, own)) => (word, millis_per_unit(&unit.to_ascii_lowercase())?, own),
         None => return None,
     };
     let value = amount * factor / own;

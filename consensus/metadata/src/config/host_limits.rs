@@ -3,13 +3,13 @@
 use super::properties::broker_property;
 
 /// Data files may use one in this many descriptors; the rest are for connections.
-const FILES_SHARE: usize = 2;
+const DATA_FILE_FD_DIVISOR: usize = 2;
 /// Linux's default hard limit. Service managers and container runtimes set more.
-const USUAL_DESCRIPTORS: usize = 4_096;
+const DEFAULT_FD_HARD_LIMIT: usize = 4_096;
 
 /// How many data files may stay open, given the open file limit.
 pub fn open_files(descriptors: usize) -> usize {
-    descriptors / FILES_SHARE
+    descriptors / DATA_FILE_FD_DIVISOR
 }
 
 /// The startup warning if the open file limit is too low for `weir.max.partitions`. A partition keeps its segment open from a
@@ -19,7 +19,7 @@ pub fn open_files(descriptors: usize) -> usize {
 /// low limit is reported.
 pub fn too_few_descriptors(max_partitions: usize, descriptors: usize) -> Option<String> {
     let default = broker_property("weir.max.partitions").and_then(|property| property.default?.parse().ok());
-    let is_usual = default == Some(max_partitions) && descriptors >= USUAL_DESCRIPTORS;
+    let is_usual = default == Some(max_partitions) && descriptors >= DEFAULT_FD_HARD_LIMIT;
     let served = open_files(descriptors);
     (max_partitions > served && !is_usual).then(|| {
         format!(

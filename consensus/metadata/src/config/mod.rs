@@ -31,7 +31,7 @@ pub use host_port::HostPort;
 pub use metadata_log::{SnapshotSettings, configured_metadata_partition};
 pub use node::{CleanerConfig, LogConfig, NodeConfig, ProducersConfig};
 pub use partition_settings::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
-pub(crate) use partitions::FILES_FROM_BYTES;
+pub(crate) use partitions::MIN_SNAPSHOT_TRANSFER_BYTES;
 pub use partitions::{ConfiguredTopics, metadata_partition};
 pub use remote_checks::{check_local_retention, check_tiering, says_tiered};
 pub use remote_rules::RemoteRules;

@@ -68,27 +68,30 @@ impl NodeConfig {
         topic::check_together(&defaults, &settings.origin("log.cleaner.min.compaction.lag.ms"))?;
         Ok(NodeConfig {
             log: LogConfig {
-                retention_check_interval_ms: unsigned(&settings, "log.retention.check.interval.ms"),
-                write_caching_flush_ms: unsigned(&settings, "write.caching.flush.ms"),
-                write_caching_flush_bytes: unsigned(&settings, "write.caching.flush.bytes"),
+                retention_check_interval_ms: unsigned_setting(&settings, "log.retention.check.interval.ms"),
+                write_caching_flush_ms: unsigned_setting(&settings, "write.caching.flush.ms"),
+                write_caching_flush_bytes: unsigned_setting(&settings, "write.caching.flush.bytes"),
                 max_uncommitted_bytes: settings.count("weir.max.uncommitted.bytes"),
                 max_replica_lag_ms: u64::try_from(settings.long("replica.lag.time.max.ms")).unwrap_or(0),
-                scrub_bytes_per_second: unsigned(&settings, "weir.scrub.bytes.per.second"),
-                scrub_interval_ms: unsigned(&settings, "weir.scrub.interval.ms"),
+                scrub_bytes_per_second: unsigned_setting(&settings, "weir.scrub.bytes.per.second"),
+                scrub_interval_ms: unsigned_setting(&settings, "weir.scrub.interval.ms"),
                 max_decompressed_batch_bytes: settings.count("weir.max.decompressed.batch.bytes"),
             },
             cleaner: CleanerConfig {
                 enable: settings.bool("log.cleaner.enable"),
                 threads: settings.count("log.cleaner.threads"),
-                backoff_ms: unsigned(&settings, "log.cleaner.backoff.ms"),
+                backoff_ms: unsigned_setting(&settings, "log.cleaner.backoff.ms"),
                 dedupe_buffer_size: settings.memory(storage::memory::Budget::Cleaner),
                 io_buffer_size: settings.count("log.cleaner.io.buffer.size"),
                 io_buffer_load_factor: settings.double("log.cleaner.io.buffer.load.factor"),
                 io_max_bytes_per_second: settings.double("log.cleaner.io.max.bytes.per.second"),
             },
             producers: ProducersConfig {
-                id_expiration_ms: unsigned(&settings, "producer.id.expiration.ms"),
-                id_expiration_check_interval_ms: unsigned(&settings, "producer.id.expiration.check.interval.ms"),
+                id_expiration_ms: unsigned_setting(&settings, "producer.id.expiration.ms"),
+                id_expiration_check_interval_ms: unsigned_setting(
+                    &settings,
+                    "producer.id.expiration.check.interval.ms",
+                ),
                 max_ids_per_partition: settings.count("weir.max.producer.ids.per.partition"),
                 max_ids: settings.count("weir.max.producer.ids"),
             },
@@ -160,7 +163,7 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
 }
 
 /// Reads a LONG or INT that was validated as non-negative.
-fn unsigned(settings: &Settings, name: &str) -> u64 {
+fn unsigned_setting(settings: &Settings, name: &str) -> u64 {
     u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
 }
 

@@ -22,13 +22,13 @@ use crate::image::Overrides;
 use crate::topic_name::is_internal_topic;
 
 /// The maximum number of cached override sets. The cache is cleared when it is full.
-const MAX_CACHED: usize = 256;
+const MAX_CACHED_OVERRIDE_SETS: usize = 256;
 /// Override sets whose names and values exceed this size are not cached.
 const MAX_CACHED_BYTES: usize = 4096;
 /// The property that enables fetching from followers.
-const SELECTOR: &str = "replica.selector.class";
+const REPLICA_SELECTOR_PROPERTY: &str = "replica.selector.class";
 /// A smaller log replicates as entries about as fast as a snapshot can be installed.
-pub(crate) const FILES_FROM_BYTES: u64 = 16 << 20;
+pub(crate) const MIN_SNAPSHOT_TRANSFER_BYTES: u64 = 16 << 20;
 /// How long compaction waits for an offline replica: enough for a reboot or maintenance.
 const OFFLINE_GRACE_MS: u64 = 3_600_000;
 
@@ -37,11 +37,11 @@ pub struct ConfiguredTopics {
     static_config: Arc<NodeConfig>,
     /// The limit on producer ids across all partitions.
     producers: ProducerBudget,
-    resolved: Mutex<Resolved>,
+    resolved: Mutex<SettingsCache>,
 }
 
 /// The cached settings for one set of broker overrides.
-struct Resolved {
+struct SettingsCache {
     overrides: Overrides,
     config: Arc<NodeConfig>,
     users: BTreeMap<Overrides, Arc<PartitionSettings>>,
@@ -52,7 +52,7 @@ impl ConfiguredTopics {
     /// Takes the broker's startup configuration. Dynamic overrides are passed with each call.
     pub fn new(static_config: NodeConfig) -> Self {
         let static_config = Arc::new(static_config);
-        let resolved = Resolved::new(static_config.clone(), Overrides::new());
+        let resolved = SettingsCache::new(static_config.clone(), Overrides::new());
         ConfiguredTopics {
             producers: ProducerBudget::new(static_config.producers.max_ids),
             static_config,
@@ -60,7 +60,7 @@ impl ConfiguredTopics {
         }
     }
 
-    fn resolved(&self, broker: &Overrides) -> MutexGuard<'_, Resolved> {
+    fn settings_cache(&self, broker: &Overrides) -> MutexGuard<'_, SettingsCache> {
         let mut resolved = self.resolved.lock();
         if resolved.overrides != *broker {
             let config = with_sound(
@@ -69,7 +69,7 @@ impl ConfiguredTopics {
                 &Overrides::new(),
                 broker,
             );
-            *resolved = Resolved::new(Arc::new(config), broker.clone());
+            *resolved = SettingsCache::new(Arc::new(config), broker.clone());
         }
         resolved
     }
@@ -82,13 +82,13 @@ impl TopicSettings for ConfiguredTopics {
         } else {
             TopicKind::User
         };
-        self.resolved(broker).settings(overrides, kind, &self.producers)
+        self.settings_cache(broker).settings(overrides, kind, &self.producers)
     }
 
     fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, broker: &Overrides) -> RemoteRules {
         RemoteRules::resolve(settings, overrides, |name| {
             match self
-                .resolved(broker)
+                .settings_cache(broker)
                 .config
                 .settings()
                 .value(synonyms_of(name).first()?.name)
@@ -100,9 +100,9 @@ impl TopicSettings for ConfiguredTopics {
     }
 }
 
-impl Resolved {
+impl SettingsCache {
     fn new(config: Arc<NodeConfig>, overrides: Overrides) -> Self {
-        Resolved {
+        SettingsCache {
             overrides,
             config,
             users: BTreeMap::new(),
@@ -129,7 +129,7 @@ impl Resolved {
         if bytes.sum::<usize>() > MAX_CACHED_BYTES {
             return settings;
         }
-        if cache.len() >= MAX_CACHED {
+        if cache.len() >= MAX_CACHED_OVERRIDE_SETS {
             cache.clear();
         }
         cache.insert(overrides.clone(), settings.clone());
@@ -175,7 +175,7 @@ fn settings_of(
     };
     PartitionSettings {
         log: Arc::new(log_config(node, topic, producers)),
-        rules: rules(node, topic),
+        rules: produce_rules(node, topic),
         row_check: match (topic.kv_enable && topic.kv_invalid, topic.kv_value) {
             (false, _) => RowCheck::None,
             (true, false) if topic.kv_by_schema => RowCheck::Schema,
@@ -194,9 +194,11 @@ fn settings_of(
             min_replicas: unsigned(topic.min_insync_replicas.into()) as usize,
             max_lag_ms: node.log.max_replica_lag_ms,
         },
-        followers_serve: topic.kv_enable || kind == TopicKind::Internal || node.settings().text(SELECTOR).is_some(),
+        followers_serve: topic.kv_enable
+            || kind == TopicKind::Internal
+            || node.settings().text(REPLICA_SELECTOR_PROPERTY).is_some(),
         catch_up: CatchUpRules {
-            files_from_bytes: FILES_FROM_BYTES,
+            files_from_bytes: MIN_SNAPSHOT_TRANSFER_BYTES,
             spared_ms: OFFLINE_GRACE_MS.min(unsigned(topic.max_compaction_lag_ms)),
         },
     }
@@ -241,7 +243,7 @@ fn cleanup_policy(topic: &TopicConfig) -> CleanupPolicy {
     }
 }
 
-fn rules(node: &NodeConfig, topic: &TopicConfig) -> ProduceRules {
+fn produce_rules(node: &NodeConfig, topic: &TopicConfig) -> ProduceRules {
     ProduceRules {
         max_message_bytes: topic.max_message_bytes.max(0) as usize,
         segment_bytes: topic.segment_bytes.max(0) as usize,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use super::property::{Check, Class, ConfigType, Property, Reason, Scope, Update};
-use super::similarity::TypedName;
+use super::similarity::EnteredName;
 use super::topic::SYNONYMS;
 
 /// The kind of property that a broker configuration name refers to.
@@ -22,15 +22,15 @@ pub enum BrokerName {
 }
 
 #[derive(Default)]
-struct Table {
+struct PropertyTable {
     broker: BTreeMap<&'static str, Property>,
     topic: BTreeMap<&'static str, Property>,
     group: BTreeMap<&'static str, Property>,
     client_metrics: BTreeMap<&'static str, Property>,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| {
-    let mut table = Table::default();
+static TABLE: LazyLock<PropertyTable> = LazyLock::new(|| {
+    let mut table = PropertyTable::default();
     for row in include_str!("properties.tsv")
         .lines()
         .filter(|row| !row.starts_with('#'))
@@ -188,7 +188,7 @@ pub fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> &'stati
     // Truncate hostile input: the edit distance costs the product of both lengths.
     let name: String = name.chars().take(128).collect();
     let less_than_half = name.chars().count().saturating_sub(1) / 2;
-    let typed = TypedName::new(&name);
+    let typed = EnteredName::new(&name);
     known
         .filter_map(|known| Some((typed.distance(known, less_than_half)?, known)))
         .min_by_key(|(distance, _)| *distance)

@@ -5,7 +5,7 @@ use crate::decide::says_table;
 use crate::image::Overrides;
 
 /// The value of `local.retention.*` that stands for the topic's `retention.*`.
-const SAME_AS_TOTAL: i64 = -2;
+const USE_TOTAL_RETENTION: i64 = -2;
 
 /// The tiering settings of a partition, with every default resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,11 +68,11 @@ impl RemoteRules {
             let own = overrides.get(name).and_then(|it| it.trim().parse().ok());
             own.or_else(|| inherited(name))
         };
-        let local = |name, total| match number(name).unwrap_or(SAME_AS_TOTAL) {
+        let local = |name, total| match number(name).unwrap_or(USE_TOTAL_RETENTION) {
             _ if is_table => -1,
             // `retention.*` does not apply to a topic that is only compacted.
-            SAME_AS_TOTAL if !settings.log.delete => -1,
-            SAME_AS_TOTAL => total,
+            USE_TOTAL_RETENTION if !settings.log.delete => -1,
+            USE_TOTAL_RETENTION => total,
             limit => limit,
         };
         let local_retention_ms = local("local.retention.ms", settings.log.retention_ms);

@@ -126,7 +126,7 @@ impl Settings {
         }
         hidden.retain(|hidden| hidden.origin.layer() < effective[&hidden.name].origin.layer());
         settings.overridden = hidden;
-        let remark = drop_advertised(&mut effective, &settings.overridden);
+        let remark = drop_stale_advertised_listeners(&mut effective, &settings.overridden);
         settings.warnings.extend(remark);
         let names_directory = |it: &Assignment| ["log.dir", "log.dirs"].contains(&&*it.name) && it.origin.layer() > 1;
         let has_directory = effective.values().any(names_directory);
@@ -307,7 +307,10 @@ fn duplicate_warning(earlier: &Assignment, later: &Assignment) -> Option<String>
 
 /// If the environment overrides a file's `listeners`, the file's `advertised.listeners` no longer match them and are
 /// dropped.
-fn drop_advertised(effective: &mut BTreeMap<String, Assignment>, hidden: &[Assignment]) -> Option<String> {
+fn drop_stale_advertised_listeners(
+    effective: &mut BTreeMap<String, Assignment>,
+    hidden: &[Assignment],
+) -> Option<String> {
     const NAME: &str = "advertised.listeners";
     let listeners = effective.get("listeners")?.origin.clone();
     let advertised = effective.get(NAME)?.origin.clone();
@@ -342,7 +345,7 @@ fn parse_with_hint(known: BrokerName, name: &str, text: &str, origin: &Origin) -
     };
     let hinted = |hint| InvalidValue::Hinted { hint };
     if let Some(hint) = hint::of_free_text(name, text, origin) {
-        return Err(invalid(property, name, text, origin, hinted(hint)));
+        return Err(invalid_value_error(property, name, text, origin, hinted(hint)));
     }
     let listed: Vec<&str> = text.split(',').filter(|element| !element.trim().is_empty()).collect();
     let text = match property.kind {
@@ -350,12 +353,18 @@ fn parse_with_hint(known: BrokerName, name: &str, text: &str, origin: &Origin) -
         _ => text,
     };
     parse_broker_value(name, text, origin).map_err(|error| match (error, hint::of_refused(property, text, origin)) {
-        (ConfigError::Invalid { .. }, Some(hint)) => invalid(property, name, text, origin, hinted(hint)),
+        (ConfigError::Invalid { .. }, Some(hint)) => invalid_value_error(property, name, text, origin, hinted(hint)),
         (error, _) => error,
     })
 }
 
-fn invalid(property: &Property, name: &str, text: &str, origin: &Origin, problem: InvalidValue) -> ConfigError {
+fn invalid_value_error(
+    property: &Property,
+    name: &str,
+    text: &str,
+    origin: &Origin,
+    problem: InvalidValue,
+) -> ConfigError {
     ConfigError::Invalid {
         origin: origin.clone(),
         name: name.to_owned(),
@@ -404,7 +413,7 @@ pub fn checked_property(property: &Property, name: &str, text: &str, origin: &Or
 fn parse_value(property: &Property, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
     property
         .parse(text)
-        .map_err(|problem| invalid(property, name, text, origin, problem))
+        .map_err(|problem| invalid_value_error(property, name, text, origin, problem))
 }
 
 fn check_dynamic(name: &str, is_cluster_wide: bool) -> Result<(), ConfigError> {

@@ -6,7 +6,7 @@
 use super::unit::{self, Unit};
 
 /// A property name as the user typed it.
-pub(super) struct TypedName<'a> {
+pub(super) struct EnteredName<'a> {
     name: &'a str,
     /// The name without its last word.
     stem: &'a str,
@@ -14,16 +14,16 @@ pub(super) struct TypedName<'a> {
     unit: Option<(Unit, usize)>,
 }
 
-impl<'a> TypedName<'a> {
+impl<'a> EnteredName<'a> {
     pub(super) fn new(name: &'a str) -> Self {
-        let (stem, word) = split(name);
+        let (stem, word) = split_last_word(name);
         let unit = unit::closest(word);
-        TypedName { name, stem, unit }
+        EnteredName { name, stem, unit }
     }
 
     /// The edit distance to a known name, if it is at most `max`. Different abbreviations of a unit count as equal.
     pub(super) fn distance(&self, known: &str, max: usize) -> Option<usize> {
-        let (stem, word) = split(known);
+        let (stem, word) = split_last_word(known);
         let (typed, known, unit_differs) = match (self.unit, unit::parse(word)) {
             (Some((typed, differs)), Some(unit)) if typed == unit => (self.stem, stem, differs),
             (Some((_, 0)), _) => return None,
@@ -42,10 +42,10 @@ impl<'a> TypedName<'a> {
 
 /// Whether the units of the two names allow `typed` to be a typo for `known`.
 pub fn keeps_unit(typed: &str, known: &str) -> bool {
-    TypedName::new(typed).distance(known, usize::MAX).is_some()
+    EnteredName::new(typed).distance(known, usize::MAX).is_some()
 }
 
-fn split(name: &str) -> (&str, &str) {
+fn split_last_word(name: &str) -> (&str, &str) {
     name.rsplit_once('.').unwrap_or(("", name))
 }
 

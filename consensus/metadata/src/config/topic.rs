@@ -17,76 +17,124 @@ pub struct BrokerSynonym {
     pub unit: i64,
 }
 
-const fn same(name: &'static str) -> BrokerSynonym {
+const fn synonym_in_same_unit(name: &'static str) -> BrokerSynonym {
     BrokerSynonym { name, unit: 1 }
 }
-const fn minutes(name: &'static str) -> BrokerSynonym {
+const fn synonym_in_minutes(name: &'static str) -> BrokerSynonym {
     BrokerSynonym { name, unit: 60_000 }
 }
-const fn hours(name: &'static str) -> BrokerSynonym {
+const fn synonym_in_hours(name: &'static str) -> BrokerSynonym {
     BrokerSynonym { name, unit: 3_600_000 }
 }
 
 /// The broker synonyms of each topic property; the first with a value wins (Kafka's `ServerTopicConfigSynonyms`, plus
 /// `write.caching`).
 pub const SYNONYMS: &[(&str, &[BrokerSynonym])] = &[
-    ("cleanup.policy", &[same("log.cleanup.policy")]),
-    ("compression.gzip.level", &[same("compression.gzip.level")]),
-    ("compression.lz4.level", &[same("compression.lz4.level")]),
-    ("compression.type", &[same("compression.type")]),
-    ("compression.zstd.level", &[same("compression.zstd.level")]),
-    ("delete.retention.ms", &[same("log.cleaner.delete.retention.ms")]),
-    ("file.delete.delay.ms", &[same("log.segment.delete.delay.ms")]),
-    ("flush.messages", &[same("log.flush.interval.messages")]),
+    ("cleanup.policy", &[synonym_in_same_unit("log.cleanup.policy")]),
+    (
+        "compression.gzip.level",
+        &[synonym_in_same_unit("compression.gzip.level")],
+    ),
+    (
+        "compression.lz4.level",
+        &[synonym_in_same_unit("compression.lz4.level")],
+    ),
+    ("compression.type", &[synonym_in_same_unit("compression.type")]),
+    (
+        "compression.zstd.level",
+        &[synonym_in_same_unit("compression.zstd.level")],
+    ),
+    (
+        "delete.retention.ms",
+        &[synonym_in_same_unit("log.cleaner.delete.retention.ms")],
+    ),
+    (
+        "file.delete.delay.ms",
+        &[synonym_in_same_unit("log.segment.delete.delay.ms")],
+    ),
+    ("flush.messages", &[synonym_in_same_unit("log.flush.interval.messages")]),
     (
         "flush.ms",
-        &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")],
+        &[
+            synonym_in_same_unit("log.flush.interval.ms"),
+            synonym_in_same_unit("log.flush.scheduler.interval.ms"),
+        ],
     ),
-    ("index.interval.bytes", &[same("log.index.interval.bytes")]),
-    ("local.retention.bytes", &[same("log.local.retention.bytes")]),
-    ("local.retention.ms", &[same("log.local.retention.ms")]),
-    ("max.compaction.lag.ms", &[same("log.cleaner.max.compaction.lag.ms")]),
+    (
+        "index.interval.bytes",
+        &[synonym_in_same_unit("log.index.interval.bytes")],
+    ),
+    (
+        "local.retention.bytes",
+        &[synonym_in_same_unit("log.local.retention.bytes")],
+    ),
+    ("local.retention.ms", &[synonym_in_same_unit("log.local.retention.ms")]),
+    (
+        "max.compaction.lag.ms",
+        &[synonym_in_same_unit("log.cleaner.max.compaction.lag.ms")],
+    ),
     (
         "max.decompressed.message.bytes",
-        &[same("max.decompressed.message.bytes")],
+        &[synonym_in_same_unit("max.decompressed.message.bytes")],
     ),
-    ("max.message.bytes", &[same("message.max.bytes")]),
+    ("max.message.bytes", &[synonym_in_same_unit("message.max.bytes")]),
     (
         "message.timestamp.after.max.ms",
-        &[same("log.message.timestamp.after.max.ms")],
+        &[synonym_in_same_unit("log.message.timestamp.after.max.ms")],
     ),
     (
         "message.timestamp.before.max.ms",
-        &[same("log.message.timestamp.before.max.ms")],
+        &[synonym_in_same_unit("log.message.timestamp.before.max.ms")],
     ),
-    ("message.timestamp.type", &[same("log.message.timestamp.type")]),
-    ("min.cleanable.dirty.ratio", &[same("log.cleaner.min.cleanable.ratio")]),
-    ("min.compaction.lag.ms", &[same("log.cleaner.min.compaction.lag.ms")]),
-    ("min.insync.replicas", &[same("min.insync.replicas")]),
-    ("preallocate", &[same("log.preallocate")]),
-    ("remote.copy.lag.bytes", &[same("log.remote.copy.lag.bytes")]),
-    ("remote.copy.lag.ms", &[same("log.remote.copy.lag.ms")]),
-    ("retention.bytes", &[same("log.retention.bytes")]),
+    (
+        "message.timestamp.type",
+        &[synonym_in_same_unit("log.message.timestamp.type")],
+    ),
+    (
+        "min.cleanable.dirty.ratio",
+        &[synonym_in_same_unit("log.cleaner.min.cleanable.ratio")],
+    ),
+    (
+        "min.compaction.lag.ms",
+        &[synonym_in_same_unit("log.cleaner.min.compaction.lag.ms")],
+    ),
+    ("min.insync.replicas", &[synonym_in_same_unit("min.insync.replicas")]),
+    ("preallocate", &[synonym_in_same_unit("log.preallocate")]),
+    (
+        "remote.copy.lag.bytes",
+        &[synonym_in_same_unit("log.remote.copy.lag.bytes")],
+    ),
+    ("remote.copy.lag.ms", &[synonym_in_same_unit("log.remote.copy.lag.ms")]),
+    ("retention.bytes", &[synonym_in_same_unit("log.retention.bytes")]),
     (
         "retention.ms",
         &[
-            same("log.retention.ms"),
-            minutes("log.retention.minutes"),
-            hours("log.retention.hours"),
+            synonym_in_same_unit("log.retention.ms"),
+            synonym_in_minutes("log.retention.minutes"),
+            synonym_in_hours("log.retention.hours"),
         ],
     ),
-    ("segment.bytes", &[same("log.segment.bytes")]),
-    ("segment.index.bytes", &[same("log.index.size.max.bytes")]),
+    ("segment.bytes", &[synonym_in_same_unit("log.segment.bytes")]),
+    (
+        "segment.index.bytes",
+        &[synonym_in_same_unit("log.index.size.max.bytes")],
+    ),
     (
         "segment.jitter.ms",
-        &[same("log.roll.jitter.ms"), hours("log.roll.jitter.hours")],
+        &[
+            synonym_in_same_unit("log.roll.jitter.ms"),
+            synonym_in_hours("log.roll.jitter.hours"),
+        ],
     ),
-    ("segment.ms", &[same("log.roll.ms"), hours("log.roll.hours")]),
+    (
+        "segment.ms",
+        &[synonym_in_same_unit("log.roll.ms"), synonym_in_hours("log.roll.hours")],
+    ),
     (
         "unclean.leader.election.enable",
-        &[same("unclean.leader.election.enable")],
+        &[synonym_in_same_unit("unclean.leader.election.enable")],
     ),
-    ("write.caching", &[same("write.caching")]),
+    ("write.caching", &[synonym_in_same_unit("write.caching")]),
 ];
 
 /// The broker synonyms of a topic property, finest unit first.

@@ -5,12 +5,12 @@
 
 use super::properties::{self, Scope};
 use super::settings::Origin;
-use super::similarity::TypedName;
+use super::similarity::EnteredName;
 
 /// Kafka client properties that would look like typos of broker properties.
 const CLIENT_PROPERTIES: [&str; 1] = ["fetch.min.bytes"];
 /// A typo has edit distance 1 in names shorter than this, and up to 2 otherwise.
-const LONG_NAME: usize = 8;
+const MIN_LEN_FOR_TWO_EDITS: usize = 8;
 /// Longer than any known name. Longer names cannot be typos and would be slow to compare.
 const MAX_NAME_LEN: usize = 128;
 
@@ -75,10 +75,10 @@ pub fn typing_error(name: &str) -> Option<String> {
         .and_then(|rest| rest.split_once('.'))
     {
         let of_listeners = properties::listener_properties().map(|property| (property.name, property.scope));
-        return nearest(rest, of_listeners).map(|nearest| format!("listener.name.{listener}.{nearest}"));
+        return nearest_known_name(rest, of_listeners).map(|nearest| format!("listener.name.{listener}.{nearest}"));
     }
     let all = properties::broker_properties().map(|property| (property.name, property.scope));
-    nearest(&folded, all).map(str::to_owned)
+    nearest_known_name(&folded, all).map(str::to_owned)
 }
 
 fn normalize(name: &str) -> String {
@@ -86,9 +86,13 @@ fn normalize(name: &str) -> String {
 }
 
 /// Typos of retired properties are ignored, because those have no effect anyway.
-fn nearest(folded: &str, known: impl Iterator<Item = (&'static str, Scope)>) -> Option<&'static str> {
-    let max_distance = if folded.chars().count() < LONG_NAME { 1 } else { 2 };
-    let typed = TypedName::new(folded);
+fn nearest_known_name(folded: &str, known: impl Iterator<Item = (&'static str, Scope)>) -> Option<&'static str> {
+    let max_distance = if folded.chars().count() < MIN_LEN_FOR_TWO_EDITS {
+        1
+    } else {
+        2
+    };
+    let typed = EnteredName::new(folded);
     known
         .filter_map(|(known, scope)| Some((typed.distance(&normalize(known), max_distance)?, known, scope)))
         .min_by_key(|(distance, ..)| *distance)

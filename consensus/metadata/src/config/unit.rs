@@ -9,9 +9,9 @@ pub(super) enum Unit {
     Messages,
 }
 
-const MESSAGES: [&str; 3] = ["msgs", "message", "messages"];
+const MESSAGE_UNITS: [&str; 3] = ["msgs", "message", "messages"];
 
-const TIMES: [(f64, &[&str]); 6] = [
+const TIME_UNITS: [(f64, &[&str]); 6] = [
     (1.0, &["ms", "msec", "msecs", "millis", "millisecond", "milliseconds"]),
     (1e3, &["s", "sec", "secs", "second", "seconds"]),
     (6e4, &["m", "min", "mins", "minute", "minutes"]),
@@ -21,7 +21,7 @@ const TIMES: [(f64, &[&str]); 6] = [
 ];
 
 /// Powers of two, as throughout Kafka's documentation.
-const SIZES: [(f64, &[&str]); 5] = [
+const SIZE_UNITS: [(f64, &[&str]); 5] = [
     (1.0, &["b", "byte", "bytes"]),
     (1024.0, &["k", "kb", "kib"]),
     (1_048_576.0, &["m", "mb", "mib"]),
@@ -30,16 +30,16 @@ const SIZES: [(f64, &[&str]); 5] = [
 ];
 
 /// The number of milliseconds in the time unit `word`.
-pub(super) fn milliseconds(word: &str) -> Option<f64> {
-    find(&TIMES, word)
+pub(super) fn millis_per_unit(word: &str) -> Option<f64> {
+    unit_factor(&TIME_UNITS, word)
 }
 
 /// The number of bytes in the size unit `word`.
-pub(super) fn bytes(word: &str) -> Option<f64> {
-    find(&SIZES, word)
+pub(super) fn bytes_per_unit(word: &str) -> Option<f64> {
+    unit_factor(&SIZE_UNITS, word)
 }
 
-fn find(units: &[(f64, &[&str])], word: &str) -> Option<f64> {
+fn unit_factor(units: &[(f64, &[&str])], word: &str) -> Option<f64> {
     let (factor, _) = units.iter().find(|(_, spellings)| spellings.contains(&word))?;
     Some(*factor)
 }
@@ -74,6 +74,8 @@ pub(super) fn spellings() -> impl Iterator<Item = (&'static str, Unit)> {
         };
         units.iter().flat_map(each)
     };
-    let messages = MESSAGES.iter().map(|spelling| (*spelling, Unit::Messages));
-    all(&TIMES, Unit::Time).chain(all(&SIZES, Unit::Size)).chain(messages)
+    let messages = MESSAGE_UNITS.iter().map(|spelling| (*spelling, Unit::Messages));
+    all(&TIME_UNITS, Unit::Time)
+        .chain(all(&SIZE_UNITS, Unit::Size))
+        .chain(messages)
 }

@@ -26,7 +26,7 @@ impl fmt::Display for Value {
             Value::Null => Ok(()),
             Value::Bool(value) => value.fmt(f),
             Value::Int(value) => value.fmt(f),
-            Value::Double(value) => f.write_str(&double_text(*value)),
+            Value::Double(value) => f.write_str(&format_java_double(*value)),
             Value::Text(value) => f.write_str(value),
             Value::List(values) => f.write_str(&values.join(",")),
         }
@@ -42,7 +42,7 @@ impl Value {
 
 /// Formats a double as Java does: plain from 0.001 to 10,000,000, otherwise with an exponent, and always with a
 /// fraction.
-fn double_text(value: f64) -> String {
+fn format_java_double(value: f64) -> String {
     let plain = value == 0.0 || (1e-3..1e7).contains(&value.abs());
     let text = if plain {
         format!("{value}")
@@ -85,7 +85,7 @@ impl Property {
             ConfigType::Long => Value::Int(text.parse::<i64>().map_err(|_| number())?),
             ConfigType::Double => Value::Double(parse_double(text).ok_or_else(number)?),
             ConfigType::String | ConfigType::Class | ConfigType::Password => Value::Text(text.to_owned()),
-            ConfigType::List if self.check == Check::ThrottledReplicas => Value::List(all_elements(text)),
+            ConfigType::List if self.check == Check::ThrottledReplicas => Value::List(split_list(text)),
             ConfigType::List => Value::List(parse_list(text)?),
         })
     }
@@ -99,7 +99,7 @@ fn parse_double(text: &str) -> Option<f64> {
 }
 
 /// Splits a list, keeping duplicates and empty elements.
-fn all_elements(text: &str) -> Vec<String> {
+fn split_list(text: &str) -> Vec<String> {
     match text {
         "" => Vec::new(),
         _ => text.split(',').map(|element| element.trim().to_owned()).collect(),
@@ -108,7 +108,7 @@ fn all_elements(text: &str) -> Vec<String> {
 
 fn parse_list(text: &str) -> Result<Vec<String>, InvalidValue> {
     let mut values = Vec::new();
-    for element in all_elements(text) {
+    for element in split_list(text) {
         if element.is_empty() {
             return Err(InvalidValue::EmptyElement);
         }
@@ -130,14 +130,14 @@ impl Check {
             (Check::Range { least, most, .. }, Value::Double(number)) => check_range(*number, *least, *most, None),
             (Check::OneOf { allowed, any_case }, Value::Text(text)) => {
                 let same = |word: &&str| word == text || (*any_case && word.eq_ignore_ascii_case(text));
-                one_of(allowed.iter().any(same), allowed)
+                check_one_of(allowed.iter().any(same), allowed)
             }
             (Check::AnyOf { may_be_empty, .. }, Value::List(list)) if list.is_empty() && !may_be_empty => {
                 Err(InvalidValue::Empty)
             }
             (Check::AnyOf { allowed, .. }, Value::List(list)) => {
                 let known = |element: &String| allowed.contains(&element.as_str());
-                one_of(list.iter().all(known), allowed)
+                check_one_of(list.iter().all(known), allowed)
             }
             (Check::NonEmpty, Value::Text(text)) if text.is_empty() => Err(InvalidValue::Empty),
             (Check::NonEmpty, Value::List(list)) if list.is_empty() => Err(InvalidValue::Empty),
@@ -153,7 +153,7 @@ impl Check {
                 let known = text == "earliest"
                     || text == "latest"
                     || text.strip_prefix("by_duration:").is_some_and(is_duration);
-                one_of(known, &["earliest", "latest", "by_duration:PnDTnHnMn.nS"])
+                check_one_of(known, &["earliest", "latest", "by_duration:PnDTnHnMn.nS"])
             }
             // The check does not match the property's type. A test ensures that the table has no such row.
             (_, _) => Ok(()),
@@ -170,7 +170,7 @@ fn check_range(number: f64, least: f64, most: f64, exception: Option<i64>) -> Re
     }
 }
 
-fn one_of(is_allowed: bool, allowed: &[&str]) -> Result<(), InvalidValue> {
+fn check_one_of(is_allowed: bool, allowed: &[&str]) -> Result<(), InvalidValue> {
     is_allowed.then_some(()).ok_or_else(|| InvalidValue::NotOneOf {
         allowed: allowed.join(", "),
     })

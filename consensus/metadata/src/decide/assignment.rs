@@ -47,7 +47,7 @@ pub fn place(
     }
     let partitions = (first..first + count).map(|index| {
         let leader = leaders[(start % leaders.len() + index) % leaders.len()];
-        let nodes = replicas_from(&hosts, leader, replicas);
+        let nodes = choose_replicas(&hosts, leader, replicas);
         let is_running = |id: &i32| hosts.iter().any(|host| host.id == *id && host.is_running);
         let isr: Vec<i32> = nodes.iter().copied().filter(is_running).collect();
         Partition::created(&nodes, &isr)
@@ -88,7 +88,7 @@ pub(super) fn hosts_by_rack(image: &Image) -> Vec<Host<'_>> {
 
 /// The preferred leader and the brokers after it. Prefers running brokers, then uncordoned brokers, then racks with
 /// fewer replicas.
-fn replicas_from(hosts: &[Host<'_>], leader: usize, count: usize) -> Vec<i32> {
+fn choose_replicas(hosts: &[Host<'_>], leader: usize, count: usize) -> Vec<i32> {
     let mut chosen = vec![leader];
     while chosen.len() < count {
         let in_rack = |rack| chosen.iter().filter(|index| hosts[**index].rack == rack).count();

@@ -67,7 +67,7 @@ pub fn create_topic(
     let limited_partitions = if is_limited { partitions.len() } else { 0 };
     check_room(existing, limited_partitions, context.settings.max_partitions)?;
     if !storage::host::IS_LINUX {
-        check_case(context, name, &ids.created_names)?;
+        check_case_collision(context, name, &ids.created_names)?;
         ids.created_names.push(name.to_owned());
     }
     budget.take(ResourceType::Topic, name, &none, overrides);
@@ -114,7 +114,7 @@ pub fn check_name(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
 }
 
 /// Filesystems on macOS ignore case by default, so topics `a` and `A` would share their directories.
-fn check_case(context: &Context<'_>, name: &str, created: &[String]) -> Result<(), Refusal> {
+fn check_case_collision(context: &Context<'_>, name: &str, created: &[String]) -> Result<(), Refusal> {
     let lower = name.to_ascii_lowercase();
     let reserved = (is_internal_topic(&lower) || lower == CLUSTER_METADATA_TOPIC).then_some(&*lower);
     let existing = context.image.topics().map(|topic| &*topic.name);

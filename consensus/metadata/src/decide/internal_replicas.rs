@@ -19,10 +19,12 @@ pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Dec
     let may_grow = has_brokers && !seeding::has_wanted_replicas(image);
     let topics = names.iter().filter(|_| may_grow);
     let topics = topics.filter_map(|name| image.topic(name));
-    topics.flat_map(|topic| grow(image, topic, replicas)).collect()
+    topics
+        .flat_map(|topic| raise_replication_factor(image, topic, replicas))
+        .collect()
 }
 
-fn grow(image: &Image, topic: &Topic, replicas: i16) -> impl Iterator<Item = Record> {
+fn raise_replication_factor(image: &Image, topic: &Topic, replicas: i16) -> impl Iterator<Item = Record> {
     let partitions = topic.partitions.iter().enumerate();
     let group = |index: usize| GroupId::new(topic.id, index as i32);
     let small = partitions.filter(move |(index, it)| {

@@ -46,7 +46,7 @@ pub fn move_replicas(image: &Image, group: GroupId, target: &[i32], tie_breaker:
     if let Some(Record::PartitionChange(change)) = &change {
         after.change(change);
     }
-    let origin = origin(image, group, partition);
+    let origin = original_placement(image, group, partition);
     let needs_origin = |origin: &Placement| after.is_changing() && tie_breaker.or(origin.tie_breaker).is_some();
     let marking = TieBreakerEntry {
         tie_breaker,
@@ -55,20 +55,23 @@ pub fn move_replicas(image: &Image, group: GroupId, target: &[i32], tie_breaker:
     if change.is_none() && tie_breaker == image.tie_breaker(group) {
         return Vec::new();
     }
-    change.into_iter().chain(state_record(image, group, &marking)).collect()
+    change
+        .into_iter()
+        .chain(tie_breaker_record(image, group, &marking))
+        .collect()
 }
 
 /// The records that move a partition back to where it was before its current reassignment, tie-breaker included. `None` if no replica
 /// from before remains.
 pub fn cancel_move(image: &Image, group: GroupId) -> Option<Vec<Record>> {
-    let origin = origin(image, group, image.partition(group)?)?;
+    let origin = original_placement(image, group, image.partition(group)?)?;
     let nodes: Vec<i32> = origin.nodes().collect();
     Some(move_replicas(image, group, &nodes, origin.tie_breaker))
 }
 
 /// The placement before the current reassignment, or the current one if there is no reassignment.
-fn origin(image: &Image, group: GroupId, partition: &Partition) -> Option<Placement> {
-    if let Some(origin) = image.origin(group, partition) {
+fn original_placement(image: &Image, group: GroupId, partition: &Partition) -> Option<Placement> {
+    if let Some(origin) = image.original_placement(group, partition) {
         return Some(origin.clone());
     }
     if image.tie_breaker(group).is_some() {
@@ -84,7 +87,7 @@ fn origin(image: &Image, group: GroupId, partition: &Partition) -> Option<Placem
 }
 
 /// The record that stores a partition's tie-breaker state, if that has changed.
-fn state_record(image: &Image, group: GroupId, marking: &TieBreakerEntry) -> Option<Record> {
+fn tie_breaker_record(image: &Image, group: GroupId, marking: &TieBreakerEntry) -> Option<Record> {
     (image.tie_breaker_entry(group).unwrap_or(&TieBreakerEntry::default()) != marking).then(|| marking.record(group))
 }
 
@@ -105,7 +108,7 @@ pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<(
         tie_breaker: image.tie_breaker(group),
         origin: None,
     };
-    let marked = partition.and_then(|_| state_record(image, group, &marking));
+    let marked = partition.and_then(|_| tie_breaker_record(image, group, &marking));
     record.into_iter().chain(marked).collect()
 }
 

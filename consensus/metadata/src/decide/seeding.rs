@@ -20,9 +20,9 @@ use crate::record::Record;
 pub use layout::{SeedLayout, SeedNodes};
 
 /// Controller state section for the brokers that have yet to join: node id to plan fingerprint.
-const AWAITED: &str = "seeding/brokers";
+const AWAITED_BROKERS_SECTION: &str = "seeding/brokers";
 /// Controller state section for the target replicas: `TOPIC_ID/PARTITION` to comma-separated node ids.
-const REPLICAS: &str = "seeding/replicas";
+const TARGET_REPLICAS_SECTION: &str = "seeding/replicas";
 /// The first four bytes of a seeded directory's id. The next four are the plan's fingerprint.
 const MAGIC: [u8; 4] = *b"seed";
 /// The maximum partitions changed per call of [`add_replicas`].
@@ -43,34 +43,40 @@ pub fn fingerprint_of(directory: Uuid) -> Option<u32> {
 }
 
 /// The record that makes the cluster wait for a broker's seeded directory.
-fn await_broker(node_id: i32, fingerprint: u32) -> Record {
-    Record::state(AWAITED, &node_id.to_string(), Some(&fingerprint.to_string()))
+fn awaited_broker_record(node_id: i32, fingerprint: u32) -> Record {
+    Record::state(
+        AWAITED_BROKERS_SECTION,
+        &node_id.to_string(),
+        Some(&fingerprint.to_string()),
+    )
 }
 
 /// The record that gives a partition these replicas once all brokers have joined.
 fn target_replicas_record(group: GroupId, replicas: &[i32]) -> Record {
     let key = format!("{}/{}", group.topic_id.simple(), group.partition);
     let nodes: Vec<String> = replicas.iter().map(i32::to_string).collect();
-    Record::state(REPLICAS, &key, Some(&nodes.join(",")))
+    Record::state(TARGET_REPLICAS_SECTION, &key, Some(&nodes.join(",")))
 }
 
 /// The brokers whose seeded directories have not joined yet. No client is served while there are any.
 pub fn awaited_brokers(image: &Image) -> Vec<i32> {
-    let entries = image.state_entries(AWAITED);
+    let entries = image.state_entries(AWAITED_BROKERS_SECTION);
     entries.filter_map(|(node, _)| node.parse().ok()).collect()
 }
 
 /// Whether some seeded partition has yet to be given its replicas.
 pub fn has_wanted_replicas(image: &Image) -> bool {
-    image.state_entries(REPLICAS).next().is_some()
+    image.state_entries(TARGET_REPLICAS_SECTION).next().is_some()
 }
 
 /// Checks a joining directory against the plan. Returns the record that marks a seeded broker as joined.
 pub(super) fn check_directory(image: &Image, node_id: i32, directory: Uuid) -> Result<Option<Record>, String> {
     let key = node_id.to_string();
-    match (image.state(AWAITED, &key), fingerprint_of(directory)) {
+    match (image.state(AWAITED_BROKERS_SECTION, &key), fingerprint_of(directory)) {
         (None, None) => Ok(None),
-        (Some(wanted), Some(found)) if wanted == found.to_string() => Ok(Some(Record::state(AWAITED, &key, None))),
+        (Some(wanted), Some(found)) if wanted == found.to_string() => {
+            Ok(Some(Record::state(AWAITED_BROKERS_SECTION, &key, None)))
+        }
         (Some(_), Some(_)) => Err(format!(
             "the data directory of node {node_id} was adopted or restored from other input than the cluster's metadata: use the same \
              --brokers on all nodes, and the same copy of Kafka's metadata or the same backup"
@@ -98,8 +104,10 @@ pub fn add_replicas(image: &Image, has_tie_breakers: bool) -> Decision<()> {
     let has_founder = image.brokers().any(is_founder);
     let mut placer = TieBreakerPlacer::new(image, has_tie_breakers);
     let mut done = 0;
-    for (key, nodes) in image.state_entries(REPLICAS) {
-        if let Some((group, partition)) = group_of(key).and_then(|group| Some((group, image.partition(group)?))) {
+    for (key, nodes) in image.state_entries(TARGET_REPLICAS_SECTION) {
+        if let Some((group, partition)) =
+            parse_partition_key(key).and_then(|group| Some((group, image.partition(group)?)))
+        {
             let mut wanted: Vec<i32> = nodes.split(',').filter_map(|node| node.parse().ok()).collect();
             let is_starting = |node: &i32| image.broker(*node).map_or(!has_founder, |it| !it.has_registered());
             if partition.is_changing() || wanted.iter().any(is_starting) {
@@ -111,7 +119,7 @@ pub fn add_replicas(image: &Image, has_tie_breakers: bool) -> Decision<()> {
                 records.extend(placer.place(group, &wanted));
             }
         }
-        records.push(Record::state(REPLICAS, key, None));
+        records.push(Record::state(TARGET_REPLICAS_SECTION, key, None));
         done += 1;
         if done == MAX_MOVES {
             break;
@@ -120,7 +128,7 @@ pub fn add_replicas(image: &Image, has_tie_breakers: bool) -> Decision<()> {
     Decision::new(records, ())
 }
 
-fn group_of(key: &str) -> Option<GroupId> {
+fn parse_partition_key(key: &str) -> Option<GroupId> {
     let (topic_id, partition) = key.split_once('/')?;
     Some(GroupId::new(topic_id.parse().ok()?, partition.parse().ok()?))
 }

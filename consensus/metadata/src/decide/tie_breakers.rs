@@ -91,7 +91,7 @@ impl<'i> TieBreakerPlacer<'i> {
         let is_reorder = listed.len() == before.listed.len() && listed.iter().all(|node| before.listed.contains(node));
         let stays = |node| self.is_enabled && Some(node) != self.excluded;
         match is_reorder && before.tie_breaker.is_none_or(stays) {
-            true => self.move_to(group, listed, before.tie_breaker),
+            true => self.reassignment_records(group, listed, before.tie_breaker),
             false => self.place(group, listed),
         }
     }
@@ -110,10 +110,10 @@ impl<'i> TieBreakerPlacer<'i> {
                 current,
             })
         });
-        self.move_to(group, listed, tie_breaker)
+        self.reassignment_records(group, listed, tie_breaker)
     }
 
-    fn move_to(&self, group: GroupId, listed: &[i32], tie_breaker: Option<i32>) -> Vec<Record> {
+    fn reassignment_records(&self, group: GroupId, listed: &[i32], tie_breaker: Option<i32>) -> Vec<Record> {
         let target: Vec<i32> = listed.iter().copied().chain(tie_breaker).collect();
         move_replicas(self.image, group, &target, tie_breaker)
     }
@@ -184,9 +184,12 @@ pub fn maintain_tie_breakers(image: &Image, internal: &[&str]) -> Decision<()> {
     }
     let internal = internal.iter().filter_map(|name| image.topic(name));
     let missing = internal
-        .flat_map(|topic| groups_of(topic))
+        .flat_map(|topic| partitions_with_ids(topic))
         .filter(|(_, partition)| partition.target().count() == 2);
-    let groups: Vec<GroupId> = missing.map(|(group, _)| group).chain(misplaced(&placer)).collect();
+    let groups: Vec<GroupId> = missing
+        .map(|(group, _)| group)
+        .chain(misplaced_tie_breakers(&placer))
+        .collect();
     let moves = groups.into_iter().filter_map(|group| {
         let records = placer.place(group, &image.placement(group)?.listed);
         (!records.is_empty()).then_some(records)
@@ -195,13 +198,13 @@ pub fn maintain_tie_breakers(image: &Image, internal: &[&str]) -> Decision<()> {
 }
 
 /// The partitions whose tie-breakers must move.
-fn misplaced(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
+fn misplaced_tie_breakers(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
     let image = placer.image;
     let is_usable = |host: &Host<'_>| host.is_running && !host.is_cordoned;
     if !image.has_any_tie_breakers() || placer.hosts.iter().all(is_usable) {
         return Vec::new();
     }
-    let all = || image.topics().flat_map(|topic| groups_of(topic));
+    let all = || image.topics().flat_map(|topic| partitions_with_ids(topic));
     let is_rebalancing = Job::running(image).is_some();
     let cordoned = placer.hosts.iter().filter(|host| host.is_cordoned && !is_rebalancing);
     let mut emptied: BTreeSet<i32> = cordoned.map(|host| host.id).collect();
@@ -214,7 +217,7 @@ fn misplaced(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
     }
     let is_misplaced = |(group, partition): &(GroupId, &Partition)| {
         image.tie_breaker(*group).is_some_and(|node| {
-            let origin = image.origin(*group, partition);
+            let origin = image.original_placement(*group, partition);
             let is_new = origin.is_some_and(|origin| origin.nodes().all(|it| it != node));
             emptied.contains(&node) || (is_new && !placer.is_running(node))
         })
@@ -222,7 +225,7 @@ fn misplaced(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
     all().filter(is_misplaced).map(|(group, _)| group).collect()
 }
 
-fn groups_of(topic: &Topic) -> impl Iterator<Item = (GroupId, &Partition)> {
+fn partitions_with_ids(topic: &Topic) -> impl Iterator<Item = (GroupId, &Partition)> {
     (0..).map(|index| GroupId::new(topic.id, index)).zip(&topic.partitions)
 }
 

@@ -11,9 +11,9 @@ pub type Overrides = BTreeMap<String, String>;
 pub const CORDONED: &str = "cordoned.log.dirs";
 
 /// The approximate memory overhead of a resource's override map, excluding its name.
-const RESOURCE_BYTES: usize = 600;
+const RESOURCE_OVERHEAD_BYTES: usize = 600;
 /// The approximate memory overhead of an override, excluding its name and value.
-const OVERRIDE_BYTES: usize = 64;
+const OVERRIDE_OVERHEAD_BYTES: usize = 64;
 
 /// The approximate memory used by a resource's overrides, or 0 if it has none.
 pub fn config_bytes(resource: &str, overrides: &Overrides) -> usize {
@@ -25,11 +25,11 @@ pub fn config_bytes(resource: &str, overrides: &Overrides) -> usize {
 }
 
 pub(super) fn resource_bytes(resource: &str) -> usize {
-    RESOURCE_BYTES + resource.len()
+    RESOURCE_OVERHEAD_BYTES + resource.len()
 }
 
 pub(super) fn override_bytes(name: &str, value: &str) -> usize {
-    OVERRIDE_BYTES + name.len() + value.len()
+    OVERRIDE_OVERHEAD_BYTES + name.len() + value.len()
 }
 
 /// The resource types whose configuration is stored in the metadata, numbered as in Kafka's `ConfigResource.Type`.

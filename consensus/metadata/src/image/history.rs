@@ -12,7 +12,7 @@ use crate::record::Record;
 /// How many deleted topics are remembered. A node that has missed an older deletion keeps the topic's directories as strays.
 pub const MAX_DELETED_TOPICS: u64 = 100_000;
 /// Bits of the Bloom filter that one name sets, all in one word.
-const BITS_PER_NAME: u32 = 6;
+const BLOOM_BITS_PER_NAME: u32 = 6;
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 
 /// Facts derived from all records up to some offset. Cheap to clone.
@@ -34,7 +34,7 @@ impl History {
         match record {
             Record::RemoveTopic(removed) => {
                 if let Some(topic) = image.topic_by_id(removed.topic_id) {
-                    self.delete(topic.id, &topic.name);
+                    self.record_topic_deletion(topic.id, &topic.name);
                 }
             }
             Record::Config(set) if set.resource_type == ResourceType::Topic.code() && set.name == COMPACTION_LAG => {
@@ -63,7 +63,7 @@ impl History {
     /// Whether a topic of this name was deleted. There are false positives, about one in 10,000 after 100,000 different names,
     /// and no false negatives.
     pub fn was_name_deleted(&self, name: &str) -> bool {
-        let (word, bits) = filter_bits(name);
+        let (word, bits) = bloom_filter_bits(name);
         self.deleted_names.get(&word).is_some_and(|set| set & bits == bits)
     }
 
@@ -72,13 +72,13 @@ impl History {
         self.compactable_until.get(&topic).copied().unwrap_or(0)
     }
 
-    fn delete(&mut self, id: Uuid, name: &str) {
+    fn record_topic_deletion(&mut self, id: Uuid, name: &str) {
         self.deleted.insert(self.deletions, id);
         if let Some(oldest) = self.deletions.checked_sub(MAX_DELETED_TOPICS) {
             self.deleted.remove(&oldest);
         }
         self.deletions += 1;
-        let (word, bits) = filter_bits(name);
+        let (word, bits) = bloom_filter_bits(name);
         *self.deleted_names.or_insert_with(word, || 0) |= bits;
         self.compactable_until.remove(&id);
     }
@@ -121,12 +121,12 @@ impl History {
 }
 
 /// A name's word of the filter, and its bits there. The hash is part of the snapshot format: FNV-1a, then SplitMix64's finalizer.
-fn filter_bits(name: &str) -> (u16, u64) {
+fn bloom_filter_bits(name: &str) -> (u16, u64) {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     let mut hash = name.bytes().fold(0xcbf2_9ce4_8422_2325, step);
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^= hash >> 31;
-    let bits = (0..BITS_PER_NAME).fold(0, |bits, index| bits | (1 << ((hash >> (6 * index)) & 63)));
+    let bits = (0..BLOOM_BITS_PER_NAME).fold(0, |bits, index| bits | (1 << ((hash >> (6 * index)) & 63)));
     ((hash >> 48) as u16, bits)
 }

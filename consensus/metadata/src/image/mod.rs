@@ -44,7 +44,7 @@ use shared_map::SharedMap;
 pub use UncleanRecovery as Refounded;
 
 /// The overrides of the resources of one kind, by the resource's name.
-type Resources = SharedMap<Arc<str>, Arc<Overrides>>;
+type OverridesByResource = SharedMap<Arc<str>, Arc<Overrides>>;
 
 /// The metadata of a cluster after the record at [`Image::offset`].
 #[derive(Clone, Debug, PartialEq)]
@@ -57,7 +57,7 @@ pub struct Image {
     /// Topic names containing `.` or `_`, keyed by the name with `.` replaced. Names with the same key collide in
     /// metrics.
     colliding_names: SharedMap<String, Vec<Arc<str>>>,
-    configs: BTreeMap<ResourceType, Resources>,
+    configs: BTreeMap<ResourceType, OverridesByResource>,
     /// The memory used by `configs`: the sum of [`config_bytes`].
     config_bytes: usize,
     brokers: Arc<BTreeMap<i32, Broker>>,
@@ -146,11 +146,11 @@ impl Image {
 
     /// The overrides of a resource; empty if it has none.
     pub fn overrides(&self, kind: ResourceType, name: &str) -> &Overrides {
-        static NONE: Overrides = Overrides::new();
+        static NO_OVERRIDES: Overrides = Overrides::new();
         self.configs
             .get(&kind)
             .and_then(|resources| resources.get(name))
-            .map_or(&NONE, |overrides| overrides)
+            .map_or(&NO_OVERRIDES, |overrides| overrides)
     }
 
     /// Whether [`CORDONED`] lists all of a broker's log directories; a broker with several has validated the names. A

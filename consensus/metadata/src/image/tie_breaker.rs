@@ -194,7 +194,7 @@ impl Image {
 
     fn client_view(&self, group: GroupId, partition: &Partition) -> ListedChange {
         let tie_breaker = self.tie_breaker(group);
-        let origin = self.origin(group, partition);
+        let origin = self.original_placement(group, partition);
         let mut replicas: Vec<i32> = partition.target().filter(|it| Some(*it) != tie_breaker).collect();
         let is_new = |node: &&i32| {
             partition.adding_replicas.contains(node) || origin.is_some_and(|it| !it.listed.contains(node))
@@ -211,7 +211,7 @@ impl Image {
     }
 
     /// The placement before the current reassignment. Stored only if it or the target has a tie-breaker.
-    pub(crate) fn origin(&self, group: GroupId, partition: &Partition) -> Option<&Placement> {
+    pub(crate) fn original_placement(&self, group: GroupId, partition: &Partition) -> Option<&Placement> {
         let origin = self.tie_breaker_entry(group)?.origin.as_ref();
         origin.filter(|it| partition.is_changing() && it.nodes().all(|node| partition.replicas.contains(&node)))
     }

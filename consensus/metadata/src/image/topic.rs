@@ -137,8 +137,8 @@ impl Partition {
     /// Gives all replicas new member ids. All but the survivor must rejoin.
     fn recover_uncleanly(&mut self, survivor: i32, term: u64) {
         let epoch = self.partition_epoch as u32;
-        self.moved_mut().epochs.fill(epoch);
-        self.moved_mut().refounded = self.member(survivor).map(|member| UncleanRecovery { member, term });
+        self.replica_history_mut().epochs.fill(epoch);
+        self.replica_history_mut().refounded = self.member(survivor).map(|member| UncleanRecovery { member, term });
         self.adding_replicas = self.target().filter(|node| *node != survivor).collect();
     }
 
@@ -147,7 +147,7 @@ impl Partition {
         if let Some(index) = self.replicas.iter().position(|id| *id == node) {
             self.partition_epoch = self.partition_epoch.saturating_add(1);
             let epoch = self.partition_epoch as u32;
-            self.moved_mut().epochs[index] = epoch;
+            self.replica_history_mut().epochs[index] = epoch;
             // A replica that is being removed need not be added back first.
             if !self.adding_replicas.contains(&node) && !self.removing_replicas.contains(&node) {
                 let adding = self.adding_replicas.iter().copied();
@@ -156,7 +156,7 @@ impl Partition {
         }
     }
 
-    fn moved_mut(&mut self) -> &mut Moved {
+    fn replica_history_mut(&mut self) -> &mut Moved {
         let replicas = &self.replicas;
         self.moved.get_or_insert_with(|| {
             Box::new(Moved {
@@ -189,7 +189,7 @@ impl Partition {
         if let Some(replicas) = record.replicas.as_ref().filter(|replicas| **replicas != *self.replicas) {
             let epoch = |node: &i32| self.replica_epoch(*node).unwrap_or(next_epoch as u32);
             let epochs = replicas.iter().map(epoch).collect();
-            self.moved_mut().epochs = epochs;
+            self.replica_history_mut().epochs = epochs;
         }
         let replace = |field: &mut Box<[i32]>, value: &Option<Vec<i32>>| {
             if let Some(value) = value {

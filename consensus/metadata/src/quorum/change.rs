@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use consensus::{member_of, node_of};
 use uuid::Uuid;
 
-use super::{ADDED, EXPLICIT, Health, Quorum, QuorumState, REMOVED};
+use super::{ADDED, EXPLICIT_VOTERS_SECTION, Health, Quorum, QuorumState, REMOVED};
 use crate::Decision;
 use crate::features::NEEDS_LEVEL_2;
 use crate::image::{Image, Roles};
@@ -59,13 +59,17 @@ pub fn change_voters(
     state: &QuorumState,
     change: VoterChange,
 ) -> Decision<Result<(), VoterChangeError>> {
-    match records(image, state, change) {
+    match voter_change_records(image, state, change) {
         Ok(records) => Decision::new(records, Ok(())),
         Err(error) => Decision::without_records(Err(error)),
     }
 }
 
-fn records(image: &Image, state: &QuorumState, change: VoterChange) -> Result<Vec<Record>, VoterChangeError> {
+fn voter_change_records(
+    image: &Image,
+    state: &QuorumState,
+    change: VoterChange,
+) -> Result<Vec<Record>, VoterChangeError> {
     let quorum = Quorum::of(image).ok_or(VoterChangeError::NotUpgraded)?;
     let node = change.node_id;
     let mut voters: BTreeSet<i32> = state.voters.iter().filter_map(|member| node_of(*member)).collect();
@@ -82,13 +86,13 @@ fn records(image: &Image, state: &QuorumState, change: VoterChange) -> Result<Ve
     };
     let records = image.brokers().filter_map(|broker| {
         let key = broker.id.to_string();
-        let stored = image.state(EXPLICIT, &key);
+        let stored = image.state(EXPLICIT_VOTERS_SECTION, &key);
         let wanted = match voters.contains(&broker.id) {
             true => Some(ADDED),
             false if broker.id == node => Some(REMOVED),
             false => stored.filter(|stored| *stored == REMOVED),
         };
-        (wanted != stored).then(|| Record::state(EXPLICIT, &key, wanted))
+        (wanted != stored).then(|| Record::state(EXPLICIT_VOTERS_SECTION, &key, wanted))
     });
     let records: Vec<Record> = records.collect();
 

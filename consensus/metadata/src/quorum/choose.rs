@@ -22,7 +22,7 @@ pub enum Health {
 
 /// The operator's preference for a node as a voter, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Preference {
+pub(super) enum VoterPreference {
     Listed,
     Unlisted,
     Cordoned,
@@ -37,7 +37,7 @@ pub(super) enum Preference {
 pub(super) struct Candidate<'a> {
     pub(super) member: u64,
     pub(super) rack: Option<&'a str>,
-    pub(super) preference: Preference,
+    pub(super) preference: VoterPreference,
     pub(super) health: Health,
     pub(super) is_voter: bool,
     pub(super) is_leader: bool,
@@ -48,7 +48,7 @@ impl Candidate<'_> {
         Candidate {
             member,
             rack: None,
-            preference: Preference::Lost,
+            preference: VoterPreference::Lost,
             health: Health::Down,
             is_voter: true,
             is_leader: false,
@@ -56,22 +56,22 @@ impl Candidate<'_> {
     }
 
     fn is_eligible(&self) -> bool {
-        self.is_voter || (self.health == Health::InSync && self.preference < Preference::Barred)
+        self.is_voter || (self.health == Health::InSync && self.preference < VoterPreference::Barred)
     }
 }
 
 /// The target number of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Size {
+pub(super) enum QuorumSize {
     /// From the node list. The quorum passes through odd sizes only.
     Odd(usize),
     /// From the operator's additions and removals.
     Exact(usize),
 }
 
-impl Size {
+impl QuorumSize {
     pub(super) fn count(self) -> usize {
-        let (Size::Odd(count) | Size::Exact(count)) = self;
+        let (QuorumSize::Odd(count) | QuorumSize::Exact(count)) = self;
         count
     }
 
@@ -79,35 +79,35 @@ impl Size {
     pub(super) fn limited_to(self, nodes: usize) -> Self {
         let count = self.count().min(nodes).max(1);
         match self {
-            Size::Odd(_) => Size::Odd(count - usize::from(count.is_multiple_of(2))),
-            Size::Exact(_) => Size::Exact(count),
+            QuorumSize::Odd(_) => QuorumSize::Odd(count - usize::from(count.is_multiple_of(2))),
+            QuorumSize::Exact(_) => QuorumSize::Exact(count),
         }
     }
 
     /// The sizes to try for a quorum of `current` voters, nearest to the wanted size first.
-    fn steps_from(self, current: usize) -> impl Iterator<Item = usize> {
+    fn sizes_to_try(self, current: usize) -> impl Iterator<Item = usize> {
         let larger = (current + 1..=self.count()).rev();
         let all = larger.chain(self.count()..current);
-        all.filter(move |count| matches!(self, Size::Exact(_)) || !count.is_multiple_of(2))
+        all.filter(move |count| matches!(self, QuorumSize::Exact(_)) || !count.is_multiple_of(2))
     }
 }
 
 /// The next voters, sorted.
-pub(super) fn choose(candidates: &[Candidate<'_>], size: Size) -> Vec<u64> {
+pub(super) fn choose(candidates: &[Candidate<'_>], size: QuorumSize) -> Vec<u64> {
     let current: Vec<_> = candidates.iter().copied().filter(|it| it.is_voter).collect();
-    let resized = size.steps_from(current.len()).find_map(|count| {
-        let next = best(candidates, count);
+    let resized = size.sizes_to_try(current.len()).find_map(|count| {
+        let next = best_voters(candidates, count);
         (next.len() == count && is_safe_resize(&current, &next)).then_some(next)
     });
     // At the same size, every new voter is in sync and replaces one that is no better, so no check is needed.
-    let next = resized.unwrap_or_else(|| best(candidates, current.len()));
+    let next = resized.unwrap_or_else(|| best_voters(candidates, current.len()));
     let mut members: Vec<u64> = next.iter().map(|it| it.member).collect();
     members.sort_unstable();
     members
 }
 
 /// Up to `count` voters, picked one by one. Among equally preferred nodes, the rack with the fewest voters wins, and then the incumbent.
-fn best<'a>(candidates: &[Candidate<'a>], count: usize) -> Vec<Candidate<'a>> {
+fn best_voters<'a>(candidates: &[Candidate<'a>], count: usize) -> Vec<Candidate<'a>> {
     let mut left: Vec<_> = candidates.iter().copied().filter(Candidate::is_eligible).collect();
     let mut chosen: Vec<Candidate<'a>> = Vec::with_capacity(count);
     while chosen.len() < count {
@@ -135,7 +135,7 @@ fn best<'a>(candidates: &[Candidate<'a>], count: usize) -> Vec<Candidate<'a>> {
 
 fn is_safe_resize(current: &[Candidate<'_>], next: &[Candidate<'_>]) -> bool {
     let full_tolerance = (next.len() as isize - 1) / 2;
-    if tolerance(next) < tolerance(current).clamp(0, full_tolerance) {
+    if failure_tolerance(next) < failure_tolerance(current).clamp(0, full_tolerance) {
         return false;
     }
     if next.len() < current.len() {
@@ -143,19 +143,21 @@ fn is_safe_resize(current: &[Candidate<'_>], next: &[Candidate<'_>]) -> bool {
         // new.
         return next.iter().all(|it| it.health != Health::Lagging);
     }
-    let is_configured = next.iter().all(|it| it.is_voter || it.preference == Preference::Listed);
-    let keeps_racks = survives_any_rack(next) || !survives_any_rack(current);
+    let is_configured = next
+        .iter()
+        .all(|it| it.is_voter || it.preference == VoterPreference::Listed);
+    let keeps_racks = survives_rack_loss(next) || !survives_rack_loss(current);
     next.iter().all(|it| it.health != Health::Down) && (is_configured || keeps_racks)
 }
 
 /// How many more voters may fail; negative if there is no majority in sync.
-pub(super) fn tolerance(voters: &[Candidate<'_>]) -> isize {
+pub(super) fn failure_tolerance(voters: &[Candidate<'_>]) -> isize {
     let in_sync = voters.iter().filter(|it| it.health == Health::InSync);
     in_sync.count() as isize - (voters.len() / 2 + 1) as isize
 }
 
 /// Whether a majority remains in sync after the loss of any one rack. Nodes without a rack count as one rack.
-pub(super) fn survives_any_rack(voters: &[Candidate<'_>]) -> bool {
+pub(super) fn survives_rack_loss(voters: &[Candidate<'_>]) -> bool {
     let mut racks: BTreeMap<Option<&str>, isize> = BTreeMap::new();
     for voter in voters.iter().filter(|it| it.health == Health::InSync) {
         *racks.entry(voter.rack).or_default() += 1;
@@ -163,7 +165,7 @@ pub(super) fn survives_any_rack(voters: &[Candidate<'_>]) -> bool {
     racks
         .values()
         .max()
-        .is_some_and(|largest| *largest <= tolerance(voters))
+        .is_some_and(|largest| *largest <= failure_tolerance(voters))
 }
 
 #[cfg(test)]

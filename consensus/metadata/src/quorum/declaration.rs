@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::EXPLICIT;
+use super::EXPLICIT_VOTERS_SECTION;
 use crate::image::{Image, Roles};
 use crate::record::Record;
 
@@ -52,14 +52,18 @@ impl Declaration {
             .map(|(name, value)| format!("{name}={value}"));
         let defaults = Some(Vec::from_iter(defaults).join(",")).filter(|text| !text.is_empty());
         let entries = [(VOTER_LISTS, Some(&*list)), (TOPIC_DEFAULTS, defaults.as_deref())];
-        changes(image, node_id, self.roles, &entries)
+        changed_state_records(image, node_id, self.roles, &entries)
     }
 }
 
 /// The records that delete the controller state of a node that leaves the cluster.
 pub fn forget(image: &Image, node_id: i32) -> Vec<Record> {
-    let entries = [(VOTER_LISTS, None), (TOPIC_DEFAULTS, None), (EXPLICIT, None)];
-    changes(image, node_id, Roles::Combined, &entries)
+    let entries = [
+        (VOTER_LISTS, None),
+        (TOPIC_DEFAULTS, None),
+        (EXPLICIT_VOTERS_SECTION, None),
+    ];
+    changed_state_records(image, node_id, Roles::Combined, &entries)
 }
 
 /// The value of a setting for new topics, such as `num.partitions`, on the first broker that sets it.
@@ -76,7 +80,7 @@ pub(super) fn address(host: &str, port: u16) -> String {
     format!("{}:{port}", host.to_ascii_lowercase())
 }
 
-fn changes(image: &Image, node_id: i32, roles: Roles, entries: &[(&str, Option<&str>)]) -> Vec<Record> {
+fn changed_state_records(image: &Image, node_id: i32, roles: Roles, entries: &[(&str, Option<&str>)]) -> Vec<Record> {
     let key = node_id.to_string();
     let changed = entries
         .iter()

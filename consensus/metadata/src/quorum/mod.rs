@@ -23,14 +23,14 @@ pub use choose::Health;
 pub use declaration::{Declaration, forget, topic_default};
 
 use crate::image::{Broker, Image, Roles};
-use choose::{Candidate, Preference, Size, choose};
+use choose::{Candidate, QuorumSize, VoterPreference, choose};
 use declaration::VOTER_LISTS;
 
 /// The name of the endpoint at which a node listens for the other nodes.
 pub const PEER_LISTENER: &str = "WEIR-PEER";
 
 /// The section of the controller state with the operator's choice: node id to [`ADDED`] or [`REMOVED`].
-const EXPLICIT: &str = "quorum/explicit";
+const EXPLICIT_VOTERS_SECTION: &str = "quorum/explicit";
 const ADDED: &str = "voter";
 const REMOVED: &str = "removed";
 
@@ -57,19 +57,21 @@ pub struct Quorum<'a> {
     image: &'a Image,
     /// The configured voters, which vote as long as they are alive.
     listed: BTreeSet<i32>,
-    size: Size,
+    size: QuorumSize,
 }
 
 impl<'a> Quorum<'a> {
     /// `None` until a node has declared its settings, which requires level 2 of `weir.version`.
     pub fn of(image: &'a Image) -> Option<Self> {
         image.state_entries(VOTER_LISTS).next()?;
-        let explicit = image.state_entries(EXPLICIT).filter(|(_, value)| *value == ADDED);
+        let explicit = image
+            .state_entries(EXPLICIT_VOTERS_SECTION)
+            .filter(|(_, value)| *value == ADDED);
         let listed: BTreeSet<i32> = explicit.filter_map(|(node, _)| node.parse().ok()).collect();
         if listed.is_empty() {
             return Some(Self::from_voter_lists(image, |_| true));
         }
-        let size = Size::Exact(listed.len());
+        let size = QuorumSize::Exact(listed.len());
         Some(Quorum { image, listed, size })
     }
 
@@ -97,7 +99,7 @@ impl<'a> Quorum<'a> {
             .into_iter()
             .max_by_key(|((length, _), (insiders, outsiders))| (*insiders, *length, *outsiders));
         let (length, listed) = best.map(|(list, _)| list).unwrap_or_default();
-        let size = Size::Odd(if length >= LARGE_QUORUM {
+        let size = QuorumSize::Odd(if length >= LARGE_QUORUM {
             LARGE_QUORUM
         } else {
             SMALL_QUORUM
@@ -113,24 +115,25 @@ impl<'a> Quorum<'a> {
 
     /// Whether a node without replicas keeps its seat for a replacement if its data directory is lost.
     pub fn reserves(&self, node_id: i32) -> bool {
-        let is_explicit = matches!(self.size, Size::Exact(_));
+        let is_explicit = matches!(self.size, QuorumSize::Exact(_));
         self.listed.contains(&node_id) && (is_explicit || !self.image.hosts_replicas(node_id))
     }
 
     /// The number of voters that the quorum should have. It depends on the nodes that belong to the cluster, alive or not.
     pub fn size(&self, voters: &[u64]) -> usize {
-        self.limited_size(voters).count()
+        self.achievable_size(voters).count()
     }
 
     /// Whether the quorum has its [size](Self::size), or lacks only nodes that were drained after the operator added
     /// them. Such nodes get no vote, and neither does a substitute that would make the quorum depend on one rack.
     pub fn has_enough(&self, voters: &[u64]) -> bool {
         let votes = |node: i32| voters.iter().any(|member| node_of(*member) == Some(node));
-        let is_excused = |node: &&i32| matches!(self.size, Size::Exact(_)) && self.is_drained(**node) && !votes(**node);
+        let is_excused =
+            |node: &&i32| matches!(self.size, QuorumSize::Exact(_)) && self.is_drained(**node) && !votes(**node);
         voters.len() + self.listed.iter().filter(is_excused).count() >= self.size(voters)
     }
 
-    fn limited_size(&self, voters: &[u64]) -> Size {
+    fn achievable_size(&self, voters: &[u64]) -> QuorumSize {
         let votes = |node: i32| voters.iter().any(|member| node_of(*member) == Some(node));
         let nodes = self.image.brokers().filter(|it| votes(it.id) || self.may_vote(it.id));
         self.size.limited_to(nodes.count())
@@ -138,13 +141,13 @@ impl<'a> Quorum<'a> {
 
     /// The voters after the next change, sorted; the current ones if there is nothing to improve.
     pub fn next_voters(&self, state: &QuorumState) -> Vec<u64> {
-        if Defect::QuorumFollowsOwnList.is_planted() && matches!(self.size, Size::Odd(_)) {
-            return Self::from_voter_lists(self.image, |node| node_of(state.leader) == Some(node)).choose(state);
+        if Defect::QuorumFollowsOwnList.is_planted() && matches!(self.size, QuorumSize::Odd(_)) {
+            return Self::from_voter_lists(self.image, |node| node_of(state.leader) == Some(node)).choose_voters(state);
         }
-        self.choose(state)
+        self.choose_voters(state)
     }
 
-    fn choose(&self, state: &QuorumState) -> Vec<u64> {
+    fn choose_voters(&self, state: &QuorumState) -> Vec<u64> {
         let known = self.image.brokers().filter_map(|broker| self.candidate(broker, state));
         let mut candidates: Vec<Candidate<'_>> = known.collect();
         for &member in &state.voters {
@@ -152,7 +155,7 @@ impl<'a> Quorum<'a> {
                 candidates.push(Candidate::lost(member));
             }
         }
-        choose(&candidates, self.limited_size(&state.voters))
+        choose(&candidates, self.achievable_size(&state.voters))
     }
 
     /// `None` for a node without a usable data directory.
@@ -162,15 +165,15 @@ impl<'a> Quorum<'a> {
         let is_voter = state.voters.contains(&member);
         let keeps_vote = is_voter && Defect::SubstituteKeepsVote.is_planted();
         // The roles of a node that is fenced, or has not declared them yet, may be about to change.
-        let is_unknown = !is_voter && (broker.fenced || !self.is_declared(broker.id));
-        let preference = if self.is_barred(broker.id) || is_unknown {
-            Preference::Barred
+        let is_unknown = !is_voter && (broker.fenced || !self.has_declared_voter_list(broker.id));
+        let preference = if self.is_barred_from_voting(broker.id) || is_unknown {
+            VoterPreference::Barred
         } else if self.is_drained(broker.id) {
-            Preference::Cordoned
+            VoterPreference::Cordoned
         } else if self.listed.contains(&broker.id) || keeps_vote {
-            Preference::Listed
+            VoterPreference::Listed
         } else {
-            Preference::Unlisted
+            VoterPreference::Unlisted
         };
         Some(Candidate {
             member,
@@ -183,7 +186,7 @@ impl<'a> Quorum<'a> {
     }
 
     fn may_vote(&self, node_id: i32) -> bool {
-        self.is_declared(node_id) && !self.is_barred(node_id)
+        self.has_declared_voter_list(node_id) && !self.is_barred_from_voting(node_id)
     }
 
     /// A controller-only node may still have the cordon that moved its replicas away.
@@ -191,11 +194,12 @@ impl<'a> Quorum<'a> {
         self.image.is_cordoned(node_id) && self.image.hosts_replicas(node_id)
     }
 
-    fn is_declared(&self, node_id: i32) -> bool {
+    fn has_declared_voter_list(&self, node_id: i32) -> bool {
         self.image.state(VOTER_LISTS, &node_id.to_string()).is_some()
     }
 
-    fn is_barred(&self, node_id: i32) -> bool {
-        self.image.roles(node_id) == Roles::Broker || self.image.state(EXPLICIT, &node_id.to_string()) == Some(REMOVED)
+    fn is_barred_from_voting(&self, node_id: i32) -> bool {
+        self.image.roles(node_id) == Roles::Broker
+            || self.image.state(EXPLICIT_VOTERS_SECTION, &node_id.to_string()) == Some(REMOVED)
     }
 }

@@ -7,7 +7,7 @@ use super::brokers::Brokers;
 use super::disks::Disks;
 use super::moves::{self, Progress};
 use super::planning::plan;
-use super::queue::{MAX_PER_PASS, Pass, Queue};
+use super::queue::{ExecutorPass, MAX_MOVES_PER_PASS, Queue};
 use super::state::cancel;
 use super::{Facts, Job, JobState, Settings, UsageSource};
 use crate::Decision;
@@ -15,11 +15,11 @@ use crate::features::has_level_2;
 use crate::image::Image;
 
 /// While a job has moves left, disk usage is at most this old.
-const REFRESH_MS: u64 = 5_000;
+const DISK_USAGE_REFRESH_MS: u64 = 5_000;
 /// A job gives up after this many plans were invalidated by concurrent changes.
-const MAX_PLANS: u32 = 10;
+const MAX_PLANS_PER_JOB: u32 = 10;
 /// Smaller changes in a broker's replica or leader count do not justify an automatic job.
-const MIN_COUNT: u64 = 2;
+const MIN_IMBALANCE_COUNT: u64 = 2;
 
 /// The controller's in-memory rebalancing state. Discard it if the controller epoch changes or one of its decisions was
 /// not appended.
@@ -34,12 +34,12 @@ pub struct Executor {
     disks: Disks,
     disks_ms: u64,
     queue: Queue,
-    run: Option<Run>,
+    run: Option<PlanExecution>,
 }
 
 /// The execution state of the current plan.
 #[derive(Debug)]
-struct Run {
+struct PlanExecution {
     job_id: i64,
     /// The number of plans for this job since the brokers last changed.
     plans: u32,
@@ -54,9 +54,9 @@ struct Run {
     cursor: usize,
 }
 
-impl Run {
+impl PlanExecution {
     /// An automatic job ends instead of waiting for a broker; the controller starts another when needed.
-    fn is_waiting(&self, job: &Job) -> bool {
+    fn is_waiting_for_brokers(&self, job: &Job) -> bool {
         !self.awaited.is_empty() && !job.automatic
     }
 }
@@ -66,7 +66,7 @@ impl Executor {
     /// [`Executor::advance`].
     pub fn prepare(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>) -> bool {
         let job = Job::running(image);
-        if !has_level_2(image) || (job.is_none() && !facts.settings.is_continuous && !moves::any(image)) {
+        if !has_level_2(image) || (job.is_none() && !facts.settings.is_continuous && !moves::has_moves(image)) {
             *self = Executor::default();
             return false;
         }
@@ -80,7 +80,7 @@ impl Executor {
             Some(job) => self.refresh_plan(image, facts, source, job),
             None => self.check_imbalance(image, facts, source),
         }
-        job.is_some() || self.wants_job || moves::any(image)
+        job.is_some() || self.wants_job || moves::has_moves(image)
     }
 
     /// Finds out, once per interval, whether continuous rebalancing needs a job.
@@ -98,16 +98,16 @@ impl Executor {
         };
         let disks = Disks::collect(image, settings, source);
         let plan = plan(image, facts, &self.brokers, &disks, goal).plan;
-        self.wants_job = plan.evacuates() || plan.is_significant(MIN_COUNT, 4 * settings.byte_tolerance);
+        self.wants_job = plan.evacuates() || plan.is_significant(MIN_IMBALANCE_COUNT, 4 * settings.byte_tolerance);
     }
 
     fn refresh_plan(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, job: &Job) {
         let now_ms = facts.now_ms;
         self.checked_ms = Some(now_ms);
-        let is_due = now_ms >= self.disks_ms + refresh_ms(facts.settings);
+        let is_due = now_ms >= self.disks_ms + disk_usage_refresh_ms(facts.settings);
         let needs_plan = self.run.as_ref().is_none_or(|run| {
-            let is_over = self.is_outdated(run) && !moves::any(image);
-            self.queue.is_empty() && is_due && (is_over || run.is_waiting(job))
+            let is_over = self.needs_another_plan(run) && !moves::has_moves(image);
+            self.queue.is_empty() && is_due && (is_over || run.is_waiting_for_brokers(job))
         });
         if needs_plan || (is_due && !self.queue.is_empty()) {
             (self.disks, self.disks_ms) = (Disks::collect(image, facts.settings, source), now_ms);
@@ -123,10 +123,10 @@ impl Executor {
         let planned = plan(image, facts, &self.brokers, &self.disks, goal);
         let is_changing = |group: &GroupId| image.partition(*group).is_some_and(|it| it.is_changing());
         self.queue.replace(planned.steps);
-        self.run = Some(Run {
+        self.run = Some(PlanExecution {
             job_id: job.id,
             plans: self.run.as_ref().map_or(0, |run| run.plans) + u32::from(planned.awaited.is_empty()),
-            is_partial: moves::any(image) || planned.stuck.iter().any(is_changing),
+            is_partial: moves::has_moves(image) || planned.stuck.iter().any(is_changing),
             stuck: planned.stuck.len() as u64,
             awaited: planned.awaited,
             progress_ms: now_ms,
@@ -136,8 +136,8 @@ impl Executor {
     }
 
     /// Whether the job needs another plan after this one.
-    fn is_outdated(&self, run: &Run) -> bool {
-        (run.is_partial || self.queue.dropped > 0) && run.plans < MAX_PLANS
+    fn needs_another_plan(&self, run: &PlanExecution) -> bool {
+        (run.is_partial || self.queue.dropped > 0) && run.plans < MAX_PLANS_PER_JOB
     }
 
     /// Returns the next records, given an image of all appended records. The response lists leadership transfers as
@@ -149,7 +149,9 @@ impl Executor {
             return Decision::new(cancel(image), Vec::new());
         }
         // A move to a dead broker cannot complete. If it cannot be reverted, the next plan gives it a new target.
-        let reverts = moves::revert(image, |change| change.added().any(|id| self.brokers.is_dead(id)));
+        let reverts = moves::revert(image, |change| {
+            change.added_replicas().any(|id| self.brokers.is_dead(id))
+        });
         if !reverts.is_empty() {
             self.run = None;
             return Decision::new(reverts, Vec::new());
@@ -160,19 +162,19 @@ impl Executor {
             None => return Decision::without_records(Vec::new()),
         };
         let brokers = self.brokers.clone();
-        let mut pass = Pass {
+        let mut pass = ExecutorPass {
             image,
             facts,
             brokers: &brokers,
             records: Vec::new(),
             transfers: Vec::new(),
-            moving: moves::all(image),
+            moving: moves::load_all(image),
         };
-        self.remove_finished(&mut pass, &mut job);
+        self.remove_finished_moves(&mut pass, &mut job);
         if job.is_running()
             && let Some(mut run) = self.run.take_if(|run| run.job_id == job.id)
         {
-            self.drive(&mut pass, &mut job, &mut run);
+            self.advance_job(&mut pass, &mut job, &mut run);
             self.run = Some(run);
         }
         pass.records.extend(job.record(image));
@@ -180,14 +182,14 @@ impl Executor {
     }
 
     /// Removes the moves that have ended from the controller state.
-    fn remove_finished(&mut self, pass: &mut Pass<'_>, job: &mut Job) {
+    fn remove_finished_moves(&mut self, pass: &mut ExecutorPass<'_>, job: &mut Job) {
         let ended = pass
             .moving
             .extract_if(.., |(.., progress)| *progress != Progress::Copying);
         for (group, change, progress) in ended {
-            pass.records.push(moves::removal(group));
+            pass.records.push(moves::removal_record(group));
             if progress == Progress::Done {
-                job.moved = job.moved.plus(change.amount());
+                job.moved = job.moved.plus(change.amount_to_copy());
                 pass.transfers.push((group, change.to.nodes[0]));
             } else {
                 self.queue.dropped += 1;
@@ -195,21 +197,21 @@ impl Executor {
         }
     }
 
-    fn drive(&mut self, pass: &mut Pass<'_>, job: &mut Job, run: &mut Run) {
+    fn advance_job(&mut self, pass: &mut ExecutorPass<'_>, job: &mut Job, run: &mut PlanExecution) {
         let now_ms = pass.facts.now_ms;
-        let has_started = self.queue.start(pass, job, &mut self.disks);
-        let moving = pass.moving.iter().map(|(_, change, _)| change.amount());
-        job.planned = moving.fold(job.moved.plus(self.queue.amount()), |sum, it| sum.plus(it));
+        let has_started = self.queue.start_ready_moves(pass, job, &mut self.disks);
+        let moving = pass.moving.iter().map(|(_, change, _)| change.amount_to_copy());
+        job.planned = moving.fold(job.moved.plus(self.queue.amount_to_copy()), |sum, it| sum.plus(it));
         job.waiting_for.clone_from(&run.awaited);
-        let is_busy = has_started || !pass.moving.is_empty() || run.is_waiting(job);
+        let is_busy = has_started || !pass.moving.is_empty() || run.is_waiting_for_brokers(job);
         if is_busy || self.queue.is_throttled(now_ms) {
             run.progress_ms = now_ms;
         }
-        if is_busy || (self.queue.is_empty() && self.is_outdated(run)) {
+        if is_busy || (self.queue.is_empty() && self.needs_another_plan(run)) {
             return;
         }
         let left = match self.queue.is_empty() {
-            true => elect_preferred(pass, run),
+            true => elect_preferred_leaders(pass, run),
             false => self.queue.partitions(),
         };
         if left == 0 || now_ms >= run.progress_ms + pass.facts.settings.stall_ms {
@@ -223,8 +225,8 @@ impl Executor {
     }
 }
 
-fn refresh_ms(settings: &Settings) -> u64 {
-    REFRESH_MS.min(settings.interval_ms)
+fn disk_usage_refresh_ms(settings: &Settings) -> u64 {
+    DISK_USAGE_REFRESH_MS.min(settings.interval_ms)
 }
 
 /// While an operator reassigns partitions, the controller only empties leaving brokers.
@@ -237,7 +239,7 @@ fn automatic_goal(image: &Image) -> Goal {
 }
 
 /// Requests a batch of leadership transfers to preferred replicas. Returns how many partitions still need one.
-fn elect_preferred(pass: &mut Pass<'_>, run: &mut Run) -> u64 {
+fn elect_preferred_leaders(pass: &mut ExecutorPass<'_>, run: &mut PlanExecution) -> u64 {
     let mut imbalanced = Vec::new();
     for topic in pass.image.topics() {
         for (partition, index) in topic.partitions.iter().zip(0..) {
@@ -257,8 +259,8 @@ fn elect_preferred(pass: &mut Pass<'_>, run: &mut Run) -> u64 {
         (run.min_imbalanced, run.progress_ms) = (imbalanced.len(), pass.facts.now_ms);
     }
     // Rotate, so that transfers that keep failing do not block the others.
-    run.cursor = (run.cursor + MAX_PER_PASS) % imbalanced.len().max(1);
+    run.cursor = (run.cursor + MAX_MOVES_PER_PASS) % imbalanced.len().max(1);
     imbalanced.rotate_left(run.cursor);
-    pass.transfers.extend(imbalanced.iter().take(MAX_PER_PASS));
+    pass.transfers.extend(imbalanced.iter().take(MAX_MOVES_PER_PASS));
     imbalanced.len() as u64
 }

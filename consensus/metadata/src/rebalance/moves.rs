@@ -34,7 +34,7 @@ impl Replicas {
         })
     }
 
-    pub(super) fn assign(&self, image: &Image, group: GroupId) -> Vec<Record> {
+    pub(super) fn reassignment_records(&self, image: &Image, group: GroupId) -> Vec<Record> {
         move_replicas(image, group, &self.nodes, self.tie_breaker)
     }
 }
@@ -62,12 +62,12 @@ impl Move {
         serde_json::from_str(image.state(SECTION, &key(group))?).ok()
     }
 
-    pub(super) fn added(&self) -> impl Iterator<Item = i32> {
+    pub(super) fn added_replicas(&self) -> impl Iterator<Item = i32> {
         self.to.nodes.iter().copied().filter(|it| !self.from.nodes.contains(it))
     }
 
-    pub(super) fn amount(&self) -> Amount {
-        let replicas = self.added().count() as u64;
+    pub(super) fn amount_to_copy(&self) -> Amount {
+        let replicas = self.added_replicas().count() as u64;
         Amount {
             replicas,
             bytes: self.bytes.saturating_mul(replicas),
@@ -93,15 +93,15 @@ fn key(group: GroupId) -> String {
     format!("{}/{}", group.topic_id.simple(), group.partition)
 }
 
-pub(super) fn removal(group: GroupId) -> Record {
+pub(super) fn removal_record(group: GroupId) -> Record {
     Record::state(SECTION, &key(group), None)
 }
 
-pub(super) fn any(image: &Image) -> bool {
+pub(super) fn has_moves(image: &Image) -> bool {
     image.state_entries(SECTION).next().is_some()
 }
 
-pub(super) fn all(image: &Image) -> Vec<(GroupId, Move, Progress)> {
+pub(super) fn load_all(image: &Image) -> Vec<(GroupId, Move, Progress)> {
     let parse = |(key, value): (&str, &str)| {
         let (topic_id, partition) = key.split_once('/')?;
         let group = GroupId::new(Uuid::try_parse(topic_id).ok()?, partition.parse().ok()?);
@@ -121,10 +121,10 @@ pub(super) fn revert(image: &Image, filter: impl Fn(&Move) -> bool) -> Vec<Recor
         progress == Progress::Copying && removed.all(is_up)
     };
     let mut records = Vec::new();
-    for (group, entry, progress) in &all(image) {
+    for (group, entry, progress) in &load_all(image) {
         if filter(entry) && can_revert(entry, *progress) {
-            records.extend(entry.from.assign(image, *group));
-            records.push(removal(*group));
+            records.extend(entry.from.reassignment_records(image, *group));
+            records.push(removal_record(*group));
         }
     }
     records

@@ -34,7 +34,7 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
     let awaited: Vec<i32> = absent.chain(&disks.unreported).copied().collect();
     let goal = if awaited.is_empty() { goal } else { Goal::Evacuate };
     let topics: Vec<_> = image.topics().collect();
-    let cluster = describe(image, facts, brokers, disks);
+    let cluster = planner_input(image, facts, brokers, disks);
     let plan = weir_balance::plan(&cluster, goal);
     let group_of = |topic: usize, partition: usize| GroupId::new(topics[topic].id, partition as i32);
     let replicas = |nodes: &[i32], has_tie_breaker: bool| Replicas {
@@ -66,7 +66,7 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
 }
 
 /// Builds the planner's input. A partition that is being reassigned is described by its target replicas.
-fn describe(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) -> Cluster {
+fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) -> Cluster {
     let broker = |(&id, &state): (&i32, &BrokerState)| Broker {
         id,
         rack: image.broker(id).and_then(|it| it.rack.clone()),

@@ -9,12 +9,12 @@ use super::disks::Disks;
 use super::moves::{Move, Progress, Replicas};
 use super::planning::PlannedMove;
 use super::{Amount, Facts, Job};
-use crate::config::FILES_FROM_BYTES;
+use crate::config::MIN_SNAPSHOT_TRANSFER_BYTES;
 use crate::image::Image;
 use crate::record::Record;
 
 /// The maximum number of moves or leadership transfers started per pass.
-pub(super) const MAX_PER_PASS: usize = 50;
+pub(super) const MAX_MOVES_PER_PASS: usize = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -29,7 +29,7 @@ pub(super) struct Queue {
 }
 
 /// The inputs and outputs of one executor pass.
-pub(super) struct Pass<'a> {
+pub(super) struct ExecutorPass<'a> {
     pub(super) image: &'a Image,
     pub(super) facts: &'a Facts<'a>,
     pub(super) brokers: &'a Brokers,
@@ -53,9 +53,9 @@ impl Queue {
         self.steps.len() as u64
     }
 
-    pub(super) fn amount(&self) -> Amount {
+    pub(super) fn amount_to_copy(&self) -> Amount {
         let moves = self.steps.iter();
-        moves.fold(Amount::default(), |sum, it| sum.plus(it.change.amount()))
+        moves.fold(Amount::default(), |sum, it| sum.plus(it.change.amount_to_copy()))
     }
 
     pub(super) fn is_throttled(&self, now_ms: u64) -> bool {
@@ -63,7 +63,7 @@ impl Queue {
     }
 
     /// Starts the steps that can start now. Returns whether there were any.
-    pub(super) fn start(&mut self, pass: &mut Pass<'_>, job: &Job, disks: &mut Disks) -> bool {
+    pub(super) fn start_ready_moves(&mut self, pass: &mut ExecutorPass<'_>, job: &Job, disks: &mut Disks) -> bool {
         let (settings, now_ms) = (pass.facts.settings, pass.facts.now_ms);
         let rate = job.bytes_per_second.unwrap_or(settings.bytes_per_second).max(1);
         if std::mem::replace(&mut self.rate, rate) < rate {
@@ -72,10 +72,10 @@ impl Queue {
         let mut busy: BTreeMap<i32, usize> = BTreeMap::new();
         // A move that waits for a broker to return does not count towards any broker's limit.
         let is_active = |(_, change, progress): &&(GroupId, Move, Progress)| {
-            *progress == Progress::Copying && !change.added().any(|id| pass.brokers.down.contains(&id))
+            *progress == Progress::Copying && !change.added_replicas().any(|id| pass.brokers.down.contains(&id))
         };
         for (group, change, _) in pass.moving.iter().filter(is_active) {
-            for id in participants(pass.facts, *group, change) {
+            for id in participating_brokers(pass.facts, *group, change) {
                 *busy.entry(id).or_default() += 1;
             }
         }
@@ -85,25 +85,29 @@ impl Queue {
                 busy.get(&id).is_none_or(|count| *count < settings.moves_per_broker)
                     && self.next_start_ms.get(&id).is_none_or(|ms| *ms <= now_ms)
             };
-            if started >= MAX_PER_PASS || !participants(pass.facts, planned.group, &planned.change).all(is_free) {
+            if started >= MAX_MOVES_PER_PASS
+                || !participating_brokers(pass.facts, planned.group, &planned.change).all(is_free)
+            {
                 return true;
             }
-            if !is_current(pass.image, planned) {
+            if !is_partition_unchanged(pass.image, planned) {
                 self.dropped += 1;
                 return false;
             }
             let bytes = disks.size(planned.group);
-            if !is_healthy(pass, planned) || !planned.change.added().all(|id| disks.has_space(id, bytes)) {
+            if !is_partition_healthy(pass, planned)
+                || !planned.change.added_replicas().all(|id| disks.has_space(id, bytes))
+            {
                 return true;
             }
-            planned.change.added().for_each(|id| disks.reserve(id, bytes));
-            let unthrottled = if bytes < FILES_FROM_BYTES { bytes } else { 0 };
-            for id in participants(pass.facts, planned.group, &planned.change) {
+            planned.change.added_replicas().for_each(|id| disks.reserve(id, bytes));
+            let unthrottled = if bytes < MIN_SNAPSHOT_TRANSFER_BYTES { bytes } else { 0 };
+            for id in participating_brokers(pass.facts, planned.group, &planned.change) {
                 *busy.entry(id).or_default() += 1;
                 let next_ms = self.next_start_ms.entry(id).or_default();
                 *next_ms = now_ms.max(*next_ms) + unthrottled * 1_000 / rate;
             }
-            begin(pass, planned, bytes);
+            begin_move(pass, planned, bytes);
             started += 1;
             false
         });
@@ -112,12 +116,12 @@ impl Queue {
 }
 
 /// The brokers that receive a copy, then the leader once for each copy that it sends.
-fn participants<'a>(facts: &'a Facts<'a>, group: GroupId, change: &'a Move) -> impl Iterator<Item = i32> + 'a {
-    let senders = change.added().filter_map(move |_| (facts.leader_of)(group));
-    change.added().chain(senders.map(|(leader, _)| leader))
+fn participating_brokers<'a>(facts: &'a Facts<'a>, group: GroupId, change: &'a Move) -> impl Iterator<Item = i32> + 'a {
+    let senders = change.added_replicas().filter_map(move |_| (facts.leader_of)(group));
+    change.added_replicas().chain(senders.map(|(leader, _)| leader))
 }
 
-fn is_current(image: &Image, planned: &PlannedMove) -> bool {
+fn is_partition_unchanged(image: &Image, planned: &PlannedMove) -> bool {
     image
         .partition(planned.group)
         .is_some_and(|it| it.partition_epoch == planned.epoch)
@@ -125,7 +129,7 @@ fn is_current(image: &Image, planned: &PlannedMove) -> bool {
 }
 
 /// A partition is not moved while it has no leader, or while a replica that stays is catching up.
-fn is_healthy(pass: &Pass<'_>, planned: &PlannedMove) -> bool {
+fn is_partition_healthy(pass: &ExecutorPass<'_>, planned: &PlannedMove) -> bool {
     let (Move { from, to, .. }, partition) = (&planned.change, pass.image.partition(planned.group));
     let is_excused = |id: &i32| {
         !to.nodes.contains(id)
@@ -136,12 +140,12 @@ fn is_healthy(pass: &Pass<'_>, planned: &PlannedMove) -> bool {
     leadership.is_some_and(|(_, in_sync)| from.nodes.iter().all(|id| in_sync.contains(id) || is_excused(id)))
 }
 
-fn begin(pass: &mut Pass<'_>, PlannedMove { group, change, .. }: &PlannedMove, bytes: u64) {
-    pass.records.extend(change.to.assign(pass.image, *group));
+fn begin_move(pass: &mut ExecutorPass<'_>, PlannedMove { group, change, .. }: &PlannedMove, bytes: u64) {
+    pass.records.extend(change.to.reassignment_records(pass.image, *group));
     // A move that gets a new target keeps its origin.
     let earlier = pass.moving.iter().position(|(other, ..)| other == group);
     let earlier = earlier.map(|index| pass.moving.swap_remove(index).1.from);
-    if change.added().next().is_none() && earlier.is_none() {
+    if change.added_replicas().next().is_none() && earlier.is_none() {
         return pass.transfers.push((*group, change.to.nodes[0]));
     }
     let entry = Move {

@@ -15,8 +15,8 @@ use super::{Amount, Facts, Job, Settings, UsageSource};
 use crate::image::Image;
 
 /// The minimum change in a broker's replicas or leaders, or in its bytes, that triggers the imbalance warning.
-const IMBALANCE_COUNT: u64 = 10;
-const IMBALANCE_BYTES: u64 = 1 << 30;
+const IMBALANCE_WARNING_COUNT: u64 = 10;
+const IMBALANCE_WARNING_BYTES: u64 = 1 << 30;
 
 /// The level of detail of a [`Report`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +122,7 @@ pub struct PreviewMove {
 
 impl Report {
     pub fn new(image: &Image, settings: &Settings, preview: Option<Preview>) -> Self {
-        let moves = moves::all(image).into_iter();
+        let moves = moves::load_all(image).into_iter();
         Report {
             job: Job::of(image),
             moving: moves.filter(|(.., progress)| *progress == Progress::Copying).count() as u64,
@@ -160,31 +160,34 @@ pub fn preview(image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, lists_
         id: before.broker,
         rack: image.broker(before.broker).and_then(|it| it.rack.clone()),
         state: state_name(image, before).to_owned(),
-        before: share(before, leads.get(&before.broker).copied().unwrap_or(0)),
-        after: share(after, after.leaders),
+        before: broker_share(before, leads.get(&before.broker).copied().unwrap_or(0)),
+        after: broker_share(after, after.leaders),
     };
     let listed = moves().filter(|_| lists_moves).map(|it| PreviewMove {
         topic: name(it.group).to_owned(),
         partition: it.group.partition,
         from: it.change.from.nodes.clone(),
         to: it.change.to.nodes.clone(),
-        bytes: it.change.amount().bytes,
+        bytes: it.change.amount_to_copy().bytes,
     });
     let stuck = planned.stuck.iter().map(|it| format!("{}-{}", name(*it), it.partition));
     let is_full = |id: &i32| brokers.has_state(*id, BrokerState::Active) && !disks.has_space(*id, 1);
     Preview {
         without_room: disks.available.keys().copied().filter(is_full).collect(),
         brokers: hosts.map(change).collect(),
-        copies: moves().fold(Amount::default(), |sum, it| sum.plus(it.change.amount())),
+        copies: moves().fold(Amount::default(), |sum, it| sum.plus(it.change.amount_to_copy())),
         leader_changes,
         moves: listed.collect(),
         stuck: stuck.collect(),
         waiting_for: planned.awaited.clone(),
-        lopsided: !planned.plan.evacuates() && planned.plan.is_significant(IMBALANCE_COUNT, IMBALANCE_BYTES),
+        lopsided: !planned.plan.evacuates()
+            && planned
+                .plan
+                .is_significant(IMBALANCE_WARNING_COUNT, IMBALANCE_WARNING_BYTES),
     }
 }
 
-fn share(load: &Load, leaders: u64) -> Share {
+fn broker_share(load: &Load, leaders: u64) -> Share {
     Share {
         replicas: load.replicas,
         leaders,

@@ -221,7 +221,7 @@ fn a_job_keeps_its_limits_survives_failovers_and_elects_the_preferred_leaders() 
             .all(|(group, it)| rig.leaders[group] == it.replicas[0])
     );
     assert!((1..=6).all(|id| rig.leaders.values().filter(|it| **it == id).count() == 4));
-    assert!(!moves::any(&rig.image));
+    assert!(!moves::has_moves(&rig.image));
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn a_cancellation_restores_the_replicas_and_leaves_no_throttle() {
     rig.command(Command::Cancel);
     rig.run(5_000);
     assert_eq!((rig.targets(), rig.job().state), (before, JobState::Cancelled));
-    assert!(!moves::any(&rig.image) && throttle(&rig.image, moving[0], || 7).is_none());
+    assert!(!moves::has_moves(&rig.image) && throttle(&rig.image, moving[0], || 7).is_none());
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn operator_reassignment_overrides_rebalance() {
     }
     rig.run(5_000);
     assert_eq!((rig.counts(), rig.changing().len()), (vec![30, 30, 0], 30));
-    assert!(!moves::any(&rig.image) && !rig.job().is_running());
+    assert!(!moves::has_moves(&rig.image) && !rig.job().is_running());
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn a_deleted_topic_ends_its_moves() {
     rig.pass();
     rig.apply(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
     rig.run(3_000);
-    assert_eq!((rig.job().state, moves::any(&rig.image)), (JobState::Done, false));
+    assert_eq!((rig.job().state, moves::has_moves(&rig.image)), (JobState::Done, false));
 }
 
 #[test]
@@ -345,7 +345,7 @@ fn a_move_to_a_dead_broker_is_reverted_if_no_other_can_take_it() {
     // The revert is an ordinary reassignment.
     rig.complete(group);
     rig.run(2_000);
-    assert!(rig.changing().is_empty() && !moves::any(&rig.image));
+    assert!(rig.changing().is_empty() && !moves::has_moves(&rig.image));
     assert_eq!(rig.job().state, JobState::Incomplete);
 }
 

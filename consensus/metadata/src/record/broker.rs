@@ -72,7 +72,7 @@ impl Body for RegisterBrokerRecord {
         out.i32(self.broker_id);
         out.uuid(self.incarnation_id);
         out.i64(self.broker_epoch);
-        out.structures(&self.endpoints, |out, endpoint| {
+        out.struct_array(&self.endpoints, |out, endpoint| {
             out.string(&endpoint.name)?;
             out.string(&endpoint.host)?;
             out.u16(endpoint.port);
@@ -81,7 +81,7 @@ impl Body for RegisterBrokerRecord {
             Ok(())
         })?;
         let features: [(); 0] = [];
-        out.structures(&features, |_, ()| Ok(()))?;
+        out.struct_array(&features, |_, ()| Ok(()))?;
         out.nullable_string(self.rack.as_deref())?;
         out.bool(self.fenced);
         let in_controlled_shutdown = false;
@@ -114,7 +114,7 @@ impl Body for RegisterBrokerRecord {
         }
         let incarnation_id = input.uuid()?;
         let broker_epoch = input.i64()?;
-        let endpoints = input.structures(|input| {
+        let endpoints = input.struct_array(|input| {
             let endpoint = BrokerEndpoint {
                 name: input.string()?,
                 host: input.string()?,
@@ -124,7 +124,7 @@ impl Body for RegisterBrokerRecord {
             input.skip_tagged_fields()?;
             Ok(endpoint)
         })?;
-        input.structures(|input| {
+        input.struct_array(|input| {
             let _name = input.string()?;
             let _lowest = input.i16()?;
             let _highest = input.i16()?;

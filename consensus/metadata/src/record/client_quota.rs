@@ -37,7 +37,7 @@ plain_body!(ClientQuotaRecord, api_key = 14: entity, key, value, remove);
 
 impl Field for Vec<EntityPart> {
     fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.structures(self, |out, part| {
+        out.struct_array(self, |out, part| {
             out.string(&part.entity_type)?;
             out.nullable_string(part.entity_name.as_deref())?;
             out.no_tagged_fields();
@@ -46,7 +46,7 @@ impl Field for Vec<EntityPart> {
     }
 
     fn read(input: &mut Reader<'_>) -> Result<Self, RecordError> {
-        input.structures(|input| {
+        input.struct_array(|input| {
             let part = EntityPart {
                 entity_type: input.string()?,
                 entity_name: input.nullable_string()?,

@@ -23,9 +23,9 @@ use bytes::Bytes;
 use super::wire::{Reader, Writer};
 use super::{Body, FRAME_VERSION, NoOp, RecordError};
 
-const HEADER: u32 = 10_000;
-const DATA: u32 = 10_001;
-const FOOTER: u32 = 10_002;
+const TAG_HEADER: u32 = 10_000;
+const TAG_DATA: u32 = 10_001;
+const TAG_FOOTER: u32 = 10_002;
 
 /// One record of a snapshot.
 #[derive(Clone, PartialEq, Eq)]
@@ -59,14 +59,14 @@ impl SnapshotPart {
     /// The value of the log record.
     pub fn encode(&self) -> Bytes {
         let field = match self {
-            SnapshotPart::Header => (HEADER, Bytes::new()),
-            SnapshotPart::Data(data) => (DATA, data.clone()),
+            SnapshotPart::Header => (TAG_HEADER, Bytes::new()),
+            SnapshotPart::Data(data) => (TAG_DATA, data.clone()),
             SnapshotPart::Footer { offset, len, crc } => {
                 let mut out = Writer::default();
                 out.i64(*offset);
                 out.i64(*len as i64);
                 out.i32(*crc as i32);
-                (FOOTER, out.finish())
+                (TAG_FOOTER, out.finish())
             }
         };
         let mut out = Writer::default();
@@ -100,9 +100,9 @@ impl SnapshotPart {
         let size = input.unsigned_varint()? as usize;
         Ok(match tag {
             _ if size != input.remaining() => None,
-            HEADER => Some(SnapshotPart::Header),
-            DATA => Some(SnapshotPart::Data(Bytes::copy_from_slice(&value[value.len() - size..]))),
-            FOOTER => Some(SnapshotPart::Footer {
+            TAG_HEADER => Some(SnapshotPart::Header),
+            TAG_DATA => Some(SnapshotPart::Data(Bytes::copy_from_slice(&value[value.len() - size..]))),
+            TAG_FOOTER => Some(SnapshotPart::Footer {
                 offset: input.i64()?,
                 len: input.i64()? as u64,
                 crc: input.i32()? as u32,

@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
     }
 
     fn strings(&mut self) -> Result<Vec<String>, RecordError> {
-        self.structures(Self::string)
+        self.struct_array(Self::string)
     }
 
     pub(super) fn nullable_string(&mut self) -> Result<Option<String>, RecordError> {
@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
     }
 
     /// An array of structures, each read by `element`. An element is at least one byte, its tagged fields' count.
-    pub(super) fn structures<T>(
+    pub(super) fn struct_array<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, RecordError>,
     ) -> Result<Vec<T>, RecordError> {
@@ -212,7 +212,7 @@ impl Writer {
     }
 
     /// An array of structures, each written by `element`.
-    pub(super) fn structures<T>(
+    pub(super) fn struct_array<T>(
         &mut self,
         values: &[T],
         mut element: impl FnMut(&mut Self, &T) -> Result<(), RecordError>,
@@ -288,7 +288,7 @@ fields! {
     Vec<u8>: Reader::bytes, |out, value| out.bytes(value);
     String: Reader::string, |out, value| out.string(value)?;
     Option<String>: Reader::nullable_string, |out, value| out.nullable_string(value.as_deref())?;
-    Vec<String>: Reader::strings, |out, value| out.structures(value, |out, it| out.string(it))?;
+    Vec<String>: Reader::strings, |out, value| out.struct_array(value, |out, it| out.string(it))?;
 }
 
 /// Implements `Body` for a record that has only version 0 and no tagged fields. List the fields in wire order.

@@ -71,7 +71,7 @@ impl MetadataLease {
     }
 
     /// Whether the metadata was confirmed after this time. If not, a confirmation is requested.
-    pub(crate) fn confirms(&self, decided_ms: u64) -> bool {
+    pub(crate) fn check_confirmed_after(&self, decided_ms: u64) -> bool {
         let is_confirmed = self.is_standalone
             || self.confirmed_ms.load(Ordering::Acquire) > decided_ms
             || Defect::DeletesOnUnconfirmedSettings.is_planted();
@@ -178,11 +178,11 @@ mod tests {
         lease.renew(100, &source);
         source.respond();
         lease.renew(200, &source);
-        assert!(lease.is_valid(200) && !lease.confirms(100));
+        assert!(lease.is_valid(200) && !lease.check_confirmed_after(100));
         lease.renew(220, &source);
         source.respond();
         lease.renew(240, &source);
-        assert!(lease.confirms(100) && !lease.confirms(220));
+        assert!(lease.check_confirmed_after(100) && !lease.check_confirmed_after(220));
     }
 
     #[test]

@@ -22,28 +22,28 @@ use crate::base::log;
 const LOG_TARGET: &str = "broker::node::start::data_dir";
 
 /// The newest format that this release reads.
-pub const FORMAT: u32 = WITH_LEVEL_2;
+pub const FORMAT: u32 = FORMAT_WITH_LEVEL_2;
 /// The metadata may use level 2 of `weir.version`, which older releases would mistake for corruption.
-pub(crate) const WITH_LEVEL_2: u32 = 6;
+pub(crate) const FORMAT_WITH_LEVEL_2: u32 = 6;
 /// Partitions may be in other log directories, where older releases would not find them.
-pub(crate) const WITH_SEVERAL_DIRS: u32 = 5;
+pub(crate) const FORMAT_WITH_MULTIPLE_DIRS: u32 = 5;
 /// The metadata may contain users, ACLs and quotas, which older releases would mistake for corruption.
-pub(crate) const WITH_SECURITY: u32 = 4;
+pub(crate) const FORMAT_WITH_SECURITY: u32 = 4;
 /// Logs may contain transactions. Older releases would treat aborted records as committed, even in compaction.
-pub(crate) const WITH_TRANSACTIONS: u32 = 3;
+pub(crate) const FORMAT_WITH_TRANSACTIONS: u32 = 3;
 /// The minimum format of a cluster node.
-const CLUSTERED: u32 = 2;
+const FORMAT_CLUSTERED: u32 = 2;
 /// The minimum format of a standalone node, which older releases can also read.
-const STANDALONE: u32 = 1;
+const FORMAT_STANDALONE: u32 = 1;
 /// Added to the format number if the files are encrypted, which older releases would mistake for corruption.
-const ENCRYPTED: u32 = 100;
+const FORMAT_FLAG_ENCRYPTED: u32 = 100;
 /// Added to the format while a write-ahead ring may hold records that the segments lack. A clean shutdown removes it.
-const WITH_RING: u32 = 1_000;
+const FORMAT_FLAG_RING: u32 = 1_000;
 
 /// The file that identifies a directory's cluster and node.
 pub const META: &str = "weir.meta";
 /// The content of `weir.meta` during a restore or a conversion from Kafka. Every release refuses to start on it.
-pub(super) const UNFINISHED: &str = "unfinished=restore\n";
+pub(super) const UNFINISHED_MARKER: &str = "unfinished=restore\n";
 /// Kafka's equivalent of `weir.meta`.
 pub(crate) const KAFKA_META: &str = "meta.properties";
 
@@ -83,7 +83,7 @@ pub(crate) struct ListedRing {
     pub(crate) id: Uuid,
 }
 
-/// The decoded `format=` number, and the rings that require [`WITH_RING`].
+/// The decoded `format=` number, and the rings that require [`FORMAT_FLAG_RING`].
 #[derive(Debug, Clone, Default)]
 struct Format {
     version: u32,
@@ -101,16 +101,16 @@ impl Format {
             Some(ListedRing { dir, id })
         };
         Format {
-            version: number % ENCRYPTED,
-            is_encrypted: number % WITH_RING >= ENCRYPTED,
+            version: number % FORMAT_FLAG_ENCRYPTED,
+            is_encrypted: number % FORMAT_FLAG_RING >= FORMAT_FLAG_ENCRYPTED,
             rings: text.lines().filter_map(ring).collect(),
-            joining: roster::value_of(text, "joining").and_then(|id| id.trim().parse().ok()),
+            joining: roster::property_value(text, "joining").and_then(|id| id.trim().parse().ok()),
         }
     }
 
     fn number(&self) -> u32 {
         let has_ring = !self.rings.is_empty() && !Defect::RingFormatNotRaised.is_planted();
-        self.version + u32::from(self.is_encrypted) * ENCRYPTED + u32::from(has_ring) * WITH_RING
+        self.version + u32::from(self.is_encrypted) * FORMAT_FLAG_ENCRYPTED + u32::from(has_ring) * FORMAT_FLAG_RING
     }
 }
 
@@ -177,7 +177,7 @@ fn read_with_format(disk: &dyn Disk, dir: &Path) -> Result<Option<(Meta, Format)
     match read_file(disk, &path) {
         Ok(content) => {
             let text = String::from_utf8(content).map_err(|_| DataDirError::Unreadable(path.clone()))?;
-            let (meta, format) = parse(&text, dir, &path)?;
+            let (meta, format) = parse_meta(&text, dir, &path)?;
             match (format.is_encrypted, disk.is_encrypted()) {
                 (true, false) => Err(DataDirError::Encrypted(dir.to_path_buf())),
                 (false, true) => Err(DataDirError::NotEncrypted(dir.to_path_buf())),
@@ -249,7 +249,11 @@ pub(crate) fn open(
 
 /// Durably writes `weir.meta`. Never lowers the format version.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
-    let min_version = if meta.place.is_some() { CLUSTERED } else { STANDALONE };
+    let min_version = if meta.place.is_some() {
+        FORMAT_CLUSTERED
+    } else {
+        FORMAT_STANDALONE
+    };
     let mut format = read_format(disk, dir)?;
     (format.version, format.is_encrypted) = (format.version.max(min_version), disk.is_encrypted());
     write_with_format(disk, dir, meta, format)
@@ -276,7 +280,7 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: boo
 }
 
 /// Durably updates the list of write-ahead rings.
-pub(crate) fn change_rings(
+pub(crate) fn update_ring_list(
     disk: &dyn Disk,
     dir: &Path,
     change: impl FnOnce(&mut Vec<ListedRing>),
@@ -299,7 +303,7 @@ fn change_format(disk: &dyn Disk, dir: &Path, change: impl FnOnce(&mut Format)) 
 pub fn note_encryption(disk: &dyn Disk, dir: &Path, is_encrypted: bool) -> Result<(), DataDirError> {
     let path = dir.join(META);
     let (meta, format) = match read_file(disk, &path) {
-        Ok(content) => parse(&String::from_utf8_lossy(&content), dir, &path)?,
+        Ok(content) => parse_meta(&String::from_utf8_lossy(&content), dir, &path)?,
         Err(source) => return Err(DataDirError::Io { path, source }),
     };
     write_with_format(disk, dir, &meta, Format { is_encrypted, ..format })
@@ -334,17 +338,17 @@ fn write_with_format(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -
     replace_file(disk, &path, text.as_bytes()).map_err(|source| DataDirError::Io { path, source })
 }
 
-fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirError> {
-    if text == UNFINISHED {
+fn parse_meta(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirError> {
+    if text == UNFINISHED_MARKER {
         return Err(DataDirError::Unfinished(dir.to_path_buf()));
     }
-    let value = |key: &str| roster::value_of(text, key).map(str::trim);
+    let value = |key: &str| roster::property_value(text, key).map(str::trim);
     let unreadable = || DataDirError::Unreadable(path.to_path_buf());
     let found: u32 = value("format")
         .and_then(|value| value.parse().ok())
         .ok_or_else(unreadable)?;
     let format = Format::parse(found, text);
-    if found > FORMAT && !(format.number() == found && (STANDALONE..=FORMAT).contains(&format.version)) {
+    if found > FORMAT && !(format.number() == found && (FORMAT_STANDALONE..=FORMAT).contains(&format.version)) {
         return Err(DataDirError::Future {
             dir: dir.to_path_buf(),
             found,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use storage::disk::DirLock;
 
-use super::{META, UNFINISHED};
+use super::{META, UNFINISHED_MARKER};
 
 const STAGING_DIR: &str = "restoring";
 /// Entries that do not count as data: created by the filesystem, or left by a broker that failed to start.
@@ -49,7 +49,12 @@ impl NewDir {
         let path = std::path::absolute(path).map_err(|error| io_error(path, error))?;
         let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
         let lock = fs::create_dir_all(&path)
-            .and_then(|()| missing.iter().filter_map(|created| created.parent()).try_for_each(sync))
+            .and_then(|()| {
+                missing
+                    .iter()
+                    .filter_map(|created| created.parent())
+                    .try_for_each(sync_dir)
+            })
             .and_then(|()| DirLock::acquire(&path).map_err(io::Error::other));
         let lock = lock.map_err(|error| io_error(&path, error))?;
         NewDir::check_empty(&path)?;
@@ -61,9 +66,9 @@ impl NewDir {
         };
         let mark = || {
             let mut meta = File::create_new(path.join(META))?;
-            meta.write_all(UNFINISHED.as_bytes())?;
+            meta.write_all(UNFINISHED_MARKER.as_bytes())?;
             meta.sync_all()?;
-            sync(&path)?;
+            sync_dir(&path)?;
             fs::create_dir(directory.inner())
         };
         mark().map_err(|error| io_error(&path, error))?;
@@ -82,12 +87,12 @@ impl NewDir {
             for name in list_entries(&inner)?.into_iter().filter(|name| name != META) {
                 fs::rename(inner.join(&name), self.path.join(&name))?;
             }
-            sync(&self.path)?;
+            sync_dir(&self.path)?;
             fs::rename(inner.join(META), self.path.join(META))
         };
         move_up().map_err(|error| io_error(&self.path, error))?;
         self.is_finished = true;
-        let tidied = fs::remove_dir(&inner).and_then(|()| sync(&self.path));
+        let tidied = fs::remove_dir(&inner).and_then(|()| sync_dir(&self.path));
         tidied.map_err(|error| io_error(&self.path, error))
     }
 
@@ -122,7 +127,7 @@ fn list_entries(dir: &Path) -> io::Result<Vec<std::ffi::OsString>> {
     Ok(names)
 }
 
-fn sync(dir: &Path) -> io::Result<()> {
+fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 

@@ -23,10 +23,10 @@ const MAX_STRAYS_PER_NAME: u32 = 1_000;
 /// Created by ext4 in the root of a filesystem.
 const LOST_AND_FOUND: &str = "lost+found";
 /// The tag of the stray directory count in DescribeLogDirs.
-const STRAYS_TAG: i32 = 10_002;
+const STRAY_COUNT_TAG: i32 = 10_002;
 
 /// Removes the directory if its topic was deleted, otherwise renames it to a stray name.
-pub(crate) fn move_aside(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_deleted: bool) -> io::Result<()> {
+pub(crate) fn remove_or_mark_stray(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_deleted: bool) -> io::Result<()> {
     let id = id.unwrap_or_default();
     if is_deleted {
         // No readers are left. Rename first, so that the next startup recognizes the remains of an interrupted removal.
@@ -97,12 +97,14 @@ pub fn count_strays(disk: &dyn Disk, data_dir: &Path) -> io::Result<u32> {
 
 /// Encodes the stray directory count as a tagged field of DescribeLogDirs; `None` if it is 0.
 pub fn tagged_strays(count: u32) -> Option<(i32, Bytes)> {
-    (count > 0).then(|| (STRAYS_TAG, Bytes::copy_from_slice(&count.to_be_bytes())))
+    (count > 0).then(|| (STRAY_COUNT_TAG, Bytes::copy_from_slice(&count.to_be_bytes())))
 }
 
 /// Decodes the field written by [`tagged_strays`].
 pub fn strays_of(fields: &BTreeMap<i32, Bytes>) -> u32 {
-    let field = fields.get(&STRAYS_TAG).and_then(|field| field.as_ref().try_into().ok());
+    let field = fields
+        .get(&STRAY_COUNT_TAG)
+        .and_then(|field| field.as_ref().try_into().ok());
     field.map_or(0, u32::from_be_bytes)
 }
 

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::whole;
 use crate::data_dir::partition_dir::is_partition_name;
-use crate::data_dir::{DataDirError, KAFKA_META, META, WITH_SEVERAL_DIRS};
+use crate::data_dir::{DataDirError, FORMAT_WITH_MULTIPLE_DIRS, KAFKA_META, META};
 
 /// The file that lists a node's secondary log directories.
 pub const ROSTER: &str = "weir.dirs";
@@ -76,21 +76,21 @@ impl Roster {
             }
         }
         Some(Roster {
-            cluster_id: value_of(text, "cluster.id")?.to_owned(),
-            node_id: value_of(text, "node.id")?.parse().ok()?,
-            set_id: value_of(text, "set.id")?.parse().ok()?,
+            cluster_id: property_value(text, "cluster.id")?.to_owned(),
+            node_id: property_value(text, "node.id")?.parse().ok()?,
+            set_id: property_value(text, "set.id")?.parse().ok()?,
             listed,
         })
     }
 
-    fn ids(&self) -> String {
+    fn id_properties(&self) -> String {
         let (cluster_id, node_id, set) = (&self.cluster_id, self.node_id, self.set_id);
         format!("cluster.id={cluster_id}\nnode.id={node_id}\nset.id={set}\n")
     }
 
     /// Durably writes `weir.dirs`.
     pub(crate) fn write(&self, disk: &dyn Disk, first: &Path) -> Result<(), DataDirError> {
-        let mut text = self.ids();
+        let mut text = self.id_properties();
         for Listed { id, path, replaced } in &self.listed {
             text += &format!("dir={id} {}\n", path.display());
             text.extend(replaced.iter().map(|id| format!("replaced={id}\n")));
@@ -106,7 +106,7 @@ impl Roster {
 
     /// Returns the reason if a directory is not at its last known path.
     pub fn why_absent(&self, disk: &dyn Disk, listed: &Listed) -> Option<String> {
-        match self.inspect(disk, &listed.path) {
+        match self.inspect_dir(disk, &listed.path) {
             DirContent::Own(id) if id == listed.id => None,
             DirContent::Own(_) => Some("a different log directory of this node is at that path".to_owned()),
             DirContent::Empty => Some("it is empty or missing: mount its disk".to_owned()),
@@ -139,18 +139,18 @@ impl Roster {
     }
 
     /// Classifies a directory without modifying it.
-    pub(crate) fn inspect(&self, disk: &dyn Disk, dir: &Path) -> DirContent {
+    pub(crate) fn inspect_dir(&self, disk: &dyn Disk, dir: &Path) -> DirContent {
         let other = |reason: &str| DirContent::Unusable(reason.to_owned());
         let text = match read_text(disk, &dir.join(META)) {
             Ok(Some(text)) => text,
             Ok(None) => return inspect_unmarked(disk, dir),
             Err(error) => return DirContent::Unusable(format!("its {META} cannot be read: {error}")),
         };
-        let id_of = |key| value_of(&text, key)?.parse::<Uuid>().ok();
+        let id_of = |key| property_value(&text, key)?.parse::<Uuid>().ok();
         match (
             id_of("dir.id"),
-            value_of(&text, "node.id"),
-            value_of(&text, "cluster.id"),
+            property_value(&text, "node.id"),
+            property_value(&text, "cluster.id"),
         ) {
             (Some(id), ..) if id_of("set.id") == Some(self.set_id) => match self.by_id(id) {
                 Some(listed) if listed.id != id => {
@@ -169,10 +169,10 @@ impl Roster {
     }
 
     /// Durably writes a secondary directory's `weir.meta` with its id and the first directory's path, if outdated.
-    pub(crate) fn mark(&self, disk: &dyn Disk, dir: &Path, id: Uuid, first: &Path) -> io::Result<()> {
-        let (ids, first) = (self.ids(), whole(first));
+    pub(crate) fn write_dir_meta(&self, disk: &dyn Disk, dir: &Path, id: Uuid, first: &Path) -> io::Result<()> {
+        let (ids, first) = (self.id_properties(), whole(first));
         let text = format!(
-            "format={WITH_SEVERAL_DIRS}\n{ids}dir.id={id}\nfirst={}\n",
+            "format={FORMAT_WITH_MULTIPLE_DIRS}\n{ids}dir.id={id}\nfirst={}\n",
             first.display()
         );
         let is_marked = read_text(disk, &dir.join(META))?.as_ref() == Some(&text);
@@ -211,7 +211,7 @@ impl Roster {
                 ));
             }
         };
-        match self.inspect(disk, &new) {
+        match self.inspect_dir(disk, &new) {
             DirContent::Empty => {}
             DirContent::Own(_) => return Err(unfit(&new, "it is already a log directory of this node")),
             DirContent::Unusable(reason) => return Err(unfit(&new, &reason)),
@@ -221,7 +221,7 @@ impl Roster {
         listed.path.clone_from(&new);
         // After a crash between the next two writes, the new directory counts as lost too, and can be replaced again.
         self.write(disk, first)?;
-        let marked = self.mark(disk, &new, id, first);
+        let marked = self.write_dir_meta(disk, &new, id, first);
         marked.map_err(|source| DataDirError::Io { path: new, source })
     }
 }
@@ -239,7 +239,7 @@ impl Listed {
 /// Returns the first directory's path as recorded in `dir`; `None` if `dir` is not a secondary directory.
 pub fn first_of(disk: &dyn Disk, dir: &Path) -> Option<PathBuf> {
     let text = read_text(disk, &dir.join(META)).ok()??;
-    value_of(&text, "first").map(PathBuf::from)
+    property_value(&text, "first").map(PathBuf::from)
 }
 
 /// The combined boot id of a stopped node, given the boot id of its first directory.
@@ -294,6 +294,6 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<Strin
     }
 }
 
-pub(crate) fn value_of<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+pub(crate) fn property_value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
 }

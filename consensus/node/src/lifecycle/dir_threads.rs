@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::maintenance::Schedule;
 use crate::node::Node;
-use crate::node::dirs::moves::Mover;
+use crate::node::dirs::moves::ActiveMove;
 use crate::store::dirs::LogDir;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -47,12 +47,12 @@ impl DirThreads {
                 // Housekeeping does this too, but may itself be waiting for a stalled partition.
                 watched.flusher.requeue_stalled();
                 if poll % POLLS_PER_LOCK_SAMPLE == 0 {
-                    dirs.watch_locks(POLLS_PER_LOCK_SAMPLE * poll_ms, &watched.hosted);
+                    dirs.detect_stuck_locks(POLLS_PER_LOCK_SAMPLE * poll_ms, &watched.hosted);
                 }
             }
         })?);
         for dir in node.context.dirs.online().filter(|_| are_several) {
-            let mut mover = Mover::default();
+            let mut mover = ActiveMove::default();
             self.spawn_loop(node, dir, "move", POLL_INTERVAL, move |node, dir| {
                 node.advance_moves(dir, &mut mover)
             })?;
@@ -154,8 +154,11 @@ impl Node {
             let Some(errands) = &dir.tasks else { continue };
             let flusher = self.flusher.for_dir(dir);
             errands.run_waiting();
-            flusher.begin().into_iter().for_each(|pass| flusher.finish(pass));
-            flusher.begin_drain().into_iter().for_each(|pass| flusher.finish(pass));
+            flusher.begin().into_iter().for_each(|pass| flusher.finish_pass(pass));
+            flusher
+                .begin_drain()
+                .into_iter()
+                .for_each(|pass| flusher.finish_pass(pass));
         }
     }
 
@@ -174,11 +177,11 @@ impl Node {
     fn maintain_dir(&self, dir: &LogDir, schedule: &Schedule) {
         let now = self.context.clock.monotonic_ms();
         if schedule.marks.is_due(now) {
-            self.flusher.for_dir(dir).write_marks();
+            self.flusher.for_dir(dir).write_recovery_points();
             self.space.of_dir(dir).measure();
         }
         if schedule.slow_tasks.is_due(now) {
-            self.trim_segments(dir);
+            self.remove_expired_segments(dir);
             self.removals.run(dir);
             dir.remove_leftover_rings(&self.context);
         }
@@ -186,7 +189,7 @@ impl Node {
             self.retention.run(dir);
         }
         if schedule.idle.is_due(now) {
-            self.idle.release(dir);
+            self.idle.release_idle_resources(dir);
         }
     }
 }

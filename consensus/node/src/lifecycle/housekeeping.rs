@@ -14,7 +14,7 @@ impl Node {
         let (now, first) = (self.context.clock.monotonic_ms(), self.context.dirs.first());
         self.context.lease.renew(now, self);
         if self.schedule.marks.is_due(now) {
-            self.flusher.write_marks();
+            self.flusher.write_recovery_points();
         }
         self.flusher.flush_due(now);
         self.write_snapshot(now);
@@ -32,13 +32,13 @@ impl Node {
             if self.meta.place.is_none() && self.tiering.get().is_some() {
                 self.apply_start_offsets();
             }
-            self.trim_segments(first);
+            self.remove_expired_segments(first);
             self.removals.run(first);
             first.remove_leftover_rings(&self.context);
             self.reopen_failed_metadata();
             self.reconciler.retry_apply();
-            self.reconciler.open_missing();
-            self.reconciler.reopen_failed();
+            self.reconciler.open_missing_partitions();
+            self.reconciler.reopen_failed_partitions();
             self.maintain_cluster();
             self.maintain_two_voters();
             if let Err(error) = self.context.journal.rewrite_if_mostly_dead()
@@ -51,7 +51,7 @@ impl Node {
             self.retention.run(first);
         }
         if self.schedule.idle.is_due(now) {
-            self.idle.release(first);
+            self.idle.release_idle_resources(first);
         }
     }
 
@@ -61,11 +61,11 @@ impl Node {
             if partition.dir().is_offline() || partition.dir().is_stalled() {
                 return;
             }
-            self.scrubber.verify_suspected(partition);
+            self.scrubber.verify_suspected_corruption(partition);
             let reader = partition.reader();
             reader.retry_read();
             // Reserved disk space is not available to user topics.
-            let is_out_of_space = self.space.of(partition).is_full() && !partition.topic.starts_with("__");
+            let is_out_of_space = self.space.of_partition(partition).is_full() && !partition.topic.starts_with("__");
             if reader.refuses_writes() && !is_out_of_space {
                 let now_ms = self.context.clock.wall_ms();
                 partition.with_replica(|replica| replica.retry_write(now_ms));
@@ -75,12 +75,12 @@ impl Node {
     }
 
     /// Removes the segments that retention has decided on, and uploaded ones if the disk is nearly full.
-    pub(super) fn trim_segments(&self, dir: &LogDir) {
+    pub(super) fn remove_expired_segments(&self, dir: &LogDir) {
         let space = self.space.of_dir(dir);
-        if space.is_nearly_full() && self.retention.expire_uploaded(dir, space.used_reserve()) {
+        if space.is_nearly_full() && self.retention.expire_uploaded_segments(dir, space.used_reserve()) {
             self.removals.expedite(dir);
         }
-        self.retention.trim(dir);
+        self.retention.remove_scheduled_segments(dir);
     }
 
     /// Runs retention now, regardless of its schedule.
@@ -109,12 +109,12 @@ impl Node {
         let all = self.hosted.all();
         self.flusher.checkpoint(&all);
         while self.flusher.pass() {}
-        self.flusher.per_dir().for_each(Flusher::write_marks);
+        self.flusher.all_flushers().for_each(Flusher::write_recovery_points);
         self.context
             .dirs
             .online()
             .for_each(|dir| dir.remove_leftover_rings(&self.context));
-        let open_rings = self.flusher.per_dir().filter(|lane| !lane.close_ring()).count();
+        let open_rings = self.flusher.all_flushers().filter(|lane| !lane.close_ring()).count();
         let is_clean =
             open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
         if !is_clean {

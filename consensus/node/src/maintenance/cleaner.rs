@@ -34,7 +34,7 @@ const LOG_TARGET: &str = "broker::node::upkeep::cleaner";
 /// The initial backoff after a failed compaction. It doubles with each failure.
 const RETRY_MS: u64 = 15_000;
 /// Caps the backoff at eight minutes.
-const MAX_DOUBLINGS: u32 = 5;
+const MAX_BACKOFF_DOUBLINGS: u32 = 5;
 /// An output segment is synced after this many bytes, which bounds the wait of a clean shutdown.
 const SYNC_BYTES: u64 = 16 << 20;
 
@@ -167,8 +167,8 @@ impl Cleaner {
     }
 
     /// Takes the first sample for clock jump detection.
-    pub(crate) fn watch_clock(&self) {
-        self.segments.watch_clock();
+    pub(crate) fn init_clock_jump_detection(&self) {
+        self.segments.init_clock_jump_detection();
     }
 
     /// Starts a round on the dirtiest log that is due, if any. The caller must step it to completion or call
@@ -177,10 +177,10 @@ impl Cleaner {
         self.counters
             .last_look_ms
             .store(self.context.clock.monotonic_ms(), Ordering::Relaxed);
-        if !self.has_lease() {
+        if !self.has_metadata_lease() {
             return None;
         }
-        let (now_ms, wall_ms) = (self.segments.expiry_ms()?, self.context.clock.wall_ms());
+        let (now_ms, wall_ms) = (self.segments.expiry_clock_ms()?, self.context.clock.wall_ms());
         let mut due = self.candidates(now_ms);
         due.retain(|it| it.choice.is_due(&it.partition.settings().log.compaction));
         // Highest dirty ratio first; ties keep their order.
@@ -229,7 +229,7 @@ impl Cleaner {
         })
     }
 
-    fn has_lease(&self) -> bool {
+    fn has_metadata_lease(&self) -> bool {
         self.context.lease.is_valid(self.context.clock.monotonic_ms())
     }
 
@@ -252,8 +252,8 @@ impl Cleaner {
     /// Advances a round by about `budget` bytes of I/O. Returns the round if it is unfinished, and the bytes of I/O.
     pub fn step(&self, mut round: CleanRound, budget: u64) -> (Option<CleanRound>, u64) {
         if let Some((planned_ms, config)) = &round.unconfirmed {
-            let is_confirmed = self.context.lease.confirms(*planned_ms);
-            if !is_confirmed && self.has_lease() {
+            let is_confirmed = self.context.lease.check_confirmed_after(*planned_ms);
+            if !is_confirmed && self.has_metadata_lease() {
                 return (Some(round), 0);
             }
             if !is_confirmed || round.partition.settings().log != *config {
@@ -268,16 +268,16 @@ impl Cleaner {
         }
         let partition = round.partition.clone();
         let needed = round.clean.next_writes(budget);
-        if needed > 0 && !self.space.of(&partition).can_fit(needed) {
+        if needed > 0 && !self.space.of_partition(&partition).can_fit(needed) {
             self.defer_for_space(&partition, needed);
             self.abandon(round);
             return (None, 0);
         }
-        let progress = round.clean.step(budget, || last_batches(&partition));
+        let progress = round.clean.step(budget, || last_batch_per_producer(&partition));
         let bytes = self.update_counters(&mut round);
         let has_more = match progress {
             Ok(Progress::More) => true,
-            Ok(Progress::Replace(replacement)) => match self.replace(&partition, &replacement) {
+            Ok(Progress::Replace(replacement)) => match self.swap_in_segment(&partition, &replacement) {
                 Ok(true) => true,
                 Ok(false) => {
                     // Retention removed the segments first, or the journal is out of space. Both are transient, so the
@@ -339,7 +339,7 @@ impl Cleaner {
             if has_max_lag && partition.with_replica(|replica| replica.roll_for_compaction(now_ms)) == Some(true) {
                 self.flusher.sync_segments(partition);
             }
-            match self.choose(partition, now_ms) {
+            match self.choose_cleanable_range(partition, now_ms) {
                 Ok(Some(choice)) => {
                     max_dirty = max_dirty.max(choice.dirty_ratio());
                     let partition = partition.clone();
@@ -360,7 +360,7 @@ impl Cleaner {
         found
     }
 
-    fn choose(&self, partition: &Partition, now_ms: i64) -> Result<Option<Choice>, LogError> {
+    fn choose_cleanable_range(&self, partition: &Partition, now_ms: i64) -> Result<Option<Choice>, LogError> {
         let reader = partition.reader();
         let segments = reader.segments();
         let facts: Vec<SegmentFacts> = segments
@@ -403,8 +403,10 @@ impl Cleaner {
         let Candidate { partition, choice, .. } = candidate;
         // Wait for an absent replica, so that it can catch up from log entries instead of a full copy, unless disk
         // space is low.
-        let space = self.space.of(partition);
-        if partition.awaits_replica(self.context.clock.monotonic_ms()) && space.can_fit(partition.reader().size()) {
+        let space = self.space.of_partition(partition);
+        if partition.awaits_lagging_replica(self.context.clock.monotonic_ms())
+            && space.can_fit(partition.reader().size())
+        {
             return false;
         }
         let segment_bytes = partition.settings().log.segment_bytes;
@@ -424,7 +426,7 @@ impl Cleaner {
     }
 
     /// Swaps in a cleaned segment, and returns whether it did. Blocks retention meanwhile.
-    fn replace(&self, partition: &Arc<Partition>, replacement: &Replacement) -> Result<bool, String> {
+    fn swap_in_segment(&self, partition: &Arc<Partition>, replacement: &Replacement) -> Result<bool, String> {
         let _no_removal = self.segments.lock(partition.dir());
         let recorded = partition.with_replica(|replica| replica.note_replacement(replacement));
         match recorded {
@@ -514,7 +516,7 @@ impl Cleaner {
         let entry = self.retry_state(&mut state, partition);
         let again_in_ms = RETRY_MS << entry.failures;
         entry.retry_ms += again_in_ms;
-        entry.failures = (entry.failures + 1).min(MAX_DOUBLINGS);
+        entry.failures = (entry.failures + 1).min(MAX_BACKOFF_DOUBLINGS);
         log::warn!(%partition, %error, again_in_ms, "cannot compact the partition");
     }
 
@@ -528,7 +530,7 @@ impl Cleaner {
             log::debug!(%partition, needed, "compaction is still waiting for disk space");
             return;
         }
-        let (room, reserve) = self.space.of(partition).free_and_reserve();
+        let (room, reserve) = self.space.of_partition(partition).free_and_reserve();
         log::warn!(
             %partition, needed, room, reserve, again_in_ms = RETRY_MS,
             "not enough disk space above the reserve to compact the partition; compaction resumes once there is"
@@ -580,6 +582,6 @@ impl Cleaner {
 }
 
 /// Each producer's last batch; `None` if the partition is closed or out of service.
-fn last_batches(partition: &Partition) -> Option<BTreeMap<i64, LastBatch>> {
+fn last_batch_per_producer(partition: &Partition) -> Option<BTreeMap<i64, LastBatch>> {
     partition.with_replica(|replica| replica.with_log(|log| LastBatch::of_all(log.producers())))
 }

@@ -66,7 +66,7 @@ impl Retention {
             let offset = planned?;
             synced.clone().map_err(DeleteRecordsError::Storage)?;
             let hidden = partition.with_replica(|replica| replica.with_log(|log| log.advance_start(offset)));
-            let local_start = hidden.ok_or_else(|| out_of_service(partition))?;
+            let local_start = hidden.ok_or_else(|| out_of_service_error(partition))?;
             Ok(partition
                 .remote_pointer()
                 .map_or(local_start, |_| partition.log_start_offset()))
@@ -126,7 +126,7 @@ impl Retention {
             replica.with_log(|log| log.note_start(offset))?;
             Ok(Ok(offset))
         });
-        let planned = planned.unwrap_or_else(|| Err(out_of_service(partition)));
+        let planned = planned.unwrap_or_else(|| Err(out_of_service_error(partition)));
         if matches!(planned, Err(DeleteRecordsError::NotSynced)) {
             self.flusher.sync_segments(partition);
         }
@@ -134,7 +134,7 @@ impl Retention {
     }
 }
 
-fn out_of_service(partition: &Partition) -> DeleteRecordsError {
+fn out_of_service_error(partition: &Partition) -> DeleteRecordsError {
     match partition.out_of_service() {
         Some(reason) => DeleteRecordsError::Storage(reason),
         None => DeleteRecordsError::NotLeader,

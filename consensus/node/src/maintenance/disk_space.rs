@@ -28,7 +28,7 @@ impl DiskSpaces {
         &self.0[dir.index]
     }
 
-    pub(crate) fn of(&self, partition: &Partition) -> &DiskSpace {
+    pub(crate) fn of_partition(&self, partition: &Partition) -> &DiskSpace {
         self.of_dir(partition.dir())
     }
 }

@@ -25,7 +25,7 @@ impl IdleCleanup {
     }
 
     /// Takes the first sample for clock jump detection.
-    pub(crate) fn watch_clock(&self) {
+    pub(crate) fn init_clock_jump_detection(&self) {
         let _ = self.sample_clock();
     }
 
@@ -51,7 +51,7 @@ impl IdleCleanup {
     }
 
     /// Releases the idle resources of all partitions in a directory.
-    pub(crate) fn release(&self, dir: &crate::store::dirs::LogDir) {
+    pub(crate) fn release_idle_resources(&self, dir: &crate::store::dirs::LogDir) {
         let is_agreed = self.context.clock.agreed_wall_ms().is_some();
         let wall = self.adjust_for_clock_jump();
         for partition in self.hosted.topics.load_full().partitions_in(dir) {

@@ -32,13 +32,13 @@ pub(crate) struct Retention {
     segments: Arc<SegmentChanges>,
     idle: Arc<IdleCleanup>,
     /// Decisions whose settings are not confirmed yet.
-    unconfirmed: Mutex<BTreeMap<GroupId, Expiry>>,
+    unconfirmed: Mutex<BTreeMap<GroupId, PendingExpiry>>,
     /// Partitions with expired segments, and the base offset of the first retained segment.
     to_trim: Mutex<BTreeMap<GroupId, (Arc<Partition>, i64)>>,
 }
 
 /// The segments below `base` had expired at `decided_ms`, according to `config`.
-struct Expiry {
+struct PendingExpiry {
     partition: Arc<Partition>,
     base: i64,
     config: (Arc<LogConfig>, RemoteRules),
@@ -65,14 +65,14 @@ impl Retention {
         }
     }
 
-    /// See [`SegmentChanges::expiry_ms`].
-    pub(crate) fn expiry_ms(&self) -> Option<i64> {
-        self.segments.expiry_ms()
+    /// See [`SegmentChanges::expiry_clock_ms`].
+    pub(crate) fn expiry_clock_ms(&self) -> Option<i64> {
+        self.segments.expiry_clock_ms()
     }
 
     /// Cancels the scheduled removal of uploaded segments, and returns the first local offset. `None` while segments are being removed
     /// or replaced.
-    pub(crate) fn keep_uploaded(&self, partition: &Partition) -> Option<i64> {
+    pub(crate) fn keep_uploaded_segments(&self, partition: &Partition) -> Option<i64> {
         let _no_removal = self.segments.try_lock(partition.dir())?;
         let (start, mut to_trim) = (partition.start_offset(), self.to_trim.lock());
         if to_trim.get(&partition.id).is_some_and(|(_, base)| *base > start) {
@@ -82,7 +82,7 @@ impl Retention {
     }
 
     /// Schedules the removal of the segments below `base`, merged with any removal already scheduled for the partition.
-    fn schedule_trim(&self, partition: &Arc<Partition>, base: i64) {
+    fn schedule_segment_removal(&self, partition: &Arc<Partition>, base: i64) {
         let mut to_trim = self.to_trim.lock();
         let decided = to_trim.entry(partition.id).or_insert((partition.clone(), base));
         *decided = (partition.clone(), base.max(decided.1));
@@ -92,25 +92,25 @@ impl Retention {
     pub(crate) fn remove_below_start(&self, partition: &Arc<Partition>) {
         let (segments, start) = (partition.reader().segments(), partition.reader().start_offset());
         if segments.first().is_some_and(|first| first.base_offset() < start) {
-            self.schedule_trim(partition, start);
+            self.schedule_segment_removal(partition, start);
         }
     }
 
     /// Finds the expired segments in a directory. They are removed after syncing reaches the first retained segment.
     pub(crate) fn run(&self, dir: &LogDir) {
-        let now = self.expiry_ms();
+        let now = self.expiry_clock_ms();
         // The logs were opened before the cluster time was known.
         self.idle.adjust_for_clock_jump();
-        self.schedule_confirmed();
+        self.schedule_confirmed_expiries();
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
             self.plan_expiry(partition, now, |local| local);
         }
-        self.trim(dir);
+        self.remove_scheduled_segments(dir);
     }
 
     /// Expires the oldest uploaded segments of each tiered partition in a directory, whatever `local.retention.*` says: one, or up to
     /// `wanted_bytes`. Returns whether the directory has such partitions.
-    pub(crate) fn expire_uploaded(&self, dir: &LogDir, wanted_bytes: u64) -> bool {
+    pub(crate) fn expire_uploaded_segments(&self, dir: &LogDir, wanted_bytes: u64) -> bool {
         let mut has_tiered = false;
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
             let rules = partition.remote_rules();
@@ -119,7 +119,7 @@ impl Retention {
             }
             has_tiered = true;
             let first_bytes = partition.reader().segments().first().map_or(0, |it| it.size());
-            self.plan_expiry(partition, self.expiry_ms(), |local| LocalRetention {
+            self.plan_expiry(partition, self.expiry_clock_ms(), |local| LocalRetention {
                 bytes: partition.reader().size().saturating_sub(first_bytes.max(wanted_bytes)) as i64,
                 ..local
             });
@@ -148,7 +148,7 @@ impl Retention {
         });
         if let Some((base, config)) = decided.flatten() {
             self.flusher.sync_segments(partition);
-            let expiry = Expiry {
+            let expiry = PendingExpiry {
                 partition: partition.clone(),
                 base,
                 config,
@@ -160,31 +160,32 @@ impl Retention {
     }
 
     /// Schedules the confirmed decisions, and drops those whose settings turned out to have changed.
-    fn schedule_confirmed(&self) {
-        let is_confirmed = |_: &GroupId, it: &mut Expiry| self.context.lease.confirms(it.decided_ms);
+    fn schedule_confirmed_expiries(&self) {
+        let is_confirmed =
+            |_: &GroupId, it: &mut PendingExpiry| self.context.lease.check_confirmed_after(it.decided_ms);
         let confirmed: Vec<_> = self.unconfirmed.lock().extract_if(.., is_confirmed).collect();
         for (_, expiry) in confirmed {
             if (expiry.partition.settings().log.clone(), expiry.partition.remote_rules()) == expiry.config {
-                self.schedule_trim(&expiry.partition, expiry.base);
+                self.schedule_segment_removal(&expiry.partition, expiry.base);
             }
         }
     }
 
     /// Removes the expired segments whose successor is durable, with a single journal sync.
-    pub(crate) fn trim(&self, dir: &LogDir) {
-        self.schedule_confirmed();
+    pub(crate) fn remove_scheduled_segments(&self, dir: &LogDir) {
+        self.schedule_confirmed_expiries();
         let _no_replacement = self.segments.lock(dir);
         let is_in_dir = |_: &GroupId, (it, _): &mut (Arc<Partition>, i64)| it.dir().index == dir.index;
         let waiting: BTreeMap<_, _> = self.to_trim.lock().extract_if(.., is_in_dir).collect();
         let mut recorded = Vec::new();
         for (partition, base) in waiting.into_values() {
             match self.record_removal(&partition, base) {
-                Ok(Removal::Recorded) => recorded.push((partition, base)),
-                Ok(Removal::Stale) => {}
-                Ok(Removal::NeedsFlush) if partition.is_closed() || partition.out_of_service().is_some() => {}
-                Ok(Removal::NeedsFlush) => {
+                Ok(RemovalOutcome::Recorded) => recorded.push((partition, base)),
+                Ok(RemovalOutcome::Stale) => {}
+                Ok(RemovalOutcome::NeedsFlush) if partition.is_closed() || partition.out_of_service().is_some() => {}
+                Ok(RemovalOutcome::NeedsFlush) => {
                     self.flusher.sync_segments(&partition);
-                    self.schedule_trim(&partition, base);
+                    self.schedule_segment_removal(&partition, base);
                 }
                 Err(error) => {
                     if let Some(repeated) = self.context.rate_limit_log("expired segments", &error) {
@@ -211,12 +212,12 @@ impl Retention {
     /// a progress mark within it, and the removal to the journal. Files are removed only after the journal is synced.
     /// Otherwise a crash could leave a mark in a deleted segment, which counts as corruption, or an arbitrary subset of
     /// the old segments with no record of the removal.
-    fn record_removal(&self, partition: &Arc<Partition>, base: i64) -> Result<Removal, String> {
+    fn record_removal(&self, partition: &Arc<Partition>, base: i64) -> Result<RemovalOutcome, String> {
         let segments = partition.reader().segments();
         let exists = segments.iter().any(|segment| segment.base_offset() == base);
         if !exists {
             // Compaction merged the segment into another, so retention must be re-evaluated.
-            return Ok(Removal::Stale);
+            return Ok(RemovalOutcome::Stale);
         }
         let recorded = partition.with_replica(|replica| {
             let Some(synced) = replica.synced_end().filter(|end| end.segment_base >= base) else {
@@ -243,8 +244,8 @@ impl Retention {
             Ok(Some(recorded.map_err(|error| error.to_string())))
         });
         match recorded.flatten() {
-            Some(recorded) => recorded.map(|_| Removal::Recorded),
-            None => Ok(Removal::NeedsFlush),
+            Some(recorded) => recorded.map(|_| RemovalOutcome::Recorded),
+            None => Ok(RemovalOutcome::NeedsFlush),
         }
     }
 
@@ -262,7 +263,7 @@ impl Retention {
 }
 
 /// The outcome of `record_removal`.
-enum Removal {
+enum RemovalOutcome {
     Recorded,
     NeedsFlush,
     /// The segments have changed, so retention must be re-evaluated.

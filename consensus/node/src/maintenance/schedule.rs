@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::base::clock::TICK_MS;
 
 /// How often the partitions' progress marks are written to the journal.
-const MARK_INTERVAL_MS: u64 = 200;
+const RECOVERY_POINT_INTERVAL_MS: u64 = 200;
 /// How often the less urgent housekeeping tasks run.
 const SLOW_TASK_INTERVAL_MS: u64 = 1_000;
 /// How often a node reports all its leaderships again. A peer may have discarded them on learning of an old disk
@@ -70,7 +70,7 @@ impl Schedule {
         Schedule {
             ticks: Interval::every(TICK_MS),
             members: Interval::every(TICK_MS),
-            marks: Interval::every(MARK_INTERVAL_MS),
+            marks: Interval::every(RECOVERY_POINT_INTERVAL_MS),
             slow_tasks: Interval::every(SLOW_TASK_INTERVAL_MS),
             leader_reports: Interval::every(LEADER_REPORT_INTERVAL_MS),
             idle: Interval::every(IDLE_CLEANUP_INTERVAL_MS),

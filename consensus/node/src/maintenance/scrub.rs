@@ -19,7 +19,7 @@ use crate::store::partition::{HostedPartitions, Partition};
 
 const LOG_TARGET: &str = "broker::node::upkeep::scrub";
 /// The delay from startup to the first round, unless the scrub interval is shorter.
-const FIRST_ROUND_MS: u64 = 10 * 60 * 1_000;
+const FIRST_ROUND_DELAY_MS: u64 = 10 * 60 * 1_000;
 /// After this many read errors, a partition is skipped until the next round.
 const MAX_READ_ERRORS: u32 = 3;
 /// Bytes read per step when verifying suspected corruption.
@@ -30,7 +30,7 @@ pub struct Scrubber {
     context: Arc<NodeContext>,
     hosted: Arc<HostedPartitions>,
     segments: Arc<SegmentChanges>,
-    round: Mutex<Round>,
+    round: Mutex<ScrubRound>,
     counters: ScrubCounters,
     /// Set at shutdown, to cancel long verifications.
     is_stopping: AtomicBool,
@@ -38,7 +38,7 @@ pub struct Scrubber {
 
 /// The progress of the current scrub round.
 #[derive(Debug, Default)]
-struct Round {
+struct ScrubRound {
     /// When the next round starts; `None` before the first call.
     next_ms: Option<u64>,
     waiting: VecDeque<Arc<Partition>>,
@@ -87,7 +87,7 @@ impl Scrubber {
     pub fn run(&self, budget: u64, interval_ms: u64) -> u64 {
         let now = self.context.clock.monotonic_ms();
         let mut round = self.round.lock();
-        let next_ms = *round.next_ms.get_or_insert(now + interval_ms.min(FIRST_ROUND_MS));
+        let next_ms = *round.next_ms.get_or_insert(now + interval_ms.min(FIRST_ROUND_DELAY_MS));
         if round.waiting.is_empty() {
             if now >= next_ms {
                 round.next_ms = Some(now + interval_ms);
@@ -95,7 +95,7 @@ impl Scrubber {
                 round.has_begun = true;
                 round.waiting = self.hosted.all().into();
             } else if !round.has_begun {
-                self.queue_unverified(&mut round);
+                self.queue_unverified_partitions(&mut round);
             }
         }
         let Some(partition) = round.waiting.front().cloned() else {
@@ -112,7 +112,7 @@ impl Scrubber {
             round.cursor = Scrub::default();
             round.read_errors = 0;
             if !round.has_begun {
-                round.cursor = resume(round.waiting.front());
+                round.cursor = cursor_at_first_unverified(round.waiting.front());
             } else if round.waiting.is_empty() {
                 self.counters.rounds.fetch_add(1, Ordering::Relaxed);
             }
@@ -122,18 +122,18 @@ impl Scrubber {
     }
 
     /// Queues the partitions with unverified segments, each once.
-    fn queue_unverified(&self, round: &mut Round) {
+    fn queue_unverified_partitions(&self, round: &mut ScrubRound) {
         for partition in self.hosted.all() {
             if partition.reader().first_unverified().is_some() && round.adopted.insert(partition.id) {
                 round.waiting.push_back(partition);
             }
         }
-        round.cursor = resume(round.waiting.front());
+        round.cursor = cursor_at_first_unverified(round.waiting.front());
     }
 
     /// Rereads data that a reader suspected to be corrupt. If it is, the partition is quarantined, so that producers
     /// stop writing records that a repair would discard.
-    pub(crate) fn verify_suspected(&self, partition: &Arc<Partition>) {
+    pub(crate) fn verify_suspected_corruption(&self, partition: &Arc<Partition>) {
         let reader = partition.reader();
         let Some(suspected) = reader.suspected() else {
             return;
@@ -158,7 +158,7 @@ impl Scrubber {
     }
 
     /// Returns the bytes verified, and whether the partition is finished for this round.
-    fn scrub_partition(&self, partition: &Arc<Partition>, round: &mut Round, budget: u64) -> (u64, bool) {
+    fn scrub_partition(&self, partition: &Arc<Partition>, round: &mut ScrubRound, budget: u64) -> (u64, bool) {
         match self.scrub_step(partition, &mut round.cursor, budget, None) {
             Ok((bytes, has_more)) => (bytes, !has_more),
             Err(error) => {
@@ -210,7 +210,7 @@ impl Scrubber {
 }
 
 /// A scrub that begins at a partition's first unverified segment.
-fn resume(partition: Option<&Arc<Partition>>) -> Scrub {
+fn cursor_at_first_unverified(partition: Option<&Arc<Partition>>) -> Scrub {
     let first = partition.and_then(|partition| partition.reader().first_unverified());
     first.map_or_else(Scrub::default, Scrub::of_segment)
 }

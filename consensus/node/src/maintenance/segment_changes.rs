@@ -39,18 +39,18 @@ impl SegmentChanges {
     }
 
     /// The time by which records expire and are compacted: see [`SettledClock`]. `None` until the cluster agrees on a time.
-    pub(crate) fn expiry_ms(&self) -> Option<i64> {
+    pub(crate) fn expiry_clock_ms(&self) -> Option<i64> {
         let (wall, monotonic) = (self.context.clock.agreed_wall_ms()?, self.context.clock.monotonic_ms());
         Some(self.expiry_clock.lock().wall_ms(wall, monotonic, self.jump_delay_ms))
     }
 
-    /// Like `expiry_ms`, but falls back to the unconfirmed time. Only for decisions that cannot lose records.
+    /// Like `expiry_clock_ms`, but falls back to the unconfirmed time. Only for decisions that cannot lose records.
     pub(crate) fn stable_wall_ms(&self) -> i64 {
-        self.expiry_ms().unwrap_or_else(|| self.context.clock.wall_ms())
+        self.expiry_clock_ms().unwrap_or_else(|| self.context.clock.wall_ms())
     }
 
     /// Takes the first sample for clock jump detection.
-    pub(crate) fn watch_clock(&self) {
-        self.expiry_ms();
+    pub(crate) fn init_clock_jump_detection(&self) {
+        self.expiry_clock_ms();
     }
 }

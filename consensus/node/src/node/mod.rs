@@ -30,7 +30,7 @@ use crate::metadata::image::{History, Image, Overrides};
 use crate::reconciler::locator::Locator;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::{MetadataError, Proposal};
-use crate::reconciler::{NewlyElected, Reconciler, TopicObserver};
+use crate::reconciler::{NewControllerFlag, Reconciler, TopicObserver};
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::NOT_RESPONDING;
@@ -39,8 +39,8 @@ use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
 use crate::store::subscribers::Errands;
 use crate::transport::Peers;
-use cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
-use dirs::moves::Moves;
+use cluster::{FullLeaderReportDue, OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
+use dirs::moves::PendingMoves;
 use metadata_log::MetadataMaintenance;
 
 /// A broker's partitions, metadata and maintenance, without networking.
@@ -54,7 +54,7 @@ pub struct Node {
     pub(crate) metadata_maintenance: MetadataMaintenance,
     pub(crate) reconciler: Arc<Reconciler>,
     pub(crate) space: Arc<DiskSpaces>,
-    pub(crate) moves: Moves,
+    pub(crate) moves: PendingMoves,
     pub(crate) removals: Arc<Removals>,
     pub(crate) retention: Retention,
     pub(crate) cleaner: Cleaner,
@@ -67,10 +67,10 @@ pub struct Node {
     pub(crate) cluster_clock: Arc<ClusterClock>,
     /// See [`Node::is_metadata_stale`].
     pub(crate) is_stale: AtomicBool,
-    pub(crate) full_report_due: FullReportDue,
-    pub(crate) installs: Installs,
+    pub(crate) full_report_due: FullLeaderReportDue,
+    pub(crate) installs: SnapshotInstalls,
     pub(crate) reassignments: Reassignments,
-    pub(crate) newly_elected: Arc<NewlyElected>,
+    pub(crate) newly_elected: Arc<NewControllerFlag>,
     pub(crate) offline: OfflineReplicas,
     pub(crate) rebuilds: RebuildBackoff,
     pub(crate) tiering: OnceLock<Arc<tiering::Tiering>>,
@@ -149,7 +149,7 @@ impl Node {
 
     /// Watches the end offset of the metadata that this node has applied.
     pub fn applied(&self) -> watch::Receiver<i64> {
-        self.metadata.applied()
+        self.metadata.watch_applied_offset()
     }
 
     /// Whether the metadata records this topic as deleted. Becomes true before its partitions are removed, and so
@@ -166,7 +166,7 @@ impl Node {
 
     /// The [`History`] of all committed metadata, applied here or not.
     pub fn metadata_history(&self) -> Result<History, MetadataError> {
-        Ok(self.metadata.committed(&self.hosted.metadata())?.history)
+        Ok(self.metadata.committed_state(&self.hosted.metadata())?.history)
     }
 
     /// Runs `decide` on the metadata image and appends the resulting records. Respond only after [`Node::applied`] has
@@ -182,7 +182,10 @@ impl Node {
     /// How many partitions a topic had before this one was added, if that was within the last few seconds. 0 for a new topic.
     pub fn partition_count_before(&self, topic_id: uuid::Uuid, partition: usize) -> Option<usize> {
         let now_ms = self.context.clock.monotonic_ms();
-        self.reconciler.recent.lock().count_before(topic_id, partition, now_ms)
+        self.reconciler
+            .recent
+            .lock()
+            .prior_partition_count(topic_id, partition, now_ms)
     }
 
     /// Sets the topic observer, once. It is also notified of the partitions that are already open.
@@ -263,7 +266,7 @@ impl Node {
 
     /// Fails for a user topic if only reserved space is left on this disk, or on too many replicas' disks to commit.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
-        if !self.space.of(partition).is_full() || partition.topic.starts_with("__") {
+        if !self.space.of_partition(partition).is_full() || partition.topic.starts_with("__") {
             return match partition
                 .peer_disks
                 .is_quorum_full
@@ -317,7 +320,7 @@ impl Node {
         };
         // A duplicate batch writes nothing.
         if let Append::Written(_) = &append {
-            self.space.of(partition).consume(batch.bytes.len());
+            self.space.of_partition(partition).consume(batch.bytes.len());
             self.flusher
                 .on_append(partition, batch.bytes.len(), append.end(), urgency);
         }
@@ -380,11 +383,11 @@ impl Commit {
     /// flushes on this thread to save a wake-up.
     pub fn settle(&self, node: &Node) -> bool {
         // Send first, so that followers write while this node syncs.
-        self.partition().dispatch();
+        self.partition().dispatch_outbound();
         if self.is_done() {
             return true;
         }
-        node.flusher.pass_if_fast();
+        node.flusher.run_inline_pass_if_fast();
         self.is_done()
     }
 }

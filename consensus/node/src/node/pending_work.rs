@@ -12,47 +12,47 @@ use crate::metadata::features::has_level_2;
 use crate::metadata::image::Image;
 use crate::store::partition::Partition;
 
-const COMMIT: Work = Work {
+const COMMIT_STALLED: Work = Work {
     kind: "commit_stalled",
     symptom: "writes are not being committed",
     advice: "check the disks and logs of the partition's replicas, and the network between them",
 };
-const WRITE: Work = Work {
+const WRITES_REJECTED: Work = Work {
     kind: "writes_rejected",
     symptom: "the leader rejects writes",
     advice: "check the broker's free disk space and its log",
 };
-const REPLICATION: Work = Work {
+const REPLICATION_STALLED: Work = Work {
     kind: "replication_stalled",
     symptom: "the replica is out of sync and is not catching up",
     advice: "check the broker's free disk space, and its log and the leader's",
 };
-const REASSIGNMENT: Work = Work {
+const REASSIGNMENT_STALLED: Work = Work {
     kind: "reassignment_stalled",
     symptom: "the reassignment is not advancing",
     advice: "check the controller and the brokers of the new replicas, or cancel the reassignment",
 };
-const MOVE: Work = Work {
+const DIR_MOVE_STALLED: Work = Work {
     kind: "reassignment_stalled",
     symptom: "moves between log directories are not advancing",
     advice: "check the broker's disks and its log",
 };
-const TRANSACTION: Work = Work {
+const TRANSACTION_STALLED: Work = Work {
     kind: "transaction_stalled",
     symptom: "a transaction has been open for longer than transaction.max.timeout.ms, and blocks read_committed consumers",
     advice: "run `weir transaction list --open` and `weir transaction find-hanging`",
 };
-const COMPACTION: Work = Work {
+const COMPACTION_STALLED: Work = Work {
     kind: "compaction_stalled",
     symptom: "compaction is due but is not advancing",
     advice: "check the broker's free disk space and its log",
 };
-const RETENTION: Work = Work {
+const RETENTION_STALLED: Work = Work {
     kind: "retention_stalled",
     symptom: "expired segments are not being deleted",
     advice: "check the controller and the broker's log",
 };
-const METADATA: Work = Work {
+const METADATA_STALLED: Work = Work {
     kind: "metadata_stalled",
     symptom: "the metadata is not current, so retention and compaction are paused",
     advice: "check the broker's log and its connection to the controller",
@@ -84,18 +84,18 @@ impl Node {
         all.extend(pending_commit(&metadata).map(|it| it.of(&metadata.topic, 0)));
         let is_behind = image.offset() + 1 < metadata.reader().committed();
         if is_behind || !self.context.lease.is_valid(self.context.clock.monotonic_ms()) {
-            all.push(METADATA.at(image.offset()));
+            all.push(METADATA_STALLED.at(image.offset()));
         }
         let moved = self.moves().into_values().map(|it| it.bytes as i64 + 1);
-        all.extend(moved.reduce(i64::wrapping_add).map(|bytes| MOVE.at(bytes)));
-        for partition in topics.partitions().filter(|it| is_observable(it)) {
+        all.extend(moved.reduce(i64::wrapping_add).map(|bytes| DIR_MOVE_STALLED.at(bytes)));
+        for partition in topics.partitions().filter(|it| can_inspect_log(it)) {
             let marks = partition.reader().watermarks();
             let is_in_transaction = partition.leader_epoch().is_some() && marks.stable.offset < marks.committed.offset;
             let pending = [
                 pending_commit(partition).or_else(|| self.rejected_writes(partition)),
                 self.pending_replication(partition),
                 self.pending_reassignment(partition, &image),
-                is_in_transaction.then(|| TRANSACTION.at(marks.stable.offset).after(delays.transaction_ms)),
+                is_in_transaction.then(|| TRANSACTION_STALLED.at(marks.stable.offset).after(delays.transaction_ms)),
                 delays
                     .cleaner_ms
                     .and_then(|ms| Some(self.pending_compaction(partition, &image, wall_ms)?.after(ms))),
@@ -114,14 +114,14 @@ impl Node {
     fn rejected_writes(&self, partition: &Partition) -> Option<Pending> {
         partition.leader_epoch()?;
         let is_rejecting = self.check_room(partition).is_err() || !(partition.is_idle() || partition.is_writable());
-        is_rejecting.then(|| WRITE.at(partition.reader().end_offset()).failing())
+        is_rejecting.then(|| WRITES_REJECTED.at(partition.reader().end_offset()).failing())
     }
 
     /// The follower reports this, because its leader does not see the progress of a file transfer.
     fn pending_replication(&self, partition: &Partition) -> Option<Pending> {
         let leader = self.peers.leaders().of(partition.id)?;
         (!leader.in_sync.contains(&self.meta.node_id)).then(|| {
-            let pending = REPLICATION.at(partition.reader().end_offset());
+            let pending = REPLICATION_STALLED.at(partition.reader().end_offset());
             pending
                 .after(TRANSFER_PAUSE_MS)
                 .queued(self.installs.activity.load(Relaxed))
@@ -133,7 +133,8 @@ impl Node {
         let wanted = image.partition(partition.id).filter(|it| it.is_changing())?;
         // Before level 2, the partitions of a table wait for each other.
         let is_held = is_table(image, &partition.topic) && !has_level_2(image);
-        (!is_held && !self.has_follower_catching_up(partition)).then(|| REASSIGNMENT.at(wanted.partition_epoch.into()))
+        (!is_held && !self.has_follower_catching_up(partition))
+            .then(|| REASSIGNMENT_STALLED.at(wanted.partition_epoch.into()))
     }
 
     /// A follower that is catching up reports its own progress to its watchdog.
@@ -163,7 +164,7 @@ impl Node {
         let newest = |at: usize| Ok::<_, LogError>(segments[at].newest(reader.files())?.map_or(-1, |it| it.0));
         let dirty_from = self.context.journal.dirty_from(partition.id);
         let choice = choose(&facts, dirty_from, end, &config, wall_ms, newest, newest).ok()?;
-        let mut pending = COMPACTION.at(choice.filter(|it| it.is_due(&config))?.first_dirty);
+        let mut pending = COMPACTION_STALLED.at(choice.filter(|it| it.is_due(&config))?.first_dirty);
         // The cleaner waits for a table's idempotency keys, and for replicas that are away.
         if is_table(image, &partition.topic) {
             pending = pending.after(KEEP_MS as u64);
@@ -177,7 +178,7 @@ impl Node {
 }
 
 /// Whether a partition's log can be inspected without blocking on a failed disk.
-pub(super) fn is_observable(partition: &Partition) -> bool {
+pub(super) fn can_inspect_log(partition: &Partition) -> bool {
     let dir = partition.dir();
     !(partition.is_closed() || dir.is_offline() || dir.is_stalled()) && partition.reader().damage().is_none()
 }
@@ -187,7 +188,7 @@ fn pending_commit(partition: &Partition) -> Option<Pending> {
     partition.leader_epoch().filter(|_| !partition.is_idle())?;
     let replica = partition.lock_replica_unless_stuck()?;
     let committed = replica.committed_index();
-    (replica.reach()?.last_index > committed).then(|| COMMIT.at(committed as i64))
+    (replica.reach()?.last_index > committed).then(|| COMMIT_STALLED.at(committed as i64))
 }
 
 /// Whether the first local segment has expired.
@@ -209,5 +210,6 @@ fn pending_retention(partition: &Partition, wall_ms: i64) -> Option<Pending> {
     let is_too_old =
         limits.ms >= 0 && (0..wall_ms.saturating_sub(limits.ms)).contains(&first.newest(reader.files()).ok()??.0);
     // An active segment that is being written may never be fully committed at a check, so appends count as progress.
-    ((is_too_large || is_too_old) && end <= reader.committed().min(limits.uploaded_end)).then(|| RETENTION.at(end))
+    ((is_too_large || is_too_old) && end <= reader.committed().min(limits.uploaded_end))
+        .then(|| RETENTION_STALLED.at(end))
 }

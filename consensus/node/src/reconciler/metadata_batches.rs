@@ -16,7 +16,7 @@ const READ_BYTES: u64 = 1 << 20;
 pub(crate) type Visitor<'a> = dyn FnMut(&BatchHeader, &Bytes) -> Result<bool, MetadataError> + 'a;
 
 /// A metadata log up to some offset.
-pub(crate) trait Batches {
+pub(crate) trait BatchSource {
     /// The base offsets of its segments, in ascending order.
     fn segments(&self) -> Vec<i64>;
     /// Visits the batches from this offset on.
@@ -36,7 +36,7 @@ impl<'a> CommittedLog<'a> {
     }
 }
 
-impl Batches for CommittedLog<'_> {
+impl BatchSource for CommittedLog<'_> {
     fn segments(&self) -> Vec<i64> {
         let (segments, readable) = (self.reader.segments(), self.reader.start_offset()..self.limit.offset);
         let bases = segments.iter().map(|segment| segment.base_offset());
@@ -48,7 +48,7 @@ impl Batches for CommittedLog<'_> {
             && let Some(slice) = self.reader.read(next, self.limit, READ_BYTES)?
         {
             let unreadable = |source| LogError::plain_io("read", self.reader.files().dir.clone(), source);
-            if !visit_all(slice.read().map_err(unreadable)?.into(), &mut next, visit)? {
+            if !visit_batches(slice.read().map_err(unreadable)?.into(), &mut next, visit)? {
                 break;
             }
         }
@@ -57,13 +57,13 @@ impl Batches for CommittedLog<'_> {
 }
 
 /// The files of a stopped node, below an offset. It can be scanned only from the start of a segment.
-pub(crate) struct StoppedLog<'a> {
+pub(crate) struct OfflineLog<'a> {
     files: &'a LogFiles,
     bases: Vec<i64>,
     end: i64,
 }
 
-impl<'a> StoppedLog<'a> {
+impl<'a> OfflineLog<'a> {
     pub(crate) fn open(files: &'a LogFiles, end: i64) -> Result<Self, MetadataError> {
         let entries = files.disk.list(&files.dir).map_err(unreadable)?;
         let mut bases: Vec<i64> = entries
@@ -72,11 +72,11 @@ impl<'a> StoppedLog<'a> {
             .filter_map(|(base, suffix)| (suffix == LOG && base < end).then_some(base))
             .collect();
         bases.sort_unstable();
-        Ok(StoppedLog { files, bases, end })
+        Ok(OfflineLog { files, bases, end })
     }
 }
 
-impl Batches for StoppedLog<'_> {
+impl BatchSource for OfflineLog<'_> {
     fn segments(&self) -> Vec<i64> {
         self.bases.clone()
     }
@@ -92,7 +92,7 @@ impl Batches for StoppedLog<'_> {
             {
                 let mut bytes = vec![0; header.size()];
                 read_exact_at(&*file, &mut bytes, position).map_err(unreadable)?;
-                if !visit_all(bytes.into(), &mut next, visit)? {
+                if !visit_batches(bytes.into(), &mut next, visit)? {
                     return Ok(());
                 }
             }
@@ -102,7 +102,7 @@ impl Batches for StoppedLog<'_> {
 }
 
 /// Visits whole batches, the first of which has to contain `next`. Returns whether the visitor wants more.
-fn visit_all(mut bytes: Bytes, next: &mut i64, visit: &mut Visitor<'_>) -> Result<bool, MetadataError> {
+fn visit_batches(mut bytes: Bytes, next: &mut i64, visit: &mut Visitor<'_>) -> Result<bool, MetadataError> {
     while !bytes.is_empty() {
         let header = BatchHeader::parse(&bytes).map_err(|error| corrupt(*next, error))?;
         // Offsets lie outside the CRC, and a log has no gaps: a skipped record could be a topic.

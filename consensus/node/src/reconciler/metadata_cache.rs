@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::metadata_batches::{CommittedLog, corrupt};
-use super::metadata_log::{Appended, MetadataError, Proposal, Replayed};
+use super::metadata_log::{AppendedState, MetadataError, Proposal, ReplayedState};
 use super::metadata_snapshot::load_newest;
-use crate::data_dir::{DataDirError, WITH_LEVEL_2, WITH_SECURITY, raise_format};
+use crate::data_dir::{DataDirError, FORMAT_WITH_LEVEL_2, FORMAT_WITH_SECURITY, raise_format};
 use crate::metadata::Decision;
 use crate::metadata::features::{WEIR, WEIR_VERSION, finalize, has_level_2, knows_kafka_4_4, knows_security};
 use crate::metadata::image::Image;
@@ -22,7 +22,7 @@ use crate::store::context::NodeContext;
 use crate::store::partition::{HostedPartitions, Partition};
 
 /// A smaller log is replayed from offset 0, without a search for a snapshot.
-const MIN_SEARCHED_BYTES: u64 = 1 << 20;
+const MIN_BYTES_FOR_SNAPSHOT_SEARCH: u64 = 1 << 20;
 
 /// The metadata of the cluster.
 pub(crate) struct Metadata {
@@ -30,11 +30,11 @@ pub(crate) struct Metadata {
     /// The committed image.
     image: ArcSwap<Image>,
     /// The replayed state that `image` belongs to.
-    published: ArcSwap<Replayed>,
+    published: ArcSwap<ReplayedState>,
     /// The committed state that was read last. It is ahead of the published one while the reconciler applies it.
-    read: ArcSwap<Replayed>,
+    read: ArcSwap<ReplayedState>,
     /// Includes uncommitted records. The controller decides on this state.
-    appended: Mutex<Appended>,
+    appended: Mutex<AppendedState>,
     /// Topics recorded as deleted in the metadata read since startup. Their directories may be removed.
     pub(crate) deleted: Mutex<BTreeSet<Uuid>>,
     /// The offset up to which the image is applied, and its topics opened.
@@ -45,13 +45,13 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     pub(crate) fn new(hosted: Arc<HostedPartitions>, cluster_id: &str) -> Self {
-        let state = Replayed::empty_at(cluster_id, 0);
+        let state = ReplayedState::empty_at(cluster_id, 0);
         Metadata {
             hosted,
             image: ArcSwap::from_pointee(state.image.clone()),
             published: ArcSwap::from_pointee(state.clone()),
             read: ArcSwap::from_pointee(state.clone()),
-            appended: Mutex::new(Appended { state, epoch: None }),
+            appended: Mutex::new(AppendedState { state, epoch: None }),
             deleted: Mutex::default(),
             applied: watch::Sender::new(0),
             format: Mutex::new(0),
@@ -63,7 +63,7 @@ impl Metadata {
         let (metadata, empty) = (self.hosted.metadata(), self.image.load());
         let (reader, cluster_id) = (metadata.reader(), empty.cluster_id());
         let (log, start) = (CommittedLog::of(reader), reader.start_offset());
-        let snapshot = match start > 0 || reader.size() >= MIN_SEARCHED_BYTES {
+        let snapshot = match start > 0 || reader.size() >= MIN_BYTES_FOR_SNAPSHOT_SEARCH {
             true => load_newest(&log, cluster_id)?,
             false => None,
         };
@@ -71,25 +71,25 @@ impl Metadata {
         let is_trimmed = || context.journal.group(metadata.id).and_then(|it| it.start_offset) > Some(0);
         let base = match snapshot {
             Some(snapshot) => snapshot,
-            None if is_trimmed() => return Err(lacks_snapshot(start)),
-            None => Replayed::empty_at(cluster_id, start),
+            None if is_trimmed() => return Err(missing_snapshot_error(start)),
+            None => ReplayedState::empty_at(cluster_id, start),
         };
         let state = Arc::new(base.replay(&log)?);
         self.deleted.lock().extend(state.history.deleted_after(0));
-        self.appended.lock().state = Replayed::clone(&state);
+        self.appended.lock().state = ReplayedState::clone(&state);
         self.read.store(state.clone());
         Ok(state.image.clone())
     }
 
     /// Reads newly committed records, if any, and returns the resulting image without publishing it.
     pub(crate) fn read_committed(&self) -> Result<Image, MetadataError> {
-        let state = Arc::new(self.committed(&self.hosted.metadata())?);
+        let state = Arc::new(self.committed_state(&self.hosted.metadata())?);
         self.read.store(state.clone());
         Ok(state.image.clone())
     }
 
     /// The state at the high watermark of the metadata's replica, or the published one if that is newer.
-    pub(crate) fn committed(&self, metadata: &Partition) -> Result<Replayed, MetadataError> {
+    pub(crate) fn committed_state(&self, metadata: &Partition) -> Result<ReplayedState, MetadataError> {
         // Read the start offset first: the log is never trimmed beyond the published state.
         let start = metadata.reader().start_offset();
         let (published, log) = (self.published.load_full(), CommittedLog::of(metadata.reader()));
@@ -98,11 +98,11 @@ impl Metadata {
         }
         // The leader's files were installed.
         let snapshot = load_newest(&log, published.image.cluster_id())?;
-        snapshot.ok_or_else(|| lacks_snapshot(start))?.replay(&log)
+        snapshot.ok_or_else(|| missing_snapshot_error(start))?.replay(&log)
     }
 
     /// The state of the published image.
-    pub(crate) fn replayed(&self) -> Arc<Replayed> {
+    pub(crate) fn published_state(&self) -> Arc<ReplayedState> {
         self.published.load_full()
     }
 
@@ -134,7 +134,7 @@ impl Metadata {
         self.image.load_full()
     }
 
-    pub(crate) fn applied(&self) -> watch::Receiver<i64> {
+    pub(crate) fn watch_applied_offset(&self) -> watch::Receiver<i64> {
         self.applied.subscribe()
     }
 
@@ -146,7 +146,7 @@ impl Metadata {
     ) -> Result<Proposal<R>, MetadataError> {
         let mut appended = self.appended.lock();
         let log = self.hosted.metadata();
-        if let Err(error) = self.prepare(&mut appended, &log) {
+        if let Err(error) = self.prepare_append(&mut appended, &log) {
             // Callers need a response to attach the error to. On a follower the appended image is as old as its last leadership.
             decide(&self.image.load());
             return Err(error);
@@ -161,13 +161,13 @@ impl Metadata {
                 return Err(MetadataError::NotUpgraded);
             }
             // Raise the format before writing the record, which an older release would mistake for corruption.
-            self.require_format(WITH_SECURITY, context)?;
+            self.require_format(FORMAT_WITH_SECURITY, context)?;
             decision.records.push(finalize());
         }
         let is_setting = |record: &Record| matches!(record, Record::Config(_));
         if decision.records.iter().any(is_setting) && decision.records.contains(&finalize()) {
             // Also raise it before writing settings that an older release would misread.
-            self.require_format(WITH_SECURITY, context)?;
+            self.require_format(FORMAT_WITH_SECURITY, context)?;
         }
         let needs_level_2 = |record: &Record| match record {
             Record::Config(set) if set.name == "remote.storage.enable" => set
@@ -181,7 +181,7 @@ impl Metadata {
         if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(needs_level_2) {
             // A single broker gets level 2 with its first view, which an earlier release would let clients write to, or with its first
             // tiered topic, of which that release would see only the local part.
-            self.require_format(WITH_LEVEL_2, context)?;
+            self.require_format(FORMAT_WITH_LEVEL_2, context)?;
             decision.records.push(WEIR.at_max());
         }
         appended.propose(&log, decision, context.clock.wall_ms())
@@ -193,10 +193,10 @@ impl Metadata {
         epoch: i32,
         part: &SnapshotPart,
         context: &NodeContext,
-    ) -> Result<(Replayed, i64), MetadataError> {
+    ) -> Result<(ReplayedState, i64), MetadataError> {
         let mut appended = self.appended.lock();
         let log = self.hosted.metadata();
-        self.prepare(&mut appended, &log)?;
+        self.prepare_append(&mut appended, &log)?;
         let before = appended.state.clone();
         let end = appended.append_part(&log, (epoch, part), context.clock.wall_ms())?;
         Ok((before, end.offset))
@@ -214,11 +214,11 @@ impl Metadata {
     }
 
     /// Resets the appended image at the start of each leader epoch. After an error, nothing may be appended.
-    fn prepare(&self, appended: &mut Appended, log: &Partition) -> Result<(), MetadataError> {
+    fn prepare_append(&self, appended: &mut AppendedState, log: &Partition) -> Result<(), MetadataError> {
         let epoch = log.established_epoch();
         if epoch.is_some() && appended.epoch != epoch && !is_planted(Bug::DecidedOnLostRecords) {
             // Records appended in this node's previous epoch may be lost, and everything now in the log is committed.
-            appended.state = self.committed(log)?;
+            appended.state = self.committed_state(log)?;
             appended.epoch = epoch;
         }
         if epoch.is_none() && log.out_of_service().is_none() {
@@ -228,6 +228,6 @@ impl Metadata {
     }
 }
 
-fn lacks_snapshot(start: i64) -> MetadataError {
+fn missing_snapshot_error(start: i64) -> MetadataError {
     corrupt(start, "the log was trimmed, but has no complete snapshot")
 }

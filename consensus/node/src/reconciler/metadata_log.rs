@@ -10,7 +10,7 @@ use storage::journal::JournalError;
 use storage::log::{LogError, LogFiles};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 
-use super::metadata_batches::{Batches, StoppedLog, corrupt};
+use super::metadata_batches::{BatchSource, OfflineLog, corrupt};
 use super::metadata_snapshot::{SnapshotProgress, load_newest};
 use crate::data_dir::DataDirError;
 use crate::metadata::Decision;
@@ -56,7 +56,7 @@ pub enum MetadataError {
 
 /// The state after replaying the log up to some offset. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Replayed {
+pub(crate) struct ReplayedState {
     pub(crate) image: Image,
     pub(crate) history: History,
     pub(crate) snapshots: SnapshotProgress,
@@ -64,8 +64,8 @@ pub(crate) struct Replayed {
 
 /// The state including uncommitted records, on which the controller makes its next decision.
 #[derive(Debug)]
-pub(crate) struct Appended {
-    pub(crate) state: Replayed,
+pub(crate) struct AppendedState {
+    pub(crate) state: ReplayedState,
     /// The leader epoch for which `state` is valid.
     pub(crate) epoch: Option<i32>,
 }
@@ -78,7 +78,7 @@ pub struct Proposal<R> {
     pub end: Option<BatchEnd>,
 }
 
-impl Appended {
+impl AppendedState {
     /// Appends a decision's records as one batch.
     pub(crate) fn propose<R>(
         &mut self,
@@ -90,7 +90,7 @@ impl Appended {
         if records.is_empty() {
             return Ok(Proposal { response, end: None });
         }
-        let mut replay = Replay::after(&self.state);
+        let mut replay = ReplayBuilder::from_state(&self.state);
         let mut batch = BatchBuilder::new(Codec::None);
         for record in &records {
             replay.apply(record, now_ms)?;
@@ -119,7 +119,7 @@ impl Appended {
         }
         let batch = build_batch(BatchBuilder::new(Codec::None).push(now_ms, None, Some(&part.encode()), &[]));
         let end = log.append_ungated(&batch, Some(epoch), now_ms)?.end();
-        let mut replay = Replay::after(&self.state);
+        let mut replay = ReplayBuilder::from_state(&self.state);
         replay.snapshots.observe(end.offset - 1, batch.bytes.len(), Some(part));
         self.state = replay.finish(end);
         Ok(end)
@@ -132,10 +132,10 @@ fn build_batch(batch: &BatchBuilder) -> ProducedBatch {
     ProducedBatch::new(header, bytes)
 }
 
-impl Replayed {
+impl ReplayedState {
     /// An empty state whose next record is at `offset`.
     pub(crate) fn empty_at(cluster_id: &str, offset: i64) -> Self {
-        Replayed {
+        ReplayedState {
             image: ImageBuilder::after(&Image::empty(cluster_id)).finish(offset - 1, 0),
             history: History::default(),
             snapshots: SnapshotProgress::default(),
@@ -148,8 +148,8 @@ impl Replayed {
     }
 
     /// The state after the rest of the log.
-    pub(crate) fn replay(&self, log: &impl Batches) -> Result<Replayed, MetadataError> {
-        let mut replay = Replay::after(self);
+    pub(crate) fn replay(&self, log: &impl BatchSource) -> Result<ReplayedState, MetadataError> {
+        let mut replay = ReplayBuilder::from_state(self);
         let mut end = BatchEnd {
             offset: self.end(),
             epoch: self.image.epoch(),
@@ -166,22 +166,22 @@ impl Replayed {
 /// The image that the files of a stopped node give below the offset `end`, up to which they were verified. It is replayed from the
 /// newest snapshot there, or else from the first batch, as it would be after a repair at `end`.
 pub fn replay_files(files: &LogFiles, end: i64, cluster_id: &str) -> Result<Image, MetadataError> {
-    let log = StoppedLog::open(files, end)?;
-    let from_start = || Replayed::empty_at(cluster_id, log.segments().first().copied().unwrap_or(0));
+    let log = OfflineLog::open(files, end)?;
+    let from_start = || ReplayedState::empty_at(cluster_id, log.segments().first().copied().unwrap_or(0));
     let base = load_newest(&log, cluster_id)?.unwrap_or_else(from_start);
     Ok(base.replay(&log)?.image)
 }
 
-/// A [`Replayed`] that is being built.
-struct Replay {
+/// A [`ReplayedState`] that is being built.
+struct ReplayBuilder {
     builder: ImageBuilder,
     history: History,
     snapshots: SnapshotProgress,
 }
 
-impl Replay {
-    fn after(state: &Replayed) -> Self {
-        Replay {
+impl ReplayBuilder {
+    fn from_state(state: &ReplayedState) -> Self {
+        ReplayBuilder {
             builder: ImageBuilder::after(&state.image),
             history: state.history.clone(),
             snapshots: state.snapshots,
@@ -209,8 +209,8 @@ impl Replay {
         Ok(())
     }
 
-    fn finish(self, end: BatchEnd) -> Replayed {
-        Replayed {
+    fn finish(self, end: BatchEnd) -> ReplayedState {
+        ReplayedState {
             image: self.builder.finish(end.offset - 1, end.epoch),
             history: self.history,
             snapshots: self.snapshots,

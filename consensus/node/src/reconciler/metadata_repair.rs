@@ -9,10 +9,10 @@ use storage::disk::remove_if_there;
 use storage::journal::GroupState;
 use storage::log::{DAMAGE, LOG, LogError, LogFiles};
 
-use super::metadata_batches::{Batches, StoppedLog};
+use super::metadata_batches::{BatchSource, OfflineLog};
 use super::metadata_log::MetadataError;
 use super::metadata_snapshot::read_payload;
-use crate::data_dir::{WITH_LEVEL_2, raise_format};
+use crate::data_dir::{FORMAT_WITH_LEVEL_2, raise_format};
 
 /// Removes the segments before the first intact snapshot after `corrupt_offset`. Returns that snapshot's offset, or `None` if there
 /// is none and nothing was changed. `group` is the log's state in the journal.
@@ -22,7 +22,7 @@ pub fn drop_corrupt_metadata(
     group: &GroupState,
     corrupt_offset: i64,
 ) -> Result<Option<i64>, MetadataError> {
-    let log = StoppedLog::open(files, group.synced_mark.map_or(0, |mark| mark.next_offset))?;
+    let log = OfflineLog::open(files, group.synced_mark.map_or(0, |mark| mark.next_offset))?;
     let can_start_log = |base: &i64| group.anchors.contains_key(base) || group.cleaned.contains_key(base);
     let is_intact = |base: &i64| matches!(read_payload(&log, *base), Ok(Some(_)));
     let mut later = log.segments().into_iter().filter(|base| *base > corrupt_offset);
@@ -30,7 +30,7 @@ pub fn drop_corrupt_metadata(
         return Ok(None);
     };
     let disk = &*files.disk;
-    raise_format(disk, data_dir, WITH_LEVEL_2, false)?;
+    raise_format(disk, data_dir, FORMAT_WITH_LEVEL_2, false)?;
     let earlier = log.segments().into_iter().filter(|base| *base < snapshot);
     let segments = earlier.map(|base| files.path(base, LOG));
     // Recovery removes their indexes.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use storage::planted::Defect;
 use storage::record_batch::Records;
 
-use super::metadata_batches::{Batches, corrupt};
-use super::metadata_log::{MAX_BATCH_BYTES, MetadataError, Replayed};
+use super::metadata_batches::{BatchSource, corrupt};
+use super::metadata_log::{MAX_BATCH_BYTES, MetadataError, ReplayedState};
 use crate::metadata::image::History;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;
@@ -42,7 +42,7 @@ impl SnapshotProgress {
 }
 
 /// The metadata just before the header of the newest complete snapshot, if there is one.
-pub(super) fn load_newest(log: &impl Batches, cluster_id: &str) -> Result<Option<Replayed>, MetadataError> {
+pub(super) fn load_newest(log: &impl BatchSource, cluster_id: &str) -> Result<Option<ReplayedState>, MetadataError> {
     // Nothing precedes offset 0.
     for offset in log.segments().into_iter().rev().filter(|base| *base > 0) {
         let Some(payload) = read_payload(log, offset)? else {
@@ -54,7 +54,7 @@ pub(super) fn load_newest(log: &impl Batches, cluster_id: &str) -> Result<Option
         if Defect::SnapshotLosesDeletions.is_planted() {
             history = History::default();
         }
-        return Ok(Some(Replayed {
+        return Ok(Some(ReplayedState {
             image,
             history,
             snapshots: SnapshotProgress::default(),
@@ -64,10 +64,10 @@ pub(super) fn load_newest(log: &impl Batches, cluster_id: &str) -> Result<Option
 }
 
 /// The payload of the snapshot that begins the segment at `offset`; `None` if none does, or if it has no footer.
-pub(crate) fn read_payload(log: &impl Batches, offset: i64) -> Result<Option<Vec<u8>>, MetadataError> {
+pub(crate) fn read_payload(log: &impl BatchSource, offset: i64) -> Result<Option<Vec<u8>>, MetadataError> {
     let (mut payload, mut footer) = (Vec::new(), None);
     log.scan(offset, &mut |header, batch| {
-        Ok(match part_of(batch) {
+        Ok(match decode_snapshot_part(batch) {
             part if header.base_offset == offset => part == Some(SnapshotPart::Header),
             None => true,
             Some(SnapshotPart::Data(data)) => {
@@ -88,7 +88,7 @@ pub(crate) fn read_payload(log: &impl Batches, offset: i64) -> Result<Option<Vec
     }
 }
 
-fn part_of(batch: &Bytes) -> Option<SnapshotPart> {
+fn decode_snapshot_part(batch: &Bytes) -> Option<SnapshotPart> {
     let record = Records::new(batch, MAX_BATCH_BYTES).ok()?.next()?.ok()?;
     SnapshotPart::decode(&record.value?)
 }

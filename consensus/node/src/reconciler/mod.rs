@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use crate::base::log;
 use crate::config::{PartitionSettings, RemoteRules, TopicSettings};
-use crate::data_dir::{ClusterIdentity, WITH_LEVEL_2, WITH_SECURITY, WITH_TRANSACTIONS};
+use crate::data_dir::{ClusterIdentity, FORMAT_WITH_LEVEL_2, FORMAT_WITH_SECURITY, FORMAT_WITH_TRANSACTIONS};
 use crate::maintenance::DiskSpaces;
 use crate::metadata::features::{WEIR_VERSION, has_level_2};
 use crate::metadata::image::{Image, Overrides, Partition as ImagePartition, ResourceType, Topic};
@@ -44,14 +44,14 @@ use crate::transport::{Manifest, Peers};
 use metadata_cache::Metadata;
 use metadata_log::MetadataError;
 use open_backoff::OpenBackoff;
-use placement::{Placer, PreferredDirs};
+use placement::{PartitionPlacer, PreferredDirs};
 use recent_partitions::RecentPartitions;
 
 const LOG_TARGET: &str = "broker::node::metadata::reconcile";
 /// Lacks the usual `broker::` prefix, and is kept for compatibility.
 const FORMAT_LOG_TARGET: &str = "node::metadata::reconcile";
 /// The filesystem is synced after this many new partitions, because each holds two files open until then.
-const SYNC_AFTER_OPENED: usize = 500;
+const OPENED_PARTITIONS_PER_SYNC: usize = 500;
 
 /// With at least this many partitions, one `syncfs` at startup is cheaper than two fsyncs per partition.
 const MIN_PARTITIONS_FOR_SYNCFS: usize = 4;
@@ -68,7 +68,7 @@ pub trait TopicObserver: Send + Sync {
 
 /// Whether this node has become the controller since the last check.
 #[derive(Debug, Default)]
-pub(crate) struct NewlyElected(pub(crate) AtomicBool);
+pub(crate) struct NewControllerFlag(pub(crate) AtomicBool);
 
 /// Keeps the node's partitions in line with the metadata.
 pub(crate) struct Reconciler {
@@ -100,14 +100,18 @@ pub(crate) struct Reconciler {
 }
 
 /// Applies the metadata whenever more of it is committed.
-pub(crate) struct ApplyMetadata(Arc<Errand>, Arc<NewlyElected>);
+pub(crate) struct ApplyMetadata(Arc<Errand>, Arc<NewControllerFlag>);
 
 impl ApplyMetadata {
-    pub(crate) fn new(tasks: &Arc<Errands>, reconciler: &Arc<Reconciler>, newly_elected: &Arc<NewlyElected>) -> Self {
+    pub(crate) fn new(
+        tasks: &Arc<Errands>,
+        reconciler: &Arc<Reconciler>,
+        newly_elected: &Arc<NewControllerFlag>,
+    ) -> Self {
         let reconciler = Arc::downgrade(reconciler);
         let run = move || {
             if let Some(reconciler) = reconciler.upgrade()
-                && let Err(error) = reconciler.apply()
+                && let Err(error) = reconciler.apply_metadata()
                 && let Some(repeated) = reconciler.context.rate_limit_log("applying metadata", &error)
             {
                 log::error!(%error, repeated, "cannot apply committed metadata");
@@ -144,7 +148,7 @@ impl Reconciler {
     }
 
     /// Applies what the metadata log has committed since the last call.
-    fn apply(&self) -> Result<(), MetadataError> {
+    fn apply_metadata(&self) -> Result<(), MetadataError> {
         let _one_at_a_time = self.applying.lock();
         let before = self.metadata.image_full();
         let after = Arc::new(self.metadata.read_committed()?);
@@ -156,10 +160,10 @@ impl Reconciler {
             }
         }
         self.remove_topics(&before, &after);
-        self.remove_reassigned(&after);
-        self.close_superseded(&after);
+        self.remove_reassigned_replicas(&after);
+        self.close_superseded_replicas(&after);
         self.open_topics(&after, false, Some(&before));
-        self.configure(&before, &after);
+        self.apply_config_changes(&before, &after);
         if before.has_any_tie_breakers() || after.has_any_tie_breakers() {
             self.hosted.for_each(|partition| partition.update_tie_breaker(&after));
         }
@@ -201,7 +205,7 @@ impl Reconciler {
     }
 
     /// Replaces a partition's log with the leader's files. Returns `false` if the log has caught up or is busy.
-    pub(crate) fn install(
+    pub(crate) fn install_log_snapshot(
         &self,
         (group, files): (GroupId, &Path),
         manifest: &Manifest,
@@ -228,7 +232,7 @@ impl Reconciler {
 
     /// Reopens a partition that was closed for a move, in the directory that the journal names. Lookups return the
     /// closed instance until then. The caller must hold the `applying` lock.
-    pub(crate) fn reopen_moved(&self, partition: &Partition) {
+    pub(crate) fn reopen_moved_partition(&self, partition: &Partition) {
         partition.mark_for_reopen();
         // A partition that was open in this run is recovered as after a process kill.
         self.backoff.lock().mark_reopened(partition.id);
@@ -238,7 +242,7 @@ impl Reconciler {
     /// Retries applying committed metadata after an earlier failure.
     pub(crate) fn retry_apply(&self) {
         if self.metadata.is_behind()
-            && let Err(error) = self.apply()
+            && let Err(error) = self.apply_metadata()
             && let Some(repeated) = self.context.rate_limit_log("applying metadata", &error)
         {
             log::error!(%error, repeated, "cannot apply committed metadata; will retry");
@@ -246,7 +250,7 @@ impl Reconciler {
     }
 
     /// Tries again to open the partitions that could not be opened, say because the disk was full.
-    pub(crate) fn open_missing(&self) {
+    pub(crate) fn open_missing_partitions(&self) {
         let _apply_guard = self.applying.lock();
         let image = self.metadata.image_full();
         self.continue_member_changes(&image);
@@ -317,7 +321,7 @@ impl Reconciler {
 
     /// Reopens partitions that failed on an invariant violation or an I/O error: their in-memory state is untrusted,
     /// but their durable state is valid. Backs off, so that a partition that keeps failing does not keep the node busy.
-    pub(crate) fn reopen_failed(&self) {
+    pub(crate) fn reopen_failed_partitions(&self) {
         let _apply_guard = self.applying.lock();
         let topics = self.hosted.topics.load_full();
         let mut has_closed = false;
@@ -387,7 +391,7 @@ impl Reconciler {
                     .dirs
                     .online()
                     .filter(shares_disk)
-                    .for_each(|it| it.fail(&error)),
+                    .for_each(|it| it.mark_offline(&error)),
             }
         }
         Ok(is_synced)
@@ -403,7 +407,7 @@ impl Reconciler {
 
     /// Whether the image refers to this node's current data directory. An older image describes the replicas of a
     /// replaced disk; recreating those would let them vote without their Raft state.
-    fn knows_disk(&self, image: &Image) -> bool {
+    fn is_data_dir_registered(&self, image: &Image) -> bool {
         is_planted(Bug::EmptyDiskVotes)
             || self.identity.is_none_or(|identity| {
                 let known = image.broker(self.node_id).and_then(|broker| broker.directory);
@@ -418,7 +422,7 @@ impl Reconciler {
         image: &'a Image,
     ) -> impl Iterator<Item = (&'a Arc<Topic>, i32, &'a ImagePartition)> + use<'a> {
         let own = self.node_id;
-        let knows_disk = self.knows_disk(image);
+        let knows_disk = self.is_data_dir_registered(image);
         let of_topic = |topic: &'a Arc<Topic>| topic.partitions.iter().zip(0..).map(move |it| (topic, it));
         image
             .topics()
@@ -429,13 +433,13 @@ impl Reconciler {
 
     /// Raises the data directory's format to match the features in use. If the transaction state topic exists, any log
     /// may get transactions. A failure is retried at the next metadata change.
-    fn update_format(&self, image: &Image) {
+    fn raise_data_dir_format(&self, image: &Image) {
         let format = if has_level_2(image) {
-            WITH_LEVEL_2
+            FORMAT_WITH_LEVEL_2
         } else if image.feature_level(WEIR_VERSION) >= 1 {
-            WITH_SECURITY
+            FORMAT_WITH_SECURITY
         } else if image.topic(TRANSACTION_STATE_TOPIC).is_some() {
-            WITH_TRANSACTIONS
+            FORMAT_WITH_TRANSACTIONS
         } else {
             return;
         };
@@ -447,12 +451,12 @@ impl Reconciler {
     /// Opens every assigned partition that is not open yet. Returns whether all could be read, corrupt or not. `before`
     /// is the previous image, if the partitions are newly created.
     pub(crate) fn open_topics(&self, image: &Image, is_filesystem_synced: bool, before: Option<&Image>) -> bool {
-        self.update_format(image);
+        self.raise_data_dir_format(image);
         let mut opened = Vec::new();
         let mut is_verified = true;
         let failures = self.flusher.all_filesystem_failures();
         let local = self.hosted.topics.load_full();
-        let mut placer = Placer {
+        let mut placer = PartitionPlacer {
             dirs: &self.context.dirs,
             space: &self.space,
             preferred: &self.preferred,
@@ -500,8 +504,8 @@ impl Reconciler {
                 partition.start_replication(&self.tasks, &self.flusher);
             }
             opened.push(partition);
-            if opened.len() % SYNC_AFTER_OPENED == 0 {
-                self.sync_opened(&opened);
+            if opened.len() % OPENED_PARTITIONS_PER_SYNC == 0 {
+                self.sync_opened_partitions(&opened);
             }
         }
         if self.backoff.lock().has_unopened() {
@@ -520,7 +524,7 @@ impl Reconciler {
             if let Some(observer) = self.observer.get() {
                 observer.opened(partition);
             }
-            partition.mark_observed();
+            partition.mark_observer_notified();
             self.flusher.push(partition, Urgency::Later);
         }
         // Flush them all in one pass.
@@ -542,7 +546,7 @@ impl Reconciler {
 
     /// Syncs the filesystem so that the files of new partitions can be closed. Their own flushes still sync them, and
     /// detect any failure here.
-    fn sync_opened(&self, opened: &[Arc<Partition>]) {
+    fn sync_opened_partitions(&self, opened: &[Arc<Partition>]) {
         for dir in self.context.dirs.online().filter(|dir| !dir.is_stalled()) {
             let flusher = self.flusher.for_dir(dir);
             let failures = flusher.filesystem_failures();
@@ -562,7 +566,7 @@ impl Reconciler {
         index: i32,
         assignment: &ImagePartition,
         image: &Image,
-        placer: Option<&mut Placer<'_>>,
+        placer: Option<&mut PartitionPlacer<'_>>,
     ) -> OpenPartition<'a> {
         let id = GroupId::new(topic.id, index);
         let state = self.context.journal.group(id).unwrap_or_default();
@@ -632,7 +636,7 @@ impl Reconciler {
         overrides
     }
 
-    fn configure(&self, before: &Image, after: &Image) {
+    fn apply_config_changes(&self, before: &Image, after: &Image) {
         if before.is_configured_as(after) {
             return;
         }

@@ -27,7 +27,7 @@ struct DirLoad {
 /// Returns the index of the directory with the most free space per partition, counting the new one. So partitions are
 /// spread in proportion to free space. Internal topics stay with the journal, so that a secondary disk's failure does
 /// not affect groups and transactions.
-fn choose(loads: &[DirLoad], is_internal: bool) -> usize {
+fn choose_log_dir(loads: &[DirLoad], is_internal: bool) -> usize {
     let rank = |(index, load): &(usize, &DirLoad)| {
         let share = load.free / (load.partitions + 1);
         (load.is_responsive, !load.is_cordoned, is_internal && *index == 0, share)
@@ -38,7 +38,7 @@ fn choose(loads: &[DirLoad], is_internal: bool) -> usize {
 }
 
 /// Places the partitions that are opened together.
-pub(crate) struct Placer<'a> {
+pub(crate) struct PartitionPlacer<'a> {
     pub(crate) dirs: &'a Dirs,
     pub(crate) space: &'a DiskSpaces,
     pub(crate) preferred: &'a PreferredDirs,
@@ -57,7 +57,7 @@ pub(crate) struct DirLoads {
     existing: BTreeMap<usize, u64>,
 }
 
-impl Placer<'_> {
+impl PartitionPlacer<'_> {
     /// Returns a partition's log directory, given its state in the journal.
     pub(crate) fn dir_of(&mut self, topic: &str, group: GroupId, state: &GroupState) -> Arc<LogDir> {
         let (home, first) = (self.dirs.by_id(state.home.dir), self.dirs.first());
@@ -78,7 +78,7 @@ impl Placer<'_> {
         let loads = &mut self.loads.all;
         let wanted = self.preferred.lock().remove(&group);
         let wanted = wanted.filter(|&index| loads[index].is_responsive && !loads[index].is_cordoned);
-        let index = wanted.unwrap_or_else(|| choose(loads, is_internal));
+        let index = wanted.unwrap_or_else(|| choose_log_dir(loads, is_internal));
         loads[index].partitions += u64::from(!is_internal);
         self.dirs.all()[index].clone()
     }
@@ -120,7 +120,7 @@ mod tests {
 
     fn spread(mut loads: Vec<DirLoad>, count: usize, is_internal: bool) -> Vec<u64> {
         for _ in 0..count {
-            let index = choose(&loads, is_internal);
+            let index = choose_log_dir(&loads, is_internal);
             loads[index].partitions += 1;
         }
         loads.iter().map(|load| load.partitions).collect()

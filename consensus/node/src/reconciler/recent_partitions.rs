@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::metadata::image::Image;
 
 /// How long a partition counts as new.
-const RECENT_MS: u64 = 10_000;
+const RECENT_WINDOW_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct RecentPartitions {
@@ -18,7 +18,7 @@ pub(crate) struct RecentPartitions {
 impl RecentPartitions {
     pub(crate) fn record(&mut self, before: &Image, after: &Image, now_ms: u64) {
         self.changes.retain(|_, changes| {
-            changes.retain(|(_, at_ms)| now_ms < at_ms + RECENT_MS);
+            changes.retain(|(_, at_ms)| now_ms < at_ms + RECENT_WINDOW_MS);
             !changes.is_empty()
         });
         for topic in after.topics() {
@@ -30,12 +30,12 @@ impl RecentPartitions {
     }
 
     /// The count before the change that added this partition, if that was recent.
-    pub(crate) fn count_before(&self, topic_id: Uuid, partition: usize, now_ms: u64) -> Option<usize> {
+    pub(crate) fn prior_partition_count(&self, topic_id: Uuid, partition: usize, now_ms: u64) -> Option<usize> {
         let (count, at_ms) = self
             .changes
             .get(&topic_id)?
             .iter()
             .rfind(|(count, _)| *count <= partition)?;
-        (now_ms < at_ms + RECENT_MS).then_some(*count)
+        (now_ms < at_ms + RECENT_WINDOW_MS).then_some(*count)
     }
 }

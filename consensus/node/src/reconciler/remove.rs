@@ -49,7 +49,7 @@ impl Reconciler {
 
     /// Removes the replicas that were reassigned away; other nodes have all their data. Starts replication for
     /// partitions that gained other replicas.
-    pub(crate) fn remove_reassigned(&self, image: &Image) {
+    pub(crate) fn remove_reassigned_replicas(&self, image: &Image) {
         if image.brokers().nth(1).is_none() {
             return;
         }
@@ -157,7 +157,7 @@ impl Reconciler {
 
     /// Closes the replicas whose Raft member id has changed, so that they are reopened as the new member. Returns
     /// whether there were any.
-    pub(super) fn close_superseded(&self, image: &Image) -> bool {
+    pub(super) fn close_superseded_replicas(&self, image: &Image) -> bool {
         if self.identity.is_none() {
             return false;
         }
@@ -190,7 +190,7 @@ impl Reconciler {
 
     /// Retries closing superseded replicas, and removes the files of corrupt replicas that are no longer needed.
     pub(super) fn continue_member_changes(&self, image: &Image) {
-        if !self.has_superseded.load(Ordering::Relaxed) || self.close_superseded(image) {
+        if !self.has_superseded.load(Ordering::Relaxed) || self.close_superseded_replicas(image) {
             return;
         }
         let in_dir = |any: bool, dir: &Arc<LogDir>| {

@@ -28,21 +28,21 @@ pub trait Follower: Send + Sync {
 }
 
 /// An optional shared value that can be replaced concurrently. Reading an empty slot costs one atomic load.
-pub(crate) struct Slot<T: ?Sized> {
+pub(crate) struct SharedOption<T: ?Sized> {
     is_set: AtomicBool,
     value: RwLock<Option<Arc<T>>>,
 }
 
-impl<T: ?Sized> Default for Slot<T> {
+impl<T: ?Sized> Default for SharedOption<T> {
     fn default() -> Self {
-        Slot {
+        SharedOption {
             is_set: AtomicBool::new(false),
             value: RwLock::new(None),
         }
     }
 }
 
-impl<T: ?Sized> Slot<T> {
+impl<T: ?Sized> SharedOption<T> {
     pub(crate) fn is_set(&self) -> bool {
         self.is_set.load(Ordering::Acquire)
     }
@@ -65,11 +65,11 @@ impl<T: ?Sized> Slot<T> {
 pub struct Errand {
     pool: Arc<Errands>,
     state: Mutex<TaskState>,
-    run: Box<dyn Fn() -> Option<FollowUp> + Send + Sync>,
+    run: Box<dyn Fn() -> Option<FollowUpTask> + Send + Sync>,
 }
 
 /// Work that a thread does right after a task, while another thread may already run that task again.
-pub(crate) type FollowUp = Box<dyn FnOnce()>;
+pub(crate) type FollowUpTask = Box<dyn FnOnce()>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TaskState {
@@ -86,7 +86,7 @@ impl Errand {
         let mut state = self.state.lock();
         *state = match *state {
             TaskState::Idle => {
-                self.queue();
+                self.enqueue();
                 TaskState::Queued
             }
             TaskState::Running => TaskState::RerunRequested,
@@ -94,7 +94,7 @@ impl Errand {
         };
     }
 
-    fn queue(self: &Arc<Self>) {
+    fn enqueue(self: &Arc<Self>) {
         self.pool.waiting.lock().queue.push_back(self.clone());
         self.pool.woken.notify_one();
     }
@@ -105,7 +105,7 @@ impl Errand {
         let mut state = self.state.lock();
         *state = match *state {
             TaskState::RerunRequested => {
-                self.queue();
+                self.enqueue();
                 TaskState::Queued
             }
             _ => TaskState::Idle,
@@ -140,7 +140,7 @@ impl Errands {
     /// Like [`Errands::errand`], for a task that may return follow-up work.
     pub(crate) fn task_with_follow_up(
         self: &Arc<Self>,
-        run: impl Fn() -> Option<FollowUp> + Send + Sync + 'static,
+        run: impl Fn() -> Option<FollowUpTask> + Send + Sync + 'static,
     ) -> Arc<Errand> {
         Arc::new(Errand {
             pool: self.clone(),
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn slot_can_be_set_and_cleared() {
-        let slot: Slot<str> = Slot::default();
+        let slot: SharedOption<str> = SharedOption::default();
         assert!(slot.get().is_none());
         slot.set(Some("one".into()));
         assert_eq!(slot.get().as_deref(), Some("one"));

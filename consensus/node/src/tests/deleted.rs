@@ -112,7 +112,7 @@ async fn retention_rewrites_failed_progress_mark_before_removing_segments() {
     };
     produce(&broker, "t", &batch(-1, -1, 0)).await;
     while !marked(1) {
-        broker.flusher.write_marks();
+        broker.flusher.write_recovery_points();
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
     broker.journal().sync().unwrap();
@@ -125,7 +125,7 @@ async fn retention_rewrites_failed_progress_mark_before_removing_segments() {
     produce(&broker, "t", &batch(-1, -1, now)).await;
     node.stop_flusher();
     node.disk.fail_next(Fault::NoSpace, Path::new("/data/journal"), 1);
-    broker.flusher.write_marks();
+    broker.flusher.write_recovery_points();
     assert!(marked(1), "the journal took the mark");
     // The journal has space again.
     broker.run_retention();

@@ -190,7 +190,7 @@ fn the_format_is_raised_only_when_the_log_exceeds_its_retention() {
         scene.set(size());
         scene.run(2, 30 * DAY_MS);
     }
-    assert!(scene.node.metadata.replayed().snapshots.newest.is_some());
+    assert!(scene.node.metadata.published_state().snapshots.newest.is_some());
     assert!(scene.has_format(1) && scene.first_segment() == 0);
     scene.set("x".repeat(1_000));
     scene.run(5, 1_000);
@@ -231,7 +231,7 @@ fn changes_interleave_with_batches_of_large_snapshot() {
     (settings.max_bytes_between, settings.retention_bytes) = (1 << 20, Some(0));
     scene.node.set_snapshot_settings(settings);
     let (offset, mut changes) = (scene.node.image().offset() + 1, 0);
-    while scene.node.metadata.replayed().snapshots.newest.is_none() {
+    while scene.node.metadata.published_state().snapshots.newest.is_none() {
         scene.run(1, 20);
         changes += 1;
         scene.set(changes);

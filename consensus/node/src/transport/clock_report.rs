@@ -1,6 +1,6 @@
 //! A node's clocks, sent before each [`Frame::Alive`](super::Frame::Alive).
 //!
-//! The frame is a Raft message for [`CLOCK_REPORT`] from no member. Earlier releases drop that, so it needs no level of
+//! The frame is a Raft message for [`CLOCK_REPORT_GROUP`] from no member. Earlier releases drop that, so it needs no level of
 //! `weir.version`. Its context is
 //!
 //! ```text
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::base::clock::agreement::Report;
 
 /// No topic has this id, and no partition this index.
-pub(crate) const CLOCK_REPORT: GroupId = GroupId::new(Uuid::nil(), -3);
+pub(crate) const CLOCK_REPORT_GROUP: GroupId = GroupId::new(Uuid::nil(), -3);
 
 pub(super) fn encode(report: Report) -> PeerMessage {
     let empty = Heartbeat {

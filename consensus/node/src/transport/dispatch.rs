@@ -19,7 +19,7 @@ impl Peers {
     }
 
     /// Runs `action`, and then sends all the messages that it queued.
-    pub(crate) fn batched(&self, action: impl FnOnce()) {
+    pub(crate) fn with_batched_dispatch(&self, action: impl FnOnce()) {
         defer_dispatch(action);
         self.dispatch();
     }
@@ -37,12 +37,12 @@ impl Peers {
 
 fn defer_dispatch<T>(action: impl FnOnce() -> T) -> T {
     /// Restores the flag even on a panic.
-    struct Restore(bool);
-    impl Drop for Restore {
+    struct BatchingFlagGuard(bool);
+    impl Drop for BatchingFlagGuard {
         fn drop(&mut self) {
             IS_BATCHING.set(self.0);
         }
     }
-    let _before = Restore(IS_BATCHING.replace(true));
+    let _before = BatchingFlagGuard(IS_BATCHING.replace(true));
     action()
 }

@@ -14,8 +14,8 @@ use storage::journal::GroupId;
 use storage::log::Slice;
 use uuid::Uuid;
 
-use super::clock_report::{self, CLOCK_REPORT};
-use super::heartbeats::COALESCED;
+use super::clock_report::{self, CLOCK_REPORT_GROUP};
+use super::heartbeats::COALESCED_HEARTBEATS_GROUP;
 use crate::base::clock::agreement::Report;
 
 /// The maximum frame size. A message holds at most 1 MiB of batches, unless a single batch is larger.
@@ -27,14 +27,14 @@ const HEAD_OVERHEAD: usize = 1 + 4 + 4;
 /// A topic id and a partition index.
 const GROUP_ID_LEN: usize = 16 + 4;
 
-const RAFT: u8 = 1;
-const LEADER_REPORTS: u8 = 2;
-const ALIVE: u8 = 3;
-const REASSIGNED: u8 = 4;
-const NEEDS_SNAPSHOT: u8 = 5;
-const TRANSFER_LEADER: u8 = 6;
-const OFFLINE_REPLICAS: u8 = 7;
-const DISK_FULL: u8 = 8;
+const KIND_RAFT: u8 = 1;
+const KIND_LEADER_REPORTS: u8 = 2;
+const KIND_ALIVE: u8 = 3;
+const KIND_REASSIGNED: u8 = 4;
+const KIND_NEEDS_SNAPSHOT: u8 = 5;
+const KIND_TRANSFER_LEADER: u8 = 6;
+const KIND_OFFLINE_REPLICAS: u8 = 7;
+const KIND_DISK_FULL: u8 = 8;
 
 /// A frame received from another node.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ pub struct OfflineReplica {
 }
 
 impl OfflineReplica {
-    fn put(&self, out: &mut BytesMut) {
+    fn encode(&self, out: &mut BytesMut) {
         put_group(out, self.group);
         out.put_u64(self.member);
         out.put_u8(u8::from(self.is_damaged));
@@ -106,7 +106,7 @@ impl OfflineReplica {
         out.put_i64(self.end);
     }
 
-    fn get(bytes: &mut Bytes) -> Option<Self> {
+    fn decode(bytes: &mut Bytes) -> Option<Self> {
         Some(OfflineReplica {
             group: get_group(bytes)?,
             member: bytes.try_get_u64().ok()?,
@@ -160,19 +160,19 @@ impl OutboundFrame {
                 batches = message.batches;
             }
             OutboundFrame::Heartbeats(message) => {
-                put_group(&mut head, COALESCED);
+                put_group(&mut head, COALESCED_HEARTBEATS_GROUP);
                 message.encode(&mut head);
             }
             OutboundFrame::RemoteStates(message) => {
-                put_group(&mut head, super::remote_states::REMOTE_STATES);
+                put_group(&mut head, super::remote_states::REMOTE_STATES_GROUP);
                 message.encode(&mut head);
             }
             OutboundFrame::Clock(report) => {
-                put_group(&mut head, CLOCK_REPORT);
+                put_group(&mut head, CLOCK_REPORT_GROUP);
                 clock_report::encode(report).encode(&mut head);
             }
             OutboundFrame::LeaderReports(led) => led.iter().for_each(|led| put_leader_report(&mut head, led)),
-            OutboundFrame::OfflineReplicas(all) => all.iter().for_each(|replica| replica.put(&mut head)),
+            OutboundFrame::OfflineReplicas(all) => all.iter().for_each(|replica| replica.encode(&mut head)),
             OutboundFrame::DiskFull => {}
             OutboundFrame::Alive(applied) => head.put_i64(applied),
             OutboundFrame::NeedsSnapshot(group) => put_group(&mut head, group),
@@ -193,7 +193,7 @@ impl OutboundFrame {
             let mut head = BytesMut::with_capacity(256);
             put_group(&mut head, *group);
             return message.encode(&mut head).then(|| {
-                put_head(out, RAFT, &head, slice.len as usize);
+                put_head(out, KIND_RAFT, &head, slice.len as usize);
                 slice
             });
         }
@@ -206,14 +206,14 @@ impl OutboundFrame {
             OutboundFrame::Raft(..)
             | OutboundFrame::Heartbeats(_)
             | OutboundFrame::RemoteStates(_)
-            | OutboundFrame::Clock(_) => RAFT,
-            OutboundFrame::LeaderReports(_) => LEADER_REPORTS,
-            OutboundFrame::Alive(_) => ALIVE,
-            OutboundFrame::Reassigned(..) => REASSIGNED,
-            OutboundFrame::NeedsSnapshot(_) => NEEDS_SNAPSHOT,
-            OutboundFrame::TransferLeader(..) => TRANSFER_LEADER,
-            OutboundFrame::OfflineReplicas(_) => OFFLINE_REPLICAS,
-            OutboundFrame::DiskFull => DISK_FULL,
+            | OutboundFrame::Clock(_) => KIND_RAFT,
+            OutboundFrame::LeaderReports(_) => KIND_LEADER_REPORTS,
+            OutboundFrame::Alive(_) => KIND_ALIVE,
+            OutboundFrame::Reassigned(..) => KIND_REASSIGNED,
+            OutboundFrame::NeedsSnapshot(_) => KIND_NEEDS_SNAPSHOT,
+            OutboundFrame::TransferLeader(..) => KIND_TRANSFER_LEADER,
+            OutboundFrame::OfflineReplicas(_) => KIND_OFFLINE_REPLICAS,
+            OutboundFrame::DiskFull => KIND_DISK_FULL,
         }
     }
 }
@@ -234,19 +234,21 @@ impl Frame {
             return None;
         }
         match kind {
-            RAFT => {
+            KIND_RAFT => {
                 let group = get_group(&mut head)?;
                 Some(Frame::Raft(group, PeerMessage::decode(head, bytes)?))
             }
-            LEADER_REPORTS => get_all(head, get_leader_report).map(Frame::Leads),
-            OFFLINE_REPLICAS => get_all(head, OfflineReplica::get).map(Frame::Stranded),
-            DISK_FULL if head.is_empty() => Some(Frame::Full),
-            ALIVE if head.len() == 8 => Some(Frame::Alive(head.get_i64())),
-            NEEDS_SNAPSHOT if head.len() == GROUP_ID_LEN => Some(Frame::Lacking(get_group(&mut head)?)),
-            TRANSFER_LEADER if head.len() == GROUP_ID_LEN + 4 => {
+            KIND_LEADER_REPORTS => decode_list(head, get_leader_report).map(Frame::Leads),
+            KIND_OFFLINE_REPLICAS => decode_list(head, OfflineReplica::decode).map(Frame::Stranded),
+            KIND_DISK_FULL if head.is_empty() => Some(Frame::Full),
+            KIND_ALIVE if head.len() == 8 => Some(Frame::Alive(head.get_i64())),
+            KIND_NEEDS_SNAPSHOT if head.len() == GROUP_ID_LEN => Some(Frame::Lacking(get_group(&mut head)?)),
+            KIND_TRANSFER_LEADER if head.len() == GROUP_ID_LEN + 4 => {
                 Some(Frame::HandOver(get_group(&mut head)?, head.get_i32()))
             }
-            REASSIGNED if head.len() == GROUP_ID_LEN + 4 => Some(Frame::Settled(get_group(&mut head)?, head.get_i32())),
+            KIND_REASSIGNED if head.len() == GROUP_ID_LEN + 4 => {
+                Some(Frame::Settled(get_group(&mut head)?, head.get_i32()))
+            }
             _ => None,
         }
     }
@@ -260,7 +262,7 @@ fn write_from_cache(group: GroupId, outbound: &Outbound, head: &mut BytesMut, ou
         return false;
     }
     let start = out.len();
-    put_head(out, RAFT, head, len);
+    put_head(out, KIND_RAFT, head, len);
     let is_written = outbound.copy_fresh(out);
     if !is_written {
         out.truncate(start);
@@ -269,7 +271,7 @@ fn write_from_cache(group: GroupId, outbound: &Outbound, head: &mut BytesMut, ou
 }
 
 /// Decodes items until `head` is exhausted.
-fn get_all<T>(mut head: Bytes, get: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+fn decode_list<T>(mut head: Bytes, get: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
     std::iter::from_fn(|| (!head.is_empty()).then(|| get(&mut head))).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Coalesced heartbeats: those of all idle replicas of a node, and the responses to them, go to another node in one frame.
 //!
-//! The frame is a Raft message for [`COALESCED`] with one entry, whose data is a list of
+//! The frame is a Raft message for [`COALESCED_HEARTBEATS_GROUP`] with one entry, whose data is a list of
 //!
 //! ```text
 //! topic id 16 | partition i32 | from, to, term, commit u64 | is response u8        all big-endian
@@ -20,7 +20,7 @@ use super::Peers;
 use super::frame::{get_group, put_group};
 
 /// No topic has this id, and no partition this index.
-pub(crate) const COALESCED: GroupId = GroupId::new(Uuid::nil(), -1);
+pub(crate) const COALESCED_HEARTBEATS_GROUP: GroupId = GroupId::new(Uuid::nil(), -1);
 const HEARTBEAT_LEN: usize = 16 + 4 + 4 * 8 + 1;
 const MAX_PER_FRAME: usize = 1_000;
 
@@ -61,7 +61,7 @@ impl Heartbeats {
     }
 }
 
-/// The heartbeats in a message for [`COALESCED`].
+/// The heartbeats in a message for [`COALESCED_HEARTBEATS_GROUP`].
 pub(crate) fn decode(peer: &PeerMessage) -> impl Iterator<Item = (GroupId, Heartbeat)> + use<> {
     let entry = peer.message.entries.first();
     let mut list = entry.map_or_else(Bytes::new, |entry| entry.data.clone());
@@ -103,7 +103,8 @@ mod tests {
         for (node_id, message) in heartbeats.into_messages() {
             let mut out = BytesMut::new();
             OutboundFrame::Heartbeats(message).write(&mut out);
-            let Some(Frame::Raft(COALESCED, mut read)) = Frame::decode(out.freeze().slice(LENGTH..)) else {
+            let Some(Frame::Raft(COALESCED_HEARTBEATS_GROUP, mut read)) = Frame::decode(out.freeze().slice(LENGTH..))
+            else {
                 panic!("it is a Raft frame, which every release can decode")
             };
             assert_eq!((node_id, read.message.from), (2, 1));

@@ -80,7 +80,7 @@ impl Leaders {
     }
 
     /// A partition's last known leader, even if it has lost leadership.
-    pub(crate) fn last(&self, group: GroupId) -> Option<KnownLeader> {
+    pub(crate) fn last_known_leader(&self, group: GroupId) -> Option<KnownLeader> {
         self.known.read().get(&group).cloned()
     }
 

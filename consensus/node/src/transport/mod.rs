@@ -26,7 +26,7 @@ pub use frame::{Frame, LENGTH, LeaderReport, MAX_FRAME, OfflineReplica};
 pub use leaders::{KnownLeader, Leaders};
 pub use outbox::{Courier, Outbox};
 pub use snapshot_manifest::Manifest;
-pub(crate) use stopping::STOPPING;
+pub(crate) use stopping::STOPPING_SENTINEL;
 
 /// How long a peer's disk-full report stays valid.
 const FULL_DISK_TTL_MS: u64 = 3_000;

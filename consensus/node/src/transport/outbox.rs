@@ -150,7 +150,7 @@ impl Outbox {
 
     /// Encodes up to about 1 MiB of queued frames into `out`. Returns whether there were any.
     pub fn take(&self, out: &mut BytesMut) -> bool {
-        self.take_with(|frame| {
+        self.drain_frames_with(|frame| {
             frame.write(out);
             out.len()
         })
@@ -159,7 +159,7 @@ impl Outbox {
     /// Like [`Outbox::take`], for `sendfile`: large batches are returned as file slices, with their positions in `out`.
     pub fn take_in_parts(&self, out: &mut BytesMut, in_files: &mut Vec<(usize, Slice)>) -> bool {
         let mut unread = 0;
-        self.take_with(|frame| {
+        self.drain_frames_with(|frame| {
             if let Some(slice) = frame.write_zero_copy(out) {
                 unread += slice.len as usize;
                 in_files.push((out.len(), slice));
@@ -181,7 +181,7 @@ impl Outbox {
     }
 
     /// `write` encodes a frame and returns the total bytes so far.
-    fn take_with(&self, mut write: impl FnMut(OutboundFrame) -> usize) -> bool {
+    fn drain_frames_with(&self, mut write: impl FnMut(OutboundFrame) -> usize) -> bool {
         let (mut any, mut bytes) = (false, 0);
         while bytes < SEND_BYTES {
             let Some(frame) = self.queue.lock().next() else {

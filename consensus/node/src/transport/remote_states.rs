@@ -1,7 +1,7 @@
 //! What replicas tell each other outside of Raft, because a follower whose disk is full drops appends: the leader's committed remote
 //! state, and the state of their disks.
 //!
-//! The frame is a Raft message for [`REMOTE_STATES`] with one entry for each partition. A disk report is shorter than any remote
+//! The frame is a Raft message for [`REMOTE_STATES_GROUP`] with one entry for each partition. A disk report is shorter than any remote
 //! state, so releases without reports skip it.
 //!
 //! ```text
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::frame::{get_group, put_group};
 
 /// No topic has this id, and no partition this index.
-pub(crate) const REMOTE_STATES: GroupId = GroupId::new(Uuid::nil(), -2);
+pub(crate) const REMOTE_STATES_GROUP: GroupId = GroupId::new(Uuid::nil(), -2);
 pub(crate) const MAX_PER_FRAME: usize = 1_000;
 
 /// The state of one replica's disk.

@@ -8,7 +8,7 @@ use storage::log::Outline;
 /// The eight fixed-size fields at the start.
 const HEADER_LEN: usize = 8 * 8;
 /// The encoded size of a segment's description.
-const OUTLINE_LEN: usize = 4 * 8;
+const SEGMENT_OUTLINE_LEN: usize = 4 * 8;
 /// Encodes `None` in [`Outline::stamps`].
 const NO_STAMPS: u64 = u64::MAX;
 
@@ -106,10 +106,10 @@ impl Manifest {
             start: bytes.get_i64(),
         });
         let epochs = epochs.collect();
-        if !bytes.len().is_multiple_of(OUTLINE_LEN) {
+        if !bytes.len().is_multiple_of(SEGMENT_OUTLINE_LEN) {
             return None;
         }
-        let segments = (0..bytes.len() / OUTLINE_LEN).map(|_| get_outline(&mut bytes));
+        let segments = (0..bytes.len() / SEGMENT_OUTLINE_LEN).map(|_| decode_segment_outline(&mut bytes));
         Some(Manifest {
             needed,
             end,
@@ -126,7 +126,7 @@ impl Manifest {
     }
 }
 
-fn get_outline(bytes: &mut Bytes) -> Option<Outline> {
+fn decode_segment_outline(bytes: &mut Bytes) -> Option<Outline> {
     Some(Outline {
         base_offset: bytes.get_i64(),
         end_offset: bytes.get_i64(),
@@ -170,7 +170,7 @@ mod tests {
         };
         let bytes = manifest.encode();
         assert_eq!(Manifest::decode(bytes.clone()).as_ref(), Some(&manifest));
-        for len in (0..bytes.len()).filter(|len| !(bytes.len() - len).is_multiple_of(OUTLINE_LEN)) {
+        for len in (0..bytes.len()).filter(|len| !(bytes.len() - len).is_multiple_of(SEGMENT_OUTLINE_LEN)) {
             assert_eq!(Manifest::decode(bytes.slice(..len)), None);
         }
     }

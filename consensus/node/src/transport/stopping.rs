@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 /// In place of a node id in [`Frame::HandOver`](super::Frame::HandOver): the sender is stopping. Sent at every tick.
-pub(crate) const STOPPING: i32 = -1;
+pub(crate) const STOPPING_SENTINEL: i32 = -1;
 /// A node counts as stopping for this long after its last announcement.
-const ANNOUNCED_MS: u64 = 1_000;
+const ANNOUNCEMENT_TTL_MS: u64 = 1_000;
 /// A leader may take a follower for responsive for an election timeout after its last response.
-const LAST_RESPONSE_MS: u64 = 1_500;
+const LAST_RESPONSE_GRACE_MS: u64 = 1_500;
 
 /// Times are on the monotonic clock.
 #[derive(Debug, Default)]
@@ -32,14 +32,21 @@ impl StoppingNodes {
         self.announced_ms.lock().insert(node_id, now_ms);
     }
 
-    pub(crate) fn has(&self, node_id: i32, now_ms: u64) -> bool {
+    pub(crate) fn contains(&self, node_id: i32, now_ms: u64) -> bool {
         let announced = self.announced_ms.lock();
-        announced.get(&node_id).is_some_and(|at| now_ms < at + ANNOUNCED_MS)
+        announced
+            .get(&node_id)
+            .is_some_and(|at| now_ms < at + ANNOUNCEMENT_TTL_MS)
     }
 
     /// Whether this node or another one is stopping.
     pub(crate) fn has_any(&self, now_ms: u64) -> bool {
-        self.has_this_node() || self.announced_ms.lock().values().any(|at| now_ms < at + ANNOUNCED_MS)
+        self.has_this_node()
+            || self
+                .announced_ms
+                .lock()
+                .values()
+                .any(|at| now_ms < at + ANNOUNCEMENT_TTL_MS)
     }
 
     /// Whether what a leader saw of a node at `seen_ms` may be from a process that was stopping.
@@ -47,6 +54,6 @@ impl StoppingNodes {
         let announced = self.announced_ms.lock();
         announced
             .get(&node_id)
-            .is_some_and(|at| seen_ms < at + LAST_RESPONSE_MS)
+            .is_some_and(|at| seen_ms < at + LAST_RESPONSE_GRACE_MS)
     }
 }

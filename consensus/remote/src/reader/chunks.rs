@@ -15,27 +15,27 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::planted::Defect;
 
-use super::loading::{IDLE_MS, Loading, MAX_LOADING, PINNED_MS};
+use super::loading::{IDLE_EVICTION_MS, Loading, MAX_PENDING_DOWNLOADS, PIN_TIMEOUT_MS};
 use super::{BlockRef, Downloader, Polled};
 use crate::buffers::{Buffer, BufferPool};
 use crate::{Lane, ObjectId};
 
 pub(super) const MAX_CHUNK_BYTES: usize = 8 << 20;
 /// Chunks in this size range, typical of sequential reads, get equal-sized buffers so that the buffers can be reused.
-const POOLED_BYTES: Range<usize> = 5 << 20..9 << 20;
-/// Fully read chunks may keep 1/`EXHAUSTED_SHARE` of the cache, for readers that follow close behind.
-const EXHAUSTED_SHARE: usize = 4;
+const POOLED_CHUNK_SIZES: Range<usize> = 5 << 20..9 << 20;
+/// Fully read chunks may keep 1/`FULLY_READ_CACHE_DIVISOR` of the cache, for readers that follow close behind.
+const FULLY_READ_CACHE_DIVISOR: usize = 4;
 /// Limits the download for a cache miss, so that its first record arrives soon.
-const MAX_MISS_BYTES: usize = 1 << 20;
-/// One prefetch takes at most 1/`PREFETCH_SHARE` of the available memory.
-const PREFETCH_SHARE: usize = 8;
+const MAX_MISS_DOWNLOAD_BYTES: usize = 1 << 20;
+/// One prefetch takes at most 1/`PREFETCH_MEMORY_DIVISOR` of the available memory.
+const PREFETCH_MEMORY_DIVISOR: usize = 8;
 /// How often the first queued cache miss retries its memory reservation.
-const WAIT_MS: u64 = 5;
+const RESERVE_RETRY_MS: u64 = 5;
 
 /// The partition, the segment and the first block.
 type Key = (GroupId, ObjectId, usize);
 
-pub(super) struct Chunks {
+pub(super) struct ChunkCache {
     source: Arc<Downloader>,
     capacity: usize,
     reserved: Arc<AtomicUsize>,
@@ -59,7 +59,7 @@ pub(super) struct Chunk {
 struct State {
     entries: BTreeMap<Key, Entry>,
     /// The loaded entries in eviction order, fully read entries first.
-    eviction_order: BTreeMap<(Priority, u64), Key>,
+    eviction_order: BTreeMap<(EvictionPriority, u64), Key>,
     sequence: u64,
     /// The size of the fully read entries.
     exhausted_bytes: usize,
@@ -68,7 +68,7 @@ struct State {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Priority {
+enum EvictionPriority {
     Exhausted,
     /// Prefetched, or read in part.
     Expected,
@@ -80,7 +80,7 @@ struct Entry {
     end: usize,
     bytes: usize,
     chunk: Loading<Chunk>,
-    rank: Option<(Priority, u64)>,
+    rank: Option<(EvictionPriority, u64)>,
     used_ms: u64,
 }
 
@@ -91,9 +91,9 @@ struct Reservation {
     buffer: Buffer,
 }
 
-impl Chunks {
+impl ChunkCache {
     pub(super) fn new(source: Arc<Downloader>, capacity: usize) -> Self {
-        Chunks {
+        ChunkCache {
             source,
             capacity,
             reserved: Arc::default(),
@@ -117,17 +117,17 @@ impl Chunks {
                 None => state.remove(key),
             }
         }
-        if state.entries.len() - state.eviction_order.len() >= MAX_LOADING {
+        if state.entries.len() - state.eviction_order.len() >= MAX_PENDING_DOWNLOADS {
             return Poll::Pending;
         }
-        let is_memory_low =
-            self.available(&state) < self.capacity / 4 || state.waiting * MAX_MISS_BYTES > self.capacity / 2;
+        let is_memory_low = self.available_bytes(&state) < self.capacity / 4
+            || state.waiting * MAX_MISS_DOWNLOAD_BYTES > self.capacity / 2;
         let bytes = if is_memory_low {
             1
         } else {
-            wanted_bytes.min(MAX_MISS_BYTES as u64) as usize
+            wanted_bytes.min(MAX_MISS_DOWNLOAD_BYTES as u64) as usize
         };
-        let blocks = state.span(at, bytes);
+        let blocks = state.blocks_to_download(at, bytes);
         state.insert(at, &blocks, vec![waker.clone()]);
         state.waiting += 1;
         drop(state);
@@ -151,14 +151,18 @@ impl Chunks {
         if let Some(key) = state.find(at) {
             return Some(state.entries[&key].end);
         }
-        let bytes = bytes.min(self.available(&state).saturating_sub(self.capacity / 4) / PREFETCH_SHARE);
-        if state.waiting > 0 && self.available(&state) < self.capacity / 2
+        let bytes = bytes.min(self.available_bytes(&state).saturating_sub(self.capacity / 4) / PREFETCH_MEMORY_DIVISOR);
+        if state.waiting > 0 && self.available_bytes(&state) < self.capacity / 2
             || bytes < at.footer.len_of(at.block..at.block + 1)
         {
             return None;
         }
-        let blocks = state.span(at, bytes);
-        let reservation = self.reserve(&mut state, at.footer.len_of(blocks.clone()), Priority::Exhausted)?;
+        let blocks = state.blocks_to_download(at, bytes);
+        let reservation = self.reserve(
+            &mut state,
+            at.footer.len_of(blocks.clone()),
+            EvictionPriority::Exhausted,
+        )?;
         state.insert(at, &blocks, Vec::new());
         drop(state);
         self.download(at.clone(), blocks.clone(), Some((reservation, bytes)));
@@ -170,44 +174,45 @@ impl Chunks {
         let (now_ms, key) = (self.source.runtime.monotonic_ms(), at.key(chunk.blocks.start));
         let mut state = self.state.lock();
         if state.entries.get(&key).is_some_and(|it| !it.chunk.is_pending()) {
-            state.rank(
+            state.set_eviction_priority(
                 key,
                 if is_exhausted {
-                    Priority::Exhausted
+                    EvictionPriority::Exhausted
                 } else {
-                    Priority::Expected
+                    EvictionPriority::Expected
                 },
                 now_ms,
             );
         }
     }
 
-    pub(super) fn release_idle(&self) {
-        self.buffers.release_idle();
+    pub(super) fn evict_idle_chunks(&self) {
+        self.buffers.free_idle_buffers();
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
-        let is_idle = |key: &Key| state.entries[key].used_ms + IDLE_MS <= now_ms;
+        let is_idle = |key: &Key| state.entries[key].used_ms + IDLE_EVICTION_MS <= now_ms;
         let idle: Vec<_> = state.eviction_order.values().copied().filter(is_idle).collect();
         idle.into_iter().for_each(|key| state.remove(key));
     }
 
     /// Memory that is free or holds fully read chunks.
-    fn available(&self, state: &State) -> usize {
+    fn available_bytes(&self, state: &State) -> usize {
         (self.capacity + state.exhausted_bytes).saturating_sub(self.bytes())
     }
 
     /// Reserves `len` bytes, evicting entries up to priority `evicts`. A cache miss also evicts entries whose pin has
     /// expired.
-    fn reserve(&self, state: &mut State, len: usize, evicts: Priority) -> Option<Reservation> {
+    fn reserve(&self, state: &mut State, len: usize, evicts: EvictionPriority) -> Option<Reservation> {
         let now_ms = self.source.runtime.monotonic_ms();
-        let is_pooled = POOLED_BYTES.contains(&len);
-        let len = if is_pooled { POOLED_BYTES.end } else { len };
-        if is_pooled && state.exhausted_bytes > self.capacity / EXHAUSTED_SHARE {
+        let is_pooled = POOLED_CHUNK_SIZES.contains(&len);
+        let len = if is_pooled { POOLED_CHUNK_SIZES.end } else { len };
+        if is_pooled && state.exhausted_bytes > self.capacity / FULLY_READ_CACHE_DIVISOR {
             let oldest = *state.eviction_order.values().next()?;
             state.remove(oldest);
         }
         while self.bytes() > 0 && self.bytes() + len > self.capacity {
             let (&(class, _), &key) = state.eviction_order.first_key_value()?;
-            let pin_expired = evicts == Priority::Expected && state.entries[&key].used_ms + PINNED_MS <= now_ms;
+            let pin_expired =
+                evicts == EvictionPriority::Expected && state.entries[&key].used_ms + PIN_TIMEOUT_MS <= now_ms;
             if class > evicts && !pin_expired {
                 return None;
             }
@@ -230,12 +235,12 @@ impl Chunks {
         loop {
             {
                 let mut state = self.state.lock();
-                if let Some(reservation) = self.reserve(&mut state, len, Priority::Expected) {
+                if let Some(reservation) = self.reserve(&mut state, len, EvictionPriority::Expected) {
                     state.waiting -= 1;
                     return reservation;
                 }
             }
-            self.source.runtime.sleep(WAIT_MS).await;
+            self.source.runtime.sleep(RESERVE_RETRY_MS).await;
         }
     }
 
@@ -247,7 +252,7 @@ impl Chunks {
             let (is_prefetched, began_ms) = (prefetch.is_some(), source.runtime.monotonic_ms());
             let (mut reservation, nominal_bytes) = match prefetch {
                 Some(prefetch) => prefetch,
-                None => (this.reserve_fifo(len).await, len.max(MAX_MISS_BYTES / 2)),
+                None => (this.reserve_fifo(len).await, len.max(MAX_MISS_DOWNLOAD_BYTES / 2)),
             };
             let request = source.block_requests.acquire().await;
             source.throttle.take(&*source.runtime, len as u64).await;
@@ -272,12 +277,12 @@ impl Chunks {
                 entry.bytes = 0;
             }
             let wakers = entry.chunk.finish(now_ms, outcome);
-            state.rank(
+            state.set_eviction_priority(
                 key,
                 if wakers.is_empty() {
-                    Priority::Expected
+                    EvictionPriority::Expected
                 } else {
-                    Priority::Pinned
+                    EvictionPriority::Pinned
                 },
                 now_ms,
             );
@@ -299,7 +304,7 @@ impl State {
     }
 
     /// The blocks to download from `at`: enough for `bytes` and at least one, but stopping at the next cache entry.
-    fn span(&self, at: &BlockRef, bytes: usize) -> Range<usize> {
+    fn blocks_to_download(&self, at: &BlockRef, bytes: usize) -> Range<usize> {
         let next = self.entries.range(at.key(at.block)..at.key(usize::MAX)).next();
         let limit = next.map_or(at.footer.blocks.len(), |((_, _, block), _)| *block);
         let (mut end, mut len) = (at.block, 0);
@@ -320,28 +325,28 @@ impl State {
         self.entries.insert(at.key(blocks.start), entry);
     }
 
-    fn rank(&mut self, key: Key, class: Priority, now_ms: u64) {
-        self.unrank(key);
+    fn set_eviction_priority(&mut self, key: Key, class: EvictionPriority, now_ms: u64) {
+        self.remove_from_eviction_order(key);
         self.sequence += 1;
         let entry = self.entries.get_mut(&key).expect("it was just seen");
         (entry.rank, entry.used_ms) = (Some((class, self.sequence)), now_ms);
         self.eviction_order.insert((class, self.sequence), key);
-        if class == Priority::Exhausted {
+        if class == EvictionPriority::Exhausted {
             self.exhausted_bytes += entry.bytes;
         }
     }
 
-    fn unrank(&mut self, key: Key) {
+    fn remove_from_eviction_order(&mut self, key: Key) {
         let entry = self.entries.get_mut(&key).expect("it was just seen");
         let Some(rank) = entry.rank.take() else { return };
         self.eviction_order.remove(&rank);
-        if rank.0 == Priority::Exhausted {
+        if rank.0 == EvictionPriority::Exhausted {
             self.exhausted_bytes -= entry.bytes;
         }
     }
 
     fn remove(&mut self, key: Key) {
-        self.unrank(key);
+        self.remove_from_eviction_order(key);
         self.entries.remove(&key);
     }
 }

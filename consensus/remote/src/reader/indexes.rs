@@ -8,18 +8,18 @@ use std::task::{Poll, Waker};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
-use super::loading::{IDLE_MS, Loading, MAX_LOADING, PINNED_MS};
+use super::loading::{IDLE_EVICTION_MS, Loading, MAX_PENDING_DOWNLOADS, PIN_TIMEOUT_MS};
 use super::{Downloader, Polled};
 use crate::{Footer, Lane, Manifest, ObjectId, Page, RemoteError, Segment};
 
 /// The approximate size of an entry, excluding its lists.
-const ENTRY_BYTES: usize = 512;
+const ENTRY_OVERHEAD_BYTES: usize = 512;
 
 type Key = (GroupId, ObjectId);
 /// The concrete type depends on the object's kind.
 type Index = Arc<dyn Any + Send + Sync>;
 
-pub(super) struct Indexes {
+pub(super) struct IndexCache {
     source: Arc<Downloader>,
     capacity: usize,
     state: Mutex<State>,
@@ -43,9 +43,9 @@ struct Entry {
     is_unread: bool,
 }
 
-impl Indexes {
+impl IndexCache {
     pub(super) fn new(source: Arc<Downloader>, capacity: usize) -> Self {
-        Indexes {
+        IndexCache {
             source,
             capacity,
             state: Mutex::default(),
@@ -57,21 +57,21 @@ impl Indexes {
     }
 
     pub(super) fn manifest(self: &Arc<Self>, group: GroupId, id: ObjectId, waker: &Waker) -> Polled<Arc<Manifest>> {
-        self.poll((group, id), waker, move |source| async move {
+        self.get_or_download((group, id), waker, move |source| async move {
             let manifest = source.bucket.get_manifest(group, id).await?;
             Ok((manifest_bytes(&manifest), manifest))
         })
     }
 
     pub(super) fn page(self: &Arc<Self>, group: GroupId, &page: &Page, waker: &Waker) -> Polled<Arc<Vec<Segment>>> {
-        self.poll((group, page.id), waker, move |source| async move {
+        self.get_or_download((group, page.id), waker, move |source| async move {
             let segments = source.bucket.get_page(group, &page).await?;
             Ok((size_of_val(&segments[..]), segments))
         })
     }
 
     pub(super) fn footer(self: &Arc<Self>, group: GroupId, &segment: &Segment, waker: &Waker) -> Polled<Arc<Footer>> {
-        self.poll((group, segment.id), waker, move |source| async move {
+        self.get_or_download((group, segment.id), waker, move |source| async move {
             let footer = source.bucket.get_footer(group, &segment).await?;
             Ok((
                 size_of_val(&footer.blocks[..]) + size_of_val(&footer.aborted[..]),
@@ -81,19 +81,19 @@ impl Indexes {
     }
 
     pub(super) fn insert_manifest(&self, group: GroupId, manifest: Arc<Manifest>) {
-        self.finish((group, manifest.id), false, Ok((manifest_bytes(&manifest), manifest)));
+        self.finish_load((group, manifest.id), false, Ok((manifest_bytes(&manifest), manifest)));
     }
 
-    pub(super) fn release_idle(&self) {
+    pub(super) fn evict_idle_indexes(&self) {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
         while let Some((_, &key)) = state.lru.first_key_value()
-            && state.entries[&key].used_ms + IDLE_MS <= now_ms
+            && state.entries[&key].used_ms + IDLE_EVICTION_MS <= now_ms
         {
             state.remove(key);
         }
     }
 
-    fn poll<T: Send + Sync + 'static, F>(
+    fn get_or_download<T: Send + Sync + 'static, F>(
         self: &Arc<Self>,
         key: Key,
         waker: &Waker,
@@ -110,14 +110,14 @@ impl Indexes {
             return polled.map_ok(|index| index.downcast().expect("an object has one kind of index"));
         }
         state.remove(key);
-        if state.entries.len() - state.lru.len() < MAX_LOADING {
+        if state.entries.len() - state.lru.len() < MAX_PENDING_DOWNLOADS {
             state.entries.insert(key, Entry::pending(vec![waker.clone()]));
             drop(state);
             let (this, download) = (self.clone(), download(self.source.clone()));
             let task = async move {
                 let _request = this.source.index_requests.acquire().await;
                 let outcome = download.await;
-                this.finish(
+                this.finish_load(
                     key,
                     true,
                     outcome.map(|(bytes, index)| (bytes, Arc::new(index) as Index)),
@@ -128,18 +128,25 @@ impl Indexes {
         Poll::Pending
     }
 
-    fn finish(&self, key: Key, is_unread: bool, outcome: Result<(usize, Index), RemoteError>) {
+    fn finish_load(&self, key: Key, is_unread: bool, outcome: Result<(usize, Index), RemoteError>) {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
-        let bytes = ENTRY_BYTES + outcome.as_ref().map_or(0, |(bytes, _)| *bytes);
+        let bytes = ENTRY_OVERHEAD_BYTES + outcome.as_ref().map_or(0, |(bytes, _)| *bytes);
         let mut entry = state.remove(key).unwrap_or_else(|| Entry::pending(Vec::new()));
         let wakers = entry.index.finish(now_ms, outcome.map(|(_, index)| index));
         (entry.bytes, entry.is_unread) = (bytes, is_unread);
         // A read needs up to three indexes at once, so a tiny cache exceeds its limit to keep the entries in use.
-        let is_in_use =
-            |entry: &Entry| now_ms < entry.used_ms + if entry.is_unread { PINNED_MS } else { PINNED_MS / 2 };
+        let is_in_use = |entry: &Entry| {
+            now_ms
+                < entry.used_ms
+                    + if entry.is_unread {
+                        PIN_TIMEOUT_MS
+                    } else {
+                        PIN_TIMEOUT_MS / 2
+                    }
+        };
         while state.bytes + bytes > self.capacity
             && let Some((_, &oldest)) = state.lru.first_key_value()
-            && (!is_in_use(&state.entries[&oldest]) || state.bytes + bytes > MIN_BYTES)
+            && (!is_in_use(&state.entries[&oldest]) || state.bytes + bytes > MIN_CACHE_BYTES)
         {
             state.remove(oldest);
         }
@@ -152,7 +159,7 @@ impl Indexes {
 }
 
 /// Enough for a manifest of a million segments, a page and many footers.
-const MIN_BYTES: usize = 2 << 20;
+const MIN_CACHE_BYTES: usize = 2 << 20;
 
 impl State {
     fn touch(&mut self, key: Key, now_ms: u64) -> &mut Entry {

@@ -6,13 +6,13 @@ use super::Polled;
 use crate::RemoteError;
 
 /// Failures are cached this long, so that readers do not retry a failing store in a tight loop.
-const FAILURE_MS: u64 = 1_000;
+const FAILURE_TTL_MS: u64 = 1_000;
 /// How long a requested entry is protected from eviction until it is read.
-pub(super) const PINNED_MS: u64 = 5_000;
+pub(super) const PIN_TIMEOUT_MS: u64 = 5_000;
 /// An entry is freed after this long without use.
-pub(super) const IDLE_MS: u64 = 60_000;
+pub(super) const IDLE_EVICTION_MS: u64 = 60_000;
 /// Downloads that may be queued or in flight, in each cache. Beyond that a reader tries again with its next request.
-pub(super) const MAX_LOADING: usize = 20_000;
+pub(super) const MAX_PENDING_DOWNLOADS: usize = 20_000;
 /// Maximum waiters per download. Beyond this the oldest are dropped; most of them have timed out.
 const MAX_WAKERS: usize = 4_096;
 
@@ -40,7 +40,7 @@ impl<T: Clone> Loading<T> {
 
     /// Stores the download's result. Returns the wakers, to be woken after all locks are released.
     pub(super) fn finish(&mut self, now_ms: u64, outcome: Result<T, RemoteError>) -> Vec<Waker> {
-        let until_ms = now_ms + FAILURE_MS;
+        let until_ms = now_ms + FAILURE_TTL_MS;
         let finished = outcome.map_or_else(|error| Loading::Failed { error, until_ms }, Loading::Ready);
         match std::mem::replace(self, finished) {
             Loading::Pending(wakers) => wakers,

@@ -18,13 +18,13 @@ use storage::txn_index::Aborted;
 use tokio::sync::Semaphore;
 
 use crate::{Bucket, Footer, Manifest, Page, Pointer, RemoteError, Runtime, Segment, Throttle};
-use chunks::{Chunk, Chunks, MAX_CHUNK_BYTES};
-use indexes::Indexes;
+use chunks::{Chunk, ChunkCache, MAX_CHUNK_BYTES};
+use indexes::IndexCache;
 
 /// Chunks prefetched for a sequential reader after they have grown to the maximum size.
 const MAX_CHUNKS_AHEAD: usize = 4;
-/// Manifests, pages and footers get 1/`INDEX_SHARE` of the cache.
-const INDEX_SHARE: usize = 8;
+/// Manifests, pages and footers get 1/`INDEX_CACHE_DIVISOR` of the cache.
+const INDEX_CACHE_DIVISOR: usize = 8;
 
 type Polled<T> = Poll<Result<T, RemoteError>>;
 
@@ -66,8 +66,8 @@ pub struct Batches {
 /// Serves all remote reads of a node.
 pub struct Reader {
     source: Arc<Downloader>,
-    indexes: Arc<Indexes>,
-    chunks: Arc<Chunks>,
+    indexes: Arc<IndexCache>,
+    chunks: Arc<ChunkCache>,
 }
 
 /// The store and the limits that all downloads share.
@@ -98,10 +98,10 @@ impl Reader {
             block_requests: Semaphore::new(requests),
             throttle: Throttle::new(settings.bytes_per_second),
         });
-        let index_bytes = settings.cache_bytes / INDEX_SHARE;
+        let index_bytes = settings.cache_bytes / INDEX_CACHE_DIVISOR;
         Reader {
-            indexes: Arc::new(Indexes::new(source.clone(), index_bytes)),
-            chunks: Arc::new(Chunks::new(source.clone(), settings.cache_bytes - index_bytes)),
+            indexes: Arc::new(IndexCache::new(source.clone(), index_bytes)),
+            chunks: Arc::new(ChunkCache::new(source.clone(), settings.cache_bytes - index_bytes)),
             source,
         }
     }
@@ -122,8 +122,8 @@ impl Reader {
 
     /// Evicts idle cache entries. Call every few seconds.
     pub fn release_idle(&self) {
-        self.indexes.release_idle();
-        self.chunks.release_idle();
+        self.indexes.evict_idle_indexes();
+        self.chunks.evict_idle_chunks();
     }
 
     /// Caches a manifest that this node has written.
@@ -156,7 +156,7 @@ impl Reader {
         waker: &Waker,
     ) -> Polled<Option<Batches>> {
         let manifest = ready!(self.poll_manifest(group, pointer, waker))?;
-        let Some(mut at) = ready!(self.locate(group, &manifest, request.offset, waker))? else {
+        let Some(mut at) = ready!(self.locate_block(group, &manifest, request.offset, waker))? else {
             return Poll::Ready(Ok(None));
         };
         let mut chunk = ready!(self.chunks.get_or_download(&at, request.max_bytes, waker))?;
@@ -187,7 +187,13 @@ impl Reader {
     }
 
     /// Finds the block that contains `offset`, or else the next block.
-    fn locate(&self, group: GroupId, manifest: &Manifest, mut offset: i64, waker: &Waker) -> Polled<Option<BlockRef>> {
+    fn locate_block(
+        &self,
+        group: GroupId,
+        manifest: &Manifest,
+        mut offset: i64,
+        waker: &Waker,
+    ) -> Polled<Option<BlockRef>> {
         while let Some(segment) = ready!(self.segment_from(group, manifest, offset, waker))? {
             if segment.extent.bytes > 0 {
                 let footer = ready!(self.indexes.footer(group, &segment, waker))?;
@@ -229,7 +235,7 @@ impl Reader {
             if offset >= limit {
                 return;
             }
-            let Poll::Ready(Ok(Some(next))) = self.locate(group, manifest, offset, Waker::noop()) else {
+            let Poll::Ready(Ok(Some(next))) = self.locate_block(group, manifest, offset, Waker::noop()) else {
                 return;
             };
             let Some(next_end) = self.chunks.prefetch(&next, bytes) else {
@@ -239,7 +245,7 @@ impl Reader {
         }
         let is_near_end = at.footer.len_of(end..at.footer.blocks.len()) < count * bytes;
         if is_near_end && at.segment.extent.end < limit {
-            _ = self.locate(group, manifest, at.segment.extent.end, Waker::noop());
+            _ = self.locate_block(group, manifest, at.segment.extent.end, Waker::noop());
         }
     }
 }

@@ -7,7 +7,7 @@ use storage::record_batch::BatchHeader;
 use storage::txn_index::Aborted;
 
 use super::{Block, Footer, Segment};
-use crate::bucket::{INDEX_PART, seal_index};
+use crate::bucket::{INDEX_PART, encode_index};
 use crate::buffers::Buffer;
 use crate::{Cipher, Extent, Kind, ObjectId, Writer};
 
@@ -95,7 +95,7 @@ impl SegmentBuilder {
             blocks: self.blocks,
             aborted,
         };
-        let footer = seal_index(self.cipher.as_deref(), &self.name, &footer);
+        let footer = encode_index(self.cipher.as_deref(), &self.name, &footer);
         let segment = Segment {
             id: self.id,
             extent,

@@ -29,7 +29,7 @@ struct State {
 
 struct TaskWaker(u64, Arc<Mutex<VecDeque<u64>>>);
 
-struct Flag(AtomicBool);
+struct WakeFlag(AtomicBool);
 
 impl SimulatedRuntime {
     pub fn new(seed: u64) -> Arc<Self> {
@@ -76,7 +76,7 @@ impl SimulatedRuntime {
     /// # Panics
     /// If nothing is left that could wake it.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
-        let (mut future, flag) = (pin!(future), Arc::new(Flag(AtomicBool::new(true))));
+        let (mut future, flag) = (pin!(future), Arc::new(WakeFlag(AtomicBool::new(true))));
         let waker = Waker::from(flag.clone());
         loop {
             if flag.0.swap(false, Ordering::Relaxed)
@@ -147,7 +147,7 @@ impl Wake for TaskWaker {
     }
 }
 
-impl Wake for Flag {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }

@@ -48,7 +48,7 @@ impl Group {
             if self.broken_links.contains(&(from, to)) {
                 continue;
             }
-            if self.old_release == Some(from) && can_coalesce(&peer.message) {
+            if self.old_release == Some(from) && supports_coalesced_heartbeats(&peer.message) {
                 peer.message.reject_hint = 0;
             }
             let member = &mut self.members[to as usize - 1];

@@ -498,7 +498,7 @@ fn first_append_after_compaction_keeps_raft_first_index() {
         disk.kill(false);
         *node = open(&disk, StopKind::Killed, Durability::Synced);
         node.flush();
-        let first = node.replica.run(|core| Ok(core.node.store().first()));
+        let first = node.replica.with_core(|core| Ok(core.node.store().first_entry_index()));
         first.expect("a sound replica")
     };
     let first = first_after_start(&mut node);

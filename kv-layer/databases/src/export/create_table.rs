@@ -63,7 +63,7 @@ pub(super) fn build_sql(rows: &mut Rows, target: &TableAddress, options: &WriteO
     let key: Vec<_> = key.iter().map(|(name, _)| dialect.quote(name)).collect();
     Ok(format!(
         "CREATE TABLE IF NOT EXISTS {} ({}, PRIMARY KEY ({})){}",
-        target.sql(),
+        target.quoted_name(),
         columns.collect::<Vec<_>>().join(", "),
         key.join(", "),
         dialect.table_options()

@@ -106,14 +106,14 @@ impl Sink {
     pub async fn write(&mut self, mut rows: Rows, mut options: WriteOptions) -> Result<WriteResult> {
         let (session, target) = (&mut self.session, &self.target);
         let positions = PositionStore::of(target);
-        session.refresh(&target.address, Access::Write).await?;
+        session.reconnect_if_idle(&target.address, Access::Write).await?;
         let (mut needs, mut notes) = (None, BTreeSet::new());
         let (plan, creation) = match Table::describe(session, target).await? {
             Some(table) => {
                 let plan = Plan::new(table, &options)?;
                 let checked = run_blocking(move || {
-                    let plan = plan.check(&mut rows)?;
-                    Ok((evolve::SchemaNeeds::of(&plan, &mut rows)?, plan, rows))
+                    let plan = plan.validate_rows(&mut rows)?;
+                    Ok((evolve::RequiredSchemaChanges::of(&plan, &mut rows)?, plan, rows))
                 });
                 let plan;
                 (needs, plan, rows) = checked.await?;
@@ -128,18 +128,18 @@ impl Sink {
                 (None, Some(surveyed.0))
             }
         };
-        session.refresh(&target.address, Access::Write).await?;
+        session.reconnect_if_idle(&target.address, Access::Write).await?;
         if options.after.is_some() && options.before.is_none() {
             positions.ensure_table(session).await?;
         }
         // CREATE TABLE commits implicitly in MySQL, so the stale position of a dropped table must be deleted first.
         if let (Dialect::MySql, Some(creation)) = (session.dialect, &creation) {
             positions.delete(session, options.before.take()).await?;
-            session.command(creation).await?;
+            session.execute_batch(creation).await?;
         }
         // Row-level security makes an upsert fail, but a deletion would skip hidden rows.
         if options.extent != Extent::Rows || options.after.is_some() {
-            session.require_all_rows();
+            session.reject_row_security_filtering();
         }
         let mut change = match (&plan, needs) {
             (Some(plan), Some(needs)) => self.evolution.prepare(session, target, plan, needs, &options).await?,
@@ -150,9 +150,9 @@ impl Sink {
         }
         session.begin().await?;
         // Locks the position row. Concurrent writers wait for it, and then fail with `Overtaken`.
-        let claim = positions.claim(session, &options).await?;
+        let claim = positions.lock_position_row(session, &options).await?;
         if let Some(creation) = creation.filter(|_| session.dialect != Dialect::MySql) {
-            session.command(&creation).await?;
+            session.execute_batch(&creation).await?;
         }
         let plan = match (plan, change) {
             (_, Some(mut change)) => {
@@ -164,14 +164,14 @@ impl Sink {
             (Some(plan), None) => plan,
             (None, None) => {
                 let table = Table::describe(session, target).await?;
-                Plan::new(table.ok_or(Error::Overtaken)?, &options)?.writing_all()
+                Plan::new(table.ok_or(Error::Overtaken)?, &options)?.with_all_columns()
             }
         };
         catalog::check_writable(session, target, &plan.key_names()).await?;
         if options.extent == Extent::Whole {
             notes.extend(truncate::delete_all(session, target, &plan.table).await?);
         } else if options.after.is_some() && !std::mem::replace(&mut self.checked_dependents, true) {
-            let dependents = catalog::dependents(session, target).await?;
+            let dependents = catalog::dependent_tables(session, target).await?;
             notes.extend(dependents.iter().map(|name| {
                 let name = files::quoted(name);
                 format!("each deletion will also delete or change rows of {name} through a foreign key")
@@ -180,7 +180,7 @@ impl Sink {
         let position = claim.map(|position| position.with_columns(plan.written_names()));
         let mut written = writer::write_rows(session, target, &plan, rows, options.extent).await?;
         // Another export may have widened a column since the rows were converted. The write's own locks prevent it from now on.
-        if plan.table.is_managed() && written.rows > 0 {
+        if plan.table.is_created_by_export() && written.rows > 0 {
             evolve::check_unchanged(session, target, &plan.table).await?;
         }
         written.notes.append(&mut notes);

@@ -10,21 +10,21 @@ use crate::column_type::Kind;
 use crate::value::Cell;
 
 /// Number of candidates per value. NULL is tried last, because other rows may reference the column.
-pub(super) const CANDIDATES: usize = 49;
+pub(super) const CANDIDATES_PER_VALUE: usize = 49;
 /// Maximum random offsets that are added to a numeric value.
-const MAX_OFFSETS: [i64; 4] = [1 << 20, 1 << 14, 100, 8];
+const RANDOM_OFFSET_LIMITS: [i64; 4] = [1 << 20, 1 << 14, 100, 8];
 
 /// Candidate number `attempt` for a column that is going to hold `wanted`.
-pub(super) fn candidate(wanted: &Cell, kind: Kind, attempt: usize, random: &mut StdRng) -> Cell {
-    let style = attempt % MAX_OFFSETS.len();
-    let distance = random.random_range(1..=MAX_OFFSETS[style]);
-    let distance = if (attempt / MAX_OFFSETS.len()).is_multiple_of(2) {
+pub(super) fn placeholder_candidate(wanted: &Cell, kind: Kind, attempt: usize, random: &mut StdRng) -> Cell {
+    let style = attempt % RANDOM_OFFSET_LIMITS.len();
+    let distance = random.random_range(1..=RANDOM_OFFSET_LIMITS[style]);
+    let distance = if (attempt / RANDOM_OFFSET_LIMITS.len()).is_multiple_of(2) {
         distance
     } else {
         -distance
     };
     match wanted {
-        _ if attempt == CANDIDATES - 1 || kind == Kind::Bool => Cell::Null,
+        _ if attempt == CANDIDATES_PER_VALUE - 1 || kind == Kind::Bool => Cell::Null,
         Cell::Null => Cell::Null,
         Cell::Int(number) => Cell::Int(number.wrapping_add(distance)),
         Cell::Float(number) => Cell::Float(number + distance as f64),
@@ -32,12 +32,12 @@ pub(super) fn candidate(wanted: &Cell, kind: Kind, attempt: usize, random: &mut 
         Cell::Text(text) if style == 0 && matches!(kind, Kind::Text | Kind::Any) => {
             Cell::Text(format!("weir{:08x}{text}", random.random::<u32>()))
         }
-        Cell::Text(text) => Cell::Text(scrambled(text, style, kind, random)),
+        Cell::Text(text) => Cell::Text(randomize_text(text, style, kind, random)),
     }
 }
 
 /// Replaces the letters and digits of the first word, the last word or all words, and keeps length, case and punctuation.
-fn scrambled(text: &str, style: usize, kind: Kind, random: &mut StdRng) -> String {
+fn randomize_text(text: &str, style: usize, kind: Kind, random: &mut StdRng) -> String {
     let letters: Vec<char> = text.chars().collect();
     let runs = || letters.chunk_by(|one, other| one.is_alphanumeric() == other.is_alphanumeric());
     let is_word = |run: &[char]| run[0].is_alphanumeric();

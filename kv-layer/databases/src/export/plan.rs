@@ -10,12 +10,12 @@ use model::{KeyFormat, Values};
 use super::WriteOptions;
 use crate::catalog::Table;
 use crate::column_type::Kind;
-use crate::value::number::{self, Digits};
-use crate::value::{Cell, Fit, Loss, json_text, loss, text_of, to_cell};
+use crate::value::number::{self, NormalizedDecimal};
+use crate::value::{Cell, CellConversion, Loss, conversion_loss, decode_json_string, encode_json_string, to_cell};
 use crate::{Error, Result};
 
 /// Maximum number of field warnings per write.
-const MAX_NOTES: usize = 20;
+const MAX_FIELD_WARNINGS: usize = 20;
 
 #[derive(Clone)]
 pub(super) struct Plan {
@@ -38,7 +38,7 @@ pub(super) type Cells = Vec<Option<Cell>>;
 
 impl Plan {
     pub(super) fn new(table: Table, options: &WriteOptions) -> Result<Self> {
-        let key = table.key(&options.keys)?;
+        let key = table.key_columns(&options.keys)?;
         let key_format = vec!["string"; key.len()].join("/").parse();
         let key_format =
             key_format.map_err(|problem| Error::Wrong(format!("the table's key has too many columns: {problem}")))?;
@@ -46,7 +46,7 @@ impl Plan {
             Values::Json => None,
             Values::Bytes => Some(table.require_column(VALUE, "binary values")?),
         };
-        let (rest, expires) = (table.find(REST), table.find(EXPIRES));
+        let (rest, expires) = (table.find_column(REST), table.find_column(EXPIRES));
         let before = options.before.as_ref().map(|position| &position.written_columns);
         let (mut by_name, mut written) = (HashMap::new(), Vec::new());
         for (at, column) in table.columns.iter().enumerate() {
@@ -70,26 +70,26 @@ impl Plan {
     }
 
     /// Writes all non-generated columns. For a table that was just created for these rows.
-    pub(super) fn writing_all(mut self) -> Self {
+    pub(super) fn with_all_columns(mut self) -> Self {
         self.written = self.table.columns.iter().map(|it| !it.is_computed).collect();
         self
     }
 
     /// Also writes these columns from now on.
-    pub(super) fn also_writing(mut self, names: &BTreeSet<String>) -> Self {
+    pub(super) fn with_written_columns(mut self, names: &BTreeSet<String>) -> Self {
         let columns = self.written.iter_mut().zip(&self.table.columns);
         columns.for_each(|(written, column)| *written |= names.contains(&column.name));
         self
     }
 
     /// The columns that a write changes in an existing row.
-    pub(super) fn assigned(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn updated_columns(&self) -> impl Iterator<Item = usize> {
         (0..self.written.len())
             .filter(|at| self.written[*at] && !self.key.contains(at) && !self.table.columns[*at].is_immutable)
     }
 
     /// Validates all rows, and determines which columns they have values for.
-    pub(super) fn check(mut self, rows: &mut Rows) -> Result<Self> {
+    pub(super) fn validate_rows(mut self, rows: &mut Rows) -> Result<Self> {
         let mut written = self.written.clone();
         // Only these types have several representations of one value: 1.0 and 1.00, or the same instant in two time
         // zones.
@@ -98,7 +98,7 @@ impl Plan {
         let (has_spellings, hasher, mut keys) =
             (self.key.iter().any(has_spellings), RandomState::new(), HashSet::new());
         rows.each(|row| {
-            let Some(cells) = self.cells(row, &mut BTreeSet::new())? else { return Ok(()) };
+            let Some(cells) = self.row_to_cells(row, &mut BTreeSet::new())? else { return Ok(()) };
             if has_spellings && !keys.insert(hasher.hash_one(self.normalized_key(&cells))) {
                 return Err(files::Error::File(format!(
                     "row {}: its key equals another row's key in this column type, so only one would be kept: delete one, or use \
@@ -122,7 +122,7 @@ impl Plan {
                 Some(Cell::Int(number)) => number.to_string(),
                 other => format!("{other:?}"),
             };
-            match Digits::parse(&text).filter(|_| kind.is_number() || kind == Kind::Any) {
+            match NormalizedDecimal::parse(&text).filter(|_| kind.is_number() || kind == Kind::Any) {
                 Some(digits) => format!("{} {digits:?}", text.starts_with('-')),
                 None => text,
             }
@@ -146,16 +146,16 @@ impl Plan {
     }
 
     /// Whether values are JSON objects.
-    pub(super) fn has_fields(&self) -> bool {
+    pub(super) fn has_json_values(&self) -> bool {
         self.value.is_none()
     }
 
-    pub(super) fn is_row(&self, row: Row<'_>) -> bool {
+    pub(super) fn is_upsertable(&self, row: Row<'_>) -> bool {
         !row.is_deletion() && (self.value.is_some() || Field::all(row.value).is_some())
     }
 
     /// Converts a row to cells. Returns `None` for a tombstone or a value that is not a JSON object.
-    pub(super) fn cells(&self, row: Row<'_>, notes: &mut BTreeSet<String>) -> files::Result<Option<Cells>> {
+    pub(super) fn row_to_cells(&self, row: Row<'_>, notes: &mut BTreeSet<String>) -> files::Result<Option<Cells>> {
         let fields = match self.value {
             _ if row.is_deletion() => None,
             Some(_) => Some(Vec::new()),
@@ -170,12 +170,12 @@ impl Plan {
         }
         if let Some(at) = self.value {
             let cell = self.bytes_cell(row.value, at);
-            cells[at] = Some(cell.ok_or_else(|| row_error(self.mismatch(row.value, at)))?);
+            cells[at] = Some(cell.ok_or_else(|| row_error(self.type_mismatch_message(row.value, at)))?);
         }
         if let (Some(at), Some(end)) = (self.expires, row.expires) {
             let end = end.to_string();
-            let cell = self.fit(&end, at).cell();
-            cells[at] = Some(cell.ok_or_else(|| row_error(self.mismatch(end.as_bytes(), at)))?);
+            let cell = self.convert_for_column(&end, at).cell();
+            cells[at] = Some(cell.ok_or_else(|| row_error(self.type_mismatch_message(end.as_bytes(), at)))?);
         }
         Ok(Some(cells))
     }
@@ -198,17 +198,24 @@ impl Plan {
             let kind = self.table.columns[*at].kind;
             let is_number = match kind {
                 Kind::Any => number::parse_int(part).is_some(),
-                _ => kind.is_number() && Digits::parse(part).is_some(),
+                _ => kind.is_number() && NormalizedDecimal::parse(part).is_some(),
             };
-            match self.fit_with_loss(&if is_number { part.clone() } else { json_text(part) }, *at) {
-                (Fit::Exact(cell), _) => Ok(cell),
+            match self.convert_with_loss(
+                &if is_number {
+                    part.clone()
+                } else {
+                    encode_json_string(part)
+                },
+                *at,
+            ) {
+                (CellConversion::Exact(cell), _) => Ok(cell),
                 // Accept only lossless conversions, or two keys could collide.
-                (Fit::Near(cell), Loss::None)
+                (CellConversion::Near(cell), Loss::None)
                     if matches!(kind, Kind::TimestampTz(_) | Kind::Timestamp(_) | Kind::Uuid) =>
                 {
                     Ok(cell)
                 }
-                _ => Err(self.mismatch(part.as_bytes(), *at)),
+                _ => Err(self.type_mismatch_message(part.as_bytes(), *at)),
             }
         };
         parts.iter().zip(&self.key).map(cell).collect()
@@ -217,9 +224,9 @@ impl Plan {
     fn field_cells(&self, fields: &[Field<'_>], key: &[Cell], notes: &mut BTreeSet<String>) -> Result<Cells, String> {
         let (mut cells, mut rest) = (vec![None; self.written.len()], Vec::new());
         let mut note = |name: &str, what: &str| {
-            if notes.len() < MAX_NOTES {
+            if notes.len() < MAX_FIELD_WARNINGS {
                 notes.insert(format!("field {} {what}", quoted(name)));
-            } else if notes.len() == MAX_NOTES {
+            } else if notes.len() == MAX_FIELD_WARNINGS {
                 notes.insert("further notices about fields are omitted".to_owned());
             }
         };
@@ -236,7 +243,7 @@ impl Plan {
             if self.table.columns[at].is_computed {
                 continue;
             }
-            let (fit, loss) = self.fit_with_loss(field.value, at);
+            let (fit, loss) = self.convert_with_loss(field.value, at);
             match (loss, self.rest) {
                 (Loss::Precision, Some(_)) => note(
                     &name,
@@ -248,7 +255,7 @@ impl Plan {
             if cells[at].is_some() {
                 note(&name, "has the same column as another field, and overwrites it");
             }
-            if !matches!(fit, Fit::Exact(_)) {
+            if !matches!(fit, CellConversion::Exact(_)) {
                 rest.push(*field);
             }
             cells[at] = match (fit.cell(), self.key.iter().position(|it| *it == at)) {
@@ -258,7 +265,9 @@ impl Plan {
                         "field {name} contains {value}, which differs from the row's key: choose other columns with --key"
                     ));
                 }
-                (None, None) if self.rest.is_none() => return Err(self.mismatch(field.value.as_bytes(), at)),
+                (None, None) if self.rest.is_none() => {
+                    return Err(self.type_mismatch_message(field.value.as_bytes(), at));
+                }
                 (None, None) => {
                     note(
                         &name,
@@ -285,31 +294,37 @@ impl Plan {
     fn bytes_cell(&self, bytes: &[u8], at: usize) -> Option<Cell> {
         match self.table.columns[at].kind {
             Kind::Bytes | Kind::Any => Some(Cell::Bytes(bytes.to_vec())),
-            _ => self.fit(&json_text(str::from_utf8(bytes).ok()?), at).cell(),
+            _ => self
+                .convert_for_column(&encode_json_string(str::from_utf8(bytes).ok()?), at)
+                .cell(),
         }
     }
 
-    fn fit(&self, json: &str, at: usize) -> Fit {
-        self.fit_with_loss(json, at).0
+    fn convert_for_column(&self, json: &str, at: usize) -> CellConversion {
+        self.convert_with_loss(json, at).0
     }
 
-    pub(super) fn fit_with_loss(&self, json: &str, at: usize) -> (Fit, Loss) {
+    pub(super) fn convert_with_loss(&self, json: &str, at: usize) -> (CellConversion, Loss) {
         let (column, dialect) = (&self.table.columns[at], self.table.dialect);
         let fit = to_cell(json, column.kind, dialect);
         let loss = match &fit {
-            Fit::Exact(cell) | Fit::Near(cell) => loss(json, cell, column, dialect),
-            Fit::No => Loss::None,
+            CellConversion::Exact(cell) | CellConversion::Near(cell) => conversion_loss(json, cell, column, dialect),
+            CellConversion::No => Loss::None,
         };
         match (fit, loss) {
-            (_, Loss::Value) => (Fit::No, loss),
-            (Fit::Exact(cell), Loss::Precision) => (Fit::Near(cell), loss),
+            (_, Loss::Value) => (CellConversion::No, loss),
+            (CellConversion::Exact(cell), Loss::Precision) => (CellConversion::Near(cell), loss),
             unchanged => unchanged,
         }
     }
 
-    fn mismatch(&self, value: &[u8], at: usize) -> String {
+    fn type_mismatch_message(&self, value: &[u8], at: usize) -> String {
         let column = &self.table.columns[at];
-        let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.expected());
+        let (value, name, wants) = (
+            quoted(value),
+            quoted(&column.name),
+            column.kind.describe_accepted_values(),
+        );
         let declared = &column.declared;
         format!(
             "cannot store {value} in column {name}, which accepts {wants} if type {declared} stores it unchanged: change the \
@@ -320,6 +335,10 @@ impl Plan {
 
 /// Whether a field's value agrees with the key part for the same column.
 fn matches_key(json: &str, cell: Option<&Cell>, of_key: &Cell) -> bool {
-    let as_number = || text_of(json).and_then(|text| number::parse_int(&text)).map(Cell::Int);
+    let as_number = || {
+        decode_json_string(json)
+            .and_then(|text| number::parse_int(&text))
+            .map(Cell::Int)
+    };
     json == "null" || cell == Some(of_key) || as_number().as_ref() == Some(of_key)
 }

@@ -102,7 +102,7 @@ impl PositionStore {
             Dialect::Sqlite => target.name.to_ascii_lowercase(),
             _ => target.name.clone(),
         };
-        let (table, name) = (target.sibling(TABLE), Cell::Text(name));
+        let (table, name) = (target.with_table_name(TABLE), Cell::Text(name));
         PositionStore { table, name }
     }
 
@@ -116,7 +116,7 @@ impl PositionStore {
             "TEXT"
         };
         let columns = COLUMNS.map(|(name, _)| format!("CAST({name} AS {text})")).join(", ");
-        let sql = self.sql(&format!("SELECT {columns} FROM"), &format!("WHERE {KEY_COLUMN} = ?"));
+        let sql = self.build_sql(&format!("SELECT {columns} FROM"), &format!("WHERE {KEY_COLUMN} = ?"));
         let rows = session.query(&sql, std::slice::from_ref(&self.name)).await?;
         let corrupt = || {
             Error::Wrong(format!(
@@ -138,7 +138,7 @@ impl PositionStore {
                 "({KEY_COLUMN} {key} NOT NULL PRIMARY KEY, {}){options}",
                 columns.join(", ")
             );
-            let created = session.command(&self.sql("CREATE TABLE", &columns)).await;
+            let created = session.execute_batch(&self.build_sql("CREATE TABLE", &columns)).await;
             // A concurrent export may just have created it.
             if Table::describe(session, &self.table).await?.is_none() {
                 return created;
@@ -148,14 +148,18 @@ impl PositionStore {
     }
 
     /// Locks the row for this transaction by compare-and-set. Returns the position to write before committing.
-    pub(super) async fn claim(&self, session: &mut Session, options: &WriteOptions) -> Result<Option<Position>> {
+    pub(super) async fn lock_position_row(
+        &self,
+        session: &mut Session,
+        options: &WriteOptions,
+    ) -> Result<Option<Position>> {
         let Some(mut after) = options.after.clone() else {
             return Ok(None);
         };
         let changed = match &options.before {
             Some(before) => {
                 after.version = after.version.max(before.version.saturating_add(1));
-                let sql = self.sql("UPDATE", &format!("SET turn = ? WHERE {KEY_COLUMN} = ? AND turn = ?"));
+                let sql = self.build_sql("UPDATE", &format!("SET turn = ? WHERE {KEY_COLUMN} = ? AND turn = ?"));
                 let cells = [Cell::Int(after.version), self.name.clone(), Cell::Int(before.version)];
                 session.execute(&sql, &cells).await?
             }
@@ -165,7 +169,7 @@ impl PositionStore {
                     _ => ("INSERT INTO", "ON CONFLICT DO NOTHING"),
                 };
                 let names = COLUMNS.map(|(name, _)| name).join(", ");
-                let sql = self.sql(
+                let sql = self.build_sql(
                     verb,
                     &format!("({names}, {KEY_COLUMN}) VALUES (?, ?, ?, ?, ?, ?, ?) {otherwise}"),
                 );
@@ -178,14 +182,14 @@ impl PositionStore {
     /// Must run in the transaction that claimed the row.
     pub(super) async fn write(&self, session: &mut Session, position: &Position) -> Result<()> {
         let columns = COLUMNS.map(|(name, _)| format!("{name} = ?")).join(", ");
-        let sql = self.sql("UPDATE", &format!("SET {columns} WHERE {KEY_COLUMN} = ?"));
+        let sql = self.build_sql("UPDATE", &format!("SET {columns} WHERE {KEY_COLUMN} = ?"));
         session.execute(&sql, &self.cells(position)).await.map(drop)
     }
 
     /// Deletes the row if its version still matches `position`.
     pub(super) async fn delete(&self, session: &mut Session, position: Option<Position>) -> Result<()> {
         let Some(position) = position else { return Ok(()) };
-        let sql = self.sql("DELETE FROM", &format!("WHERE {KEY_COLUMN} = ? AND turn = ?"));
+        let sql = self.build_sql("DELETE FROM", &format!("WHERE {KEY_COLUMN} = ? AND turn = ?"));
         let cells = [self.name.clone(), Cell::Int(position.version)];
         let changed = session.execute(&sql, &cells).await?;
         (changed == 1).then_some(()).ok_or(Error::Overtaken)
@@ -196,8 +200,8 @@ impl PositionStore {
     }
 
     /// Builds a statement from the SQL before and after the table's name.
-    fn sql(&self, before: &str, after: &str) -> String {
-        let after = self.table.address.dialect().placeholders(after);
-        format!("{before} {} {after}", self.table.sql())
+    fn build_sql(&self, before: &str, after: &str) -> String {
+        let after = self.table.address.dialect().rewrite_placeholders(after);
+        format!("{before} {} {after}", self.table.quoted_name())
     }
 }

@@ -13,48 +13,48 @@ use super::{Extent, WriteResult};
 use crate::catalog::Column;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::value::{Cell, json_text};
+use crate::value::{Cell, encode_json_string};
 
 /// A batch is sent when it reaches any of these limits. SQLite allows at most 32,766 parameters.
 const MAX_BYTES: usize = 1 << 20;
 const MAX_ROWS: usize = 1000;
 const MAX_CELLS: usize = 30_000;
 /// MySQL's error if an upsert conflicts with a row that has a different key; see [`upsert`].
-pub(super) const MYSQL_OTHER_KEY: &str = "out of range in 'exp(";
+pub(super) const MYSQL_KEY_CONFLICT_ERROR: &str = "out of range in 'exp(";
 
-/// The errors of PostgreSQL and SQLite if two keys are equal under the column's collation; see [`key_guard`]. The
+/// The errors of PostgreSQL and SQLite if two keys are equal under the column's collation; see [`on_conflict_action`]. The
 /// second is PostgreSQL's if both keys are in one statement.
-pub(super) const KEY_COLLISION: [&str; 2] = ["weir: key collision", "cannot affect row a second time"];
+pub(super) const KEY_COLLISION_ERRORS: [&str; 2] = ["weir: key collision", "cannot affect row a second time"];
 
 /// A statement and its parameters.
 pub(super) type Statement = (String, Vec<Cell>);
 
 /// Rows that set the same columns, including the key.
 #[derive(Debug, Clone)]
-pub(super) struct Group {
+pub(super) struct RowBatch {
     pub(super) columns: Vec<usize>,
     /// In row-major order.
     pub(super) cells: Vec<Cell>,
 }
 
 /// A statement for the writer to execute.
-pub(super) enum Step {
+pub(super) enum WriteStep {
     Delete(Statement),
     /// Includes the rows, so that they can be retried if the statement is rejected.
-    Upsert(Statement, Group),
+    Upsert(Statement, RowBatch),
 }
 
 /// Buffers rows, grouped by the columns that they set.
-pub(super) struct Batches<'b> {
+pub(super) struct StatementBatcher<'b> {
     plan: &'b Plan,
-    send: &'b mut dyn FnMut(Step) -> files::Result<()>,
-    make_step: fn(&Plan, Group) -> Step,
+    send: &'b mut dyn FnMut(WriteStep) -> files::Result<()>,
+    make_step: fn(&Plan, RowBatch) -> WriteStep,
     pending: BTreeMap<Vec<usize>, Vec<Cell>>,
     bytes: usize,
     rows: usize,
 }
 
-impl Group {
+impl RowBatch {
     pub(super) fn rows(&self) -> std::slice::Chunks<'_, Cell> {
         self.cells.chunks(self.columns.len())
     }
@@ -62,43 +62,45 @@ impl Group {
     /// A group with the same columns and different rows.
     pub(super) fn with_cells(&self, cells: Vec<Cell>) -> Self {
         let columns = self.columns.clone();
-        Group { columns, cells }
+        RowBatch { columns, cells }
     }
 
     /// The first row's value for the table column with index `at`.
-    pub(super) fn first(&self, at: usize) -> Option<&Cell> {
+    pub(super) fn first_row_cell(&self, at: usize) -> Option<&Cell> {
         self.cells.get(self.columns.iter().position(|it| *it == at)?)
     }
 }
 
-impl<'b> Batches<'b> {
+impl<'b> StatementBatcher<'b> {
     /// Emits the statements for `rows`, whose keys must be distinct. Deletions come first, because they free values in
     /// unique indexes.
     pub(super) fn emit_all(
         plan: &'b Plan,
         rows: &mut Rows,
         extent: Extent,
-        send: &'b mut dyn FnMut(Step) -> files::Result<()>,
+        send: &'b mut dyn FnMut(WriteStep) -> files::Result<()>,
     ) -> files::Result<WriteResult> {
-        let mut batches = Batches {
+        let mut batches = StatementBatcher {
             plan,
             send,
-            make_step: |plan, keys| Step::Delete(deletion(plan, &keys.columns, keys.cells)),
+            make_step: |plan, keys| WriteStep::Delete(delete_statement(plan, &keys.columns, keys.cells)),
             pending: BTreeMap::new(),
             bytes: 0,
             rows: 0,
         };
         if extent == Extent::Changes {
             // A key that does not fit the key columns cannot exist in the table.
-            rows.each(|row| match (!plan.is_row(row)).then(|| plan.key_cells(row.key)) {
-                Some(Ok(key)) => batches.push(plan.key.clone(), key),
-                _ => Ok(()),
-            })?;
+            rows.each(
+                |row| match (!plan.is_upsertable(row)).then(|| plan.key_cells(row.key)) {
+                    Some(Ok(key)) => batches.push(plan.key.clone(), key),
+                    _ => Ok(()),
+                },
+            )?;
             batches.flush()?;
         }
-        batches.make_step = |plan, rows| Step::Upsert(upsert(plan, &rows), rows);
+        batches.make_step = |plan, rows| WriteStep::Upsert(upsert(plan, &rows), rows);
         let mut written = WriteResult::default();
-        rows.each(|row| match plan.cells(row, &mut written.notes)? {
+        rows.each(|row| match plan.row_to_cells(row, &mut written.notes)? {
             Some(cells) => batches.push_row(cells).map(|()| written.rows += 1),
             None => Ok(()),
         })?;
@@ -131,12 +133,12 @@ impl<'b> Batches<'b> {
     fn flush(&mut self) -> files::Result<()> {
         (self.bytes, self.rows) = (0, 0);
         let mut waiting = std::mem::take(&mut self.pending).into_iter();
-        waiting.try_for_each(|(columns, cells)| (self.send)((self.make_step)(self.plan, Group { columns, cells })))
+        waiting.try_for_each(|(columns, cells)| (self.send)((self.make_step)(self.plan, RowBatch { columns, cells })))
     }
 }
 
-fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
-    let (rows, mut cells) = row_source(plan, key, &cells, lookup_type);
+fn delete_statement(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
+    let (rows, mut cells) = row_source(plan, key, &cells, key_lookup_type);
     let rows = match plan.table.dialect {
         Dialect::MySql => rows.trim_start_matches("VALUES "),
         _ => &rows,
@@ -146,8 +148,8 @@ fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
     // The first condition uses the index. The second prevents a deletion of `ana` from matching the row `Ana`.
     if key.iter().any(|at| is_collated(plan, *at)) {
         let exact = key.iter().map(|at| match is_collated(plan, *at) {
-            true => table.dialect.bytewise(&table.quoted(*at)),
-            false => table.quoted(*at),
+            true => table.dialect.with_binary_collation(&table.quoted_column(*at)),
+            false => table.quoted_column(*at),
         });
         sql += &format!(" AND ({}) IN ({rows})", joined(exact, ", "));
         if table.dialect != Dialect::Postgres {
@@ -168,17 +170,17 @@ pub(super) fn is_collated(plan: &Plan, at: usize) -> bool {
 
 /// The `ON CONFLICT` action for PostgreSQL and SQLite. It raises an error if the keys are equal only under the
 /// collation.
-fn key_guard(plan: &Plan, set: &str) -> String {
-    let (table, marker) = (&plan.table, KEY_COLLISION[0]);
+fn on_conflict_action(plan: &Plan, set: &str) -> String {
+    let (table, marker) = (&plan.table, KEY_COLLISION_ERRORS[0]);
     let collated = plan.key.iter().filter(|at| is_collated(plan, **at));
-    let names: Vec<_> = collated.map(|at| table.quoted(*at)).collect();
+    let names: Vec<_> = collated.map(|at| table.quoted_column(*at)).collect();
     let Some(first) = names.first() else {
         return match set {
             "" => "DO NOTHING".to_owned(),
             set => format!("DO UPDATE SET {set}"),
         };
     };
-    let exact = |row: &str, name: &str| table.dialect.bytewise(&format!("{row}.{name}"));
+    let exact = |row: &str, name: &str| table.dialect.with_binary_collation(&format!("{row}.{name}"));
     let same = names
         .iter()
         .map(|it| format!("{} = {}", exact("theirs", it), exact("excluded", it)));
@@ -194,14 +196,14 @@ fn key_guard(plan: &Plan, set: &str) -> String {
     }
 }
 
-pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
+pub(super) fn upsert(plan: &Plan, group: &RowBatch) -> Statement {
     let (table, columns) = (&plan.table, &group.columns);
     let (rows, cells) = row_source(plan, columns, &group.cells, |column| &column.declared);
-    let set = plan.assigned().map(|at| table.quoted(at));
+    let set = plan.updated_columns().map(|at| table.quoted_column(at));
     let otherwise = if table.dialect == Dialect::MySql {
         // MySQL updates a row that conflicts on any unique index, not just the key. If the keys differ, force an error
         // with a numeric overflow.
-        let key: Vec<_> = plan.key.iter().map(|at| table.quoted(*at)).collect();
+        let key: Vec<_> = plan.key.iter().map(|at| table.quoted_column(*at)).collect();
         let same = key
             .iter()
             .zip(&plan.key)
@@ -221,7 +223,7 @@ pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
             column_list(plan, &plan.key),
             set.map(|name| format!("{name} = excluded.{name}")),
         );
-        format!("ON CONFLICT ({key}) {}", key_guard(plan, &joined(set, ", ")))
+        format!("ON CONFLICT ({key}) {}", on_conflict_action(plan, &joined(set, ", ")))
     };
     // Alias the target table, in case it is named `excluded`.
     let (alias, overriding) = match table.dialect {
@@ -241,7 +243,7 @@ pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
 /// Returns the SQL that produces these rows, and its parameters. PostgreSQL parses each column as `type_of` specifies.
 fn row_source(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
     if plan.table.dialect == Dialect::Postgres {
-        return records(plan, columns, cells, type_of);
+        return postgres_row_source(plan, columns, cells, type_of);
     }
     let params = columns.iter().map(|at| placeholder(plan, *at));
     let row = format!("({})", joined(params, ","));
@@ -261,7 +263,12 @@ pub(super) fn placeholder(plan: &Plan, at: usize) -> String {
 }
 
 /// A PostgreSQL query for these rows, with the columns `c0`, `c1` and so on.
-pub(super) fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
+pub(super) fn postgres_row_source(
+    plan: &Plan,
+    columns: &[usize],
+    cells: &[Cell],
+    type_of: fn(&Column) -> &str,
+) -> Statement {
     let columns: Vec<_> = columns.iter().map(|at| &plan.table.columns[*at]).collect();
     let (mut selected, mut declared) = (Vec::new(), Vec::new());
     for (at, column) in columns.iter().enumerate() {
@@ -275,7 +282,7 @@ pub(super) fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: f
     }
     let records = cells.chunks(columns.len()).map(|row| {
         let fields = row.iter().zip(&columns).enumerate();
-        let fields = fields.map(|(at, (cell, column))| format!("\"c{at}\":{}", literal(cell, column.kind)));
+        let fields = fields.map(|(at, (cell, column))| format!("\"c{at}\":{}", json_literal(cell, column.kind)));
         format!("{{{}}}", joined(fields, ","))
     });
     let (selected, declared) = (selected.join(", "), declared.join(", "));
@@ -284,7 +291,7 @@ pub(super) fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: f
 }
 
 /// The type for a key lookup. It is widened, so that an oversized key matches no row instead of causing an error.
-fn lookup_type(column: &Column) -> &str {
+fn key_lookup_type(column: &Column) -> &str {
     match column.declared.split('(').next() {
         _ if column.kind == Kind::Integer => "bigint",
         Some("character varying") if column.kind == Kind::Text => "varchar",
@@ -293,26 +300,26 @@ fn lookup_type(column: &Column) -> &str {
     }
 }
 
-fn literal(cell: &Cell, kind: Kind) -> String {
+fn json_literal(cell: &Cell, kind: Kind) -> String {
     match cell {
         Cell::Null => "null".to_owned(),
         Cell::Int(number) => number.to_string(),
         Cell::Float(float) => format!("{float:e}"),
         Cell::Text(json) if kind == Kind::Other => json.clone(),
-        Cell::Text(text) => json_text(text),
+        Cell::Text(text) => encode_json_string(text),
         Cell::Bytes(bytes) => {
             let mut hex = String::from("\\x");
             for byte in bytes {
                 // Writing to a `String` cannot fail.
                 let _ = write!(hex, "{byte:02x}");
             }
-            json_text(&hex)
+            encode_json_string(&hex)
         }
     }
 }
 
 fn column_list(plan: &Plan, columns: &[usize]) -> String {
-    joined(columns.iter().map(|at| plan.table.quoted(*at)), ", ")
+    joined(columns.iter().map(|at| plan.table.quoted_column(*at)), ", ")
 }
 
 pub(super) fn joined(pieces: impl Iterator<Item = String>, between: &str) -> String {

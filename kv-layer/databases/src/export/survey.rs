@@ -7,8 +7,8 @@ use files::{Field, columns};
 use crate::catalog::Column;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::value::number::{self, Digits};
-use crate::value::{Loss, mysql_json_loss, text_of, time};
+use crate::value::number::{self, NormalizedDecimal};
+use crate::value::{Loss, decode_json_string, mysql_json_loss, time};
 
 /// The type for JSON with numbers that MySQL's JSON type would round. The catalog finds it by its comment.
 pub(super) const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
@@ -17,12 +17,12 @@ pub(super) const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
 #[derive(Debug, Clone, Copy)]
 pub(super) enum InferredType {
     Unknown,
-    Numbers(Numbers),
+    Numbers(NumberProfile),
     Other(Kind),
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Numbers {
+pub(super) struct NumberProfile {
     all_integers: bool,
     pub(super) all_fit_float: bool,
     /// The maximum number of digits before and after the decimal point.
@@ -91,17 +91,17 @@ impl NewColumns {
 
 impl InferredType {
     pub(super) fn of(json: &str) -> Self {
-        match (json, Digits::parse(json)) {
+        match (json, NormalizedDecimal::parse(json)) {
             ("null", _) => InferredType::Unknown,
             ("true" | "false", _) => InferredType::Other(Kind::Bool),
-            (_, Some(digits)) => InferredType::Numbers(Numbers {
+            (_, Some(digits)) => InferredType::Numbers(NumberProfile {
                 all_integers: number::parse_int(json).is_some(),
                 all_fit_float: json.parse().is_ok_and(|float| digits.matches_float(float)),
                 whole: digits.integer_digits(),
                 scale: digits.scale(),
             }),
             _ if json.starts_with('"') => {
-                let time = text_of(json).and_then(|text| time::kind_of(&text));
+                let time = decode_json_string(json).and_then(|text| time::kind_of(&text));
                 InferredType::Other(time.unwrap_or(Kind::Text))
             }
             _ => InferredType::Other(Kind::Json),
@@ -117,7 +117,7 @@ impl InferredType {
         };
         match (self, other) {
             (InferredType::Unknown, inferred) | (inferred, InferredType::Unknown) => inferred,
-            (InferredType::Numbers(one), InferredType::Numbers(other)) => InferredType::Numbers(Numbers {
+            (InferredType::Numbers(one), InferredType::Numbers(other)) => InferredType::Numbers(NumberProfile {
                 all_integers: one.all_integers && other.all_integers,
                 all_fit_float: one.all_fit_float && other.all_fit_float,
                 whole: one.whole.max(other.whole),
@@ -139,7 +139,7 @@ impl InferredType {
             InferredType::Unknown => Kind::Text,
             InferredType::Numbers(numbers) if numbers.all_integers => Kind::Integer,
             InferredType::Numbers(numbers) if numbers.all_fit_float => Kind::Float,
-            InferredType::Numbers(Numbers { whole, scale, .. }) => Kind::Decimal { whole, scale },
+            InferredType::Numbers(NumberProfile { whole, scale, .. }) => Kind::Decimal { whole, scale },
             InferredType::Other(kind) => kind,
         }
     }

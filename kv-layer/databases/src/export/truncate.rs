@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use files::listed;
 
-use crate::catalog::{self, POSTGRES_STORAGE, Table};
+use crate::catalog::{self, POSTGRES_UNDERLYING_TABLES_CTE, Table};
 use crate::dialect::Dialect;
 use crate::session::Session;
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};
 
-const POSTGRES_COUNTERS: &str = "SELECT oid::regclass::text, pg_stat_get_xact_tuples_deleted(oid)::text, \
+const POSTGRES_WRITE_COUNTERS: &str = "SELECT oid::regclass::text, pg_stat_get_xact_tuples_deleted(oid)::text, \
     pg_stat_get_xact_tuples_updated(oid)::text FROM pg_class WHERE relkind = 'r' AND oid NOT IN (SELECT oid FROM storage) \
     AND pg_stat_get_xact_tuples_deleted(oid) + pg_stat_get_xact_tuples_updated(oid) > 0";
 /// The data file of each other table. TRUNCATE counts no deletions, but it replaces that file.
-const POSTGRES_FILES: &str = "SELECT oid::regclass::text, relfilenode::text FROM pg_class \
+const POSTGRES_DATA_FILES: &str = "SELECT oid::regclass::text, relfilenode::text FROM pg_class \
     WHERE relkind = 'r' AND oid NOT IN (SELECT oid FROM storage)";
 /// Excludes the files that other sessions have replaced meanwhile.
-const POSTGRES_LOCKED: &str =
+const POSTGRES_OWN_LOCKS_FILTER: &str =
     "AND oid IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock')";
 /// The tables that a trigger could delete from, each with the table that stores its rows: for a full-text table or an R-tree, a shadow
 /// table. A full-text index with external or no content stores no rows.
@@ -29,10 +29,10 @@ const SQLITE_OTHER_TABLES: &str = "SELECT iif(type = 'shadow', substr(name, 1, l
     FROM pragma_table_list WHERE schema = 'main' \
     AND (type = 'table' OR type = 'shadow' AND (name GLOB '*_content' OR name GLOB '*_rowid')) \
     AND name <> ?1 COLLATE NOCASE AND EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE)";
-const MYSQL_COUNTERS: &str =
+const MYSQL_WRITE_COUNTERS: &str =
     "SHOW SESSION STATUS WHERE variable_name IN ('Handler_delete', 'Handler_update', 'Handler_write')";
 /// Visible reasons for REPLACE to delete a row instead of updating it.
-const MYSQL_DELETE_REASONS: &str = "SELECT 'yes' FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? \
+const MYSQL_REPLACE_MAY_DELETE: &str = "SELECT 'yes' FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? \
     AND non_unique = 0 HAVING COUNT(DISTINCT index_name) > 1 \
     UNION ALL SELECT 'yes' FROM information_schema.referential_constraints \
     WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? \
@@ -41,7 +41,7 @@ const MYSQL_DELETE_REASONS: &str = "SELECT 'yes' FROM information_schema.statist
 
 /// Cumulative counts of written rows. Only the difference between two readings is meaningful.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Counters {
+struct RowWriteCounters {
     deleted: i64,
     updated: i64,
     inserted: i64,
@@ -53,7 +53,7 @@ pub(super) async fn delete_all(
     target: &TableAddress,
     table: &Table,
 ) -> Result<BTreeSet<String>> {
-    let dependents = catalog::dependents(session, target).await?;
+    let dependents = catalog::dependent_tables(session, target).await?;
     if !dependents.is_empty() {
         let dependents = listed(&dependents);
         return Err(side_effect_error(&format!(
@@ -76,8 +76,10 @@ pub(super) async fn delete_all(
 async fn delete_all_checked(session: &mut Session, target: &TableAddress) -> Result<BTreeSet<String>> {
     let before = other_table_counters(session, target).await?;
     let files = data_files(session, target, "").await?;
-    session.command(&format!("DELETE FROM {}", target.sql())).await?;
-    for (name, file) in data_files(session, target, POSTGRES_LOCKED).await? {
+    session
+        .execute_batch(&format!("DELETE FROM {}", target.quoted_name()))
+        .await?;
+    for (name, file) in data_files(session, target, POSTGRES_OWN_LOCKS_FILTER).await? {
         if files.get(&name).is_some_and(|before| *before != file) {
             let name = listed([name]);
             return Err(side_effect_error(&format!(
@@ -108,21 +110,27 @@ async fn data_files(session: &mut Session, target: &TableAddress, filter: &str) 
     if session.dialect != Dialect::Postgres {
         return Ok(BTreeMap::new());
     }
-    let sql = format!("{POSTGRES_STORAGE} {POSTGRES_FILES} {filter}");
+    let sql = format!("{POSTGRES_UNDERLYING_TABLES_CTE} {POSTGRES_DATA_FILES} {filter}");
     let rows = session.query(&sql, &[catalog::name_param(target)]).await?;
     let file = |row: &Vec<Cell>| Some((row.first()?.text().to_owned(), row.get(1)?.as_int()));
     Ok(rows.iter().filter_map(file).collect())
 }
 
-async fn other_table_counters(session: &mut Session, target: &TableAddress) -> Result<BTreeMap<String, Counters>> {
+async fn other_table_counters(
+    session: &mut Session,
+    target: &TableAddress,
+) -> Result<BTreeMap<String, RowWriteCounters>> {
     let (name, mut tables) = ([catalog::name_param(target)], BTreeMap::new());
     if session.dialect == Dialect::Postgres {
         for row in session
-            .query(&format!("{POSTGRES_STORAGE} {POSTGRES_COUNTERS}"), &name)
+            .query(
+                &format!("{POSTGRES_UNDERLYING_TABLES_CTE} {POSTGRES_WRITE_COUNTERS}"),
+                &name,
+            )
             .await?
         {
             if let [name, deleted, updated] = &row[..] {
-                let counters: &mut Counters = tables.entry(name.text().to_owned()).or_default();
+                let counters: &mut RowWriteCounters = tables.entry(name.text().to_owned()).or_default();
                 (counters.deleted, counters.updated) = (deleted.as_int(), updated.as_int());
             }
         }
@@ -148,7 +156,7 @@ async fn other_table_counters(session: &mut Session, target: &TableAddress) -> R
 async fn delete_all_mysql(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
     let (name, delete) = (&table.sql, format!("DELETE FROM {}", table.sql));
     let stored = (0..table.columns.len()).filter(|at| !table.columns[*at].is_computed);
-    let columns = stored.map(|at| table.quoted(at)).collect::<Vec<_>>().join(", ");
+    let columns = stored.map(|at| table.quoted_column(at)).collect::<Vec<_>>().join(", ");
     let replace = format!("REPLACE INTO {name} ({columns}) SELECT {columns} FROM {name} LIMIT 1");
     let (is_unreferenced, has_deleted) = match dry_run(session, &replace).await {
         Ok((rows, written)) => (
@@ -161,7 +169,7 @@ async fn delete_all_mysql(session: &mut Session, target: &TableAddress, table: &
     };
     let mut notes = BTreeSet::new();
     if is_unreferenced {
-        return session.command(&delete).await.map(|()| notes);
+        return session.execute_batch(&delete).await.map(|()| notes);
     }
     // This also fails if a foreign key restricts the deletion.
     let (rows, written) = dry_run(session, &delete).await?;
@@ -172,7 +180,7 @@ async fn delete_all_mysql(session: &mut Session, target: &TableAddress, table: &
     }
     let reasons = vec![catalog::name_param(target); 3];
     let has_trigger = written.updated + written.inserted > 0;
-    if has_deleted && !has_trigger && session.query(MYSQL_DELETE_REASONS, &reasons).await?.is_empty() {
+    if has_deleted && !has_trigger && session.query(MYSQL_REPLACE_MAY_DELETE, &reasons).await?.is_empty() {
         return Err(side_effect_error(
             "could delete or change rows of other tables through a trigger or a foreign key that this user cannot see",
         ));
@@ -182,41 +190,41 @@ async fn delete_all_mysql(session: &mut Session, target: &TableAddress, table: &
     }
     // The trial was inconclusive, so disable foreign keys to prevent hidden cascades.
     let unchecked = format!("SET foreign_key_checks = 0; {delete}; SET foreign_key_checks = 1");
-    session.command(&unchecked).await?;
+    session.execute_batch(&unchecked).await?;
     let kept = "if a table that this user cannot see references this one, it keeps all its rows, including those whose parent row was deleted";
     notes.insert(kept.to_owned());
     Ok(notes)
 }
 
 /// Runs a statement in MySQL and rolls it back. Returns its affected rows, and what it wrote in all tables.
-async fn dry_run(session: &mut Session, sql: &str) -> Result<(i64, Counters)> {
-    session.command("SAVEPOINT weir_trial").await?;
+async fn dry_run(session: &mut Session, sql: &str) -> Result<(i64, RowWriteCounters)> {
+    session.execute_batch("SAVEPOINT weir_trial").await?;
     let before = mysql_counters(session).await?;
     let rows = match session.execute(sql, &[]).await {
         Err(error @ Error::Away(_)) => return Err(error),
         rows => rows,
     };
     let written = mysql_counters(session).await?.since(before);
-    session.command("ROLLBACK TO SAVEPOINT weir_trial").await?;
+    session.execute_batch("ROLLBACK TO SAVEPOINT weir_trial").await?;
     Ok((rows?.cast_signed(), written))
 }
 
-async fn mysql_counters(session: &mut Session) -> Result<Counters> {
-    let rows = session.query(MYSQL_COUNTERS, &[]).await?;
+async fn mysql_counters(session: &mut Session) -> Result<RowWriteCounters> {
+    let rows = session.query(MYSQL_WRITE_COUNTERS, &[]).await?;
     let value = |name: &str| {
         let row = rows.iter().find(|row| row.first().is_some_and(|it| it.text() == name));
         row.and_then(|row| row.get(1)).map_or(0, Cell::as_int)
     };
-    Ok(Counters {
+    Ok(RowWriteCounters {
         deleted: value("Handler_delete"),
         updated: value("Handler_update"),
         inserted: value("Handler_write"),
     })
 }
 
-impl Counters {
+impl RowWriteCounters {
     fn since(self, before: Self) -> Self {
-        Counters {
+        RowWriteCounters {
             deleted: self.deleted - before.deleted,
             updated: self.updated - before.updated,
             inserted: self.inserted - before.inserted,

@@ -1,7 +1,7 @@
 //! UPDATE statements for existing rows: one per batch in PostgreSQL, and one per row in MySQL and SQLite.
 
 use super::plan::Plan;
-use super::statement::{Group, Statement, is_collated, joined, placeholder, records};
+use super::statement::{RowBatch, Statement, is_collated, joined, placeholder, postgres_row_source};
 use crate::Result;
 use crate::dialect::Dialect;
 use crate::session::Session;
@@ -9,7 +9,7 @@ use crate::value::Cell;
 
 /// What an UPDATE does with the columns of a [`Group`] that are not in the key.
 #[derive(Clone, Copy)]
-pub(super) enum Assign {
+pub(super) enum UpdateMode {
     /// Sets the group's columns, and resets the plan's other columns to their defaults, as an upsert does.
     Row,
     /// Sets only the group's columns.
@@ -19,11 +19,17 @@ pub(super) enum Assign {
 }
 
 /// Updates the rows that have exactly these keys. Returns the rows that did not match.
-pub(super) async fn update(session: &mut Session, plan: &Plan, group: &Group, assign: Assign) -> Result<Group> {
+pub(super) async fn update(
+    session: &mut Session,
+    plan: &Plan,
+    group: &RowBatch,
+    assign: UpdateMode,
+) -> Result<RowBatch> {
     let mut found = vec![false; group.rows().len()];
     let (sql, parameters) = statement(plan, group, assign);
     if session.dialect == Dialect::Postgres {
-        let (given, cells): Statement = records(plan, &group.columns, &group.cells, |column| &column.declared);
+        let (given, cells): Statement =
+            postgres_row_source(plan, &group.columns, &group.cells, |column| &column.declared);
         let given = format!("WITH weir_given AS (SELECT *, row_number() OVER () - 1 AS place FROM ({given}) numbered)");
         let sql = format!("{given} {sql} RETURNING weir_given.place::text");
         for index in session.query(&sql, &cells).await?.iter().flatten() {
@@ -42,7 +48,7 @@ pub(super) async fn update(session: &mut Session, plan: &Plan, group: &Group, as
 }
 
 /// Returns the SQL, and for each parameter its index within a row of the group.
-fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>) {
+fn statement(plan: &Plan, group: &RowBatch, assign: UpdateMode) -> (String, Vec<usize>) {
     let (table, dialect, mut parameters) = (&plan.table, plan.table.dialect, Vec::new());
     let mut given = |index: usize| {
         parameters.push(index);
@@ -56,8 +62,8 @@ fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>)
         Dialect::Postgres => (" AS theirs", "theirs.", " FROM weir_given"),
         _ => ("", "", ""),
     };
-    let stored = |at: usize| format!("{qualifier}{}", table.quoted(at));
-    let compared = matches!(assign, Assign::IfDifferent).then(|| group.columns.len() - 1);
+    let stored = |at: usize| format!("{qualifier}{}", table.quoted_column(at));
+    let compared = matches!(assign, UpdateMode::IfDifferent).then(|| group.columns.len() - 1);
     let named = group.columns.iter().copied().enumerate();
     let (key, values): (Vec<_>, Vec<_>) = named.partition(|(_, at)| plan.key.contains(at));
 
@@ -67,8 +73,8 @@ fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>)
             set.push((at, given(index)));
         }
     }
-    if matches!(assign, Assign::Row) {
-        let absent = plan.assigned().filter(|at| !group.columns.contains(at));
+    if matches!(assign, UpdateMode::Row) {
+        let absent = plan.updated_columns().filter(|at| !group.columns.contains(at));
         set.extend(absent.filter_map(|at| Some((at, table.columns[at].default.clone()?))));
     }
     if set.is_empty() {
@@ -82,7 +88,10 @@ fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>)
         // The first condition uses the index. The second keeps `ana` from updating the row `Ana`.
         conditions.push(format!("{} = {}", stored(at), given(index)));
         if is_collated(plan, at) {
-            let (stored, given) = (dialect.bytewise(&stored(at)), dialect.bytewise(&given(index)));
+            let (stored, given) = (
+                dialect.with_binary_collation(&stored(at)),
+                dialect.with_binary_collation(&given(index)),
+            );
             conditions.push(format!("{stored} = {given}"));
         }
     }
@@ -93,7 +102,9 @@ fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>)
             _ => format!("{stored} IS DISTINCT FROM {given}"),
         });
     }
-    let set = set.iter().map(|(at, value)| format!("{} = {value}", table.quoted(*at)));
+    let set = set
+        .iter()
+        .map(|(at, value)| format!("{} = {value}", table.quoted_column(*at)));
     let (abort, set, conditions) = (table.on_conflict(), joined(set, ", "), conditions.join(" AND "));
     (
         format!("UPDATE{abort} {}{alias} SET {set}{from} WHERE {conditions}", table.sql),

@@ -11,33 +11,33 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::mpsc;
 
-use super::placeholder::{CANDIDATES, candidate};
+use super::placeholder::{CANDIDATES_PER_VALUE, placeholder_candidate};
 use super::plan::Plan;
-use super::statement::{self, Batches, Group, Statement, Step};
-use super::update::{Assign, update};
+use super::statement::{self, RowBatch, Statement, StatementBatcher, WriteStep};
+use super::update::{UpdateMode, update};
 use super::{Extent, WriteResult, unwrap_join};
 use crate::dialect::Dialect;
 use crate::error::Violation;
 use crate::session::Session;
-use crate::value::{Cell, text_of, to_json};
+use crate::value::{Cell, decode_json_string, to_json};
 use crate::{Error, Result, TableAddress, catalog};
 
 /// Number of statements that are built ahead of the one being executed.
 const QUEUE_DEPTH: usize = 2;
 /// A rejected statement is split into this many smaller ones.
-const SPLIT_FACTOR: usize = 32;
+const RETRY_SPLIT_FACTOR: usize = 32;
 /// Memory limit for blocked rows.
 const MAX_BLOCKED_BYTES: usize = 1 << 30;
 /// Up to this many blocked rows are retried without parking while any makes progress. More are parked early, because a
 /// long chain would take quadratic time.
-const MAX_UNPARKED_ROWS: usize = 64;
+const MAX_ROWS_BEFORE_PLACEHOLDERS: usize = 64;
 /// After this many consecutive passes without progress, the duplicate is reported as an error.
-const MAX_IDLE_PASSES: usize = 4;
+const MAX_PASSES_WITHOUT_PROGRESS: usize = 4;
 /// Consecutive rejected candidates, after which a column is no longer parked.
-const MAX_REJECTIONS: usize = 10 * CANDIDATES;
+const MAX_REJECTED_PLACEHOLDERS: usize = 10 * CANDIDATES_PER_VALUE;
 
-const SAME_KEY: &str = "the key column treats two different keys as equal, such as Ana and ana: use a binary collation, or delete one of the rows";
-const NO_PLACEHOLDER: &str = "if rows swap values, the column must accept NULL or an unused value meanwhile, or the constraint must be DEFERRABLE";
+const KEY_COLLISION_MESSAGE: &str = "the key column treats two different keys as equal, such as Ana and ana: use a binary collation, or delete one of the rows";
+const NO_PLACEHOLDER_HINT: &str = "if rows swap values, the column must accept NULL or an unused value meanwhile, or the constraint must be DEFERRABLE";
 
 struct Writer<'w> {
     session: &'w mut Session,
@@ -49,13 +49,13 @@ struct Writer<'w> {
     updates_first: bool,
     saw_duplicate: bool,
     /// Single-row groups, each with the error that blocked it.
-    blocked: Vec<(Group, Error)>,
+    blocked: Vec<(RowBatch, Error)>,
     blocked_bytes: usize,
     random: StdRng,
 }
 
 /// A column that can be given a temporary value to break a cycle.
-struct ParkingColumn {
+struct PlaceholderColumn {
     at: usize,
     /// Whether a foreign key cascades updates. Referencing rows would then follow a temporary NULL and lose their link.
     cascades: bool,
@@ -78,7 +78,7 @@ pub(super) async fn write_rows(
     let own_plan = plan.clone();
     let builder = tokio::task::spawn_blocking(move || {
         let ended = |_| files::Error::File("the database write failed".to_owned());
-        Batches::emit_all(&own_plan, &mut rows, extent, &mut |it| {
+        StatementBatcher::emit_all(&own_plan, &mut rows, extent, &mut |it| {
             sender.blocking_send(it).map_err(ended)
         })
     });
@@ -94,8 +94,8 @@ pub(super) async fn write_rows(
     };
     while let Some(step) = steps.recv().await {
         match step {
-            Step::Upsert(statement, rows) if has_rows => writer.write(rows, statement).await?,
-            Step::Upsert(statement, _) | Step::Delete(statement) => {
+            WriteStep::Upsert(statement, rows) if has_rows => writer.write(rows, statement).await?,
+            WriteStep::Upsert(statement, _) | WriteStep::Delete(statement) => {
                 assert!(
                     !writer.has_savepoint,
                     "a rollback to the savepoint would undo this statement"
@@ -105,21 +105,21 @@ pub(super) async fn write_rows(
         }
     }
     let written = unwrap_join(builder.await)?;
-    writer.unblock(target).await.map(|()| written)
+    writer.retry_blocked_rows(target).await.map(|()| written)
 }
 
 impl Writer<'_> {
     /// Writes the rows that are not blocked.
-    async fn write(&mut self, rows: Group, statement: Statement) -> Result<()> {
+    async fn write(&mut self, rows: RowBatch, statement: Statement) -> Result<()> {
         let (mut groups, mut statement) = (vec![rows], Some(statement));
         while let Some(rows) = groups.pop() {
-            let Some(reason) = self.attempt(&rows, statement.take()).await? else {
+            let Some(reason) = self.try_write_rows(&rows, statement.take()).await? else {
                 continue;
             };
             if rows.rows().len() > 1 {
                 let pieces = rows
                     .cells
-                    .chunks(rows.rows().len().div_ceil(SPLIT_FACTOR) * rows.columns.len());
+                    .chunks(rows.rows().len().div_ceil(RETRY_SPLIT_FACTOR) * rows.columns.len());
                 groups.extend(pieces.rev().map(|cells| rows.with_cells(cells.to_vec())));
                 continue;
             }
@@ -135,39 +135,39 @@ impl Writer<'_> {
     }
 
     /// Retries the blocked rows until all are written.
-    async fn unblock(&mut self, target: &TableAddress) -> Result<()> {
+    async fn retry_blocked_rows(&mut self, target: &TableAddress) -> Result<()> {
         if self.blocked.is_empty() {
             return Ok(());
         }
-        let mut columns = self.parking_columns(target).await?;
+        let mut columns = self.placeholder_columns(target).await?;
         let (mut parks, mut idle_passes) = (false, 0);
         while !self.blocked.is_empty() {
             let waiting = std::mem::take(&mut self.blocked);
             let before = waiting.len();
             // Each pass reverses the order, so a chain in either direction resolves in one.
             for (row, _) in waiting.into_iter().rev() {
-                let Some(reason) = self.attempt(&row, None).await? else {
+                let Some(reason) = self.try_write_rows(&row, None).await? else {
                     continue;
                 };
                 for column in columns.iter_mut().filter(|_| parks) {
-                    self.park(&row, column).await?;
+                    self.assign_placeholder(&row, column).await?;
                 }
                 self.blocked.push((row, reason));
             }
             let written = before - self.blocked.len();
             idle_passes = if written == 0 { idle_passes + 1 } else { 0 };
-            if idle_passes > MAX_IDLE_PASSES {
-                return Err(self.failure(columns.iter().any(|it| it.rejections >= CANDIDATES)));
+            if idle_passes > MAX_PASSES_WITHOUT_PROGRESS {
+                return Err(self.blocked_rows_error(columns.iter().any(|it| it.rejections >= CANDIDATES_PER_VALUE)));
             }
-            parks = written == 0 || (!parks && self.blocked.len() > MAX_UNPARKED_ROWS.max(4 * written));
+            parks = written == 0 || (!parks && self.blocked.len() > MAX_ROWS_BEFORE_PLACEHOLDERS.max(4 * written));
         }
         Ok(())
     }
 
     /// Writes all of these rows, or none and returns why they are blocked.
-    async fn attempt(&mut self, rows: &Group, mut upsert: Option<Statement>) -> Result<Option<Error>> {
+    async fn try_write_rows(&mut self, rows: &RowBatch, mut upsert: Option<Statement>) -> Result<Option<Error>> {
         if !std::mem::replace(&mut self.has_savepoint, true) {
-            self.session.command("SAVEPOINT weir_rows").await?;
+            self.session.execute_batch("SAVEPOINT weir_rows").await?;
         }
         loop {
             let outcome = match (self.updates_first, upsert.take()) {
@@ -187,7 +187,7 @@ impl Writer<'_> {
                 }
                 Some(Violation::Unique) if !self.saw_duplicate && self.session.dialect == Dialect::Postgres => {
                     self.rollback().await?;
-                    self.session.command("SET CONSTRAINTS ALL DEFERRED").await?;
+                    self.session.execute_batch("SET CONSTRAINTS ALL DEFERRED").await?;
                     self.advance_savepoint().await?;
                     self.saw_duplicate = true;
                 }
@@ -204,8 +204,8 @@ impl Writer<'_> {
         }
     }
 
-    async fn update_or_insert(&mut self, rows: &Group) -> Result<()> {
-        let new = update(self.session, self.plan, rows, Assign::Row).await?;
+    async fn update_or_insert(&mut self, rows: &RowBatch) -> Result<()> {
+        let new = update(self.session, self.plan, rows, UpdateMode::Row).await?;
         match new.cells.is_empty() {
             true => Ok(()),
             false => self.run(statement::upsert(self.plan, &new)).await,
@@ -214,28 +214,28 @@ impl Writer<'_> {
 
     /// Frees a row's current value in a column by assigning a temporary one, if the value is about to change and the
     /// database accepts a candidate.
-    async fn park(&mut self, row: &Group, column: &mut ParkingColumn) -> Result<()> {
+    async fn assign_placeholder(&mut self, row: &RowBatch, column: &mut PlaceholderColumn) -> Result<()> {
         let (plan, at) = (self.plan, column.at);
         // The default that a row gets instead of a missing field is unknown here, so only NULL can stand in for it.
-        let Some(wanted) = row.first(at).or((!column.cascades).then_some(&Cell::Null)) else {
+        let Some(wanted) = row.first_row_cell(at).or((!column.cascades).then_some(&Cell::Null)) else {
             return Ok(());
         };
-        if column.rejections >= MAX_REJECTIONS {
+        if column.rejections >= MAX_REJECTED_PLACEHOLDERS {
             return Ok(());
         }
         // Assigning the final value, then rolling back, shows whether the row exists with a different value.
-        let is_changing = self.assign(row, at, wanted.clone()).await? != Some(false);
+        let is_changing = self.try_set_column(row, at, wanted.clone()).await? != Some(false);
         self.rollback().await?;
-        for attempt in (column.first..CANDIDATES)
+        for attempt in (column.first..CANDIDATES_PER_VALUE)
             .chain(0..column.first)
             .filter(|_| is_changing)
         {
-            let temporary = candidate(wanted, plan.table.columns[at].kind, attempt, &mut self.random);
+            let temporary = placeholder_candidate(wanted, plan.table.columns[at].kind, attempt, &mut self.random);
             let is_usable = match temporary {
                 Cell::Null => !column.cascades || *wanted == Cell::Null,
                 _ => temporary != *wanted,
             };
-            if is_usable && self.assign(row, at, temporary).await? == Some(true) {
+            if is_usable && self.try_set_column(row, at, temporary).await? == Some(true) {
                 (column.first, column.rejections) = (attempt, 0);
                 return self.advance_savepoint().await;
             }
@@ -246,13 +246,13 @@ impl Writer<'_> {
     }
 
     /// Sets one column of a row. Returns whether the row changed, or `None` if the database rejected the value.
-    async fn assign(&mut self, row: &Group, at: usize, value: Cell) -> Result<Option<bool>> {
-        let key = self.plan.key.iter().filter_map(|at| row.first(*at).cloned());
-        let assigned = Group {
+    async fn try_set_column(&mut self, row: &RowBatch, at: usize, value: Cell) -> Result<Option<bool>> {
+        let key = self.plan.key.iter().filter_map(|at| row.first_row_cell(*at).cloned());
+        let assigned = RowBatch {
             columns: [&self.plan.key[..], &[at]].concat(),
             cells: key.chain([value]).collect(),
         };
-        match update(self.session, self.plan, &assigned, Assign::IfDifferent).await {
+        match update(self.session, self.plan, &assigned, UpdateMode::IfDifferent).await {
             Ok(unchanged) => Ok(Some(unchanged.cells.is_empty())),
             Err(Error::Wrong(_)) => Ok(None),
             Err(error) => Err(error),
@@ -261,18 +261,18 @@ impl Writer<'_> {
 
     /// Returns the written columns that are in unique indexes, or all written columns if an index uses an expression or
     /// generated column.
-    async fn parking_columns(&mut self, target: &TableAddress) -> Result<Vec<ParkingColumn>> {
+    async fn placeholder_columns(&mut self, target: &TableAddress) -> Result<Vec<PlaceholderColumn>> {
         let table = &self.plan.table;
         let unique = catalog::unique_columns(self.session, target).await?;
         let cascading = catalog::cascading_columns(self.session, target).await?;
         let is_opaque = unique
             .iter()
-            .any(|name| table.find(name).is_none_or(|at| table.columns[at].is_computed));
+            .any(|name| table.find_column(name).is_none_or(|at| table.columns[at].is_computed));
         let columns = self
             .plan
-            .assigned()
+            .updated_columns()
             .filter(|at| is_opaque || unique.contains(&table.columns[*at].name));
-        let parking = |at: usize| ParkingColumn {
+        let parking = |at: usize| PlaceholderColumn {
             at,
             cascades: cascading.contains(&table.columns[at].name),
             first: 0,
@@ -282,16 +282,16 @@ impl Writer<'_> {
     }
 
     /// The error for rows that stay blocked. A duplicate comes first, since rows that reference it fail only because of it.
-    fn failure(&self, lacks_placeholder: bool) -> Error {
+    fn blocked_rows_error(&self, lacks_placeholder: bool) -> Error {
         let duplicate = self.blocked.iter().find(|(_, reason)| reason.is_duplicate());
         let (row, reason) = duplicate.unwrap_or(&self.blocked[0]);
         let key = self.plan.key.iter().filter_map(|at| {
-            let json = to_json(row.first(*at)?, self.plan.table.columns[*at].kind);
-            Some(text_of(&json).unwrap_or(json))
+            let json = to_json(row.first_row_cell(*at)?, self.plan.table.columns[*at].kind);
+            Some(decode_json_string(&json).unwrap_or(json))
         });
         let key = quoted(statement::joined(key, "/"));
         match lacks_placeholder {
-            true => Error::Wrong(format!("row {key}: {reason}\n  {NO_PLACEHOLDER}")),
+            true => Error::Wrong(format!("row {key}: {reason}\n  {NO_PLACEHOLDER_HINT}")),
             false => Error::Wrong(format!("row {key}: {reason}")),
         }
     }
@@ -302,11 +302,12 @@ impl Writer<'_> {
             .await
             .map(drop)
             .map_err(|problem| match problem {
-                Error::Wrong(message) if message.contains(statement::MYSQL_OTHER_KEY) => Violation::Unique.error(
-                    &format!("a row with another key has the same value in a unique index, or {SAME_KEY}"),
-                ),
-                Error::Wrong(message) if statement::KEY_COLLISION.iter().any(|it| message.contains(it)) => {
-                    Error::Wrong(SAME_KEY.to_owned())
+                Error::Wrong(message) if message.contains(statement::MYSQL_KEY_CONFLICT_ERROR) => Violation::Unique
+                    .error(&format!(
+                        "a row with another key has the same value in a unique index, or {KEY_COLLISION_MESSAGE}"
+                    )),
+                Error::Wrong(message) if statement::KEY_COLLISION_ERRORS.iter().any(|it| message.contains(it)) => {
+                    Error::Wrong(KEY_COLLISION_MESSAGE.to_owned())
                 }
                 other => other,
             })
@@ -314,11 +315,11 @@ impl Writer<'_> {
 
     async fn advance_savepoint(&mut self) -> Result<()> {
         self.session
-            .command("RELEASE SAVEPOINT weir_rows; SAVEPOINT weir_rows")
+            .execute_batch("RELEASE SAVEPOINT weir_rows; SAVEPOINT weir_rows")
             .await
     }
 
     async fn rollback(&mut self) -> Result<()> {
-        self.session.command("ROLLBACK TO SAVEPOINT weir_rows").await
+        self.session.execute_batch("ROLLBACK TO SAVEPOINT weir_rows").await
     }
 }

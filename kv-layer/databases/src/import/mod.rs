@@ -57,7 +57,9 @@ impl Source {
     }
 
     async fn describe(&mut self) -> Result<Table> {
-        self.session.refresh(&self.origin.address, Access::Read).await?;
+        self.session
+            .reconnect_if_idle(&self.origin.address, Access::Read)
+            .await?;
         let table = Table::describe(&mut self.session, &self.origin).await?;
         let advice = "the table does not exist, or this user cannot see it: specify it with --table";
         table.ok_or_else(|| Error::Wrong(advice.to_owned()))
@@ -70,7 +72,7 @@ impl Source {
         cells: &[Cell],
         mut options: ImportOptions,
     ) -> Result<Read> {
-        let key = table.key(&options.keys)?;
+        let key = table.key_columns(&options.keys)?;
         fill_options(&mut options, table, &key);
         let limit = record_limit(&options);
         let sql = format!("{} {filter}", query::select_all(table, &key, limit.bytes()));
@@ -127,7 +129,7 @@ fn fill_options(options: &mut ImportOptions, table: &Table, key: &[usize]) {
         settings.entry("kv.key".to_owned()).or_insert_with(|| parts.join("/"));
     }
     let is_value = |at: usize| key.contains(&at) || [VALUE, EXPIRES].contains(&table.columns[at].name.as_str());
-    if table.find(VALUE).is_some() && (0..table.columns.len()).all(is_value) {
+    if table.find_column(VALUE).is_some() && (0..table.columns.len()).all(is_value) {
         settings
             .entry("kv.value".to_owned())
             .or_insert_with(|| "bytes".to_owned());

@@ -27,7 +27,7 @@ pub(super) fn select_all(table: &Table, key: &[usize], limit: usize) -> String {
         }
     };
     let columns: Vec<_> = sizes.iter().enumerate().map(column).collect();
-    let total = sum(&sizes.into_iter().flatten().collect::<Vec<_>>());
+    let total = balanced_sum_expr(&sizes.into_iter().flatten().collect::<Vec<_>>());
     format!(
         "SELECT {}, weir_row_fits FROM {} LEFT JOIN (SELECT 'yes' AS weir_row_fits) weir_row_limit ON {total} <= {limit}",
         columns.join(", "),
@@ -42,7 +42,7 @@ pub(super) fn range_filter(table: &Table, at: usize, range: &PollRange) -> (Stri
         PollRange::From(mark) => (">=", mark),
         PollRange::After(mark) => (">", mark),
     };
-    let (name, column) = (table.quoted(at), &table.columns[at]);
+    let (name, column) = (table.quoted_column(at), &table.columns[at]);
     let bound = match (table.dialect, column.kind) {
         (Dialect::Sqlite, _) => "?".to_owned(),
         (Dialect::Postgres, _) => format!("$1::{}", column.declared),
@@ -57,7 +57,7 @@ pub(super) fn range_filter(table: &Table, at: usize, range: &PollRange) -> (Stri
 /// Selects a column's highest value. Ignores future timestamps, because one would hide all changes until that time. A
 /// timestamp without a time zone may be up to 14 hours ahead.
 pub(super) fn select_max(table: &Table, at: usize) -> Result<String> {
-    let name = table.quoted(at);
+    let name = table.quoted_column(at);
     let is_past = match (table.dialect, table.columns[at].kind) {
         (Dialect::Sqlite, Kind::Text | Kind::Any) => {
             format!(
@@ -95,25 +95,25 @@ fn size_expr(table: &Table, at: usize) -> Option<String> {
     match table.dialect {
         Dialect::Postgres | Dialect::MySql if !is_long => None,
         Dialect::Postgres => Some(format!("COALESCE(octet_length({})::bigint, 0)", select_expr(table, at))),
-        _ => Some(format!("COALESCE(octet_length({}), 0)", table.quoted(at))),
+        _ => Some(format!("COALESCE(octet_length({}), 0)", table.quoted_column(at))),
     }
 }
 
 /// A balanced sum, because databases limit the depth of an expression.
-fn sum(terms: &[String]) -> String {
+fn balanced_sum_expr(terms: &[String]) -> String {
     match terms {
         [] => "0".to_owned(),
         [term] => term.clone(),
         _ => {
             let (left, right) = terms.split_at(terms.len() / 2);
-            format!("({} + {})", sum(left), sum(right))
+            format!("({} + {})", balanced_sum_expr(left), balanced_sum_expr(right))
         }
     }
 }
 
 /// The expression that reads a column without loss.
 pub(crate) fn select_expr(table: &Table, at: usize) -> String {
-    let name = table.quoted(at);
+    let name = table.quoted_column(at);
     match (table.dialect, table.columns[at].kind) {
         (Dialect::Sqlite, _) | (_, Kind::Bytes) => name,
         (Dialect::Postgres, Kind::Other) => format!("to_json({name})::text"),

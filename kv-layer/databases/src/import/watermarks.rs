@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::value::Cell;
 
 /// Added to the overlap, because a column with whole-second precision repeats a value for this long.
-const RESOLUTION: Duration = Duration::from_secs(1);
+const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// The highest value that the change column had.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,7 +43,7 @@ impl Watermarks {
     /// `overlap` is the maximum duration of a transaction on the table.
     pub fn new(overlap: Duration) -> Self {
         Watermarks {
-            overlap: overlap.saturating_add(RESOLUTION),
+            overlap: overlap.saturating_add(TIMESTAMP_RESOLUTION),
             confirmed: None,
             recent: VecDeque::new(),
         }

@@ -164,7 +164,7 @@ async fn read_after_writer_crash_fails_with_retriable_error() {
         .unwrap();
     // More than the cache holds, so the file is written before the commit.
     let half = "CREATE TABLE t (b); PRAGMA cache_size = 1; BEGIN; INSERT INTO t VALUES (randomblob(1000000))";
-    session.command(half).await.unwrap();
+    session.execute_batch(half).await.unwrap();
     for name in ["test.db", "test.db-journal"] {
         std::fs::copy(folder.path().join(name), copy.path().join(name)).unwrap();
     }

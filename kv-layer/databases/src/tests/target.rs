@@ -22,7 +22,7 @@ impl Target {
         let address = address.unwrap().unwrap().table(None, "t").unwrap();
         let mut session = Session::open(&address.address, Access::Write).await.unwrap();
         session
-            .command(&format!("PRAGMA synchronous = OFF; {schema}"))
+            .execute_batch(&format!("PRAGMA synchronous = OFF; {schema}"))
             .await
             .unwrap();
         Target {
@@ -68,7 +68,7 @@ impl Target {
     }
 
     pub(super) async fn run(&mut self, sql: &str) {
-        self.session.command(sql).await.unwrap();
+        self.session.execute_batch(sql).await.unwrap();
     }
 
     /// Each row as its cells with spaces between them.

@@ -3,42 +3,50 @@ use proptest::prelude::*;
 use crate::catalog::Column;
 use crate::column_type::Kind;
 use crate::dialect::Dialect::{MySql, Postgres, Sqlite};
-use crate::value::{Cell, Fit, Loss, json_text, loss, time, to_cell, to_json};
+use crate::value::{Cell, CellConversion, Loss, conversion_loss, encode_json_string, time, to_cell, to_json};
 
 #[test]
 fn classifies_fit_as_exact_near_or_none() {
     let money = Kind::of("numeric(6,2)", Postgres);
     for (json, kind, fit) in [
-        ("9223372036854775807", Kind::Integer, Fit::Exact(Cell::Int(i64::MAX))),
-        ("9223372036854775808", Kind::Integer, Fit::No),
-        ("1.5", Kind::Integer, Fit::No),
-        ("1e3", Kind::Integer, Fit::Near(Cell::Int(1000))),
+        (
+            "9223372036854775807",
+            Kind::Integer,
+            CellConversion::Exact(Cell::Int(i64::MAX)),
+        ),
+        ("9223372036854775808", Kind::Integer, CellConversion::No),
+        ("1.5", Kind::Integer, CellConversion::No),
+        ("1e3", Kind::Integer, CellConversion::Near(Cell::Int(1000))),
         (
             "9007199254740993",
             Kind::Float,
-            Fit::Near(Cell::Float(9007199254740992.0)),
+            CellConversion::Near(Cell::Float(9007199254740992.0)),
         ),
-        ("0.10", Kind::Float, Fit::Exact(Cell::Float(0.1))),
-        ("1e999", Kind::Float, Fit::No),
-        ("9999.990", money, Fit::Exact("9999.990".into())),
-        ("0.001", money, Fit::Near("0.001".into())),
-        ("\"12.50\"", money, Fit::Near("12.50".into())),
-        ("1e4", money, Fit::No),
-        (r#""a\u0000""#, Kind::Text, Fit::No),
-        (r#""\ud800""#, Kind::Text, Fit::No),
-        (r#"{"a\u0000":1}"#, Kind::Json, Fit::No),
-        ("\"AP8=\"", Kind::Bytes, Fit::Exact(Cell::Bytes(vec![0, 255]))),
+        ("0.10", Kind::Float, CellConversion::Exact(Cell::Float(0.1))),
+        ("1e999", Kind::Float, CellConversion::No),
+        ("9999.990", money, CellConversion::Exact("9999.990".into())),
+        ("0.001", money, CellConversion::Near("0.001".into())),
+        ("\"12.50\"", money, CellConversion::Near("12.50".into())),
+        ("1e4", money, CellConversion::No),
+        (r#""a\u0000""#, Kind::Text, CellConversion::No),
+        (r#""\ud800""#, Kind::Text, CellConversion::No),
+        (r#"{"a\u0000":1}"#, Kind::Json, CellConversion::No),
+        (
+            "\"AP8=\"",
+            Kind::Bytes,
+            CellConversion::Exact(Cell::Bytes(vec![0, 255])),
+        ),
         (
             "\"2030-01-31T08:00:00+02:00\"",
             Kind::TimestampTz(0),
-            Fit::Near("2030-01-31T06:00:00".into()),
+            CellConversion::Near("2030-01-31T06:00:00".into()),
         ),
         (
             "\"9999-12-31T23:59:59.000Z\"",
             Kind::TimestampTz(3),
-            Fit::Exact("9999-12-31T23:59:59.000".into()),
+            CellConversion::Exact("9999-12-31T23:59:59.000".into()),
         ),
-        ("\"2030-02-30\"", Kind::Date, Fit::No),
+        ("\"2030-02-30\"", Kind::Date, CellConversion::No),
     ] {
         assert_eq!(to_cell(json, kind, Postgres), fit, "{json}");
     }
@@ -87,7 +95,11 @@ fn detects_silent_loss_per_column_type() {
             is_computed: false,
         };
         let cell = to_cell(json, column.kind, dialect).cell().unwrap();
-        assert_eq!(loss(json, &cell, &column, dialect), expected, "{json} in {declared}");
+        assert_eq!(
+            conversion_loss(json, &cell, &column, dialect),
+            expected,
+            "{json} in {declared}"
+        );
     }
 }
 
@@ -101,8 +113,8 @@ proptest! {
         let kind = Kind::of(&declared, dialect);
         let json = to_json(&text.as_str().into(), kind);
         prop_assert!(serde_json::from_str::<&serde_json::value::RawValue>(&json).is_ok(), "{json}");
-        if let (Some(kind), json) = (time::kind_of(&text), json_text(&text)) {
-            prop_assert!(to_cell(&json, kind, dialect) != Fit::No);
+        if let (Some(kind), json) = (time::kind_of(&text), encode_json_string(&text)) {
+            prop_assert!(to_cell(&json, kind, dialect) != CellConversion::No);
         }
     }
 }

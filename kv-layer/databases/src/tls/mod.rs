@@ -12,7 +12,7 @@ use crate::{Error, Result};
 pub(crate) use relay::Relay;
 
 /// libpq environment variables that request checks which the driver does not support, each with its harmless values.
-const UNSUPPORTED: [(&str, &[&str]); 6] = [
+const UNSUPPORTED_LIBPQ_VARIABLES: [(&str, &[&str]); 6] = [
     ("PGCHANNELBINDING", &["disable", "prefer"]),
     ("PGGSSENCMODE", &["disable", "prefer"]),
     ("PGREQUIREAUTH", &[]),
@@ -41,7 +41,7 @@ pub(crate) fn postgres_verification(
     query: &str,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Option<Verification>> {
-    for (name, harmless) in UNSUPPORTED {
+    for (name, harmless) in UNSUPPORTED_LIBPQ_VARIABLES {
         if variable(name).is_some_and(|value| !harmless.contains(&value.as_str())) {
             bail!("{name} is set, but that check is not supported: unset it, and use sslmode=verify-full");
         }

@@ -2,10 +2,10 @@
 
 use model::json::Scanner;
 
-use super::number::{self, Digits};
-use super::{Cell, text_of, time};
+use super::number::{self, NormalizedDecimal};
+use super::{Cell, decode_json_string, time};
 use crate::catalog::Column;
-use crate::column_type::{Kind, TIME_DIGITS};
+use crate::column_type::{Kind, MAX_FRACTIONAL_SECOND_DIGITS};
 use crate::dialect::Dialect;
 
 /// MySQL's JSON parser is exact up to this many digits and this power of ten. Beyond them, 8.4 reads 0.9999999999999999
@@ -26,10 +26,10 @@ pub(crate) enum Loss {
 }
 
 /// What is lost if `json` is written as `cell`.
-pub(crate) fn loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -> Loss {
+pub(crate) fn conversion_loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -> Loss {
     let (name, sizes) = column.base.split_once('(').unwrap_or((&column.base, ""));
     let size = |at: usize| sizes.split([',', ')']).nth(at)?.parse::<u32>().ok();
-    let given = || text_of(json).unwrap_or_else(|| json.to_owned());
+    let given = || decode_json_string(json).unwrap_or_else(|| json.to_owned());
     let is_rounded = match (column.kind, cell) {
         (Kind::Json, Cell::Text(json)) if dialect == Dialect::MySql && column.declared == "json" => {
             return mysql_json_loss(json);
@@ -53,13 +53,17 @@ pub(crate) fn loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -
             _ => false,
         },
         (Kind::Other, Cell::Text(text)) if name.starts_with("time") && !column.base.ends_with(']') => {
-            fraction_digits(text) > size(0).map_or(TIME_DIGITS, |size| size as usize)
+            fraction_digits(text) > size(0).map_or(MAX_FRACTIONAL_SECOND_DIGITS, |size| size as usize)
         }
-        (Kind::Decimal { scale, .. }, Cell::Text(text)) => Digits::parse(text).is_some_and(|it| it.scale() > scale),
+        (Kind::Decimal { scale, .. }, Cell::Text(text)) => {
+            NormalizedDecimal::parse(text).is_some_and(|it| it.scale() > scale)
+        }
         (Kind::Float | Kind::Float32 | Kind::Any, Cell::Float(float)) => {
-            Digits::parse(&given()).is_some_and(|digits| {
+            NormalizedDecimal::parse(&given()).is_some_and(|digits| {
                 let is_kept = match column.kind {
-                    Kind::Float32 => Digits::parse(&format!("{:e}", *float as f32)).as_ref() == Some(&digits),
+                    Kind::Float32 => {
+                        NormalizedDecimal::parse(&format!("{:e}", *float as f32)).as_ref() == Some(&digits)
+                    }
                     _ => digits.matches_float(*float),
                 };
                 // The type can declare a scale, as in DOUBLE(5,2).
@@ -79,22 +83,24 @@ pub(crate) fn mysql_json_loss(json: &str) -> Loss {
     let of_number = |text: &str| {
         let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
         let digits = mantissa.trim_start_matches(['-', '0', '.']).replace('.', "");
-        let is_near_one = |it: Digits| it.integer_digits().max(it.scale()) <= MYSQL_JSON_EXPONENT;
+        let is_near_one = |it: NormalizedDecimal| it.integer_digits().max(it.scale()) <= MYSQL_JSON_EXPONENT;
         match text {
             _ if text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok() => Loss::None,
             _ if !text.contains(['.', 'e', 'E']) => Loss::Value,
-            _ if digits.len() <= MYSQL_JSON_DIGITS && Digits::parse(text).is_some_and(is_near_one) => Loss::None,
+            _ if digits.len() <= MYSQL_JSON_DIGITS && NormalizedDecimal::parse(text).is_some_and(is_near_one) => {
+                Loss::None
+            }
             _ => Loss::Precision,
         }
     };
-    numbers(json).map(of_number).max().unwrap_or(Loss::None)
+    number_literals(json).map(of_number).max().unwrap_or(Loss::None)
 }
 
 /// SQLite stores any text that looks like a number as an integer or a double.
 fn sqlite_numeric_loss(text: &str) -> Loss {
     let float = text.trim().parse::<f64>().ok();
     let float = float.filter(|_| text.contains(|it: char| it.is_ascii_digit()) && number::parse_int(text).is_none());
-    match (float, Digits::parse(text)) {
+    match (float, NormalizedDecimal::parse(text)) {
         (None, _) => Loss::None,
         (Some(float), Some(digits)) if text.contains('.') && digits.matches_float(float) => Loss::None,
         (Some(float), Some(_)) if text.contains('.') && float.is_finite() => Loss::Precision,
@@ -115,7 +121,7 @@ fn fraction_digits(text: &str) -> usize {
 }
 
 /// The numbers in valid JSON, as they are written.
-fn numbers(json: &str) -> impl Iterator<Item = &str> {
+fn number_literals(json: &str) -> impl Iterator<Item = &str> {
     let mut scanner = Scanner::new(json.as_bytes());
     std::iter::from_fn(move || {
         loop {

@@ -6,8 +6,8 @@ pub(crate) mod time;
 mod to_cell;
 mod to_json;
 
-pub(crate) use loss::{Loss, loss, mysql_json_loss};
-pub(crate) use to_cell::{Fit, to_cell};
+pub(crate) use loss::{Loss, conversion_loss, mysql_json_loss};
+pub(crate) use to_cell::{CellConversion, to_cell};
 pub(crate) use to_json::to_json;
 
 /// An SQL value: a statement parameter or a column of a result row.
@@ -55,11 +55,11 @@ impl From<&str> for Cell {
 }
 
 /// Encodes `text` as a JSON string.
-pub(crate) fn json_text(text: &str) -> String {
+pub(crate) fn encode_json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
 /// Decodes a JSON string. Returns `None` for other values, and for a string with a lone surrogate.
-pub(crate) fn text_of(json: &str) -> Option<String> {
+pub(crate) fn decode_json_string(json: &str) -> Option<String> {
     json.starts_with('"').then(|| serde_json::from_str(json).ok())?
 }

@@ -2,12 +2,12 @@
 
 /// A number as `0.DIGITS × 10^point`, without zeros at either end of the digits.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Digits {
+pub(crate) struct NormalizedDecimal {
     digits: String,
     point: i64,
 }
 
-impl Digits {
+impl NormalizedDecimal {
     /// Returns `None` unless `text` is a JSON number.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix('-').unwrap_or(text);
@@ -25,7 +25,7 @@ impl Digits {
             count => count as i64 - fraction.len() as i64 + exponent,
         };
         let digits = significant.trim_end_matches('0').to_owned();
-        Some(Digits { digits, point })
+        Some(NormalizedDecimal { digits, point })
     }
 
     /// Number of digits before the decimal point.
@@ -40,7 +40,7 @@ impl Digits {
 
     /// Whether the shortest decimal form of `float` has exactly these digits.
     pub(crate) fn matches_float(&self, float: f64) -> bool {
-        Digits::parse(&format!("{float:e}")).as_ref() == Some(self)
+        NormalizedDecimal::parse(&format!("{float:e}")).as_ref() == Some(self)
     }
 }
 

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use crate::column_type::{Kind, TIME_DIGITS};
+use crate::column_type::{Kind, MAX_FRACTIONAL_SECOND_DIGITS};
 
 const DATE_BYTES: usize = "2030-01-31".len();
 const TIME_BYTES: usize = "2030-01-31T08:00:00".len();
@@ -42,7 +42,10 @@ pub(crate) fn kind_of(text: &str) -> Option<Kind> {
     }
     let suffix = text.get(TIME_BYTES..).filter(|_| text.as_bytes()[DATE_BYTES] == b'T')?;
     let fraction = suffix.strip_prefix('.').unwrap_or_default().bytes();
-    let digits = fraction.take_while(u8::is_ascii_digit).count().min(TIME_DIGITS);
+    let digits = fraction
+        .take_while(u8::is_ascii_digit)
+        .count()
+        .min(MAX_FRACTIONAL_SECOND_DIGITS);
     Some(if has_zone {
         Kind::TimestampTz(digits)
     } else {

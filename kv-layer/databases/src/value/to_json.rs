@@ -4,8 +4,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::value::RawValue;
 
-use super::number::Digits;
-use super::{Cell, json_text, time};
+use super::number::NormalizedDecimal;
+use super::{Cell, encode_json_string, time};
 use crate::column_type::Kind;
 
 pub(crate) fn to_json(cell: &Cell, kind: Kind) -> String {
@@ -14,15 +14,15 @@ pub(crate) fn to_json(cell: &Cell, kind: Kind) -> String {
         Cell::Int(number @ (0 | 1)) if kind == Kind::Bool => (*number == 1).to_string(),
         Cell::Int(number) => number.to_string(),
         Cell::Float(float) if float.is_finite() => format!("{float:?}"),
-        Cell::Float(float) => json_text(if *float > 0.0 { "Infinity" } else { "-Infinity" }),
-        Cell::Bytes(bytes) => json_text(&BASE64_STANDARD.encode(bytes)),
-        Cell::Text(text) => typed_json(text, kind).unwrap_or_else(|| json_text(text)),
+        Cell::Float(float) => encode_json_string(if *float > 0.0 { "Infinity" } else { "-Infinity" }),
+        Cell::Bytes(bytes) => encode_json_string(&BASE64_STANDARD.encode(bytes)),
+        Cell::Text(text) => typed_json(text, kind).unwrap_or_else(|| encode_json_string(text)),
     }
 }
 
 /// Returns `None` if the text should become a JSON string as it is.
 fn typed_json(text: &str, kind: Kind) -> Option<String> {
-    let number = || Digits::parse(text).map(|_| text.to_owned());
+    let number = || NormalizedDecimal::parse(text).map(|_| text.to_owned());
     match kind {
         Kind::Bool if matches!(text, "1" | "true") => Some("true".to_owned()),
         Kind::Bool if matches!(text, "0" | "false") => Some("false".to_owned()),
@@ -32,7 +32,9 @@ fn typed_json(text: &str, kind: Kind) -> Option<String> {
             number()?.parse::<f32>().ok().filter(|it| it.is_finite())?
         )),
         Kind::Json | Kind::Other => Some(serde_json::from_str::<&RawValue>(text).ok()?.get().to_owned()),
-        Kind::TimestampTz(_) | Kind::Timestamp(_) => Some(json_text(&time::format(time::parse(text)?.0, kind))),
+        Kind::TimestampTz(_) | Kind::Timestamp(_) => {
+            Some(encode_json_string(&time::format(time::parse(text)?.0, kind)))
+        }
         Kind::Text | Kind::Bytes | Kind::Uuid | Kind::Date | Kind::Any => None,
     }
 }

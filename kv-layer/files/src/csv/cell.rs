@@ -26,33 +26,33 @@ pub(super) enum Kind {
 
 /// A bit set of the cell formats seen in a column so far.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Guess(u8);
+pub(super) struct TypeGuess(u8);
 
 const TEXT: u8 = 1;
 const INTEGER: u8 = 1 << 1;
-const POINT: u8 = 1 << 2;
+const DECIMAL_POINT: u8 = 1 << 2;
 /// `1,5` has a decimal comma. In `1,500`, the comma could also be a thousands separator.
-const COMMA: u8 = 1 << 3;
+const DECIMAL_COMMA: u8 = 1 << 3;
 const COMMA_OR_THOUSANDS: u8 = 1 << 4;
 const BOOL: u8 = 1 << 5;
 const NESTED: u8 = 1 << 6;
 
-impl Guess {
+impl TypeGuess {
     /// The guess for a plain text cell.
     pub(super) fn text() -> Self {
-        Guess(TEXT)
+        TypeGuess(TEXT)
     }
 
     /// Adds a UTF-8 cell to the guess. Returns whether it is a JSON number, or `None` if it is blank.
     pub(super) fn observe(&mut self, cell: &[u8]) -> Option<bool> {
         let cell = cell.trim_ascii();
         if let Some(number) = Number::of(cell) {
-            self.0 |= if number.is_whole() { INTEGER } else { POINT };
+            self.0 |= if number.is_whole() { INTEGER } else { DECIMAL_POINT };
             return Some(true);
         }
         self.0 |= match (cell.first()?, digits_after_comma(cell)) {
             (_, Some(3)) if !cell.starts_with(b"0") => COMMA_OR_THOUSANDS,
-            (_, Some(_)) => COMMA,
+            (_, Some(_)) => DECIMAL_COMMA,
             (b'{' | b'[', _) if json::is_value(cell) => NESTED,
             _ if cell.eq_ignore_ascii_case(b"true") || cell.eq_ignore_ascii_case(b"false") => BOOL,
             _ => TEXT,
@@ -60,7 +60,7 @@ impl Guess {
         Some(false)
     }
 
-    pub(super) fn merge(&mut self, other: Guess) {
+    pub(super) fn merge(&mut self, other: TypeGuess) {
         self.0 |= other.0;
     }
 
@@ -74,15 +74,15 @@ impl Guess {
         match self.0 {
             BOOL => Kind::Bool,
             NESTED => Kind::Nested,
-            forms if forms != 0 && forms & !(INTEGER | POINT) == 0 => Kind::Number,
-            forms if forms & !(INTEGER | COMMA_OR_THOUSANDS) == COMMA && separator != b',' => Kind::CommaNumber,
+            forms if forms != 0 && forms & !(INTEGER | DECIMAL_POINT) == 0 => Kind::Number,
+            forms if forms & !(INTEGER | COMMA_OR_THOUSANDS) == DECIMAL_COMMA && separator != b',' => Kind::CommaNumber,
             _ => Kind::Text,
         }
     }
 
     /// Whether any cell has looked like a number.
     pub(super) fn has_numbers(&self) -> bool {
-        self.0 & (INTEGER | POINT | COMMA | COMMA_OR_THOUSANDS) != 0
+        self.0 & (INTEGER | DECIMAL_POINT | DECIMAL_COMMA | COMMA_OR_THOUSANDS) != 0
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) fn has_bare_exponent(number: &[u8]) -> bool {
 
 /// Whether the text looks like a formatted amount: `1,234.50`, `$ 5`, `(7)`, `12 %`. Excludes dates and codes with
 /// leading zeros.
-pub(super) fn is_amount(cell: &str) -> bool {
+pub(super) fn is_formatted_amount(cell: &str) -> bool {
     let digits = cell.trim_matches(|letter: char| letter.is_whitespace() || "$€£¥%()-−".contains(letter));
     let is_part = |letter: char| letter.is_numeric() || ".,' \u{a0}\u{202f}".contains(letter);
     let is_code = digits.starts_with('0') && !digits[1..].starts_with(['.', ',']);
@@ -133,7 +133,7 @@ pub(super) fn unescape_formula(cell: &str) -> &str {
 }
 
 /// Decodes a cell as UTF-8, falling back to Windows-1252.
-pub(super) fn decoded(cell: &[u8]) -> Cow<'_, str> {
+pub(super) fn decode_text(cell: &[u8]) -> Cow<'_, str> {
     let letter = |byte: &u8| match byte {
         0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
         _ => char::from(*byte),

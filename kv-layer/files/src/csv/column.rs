@@ -1,34 +1,34 @@
 //! Decides the type of a column from its cells and from the type that the table already has in that field.
 
-use super::cell::{Guess, Kind, has_bare_exponent, is_amount, may_have_thousands_point};
+use super::cell::{Kind, TypeGuess, has_bare_exponent, is_formatted_amount, may_have_thousands_point};
 use super::decimal::{Decimal, has_decimal_comma};
 use crate::error::quoted;
 use crate::field_types::FieldType;
 use crate::{At, Result};
 
 /// A quoted cell and its position.
-type Example = Option<(At, String)>;
+type ExampleCell = Option<(At, String)>;
 
 /// What a column's cells look like.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ColumnProfile {
-    pub(super) guess: Guess,
+    pub(super) guess: TypeGuess,
     /// The first cells that are not a number, not a boolean, and not an object or list.
-    not_number: Example,
-    not_bool: Example,
-    not_nested: Example,
+    not_number: ExampleCell,
+    not_bool: ExampleCell,
+    not_nested: ExampleCell,
     /// Whether `not_number` looks like a formatted amount, such as `$ 5`.
     is_amount: bool,
     /// The first cell that is not a number in any notation.
-    not_numeric: Example,
+    not_numeric: ExampleCell,
     /// The first number such as `1.200`.
-    ambiguous_point: Example,
+    ambiguous_point: ExampleCell,
     /// Whether a number such as `1.5` shows that points are decimal separators.
     has_decimal_point: bool,
     /// Whether a cell such as `1,5` shows that commas are decimal separators.
     pub(super) has_decimal_comma: bool,
     /// The first number such as `12E3`, which may really be a product code.
-    bare_exponent: Example,
+    bare_exponent: ExampleCell,
     /// Whether a number such as `0.5` or `1e-5` shows that the column holds numbers, not product codes.
     has_float: bool,
 }
@@ -65,7 +65,7 @@ impl ColumnProfile {
     pub(super) fn observe(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
         let declared = decimal.and_then(|decimal| decimal.to_json(cell.trim_ascii()));
         let (mut alone, trimmed) = (
-            Guess::default(),
+            TypeGuess::default(),
             declared.as_deref().unwrap_or(cell.trim_ascii()).as_bytes(),
         );
         let Some(mut is_number) = alone.observe(trimmed) else {
@@ -73,18 +73,18 @@ impl ColumnProfile {
         };
         // A number in the other notation, such as `1.5` where commas are decimal.
         if decimal.is_some() && declared.is_none() && alone.has_numbers() {
-            (alone, is_number) = (Guess::text(), false);
+            (alone, is_number) = (TypeGuess::text(), false);
         }
         self.has_decimal_comma = self.has_decimal_comma || !is_number && has_decimal_comma(cell);
         self.guess.merge(alone);
         let kind = alone.kind(b',');
-        let keep = |example: &mut Example, is_example: bool| {
+        let keep = |example: &mut ExampleCell, is_example: bool| {
             if is_example && example.is_none() {
                 *example = Some((at, quoted(cell)));
             }
         };
         if !is_number && self.not_number.is_none() {
-            self.is_amount = is_amount(cell);
+            self.is_amount = is_formatted_amount(cell);
         }
         keep(&mut self.not_number, !is_number);
         keep(&mut self.not_numeric, !alone.has_numbers());
@@ -101,7 +101,7 @@ impl ColumnProfile {
     }
 
     /// Decides the column's type. `in_table` is the type of the same field in the existing table.
-    pub(super) fn kind(
+    pub(super) fn resolve_type(
         &self,
         name: &str,
         dialect: Dialect,
@@ -109,7 +109,7 @@ impl ColumnProfile {
         notes: &mut Vec<String>,
     ) -> Result<Kind> {
         let name = quoted(name);
-        let (kind, reason) = self.inferred(dialect, in_table == Some(FieldType::Number));
+        let (kind, reason) = self.infer_type(dialect, in_table == Some(FieldType::Number));
         let mismatch = match (in_table, kind) {
             (Some(FieldType::Text), Kind::Text) => return Ok(Kind::Text),
             (Some(FieldType::Text), _) => {
@@ -157,7 +157,7 @@ impl ColumnProfile {
     }
 
     /// The type that all cells fit, and the reason if it is text although cells look like numbers.
-    fn inferred(&self, dialect: Dialect, expects_numbers: bool) -> (Kind, Option<String>) {
+    fn infer_type(&self, dialect: Dialect, expects_numbers: bool) -> (Kind, Option<String>) {
         let kind = self.guess.kind(dialect.separator);
         let reason = match (kind, &self.ambiguous_point, &self.bare_exponent, &self.not_number) {
             (Kind::Number, Some((at, cell)), ..) if dialect.has_decimal_commas && !self.has_decimal_point => format!(

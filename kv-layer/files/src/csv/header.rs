@@ -8,18 +8,18 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::TEXT_SUFFIX;
-use super::cell::{decoded, unescape_formula};
+use super::cell::{decode_text, unescape_formula};
 use crate::columns::{KEY, KEY_BASE64, is_own};
-use crate::error::{SOURCE, listed, quoted};
+use crate::error::{INPUT_DESCRIPTION, listed, quoted};
 use crate::split::Rows;
 use crate::text_file::TextFile;
 use crate::{At, Error, FileImport, Result};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header must be among this many leading rows.
-const MAX_ROWS: usize = 20;
+const HEADER_SEARCH_ROWS: usize = 20;
 /// The header must be within this many leading bytes.
-const HEAD_BYTES: u64 = 512 << 10;
+const HEADER_SEARCH_BYTES: u64 = 512 << 10;
 
 /// The header line of a CSV file, and what it implies.
 #[derive(Debug)]
@@ -50,10 +50,12 @@ impl Header {
     /// Returns `None` if the file is empty.
     pub(crate) fn read(file: &TextFile<'_>, import: &FileImport) -> Result<Option<Self>> {
         let mut prefix = Vec::new();
-        file.text()?.take(HEAD_BYTES).read_to_end(&mut prefix)?;
-        if prefix.len() as u64 == HEAD_BYTES && !prefix.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
+        file.reader_from_start()?
+            .take(HEADER_SEARCH_BYTES)
+            .read_to_end(&mut prefix)?;
+        if prefix.len() as u64 == HEADER_SEARCH_BYTES && !prefix.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
             return Err(At::Line(1).error(format!(
-                "the line exceeds the limit of {HEAD_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
+                "the line exceeds the limit of {HEADER_SEARCH_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
             )));
         }
         Header::find(&prefix, import)
@@ -81,14 +83,14 @@ impl Header {
             let mut rows = Vec::new();
             // Ignore errors: the prefix may end inside quotes, and real errors are reported when the whole file is
             // read.
-            let mut splitter = Rows::new(separator, SOURCE).with_unchecked_lines(u64::MAX);
+            let mut splitter = Rows::new(separator, INPUT_DESCRIPTION).with_unchecked_lines(u64::MAX);
             let _ = splitter.push(&[prefix, b"\n"].concat(), &mut rows);
             rows.retain(|(line, cells)| !(is_blank(cells) || declared.is_some() && *line == 1));
-            let rows = rows.into_iter().take(MAX_ROWS).enumerate();
+            let rows = rows.into_iter().take(HEADER_SEARCH_ROWS).enumerate();
             heads.extend(rows.map(|(above, (line, cells))| Header::new(separator, line, cells, above > 0)));
         }
         if import.generates_keys && !heads.is_empty() {
-            let at = Header::first_line(&heads)?;
+            let at = Header::choose_first_line_header(&heads)?;
             return heads.swap_remove(at).check(&options.texts).map(Some);
         }
         let found = heads.iter().enumerate();
@@ -114,7 +116,7 @@ impl Header {
     /// Picks the first line as header, using the separator that gives the most consistent cell count. Returns its index
     /// in `heads`. Without a key column, a title is indistinguishable from a short header, so a likely title is
     /// rejected instead of skipped.
-    fn first_line(heads: &[Header]) -> Result<usize> {
+    fn choose_first_line_header(heads: &[Header]) -> Result<usize> {
         let firsts = heads.iter().enumerate().filter(|(_, head)| !head.has_title);
         let best = firsts.min_by_key(|(_, first)| {
             let width = first.cells.len();
@@ -135,7 +137,7 @@ impl Header {
             Some(wider) => Err(Error::File(format!(
                 "{}, but line {} has {} cells: with --generate-key the header must come first, so remove any title above it, or \
                  specify --separator",
-                first.names(),
+                first.describe_columns(),
                 wider.line,
                 wider.used_cells()
             ))),
@@ -152,7 +154,7 @@ impl Header {
     fn new(separator: u8, line: u64, cells: Vec<Bytes>, has_title: bool) -> Self {
         let is_export = cells.iter().any(|cell| cell == KEY || cell == KEY_BASE64);
         let column = |(index, cell): (usize, &Bytes)| {
-            let cell = decoded(cell.trim_ascii());
+            let cell = decode_text(cell.trim_ascii());
             let cell = if is_export { unescape_formula(&cell) } else { &cell };
             let name = cell.strip_suffix(TEXT_SUFFIX);
             Column {
@@ -199,7 +201,13 @@ impl Header {
             return Err(At::Line(self.line).error(format!("two columns are named {name}: rename one")));
         }
         for name in texts {
-            let missing = || Error::File(format!("--text: there is no column {}; {}", quoted(name), self.names()));
+            let missing = || {
+                Error::File(format!(
+                    "--text: there is no column {}; {}",
+                    quoted(name),
+                    self.describe_columns()
+                ))
+            };
             let index = self.column_index(name).ok_or_else(missing)?;
             self.columns[index].is_text = true;
         }
@@ -211,22 +219,22 @@ impl Header {
         Error::File(match keys {
             [] => format!(
                 "specify the key column with --key COLUMN, or use --generate-key; {}",
-                self.names()
+                self.describe_columns()
             ),
             _ if !is_utf_8 => format!(
                 "no header line has the --key column {}; {}, which is not UTF-8: specify the file's encoding with --encoding",
                 listed(keys),
-                self.names()
+                self.describe_columns()
             ),
             _ => format!(
                 "no header line has the --key column {}; {}. If the file has no header, add one; if it has no key column, use --generate-key",
                 listed(keys),
-                self.names()
+                self.describe_columns()
             ),
         })
     }
 
-    pub(super) fn names(&self) -> String {
+    pub(super) fn describe_columns(&self) -> String {
         let names = listed(self.columns.iter().map(|column| &column.name));
         format!("line {} has {names}", self.line)
     }

@@ -1,6 +1,6 @@
 //! CSV: a header line, then one line per row.
 //!
-//! Cells are untyped, so a column's type is inferred from all its cells: see [`cell::Guess`]. The writer runs the same
+//! Cells are untyped, so a column's type is inferred from all its cells: see [`cell::TypeGuess`]. The writer runs the same
 //! inference, and names a column `NAME:text` if the result would be wrong.
 
 mod cell;

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::cell::{Kind, decoded, unescape_formula};
+use super::cell::{Kind, decode_text, unescape_formula};
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
 use crate::columns::{KEY, KEY_BASE64, OFFSET, VALUE, VALUE_BASE64, is_own};
-use crate::error::SOURCE;
-use crate::json::{Object, push_text};
+use crate::error::INPUT_DESCRIPTION;
+use crate::json::{ObjectBuilder, push_text};
 use crate::split::{self, Rows};
 use crate::text_file::TextFile;
 use crate::{At, Error, FieldTypes, FileImport, Result};
@@ -42,7 +42,7 @@ impl<'f> CsvReader<'f> {
         }
         // No key column confirms this line, so a file without a header would lose its first row unnoticed.
         if import.generates_keys {
-            notes.push(format!("the header on {}", head.names()));
+            notes.push(format!("the header on {}", head.describe_columns()));
         }
         let mut profile = vec![ColumnProfile::default(); head.columns.len()];
         let (mut in_utf_8, mut in_other) = (None, None);
@@ -59,7 +59,7 @@ impl<'f> CsvReader<'f> {
             sums = Some(at).filter(|_| !head.is_export && is_totals_row(cells));
             for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
-                profile.observe(at, &decoded(cell), decimal);
+                profile.observe(at, &decode_text(cell), decimal);
             }
             Ok(())
         })?;
@@ -89,19 +89,19 @@ impl<'f> CsvReader<'f> {
 
     /// Passes each row to `visit` as a JSON object. Empty cells are omitted.
     pub(crate) fn read(&self, mut visit: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
-        let (head, mut object) = (&self.head, Object::default());
+        let (head, mut object) = (&self.head, ObjectBuilder::default());
         // In the export of a topic, `_value` is empty for every JSON object.
         let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
         each_row(self.file, head, |at, cells| {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
-                let cell = decoded(if is_trimmed { cell.trim_ascii() } else { &cell[..] });
+                let cell = decode_text(if is_trimmed { cell.trim_ascii() } else { &cell[..] });
                 // In a table of raw bytes, an empty `_value` is a valid value.
                 if cell.is_empty() && !(has_byte_values && column.name == VALUE) {
                     continue;
                 }
-                let out = object.field(&column.name);
+                let out = object.begin_field(&column.name);
                 match kind {
                     Kind::Text if head.is_export => push_text(unescape_formula(&cell), out),
                     Kind::Text => push_text(&cell, out),
@@ -141,7 +141,7 @@ fn column_kinds(
         if column.is_text || head.is_export && [KEY, KEY_BASE64, VALUE, VALUE_BASE64].contains(&name) {
             return Ok(Kind::Text);
         }
-        profile.kind(name, dialect, in_table.get(name).filter(|_| !is_own(name)), notes)
+        profile.resolve_type(name, dialect, in_table.get(name).filter(|_| !is_own(name)), notes)
     });
     kinds.collect()
 }
@@ -155,11 +155,11 @@ fn is_totals_row(cells: &[Bytes]) -> bool {
 
 /// Calls `visit` for each data row, after checking its number of cells.
 fn each_row(file: &TextFile<'_>, head: &Header, mut visit: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
-    let rows = Rows::new(head.separator, SOURCE);
+    let rows = Rows::new(head.separator, INPUT_DESCRIPTION);
     let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
     // Rows need no cells for the header's trailing empty columns.
     let (needed, count) = (head.used_cells(), head.columns.len());
-    split::for_each_chunk(file.text()?, |chunk| {
+    split::for_each_chunk(file.reader_from_start()?, |chunk| {
         let outcome = rows.push(chunk, &mut whole);
         for (line, cells) in whole.drain(..) {
             let is_empty = match head.is_export {

@@ -6,15 +6,15 @@ use std::io::{BufWriter, Write};
 use model::Values;
 
 use super::TEXT_SUFFIX;
-use super::cell::{Guess, Kind, needs_guard};
+use super::cell::{Kind, TypeGuess, needs_guard};
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
-use crate::json::{FieldName, Names, Object, Scanner, Text, is_utf_8};
+use crate::json::{FieldName, FieldNameTable, ObjectBuilder, Scanner, Text, is_utf_8};
 use crate::records::LEADING_COLUMNS;
 use crate::{Result, Row, Rows};
 
 const BUFFER_BYTES: usize = 256 << 10;
 /// Bytes that require quoting a cell, including the separators of other locales.
-const IS_SPECIAL: [bool; 256] = {
+const BYTE_NEEDS_QUOTING: [bool; 256] = {
     let (mut is_special, special, mut at) = ([false; 256], b",\"\r\n;\t", 0);
     while at < special.len() {
         is_special[special[at] as usize] = true;
@@ -33,7 +33,7 @@ pub(crate) fn write_records(rows: &mut Rows, out: impl Write) -> Result<()> {
         is_topic_export: true,
         ..CsvWriter::default()
     };
-    writer.split(LEADING_COLUMNS, true);
+    writer.locate_column_values(LEADING_COLUMNS, true);
     write_with(writer, rows, Values::Json, out)
 }
 
@@ -57,20 +57,20 @@ fn write_with(mut writer: CsvWriter, rows: &mut Rows, values: Values, out: impl 
 struct CsvWriter {
     /// In a topic export, reserved columns are ordinary fields of the row, and the row's key is not written.
     is_topic_export: bool,
-    names: Names,
+    names: FieldNameTable,
     columns: Vec<Column>,
     has_binary_keys: bool,
     has_binary_values: bool,
     has_expiry: bool,
     has_rest: bool,
-    rest: Object,
+    rest: ObjectBuilder,
     scratch: Vec<u8>,
 }
 
 #[derive(Default)]
 struct Column {
     /// The type that an import would infer from the cells.
-    guess: Guess,
+    guess: TypeGuess,
     has_texts: bool,
     has_others: bool,
     /// Whether an import will read the column as text.
@@ -112,7 +112,7 @@ impl CsvWriter {
         if values == Values::Json {
             is_utf_8(row.value).then_some(())?;
             let known = self.columns.len();
-            if self.split(row.value, true).is_none() {
+            if self.locate_column_values(row.value, true).is_none() {
                 self.truncate_columns(known);
                 return None;
             }
@@ -145,7 +145,7 @@ impl CsvWriter {
 
     /// Locates each column's value; the last duplicate wins. Unknown fields get a new column if allowed, or else go to
     /// `_rest`.
-    fn split(&mut self, object: &[u8], may_add: bool) -> Option<()> {
+    fn locate_column_values(&mut self, object: &[u8], may_add: bool) -> Option<()> {
         self.columns.iter_mut().for_each(|column| column.span = 0..0);
         self.rest.clear();
         let begin = Scanner::new(object);
@@ -153,7 +153,7 @@ impl CsvWriter {
         let mut has_more = scanner.open(b'{', b'}')?;
         while has_more {
             let named = match self.names.read(&mut scanner, likely, true)? {
-                FieldName::Other(name) if may_add => self.add(name),
+                FieldName::Other(name) if may_add => self.try_add_column(name),
                 named => named,
             };
             let (first, start) = (scanner.peek()?, scanner.since(&begin).len());
@@ -174,11 +174,15 @@ impl CsvWriter {
         scanner.end()
     }
 
-    fn add<'a>(&mut self, name: Text<'a>) -> FieldName<'a> {
+    fn try_add_column<'a>(&mut self, name: Text<'a>) -> FieldName<'a> {
         let is_free = |name: &str| self.is_topic_export || !columns::is_own(name);
         let round_trips = |name: &str| is_free(name) && name.trim_ascii() == name && !name.ends_with(TEXT_SUFFIX);
         match name.to_str() {
-            Some(name) if self.columns.len() < columns::MAX && columns::is_valid_name(&name) && round_trips(&name) => {
+            Some(name)
+                if self.columns.len() < columns::MAX_FIELD_COLUMNS
+                    && columns::is_valid_name(&name)
+                    && round_trips(&name) =>
+            {
                 self.columns.push(Column::default());
                 FieldName::Known(self.names.add(&name))
             }
@@ -226,7 +230,9 @@ impl CsvWriter {
             push_bytes(row.key, self.has_binary_keys, line);
         }
         match values {
-            Values::Json => self.split(row.value, false).expect("it was read when it was noted"),
+            Values::Json => self
+                .locate_column_values(row.value, false)
+                .expect("it was read when it was noted"),
             Values::Bytes => {
                 line.push(b',');
                 push_bytes(row.value, self.has_binary_values, line);
@@ -252,7 +258,7 @@ impl CsvWriter {
                 }
             };
             if !round_trips {
-                self.rest.field(self.names.get(number)).extend_from_slice(value);
+                self.rest.begin_field(self.names.get(number)).extend_from_slice(value);
             }
         }
         if self.has_expiry {
@@ -284,7 +290,7 @@ fn push_text(text: &[u8], line: &mut Vec<u8>) {
 fn push_cell(guard: &[u8], cell: &[u8], line: &mut Vec<u8>) {
     if !cell
         .iter()
-        .fold(false, |found, byte| found | IS_SPECIAL[usize::from(*byte)])
+        .fold(false, |found, byte| found | BYTE_NEEDS_QUOTING[usize::from(*byte)])
     {
         line.extend(guard.first());
         return line.extend_from_slice(cell);

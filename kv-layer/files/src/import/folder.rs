@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
 
-use super::{FileImport, Importer, Read, hive, on_parquet_stack};
+use super::{FileImport, Importer, Read, hive, run_with_parquet_stack};
 use crate::error::listed;
-use crate::json::Object;
+use crate::json::ObjectBuilder;
 use crate::{Error, FieldTypes, Format, Result, parquet};
 
 impl FileImport {
@@ -24,7 +24,7 @@ impl FileImport {
                 "a folder is read as Parquet files: omit --format, --separator, --decimal and --encoding".to_owned(),
             ));
         }
-        let partitions = hive::fields(paths, &options.texts, &in_table)?;
+        let partitions = hive::partition_fields(paths, &options.texts, &in_table)?;
         let mut importer = Importer::new(options)?;
         importer.in_table = in_table;
         let (mut notes, mut noted, mut in_both) = (Vec::new(), HashSet::new(), BTreeSet::new());
@@ -32,7 +32,7 @@ impl FileImport {
             let mut read_file = || {
                 let file = open(path)?;
                 importer.generated = self.generated_keys(&file, path)?;
-                on_parquet_stack(file, |file| {
+                run_with_parquet_stack(file, |file| {
                     let file = parquet::Reader::open(file)?;
                     if number > 0 && file.origin()? != importer.read.origin {
                         return Err(Error::File(format!(
@@ -68,9 +68,9 @@ pub(super) fn read_rows(
     file: &parquet::Reader,
     fields: &[(String, Vec<u8>)],
 ) -> Result<()> {
-    (importer.read.origin, importer.read.missing) = (file.origin()?, file.missing()?);
+    (importer.read.origin, importer.read.missing) = (file.origin()?, file.skipped_key_count()?);
     let limit = importer.options.page_limit(importer.read.origin.as_ref())?;
-    let mut extended = Object::default();
+    let mut extended = ObjectBuilder::default();
     let notes = file.read(limit, |at, object| {
         if fields.is_empty() {
             return importer.take(at, object);
@@ -78,7 +78,7 @@ pub(super) fn read_rows(
         extended.clear();
         extended.push_all(object);
         for (name, value) in fields {
-            extended.field(name).extend_from_slice(value);
+            extended.begin_field(name).extend_from_slice(value);
         }
         importer.take(at, extended.close())
     })?;

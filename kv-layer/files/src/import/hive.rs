@@ -21,10 +21,10 @@ type Fields = Vec<(String, Vec<u8>)>;
 /// The partition fields of each file.
 ///
 /// A field is an integer or a boolean if all its values are. Otherwise it is text, and also if it is in `texts` or is text in the table.
-pub(super) fn fields(paths: &[String], texts: &[String], in_table: &FieldTypes) -> Result<Vec<Fields>> {
+pub(super) fn partition_fields(paths: &[String], texts: &[String], in_table: &FieldTypes) -> Result<Vec<Fields>> {
     let partitions = paths
         .iter()
-        .map(|path| partition(path).map_err(|problem| Error::File(format!("{path}: {problem}"))));
+        .map(|path| parse_partition_path(path).map_err(|problem| Error::File(format!("{path}: {problem}"))));
     let partitions = partitions.collect::<Result<Vec<_>>>()?;
     let all = || partitions.iter().flatten();
     if let Some(unknown) = texts.iter().find(|text| all().all(|(name, _)| name != *text)) {
@@ -56,7 +56,7 @@ pub(super) fn fields(paths: &[String], texts: &[String], in_table: &FieldTypes) 
     Ok(partitions.iter().map(|it| it.iter().map(field).collect()).collect())
 }
 
-fn partition(path: &str) -> Result<Partition, String> {
+fn parse_partition_path(path: &str) -> Result<Partition, String> {
     let folders = path.rsplit_once('/').map_or("", |(folders, _)| folders);
     let decoded = |text: &str| match percent_decode_str(text).decode_utf8() {
         Ok(text) => Ok(text.into_owned()),

@@ -142,7 +142,7 @@ impl FileImport {
         if format == Format::Parquet && self.charset.is_some() {
             return Err(Error::File("--encoding applies only to CSV and JSON files".to_owned()));
         }
-        on_parquet_stack(file, |file| self.read_as(format, file, in_table))
+        run_with_parquet_stack(file, |file| self.read_as(format, file, in_table))
     }
 
     /// See [`untyped_columns`].
@@ -180,7 +180,7 @@ impl FileImport {
 }
 
 /// Reads a file on a thread whose stack suffices for its Parquet schema.
-fn on_parquet_stack<T: Send>(file: File, read: impl FnOnce(File) -> Result<T> + Send) -> Result<T> {
+fn run_with_parquet_stack<T: Send>(file: File, read: impl FnOnce(File) -> Result<T> + Send) -> Result<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(parquet::stack_bytes(&file));
         let read = thread.spawn_scoped(scope, || read(file))?.join();
@@ -245,12 +245,14 @@ impl<'r> Importer<'r> {
                 let is_bytes = self.keys.is_empty() && self.generated.is_none() && row_builder::is_bytes_row(object);
                 self.read.settings = self.settings(is_bytes);
                 let layout = Layout::of(&self.read.settings, 1)?;
-                settings::check_values(&layout, self.read.origin.as_ref(), is_bytes)?;
+                settings::check_value_format(&layout, self.read.origin.as_ref(), is_bytes)?;
                 self.builder.insert(RowBuilder::new(layout, self.keys.clone()))
             }
         };
         let (read, generated) = (&mut self.read, self.generated.as_mut().map(GeneratedKeys::next_key));
-        let row = builder.row(object, generated).map_err(|problem| at.error(problem))?;
+        let row = builder
+            .build_row(object, generated)
+            .map_err(|problem| at.error(problem))?;
         if !self.in_table.is_empty() {
             let conflicts = self.in_table.take_conflicts(row.value).into_iter();
             read.notes

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::error::{listed, quoted};
-use crate::json::{self, Number, Object, Text};
+use crate::json::{self, Number, ObjectBuilder, Text};
 use crate::{Layout, Row};
 
 /// Minimum size of a one-record batch, excluding the key and value.
@@ -23,7 +23,7 @@ pub(super) struct RowBuilder {
     /// The key columns. They also remain in the value.
     keys: Vec<String>,
     key: Vec<u8>,
-    object: Object,
+    object: ObjectBuilder,
     bytes: Vec<u8>,
 }
 
@@ -47,21 +47,21 @@ impl RowBuilder {
             layout,
             keys,
             key: Vec::new(),
-            object: Object::default(),
+            object: ObjectBuilder::default(),
             bytes: Vec::new(),
         }
     }
 
     /// Builds the row. An error describes the problem and how to fix it.
-    pub(super) fn row(&mut self, object: &[u8], generated_key: Option<String>) -> Result<Row<'_>, String> {
+    pub(super) fn build_row(&mut self, object: &[u8], generated_key: Option<String>) -> Result<Row<'_>, String> {
         let is_generated = generated_key.is_some();
         let parts = self.split_fields(object, self.keys.is_empty() && !is_generated)?;
         self.key = match generated_key {
             Some(key) => key.into_bytes(),
             None if self.keys.is_empty() => parts
-                .bytes([KEY, KEY_BASE64])?
+                .decode_bytes_column([KEY, KEY_BASE64])?
                 .ok_or_else(|| parts.missing_key_error())?,
-            None => self.join_key(&parts)?,
+            None => self.build_key(&parts)?,
         };
         self.layout
             .keys
@@ -81,11 +81,11 @@ impl RowBuilder {
         let value: &[u8] = match self.layout.values {
             Values::Json => {
                 self.object.clear();
-                parts.merge(&mut self.object)?;
+                parts.write_merged_fields(&mut self.object)?;
                 self.object.close()
             }
             Values::Bytes => {
-                self.bytes = parts.value(&self.keys)?;
+                self.bytes = parts.raw_value(&self.keys)?;
                 &self.bytes
             }
         };
@@ -122,12 +122,12 @@ impl RowBuilder {
     }
 
     /// Builds the key from the key columns. A composite key is encoded as in the typed Rust API.
-    fn join_key(&self, parts: &SplitFields<'_>) -> Result<Vec<u8>, String> {
+    fn build_key(&self, parts: &SplitFields<'_>) -> Result<Vec<u8>, String> {
         let mut fields = Vec::new();
         for key in &self.keys {
-            let field = find(&parts.fields, key).and_then(scalar_text);
+            let field = find_field(&parts.fields, key).and_then(scalar_text);
             let field = field.filter(|field| !field.is_empty()).ok_or_else(|| {
-                let (key, names) = (quoted(key), parts.names());
+                let (key, names) = (quoted(key), parts.describe_fields());
                 format!(
                     "key column {key} has no string or number: add one, or remove the row; the row has {names}. Name a nested \
                      field as PARENT.FIELD, or use --generate-key for a file without keys"
@@ -150,7 +150,7 @@ impl<'a> SplitFields<'a> {
             .map(|(_, value)| *value)
     }
 
-    fn bytes(&self, [as_text, as_base64]: [&str; 2]) -> Result<Option<Vec<u8>>, String> {
+    fn decode_bytes_column(&self, [as_text, as_base64]: [&str; 2]) -> Result<Option<Vec<u8>>, String> {
         let wrong =
             |name: &str, value: &[u8], what: &str| format!("{name} contains {}, which is not {what}", quoted(value));
         match (self.get(as_text), self.get(as_base64)) {
@@ -167,21 +167,21 @@ impl<'a> SplitFields<'a> {
     }
 
     /// The value for a `kv.value=bytes` table.
-    fn value(&self, keys: &[String]) -> Result<Vec<u8>, String> {
+    fn raw_value(&self, keys: &[String]) -> Result<Vec<u8>, String> {
         let is_key = |name: &Text<'_>| name.to_str().is_some_and(|name| keys.iter().any(|key| *key == name));
         match self.fields.iter().all(|(name, _)| is_key(name)) {
-            true => Ok(self.bytes([VALUE, VALUE_BASE64])?.unwrap_or_default()),
+            true => Ok(self.decode_bytes_column([VALUE, VALUE_BASE64])?.unwrap_or_default()),
             false => Err(format!(
                 "the table's values are bytes, so it needs a column {VALUE} or {VALUE_BASE64}, but the row has {}: import into \
                  another table",
-                self.names()
+                self.describe_fields()
             )),
         }
     }
 
     /// Writes the value's fields. A field in `_rest` overrides its column, unless the column was edited after the
     /// export.
-    fn merge(&self, out: &mut Object) -> Result<(), String> {
+    fn write_merged_fields(&self, out: &mut ObjectBuilder) -> Result<(), String> {
         let Some(rest) = self.get(REST) else {
             self.fields.iter().for_each(|(name, value)| out.push(*name, value));
             return Ok(());
@@ -203,7 +203,7 @@ impl<'a> SplitFields<'a> {
         for (name, value) in &self.fields {
             let index = name.to_str().and_then(|name| indexes.get(&*name).copied());
             match index.and_then(|index| others[index].take()) {
-                Some((_, exact)) if is_export_of(value, exact) => out.push(*name, exact),
+                Some((_, exact)) if matches_exported_value(value, exact) => out.push(*name, exact),
                 _ => out.push(*name, value),
             }
         }
@@ -217,11 +217,11 @@ impl<'a> SplitFields<'a> {
     fn missing_key_error(&self) -> String {
         format!(
             "missing {KEY}: specify the key column with --key COLUMN, or use --generate-key; the row has {}",
-            self.names()
+            self.describe_fields()
         )
     }
 
-    fn names(&self) -> String {
+    fn describe_fields(&self) -> String {
         match self.fields.is_empty() {
             true => "no fields".to_owned(),
             false => listed(
@@ -234,7 +234,7 @@ impl<'a> SplitFields<'a> {
 }
 
 /// The value of the field with this name, or else of the nested field with this dotted path.
-fn find<'a>(fields: &[Field<'a>], path: &str) -> Option<&'a [u8]> {
+fn find_field<'a>(fields: &[Field<'a>], path: &str) -> Option<&'a [u8]> {
     let named = |wanted: &str| {
         let field = fields
             .iter()
@@ -245,7 +245,7 @@ fn find<'a>(fields: &[Field<'a>], path: &str) -> Option<&'a [u8]> {
         path.rmatch_indices('.').find_map(|(dot, _)| {
             let mut inner = Vec::new();
             json::each_field(named(&path[..dot])?, |name, value| inner.push((name, value)))?;
-            find(&inner, &path[dot + 1..])
+            find_field(&inner, &path[dot + 1..])
         })
     })
 }
@@ -270,7 +270,7 @@ fn parse_expiry(value: &[u8]) -> Result<i64, String> {
 }
 
 /// Whether `column` is what an export writes for `exact`: the same value apart from `null`s, or its JSON as a string.
-fn is_export_of(column: &[u8], exact: &[u8]) -> bool {
+fn matches_exported_value(column: &[u8], exact: &[u8]) -> bool {
     fn normalize(value: Value) -> Value {
         match value {
             Value::Number(number) => number.as_f64().into(),

@@ -31,7 +31,7 @@ pub(super) fn for_table(options: &ImportOptions, origin: Option<&Origin>, is_byt
 }
 
 /// Rejects binary values for a JSON table, where each row would become an object with only a `_value` field.
-pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bool) -> Result<()> {
+pub(super) fn check_value_format(table: &Layout, origin: Option<&Origin>, is_bytes: bool) -> Result<()> {
     let source = origin.map(|origin| &origin.settings);
     let was_bytes = source
         .and_then(|source| source.get(VALUE_SETTING))

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, Write};
 
 use super::{FileImport, ImportOptions, format_of};
 use crate::csv::Header;
-use crate::error::SOURCE;
+use crate::error::INPUT_DESCRIPTION;
 use crate::split::{self, Objects, Rows};
 use crate::text_file::TextFile;
 use crate::{Error, Format, Result, scratch};
@@ -38,14 +38,14 @@ impl FileImport {
         let mut all = prefix.as_slice().chain(rest);
         match (text, head) {
             (Some(text), Some(head)) => {
-                let rows = Rows::new(head.separator, SOURCE);
+                let rows = Rows::new(head.separator, INPUT_DESCRIPTION);
                 let mut rows = rows.with_unchecked_lines(u64::MAX);
                 split::for_each_chunk(text.decode(all), |chunk| {
                     rows.push(chunk, &mut Vec::new()).map_err(Error::File)
                 })?;
             }
             (Some(text), None) if format == Format::JsonLines => {
-                let mut objects = Objects::new(SOURCE);
+                let mut objects = Objects::new(INPUT_DESCRIPTION);
                 split::for_each_chunk(text.decode(all), |chunk| {
                     objects.push(chunk).map(drop).map_err(Error::File)
                 })?;

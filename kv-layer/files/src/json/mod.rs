@@ -5,13 +5,13 @@ mod names;
 pub(crate) use model::json::{
     DECIMAL_DIGITS, Number, Scanner, Text, each_field, is_object, is_utf_8, is_value, push_text,
 };
-pub(crate) use names::{FieldName, Names};
+pub(crate) use names::{FieldName, FieldNameTable};
 
 /// A builder for a JSON object.
 #[derive(Debug, Default)]
-pub(crate) struct Object(Vec<u8>);
+pub(crate) struct ObjectBuilder(Vec<u8>);
 
-impl Object {
+impl ObjectBuilder {
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
@@ -21,8 +21,8 @@ impl Object {
     }
 
     /// Starts a field, and returns the buffer to write its value to.
-    pub(crate) fn field(&mut self, name: &str) -> &mut Vec<u8> {
-        self.separate();
+    pub(crate) fn begin_field(&mut self, name: &str) -> &mut Vec<u8> {
+        self.write_separator();
         push_text(name, &mut self.0);
         self.0.push(b':');
         &mut self.0
@@ -30,7 +30,7 @@ impl Object {
 
     /// Adds a field of another object.
     pub(crate) fn push(&mut self, name: Text<'_>, value: &[u8]) {
-        self.separate();
+        self.write_separator();
         name.push_to(&mut self.0);
         self.0.push(b':');
         self.0.extend_from_slice(value);
@@ -41,7 +41,7 @@ impl Object {
         if let [b'{', fields @ .., b'}'] = object.trim_ascii()
             && !fields.trim_ascii().is_empty()
         {
-            self.separate();
+            self.write_separator();
             self.0.extend_from_slice(fields);
         }
     }
@@ -55,7 +55,7 @@ impl Object {
         &mut self.0
     }
 
-    fn separate(&mut self) {
+    fn write_separator(&mut self) {
         self.0.push(if self.0.is_empty() { b'{' } else { b',' });
     }
 }

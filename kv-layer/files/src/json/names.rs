@@ -7,7 +7,7 @@ use super::{Scanner, Text, push_text};
 
 /// Field names, numbered in order of first appearance.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Names {
+pub(crate) struct FieldNameTable {
     names: Vec<Name>,
     numbers: HashMap<String, usize>,
 }
@@ -29,7 +29,7 @@ pub(crate) enum FieldName<'a> {
     Other(Text<'a>),
 }
 
-impl Names {
+impl FieldNameTable {
     /// Reads a field name, trying the name with number `likely` first.
     #[inline(always)]
     pub(crate) fn read<'a>(

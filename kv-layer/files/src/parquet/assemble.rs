@@ -6,8 +6,8 @@ use std::ops::Range;
 use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::{Type, TypePtr};
 
-use super::Spelling;
-use super::column_reader::{Leaf, RawValue};
+use super::JsonFormatHints;
+use super::column_reader::{ColumnCursor, RawValue};
 use super::logical_type::ValueType;
 use crate::columns::{EXPIRES, KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
@@ -49,7 +49,7 @@ struct Field {
 
 /// Builds the node tree by walking a schema in column order.
 struct Planner<'s> {
-    hints: &'s Spelling,
+    hints: &'s JsonFormatHints,
     path: Vec<String>,
     columns: usize,
 }
@@ -74,9 +74,9 @@ impl Levels {
 
 impl Planner<'_> {
     /// Plans a field. A repeated field becomes a list.
-    fn field(&mut self, field: &Type, outside: Levels) -> Result<Node> {
+    fn plan_field(&mut self, field: &Type, outside: Levels) -> Result<Node> {
         let inside = outside.descend(field);
-        let value = self.value(field, inside)?;
+        let value = self.plan_value(field, inside)?;
         Ok(match repetition(field) {
             Repetition::REPEATED => Node {
                 columns: value.columns.clone(),
@@ -88,7 +88,7 @@ impl Planner<'_> {
     }
 
     /// Plans a single value of a field, ignoring its repetition.
-    fn value(&mut self, field: &Type, levels: Levels) -> Result<Node> {
+    fn plan_value(&mut self, field: &Type, levels: Levels) -> Result<Node> {
         let (first, info) = (self.columns, field.get_basic_info());
         let name = || quoted(self.path.join("."));
         let unsupported = |what: &str| Error::File(format!("column {} {what}: rewrite the file without it", name()));
@@ -119,12 +119,12 @@ impl Planner<'_> {
             Type::GroupType { fields, .. } if fields.is_empty() => return Err(unsupported("has no fields")),
             Type::GroupType { fields, .. } => match (&fields[..], info.converted_type()) {
                 ([inner], kind) if repetition(inner) == Repetition::REPEATED && kind != ConvertedType::NONE => {
-                    self.repeated(inner, kind == ConvertedType::LIST, levels.descend(inner))?
+                    self.plan_repeated(inner, kind == ConvertedType::LIST, levels.descend(inner))?
                 }
                 _ => NodeKind::Struct(
                     fields
                         .iter()
-                        .map(|field| self.struct_field(field, levels))
+                        .map(|field| self.plan_struct_field(field, levels))
                         .collect::<Result<_>>()?,
                 ),
             },
@@ -137,23 +137,23 @@ impl Planner<'_> {
     }
 
     /// Plans the repeated inner field of a list or map.
-    fn repeated(&mut self, inner: &Type, is_list: bool, levels: Levels) -> Result<NodeKind> {
+    fn plan_repeated(&mut self, inner: &Type, is_list: bool, levels: Levels) -> Result<NodeKind> {
         let is_element = inner.name() == "array" || inner.name().ends_with("_tuple");
         let fields = if inner.is_group() { inner.get_fields() } else { &[] };
         let elements = match fields {
             [key, value] if !is_list => {
-                let entry = [self.field(key, levels)?, self.field(value, levels)?];
+                let entry = [self.plan_field(key, levels)?, self.plan_field(value, levels)?];
                 return Ok(NodeKind::Map(Box::new(entry), levels.rep_level));
             }
-            [element] if !is_element => self.field(element, levels)?,
-            _ => self.value(inner, levels)?,
+            [element] if !is_element => self.plan_field(element, levels)?,
+            _ => self.plan_value(inner, levels)?,
         };
         Ok(NodeKind::List(Box::new(elements), levels.rep_level))
     }
 
-    fn struct_field(&mut self, field: &Type, levels: Levels) -> Result<Field> {
+    fn plan_struct_field(&mut self, field: &Type, levels: Levels) -> Result<Field> {
         self.path.push(field.name().to_owned());
-        let (node, omit_if_null) = (self.field(field, levels)?, self.hints.absent.contains(&self.path));
+        let (node, omit_if_null) = (self.plan_field(field, levels)?, self.hints.absent.contains(&self.path));
         self.path.pop();
         let is_binary = matches!(node.form, NodeKind::Leaf(ValueType::Binary, _)) && self.path.is_empty();
         let mut name = Vec::new();
@@ -186,23 +186,28 @@ fn repetition(field: &Type) -> Repetition {
 
 impl Node {
     /// Plans the node for whole rows.
-    pub(super) fn root(schema: &Type, hints: &Spelling) -> Result<Self> {
+    pub(super) fn plan_root(schema: &Type, hints: &JsonFormatHints) -> Result<Self> {
         let mut planner = Planner {
             hints,
             path: Vec::new(),
             columns: 0,
         };
-        planner.value(schema, Levels::default())
+        planner.plan_value(schema, Levels::default())
     }
 
     /// Writes the node's next value as JSON.
-    pub(super) fn write(&self, leaves: &mut [Leaf], limit: RecordLimit, out: &mut Vec<u8>) -> Result<(), String> {
+    pub(super) fn write(
+        &self,
+        leaves: &mut [ColumnCursor],
+        limit: RecordLimit,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let check = |bytes: usize| match bytes > limit.bytes() {
             true => Err(limit.exceeded("the row", "remove it")),
             false => Ok(()),
         };
         check(out.len())?;
-        if self.skip_below(self.def_level, leaves)? {
+        if self.skip_if_undefined(self.def_level, leaves)? {
             out.extend_from_slice(b"null");
             return Ok(());
         }
@@ -218,13 +223,13 @@ impl Node {
             NodeKind::Struct(fields) => {
                 out.push(b'{');
                 for field in fields {
-                    if !(field.omit_if_null && field.node.skip_below(field.node.def_level, leaves)?) {
+                    if !(field.omit_if_null && field.node.skip_if_undefined(field.node.def_level, leaves)?) {
                         out.extend_from_slice(&field.name);
                         field.node.write(leaves, limit, out)?;
                         out.push(b',');
                     }
                 }
-                close(b'}', out);
+                close_container(b'}', out);
                 Ok(())
             }
             NodeKind::List(elements, rep_level) => {
@@ -250,35 +255,35 @@ impl Node {
         &self,
         [open, end]: [u8; 2],
         rep_level: i16,
-        leaves: &mut [Leaf],
+        leaves: &mut [ColumnCursor],
         out: &mut Vec<u8>,
-        write_element: impl Fn(&mut [Leaf], &mut Vec<u8>) -> Result<(), String>,
+        write_element: impl Fn(&mut [ColumnCursor], &mut Vec<u8>) -> Result<(), String>,
     ) -> Result<(), String> {
         out.push(open);
-        let mut has_more = !self.skip_below(self.def_level + 1, leaves)?;
+        let mut has_more = !self.skip_if_undefined(self.def_level + 1, leaves)?;
         while has_more {
             write_element(leaves, out)?;
             out.push(b',');
-            has_more = leaves[self.columns.start].repetition() == rep_level;
+            has_more = leaves[self.columns.start].repetition_level() == rep_level;
         }
-        close(end, out);
+        close_container(end, out);
         Ok(())
     }
 
     /// If the next definition level is below `level`, skips that entry in all the node's columns and returns true.
-    fn skip_below(&self, level: i16, leaves: &mut [Leaf]) -> Result<bool, String> {
+    fn skip_if_undefined(&self, level: i16, leaves: &mut [ColumnCursor]) -> Result<bool, String> {
         let leaves = leaves
             .get_mut(self.columns.clone())
             .ok_or("the file is corrupt: a column is missing")?;
-        let is_below = leaves[0].definition()? < level;
+        let is_below = leaves[0].definition_level()? < level;
         if is_below {
-            leaves.iter_mut().try_for_each(Leaf::skip)?;
+            leaves.iter_mut().try_for_each(ColumnCursor::skip_null)?;
         }
         Ok(is_below)
     }
 }
 
-fn close(end: u8, out: &mut Vec<u8>) {
+fn close_container(end: u8, out: &mut Vec<u8>) {
     out.pop_if(|last| *last == b',');
     out.push(end);
 }

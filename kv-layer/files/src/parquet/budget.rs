@@ -13,31 +13,31 @@ use parquet::file::reader::{ChunkReader, Length};
 use crate::split::RecordLimit;
 
 /// A page may be this many times the limit for a record: DuckDB writes pages of 100 MiB, and pyarrow of at least 1,024 values.
-const PAGE_FACTOR: usize = 16;
+const PAGE_TO_RECORD_LIMIT_RATIO: usize = 16;
 /// A page may also use a quarter of the process's memory, up to this cap: 1,024 values of the default
 /// `max.message.bytes`.
-const MAX_AFFORDABLE_BYTES: usize = 1 << 30;
+const MAX_MEMORY_SHARE_BYTES: usize = 1 << 30;
 
 /// The limit for pages, shared by the readers of one file.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(super) struct PageMemoryLimit {
     page_bytes: AtomicUsize,
     is_exceeded: AtomicBool,
 }
 
-impl Budget {
+impl PageMemoryLimit {
     /// Starts unlimited, because the limit depends on the file's metadata.
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Budget {
+        Arc::new(PageMemoryLimit {
             page_bytes: AtomicUsize::new(usize::MAX),
             is_exceeded: AtomicBool::new(false),
         })
     }
 
     pub(super) fn set(&self, limit: RecordLimit) {
-        let affordable = (storage::memory::process_limit() / 4).min(MAX_AFFORDABLE_BYTES);
+        let affordable = (storage::memory::process_limit() / 4).min(MAX_MEMORY_SHARE_BYTES);
         self.page_bytes
-            .store(affordable.max(limit.bytes() * PAGE_FACTOR), Relaxed);
+            .store(affordable.max(limit.bytes() * PAGE_TO_RECORD_LIMIT_RATIO), Relaxed);
     }
 
     /// Fails if a page needs more than the limit.
@@ -50,7 +50,7 @@ impl Budget {
     }
 
     /// The error message if a check has failed.
-    pub(super) fn exceeded(&self) -> Option<String> {
+    pub(super) fn exceeded_message(&self) -> Option<String> {
         self.is_exceeded.load(Relaxed).then(|| {
             format!(
                 "a page at or shortly after this row exceeds the limit of {} bytes: remove the oversized row, or write the file with \
@@ -62,13 +62,13 @@ impl Budget {
 }
 
 /// A file whose page headers are checked before the library allocates the sizes that they declare.
-pub(super) struct CheckedFile(pub(super) File, pub(super) Arc<Budget>);
+pub(super) struct CheckedFile(pub(super) File, pub(super) Arc<PageMemoryLimit>);
 
 /// Reads a page header. The library also opens readers at other positions, but does not read from those, so the check waits for the
 /// first read.
 pub(super) struct HeaderReader {
     reader: BufReader<File>,
-    unchecked: Option<Arc<Budget>>,
+    unchecked: Option<Arc<PageMemoryLimit>>,
 }
 
 impl Length for CheckedFile {

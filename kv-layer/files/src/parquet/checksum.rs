@@ -16,7 +16,7 @@ pub(super) const CREATED_BY: &str = "weir version 1.0.0 (build 00000000)";
 /// The position of the checksum in [`CREATED_BY`].
 const CHECKSUM_RANGE: std::ops::Range<usize> = CREATED_BY.len() - 9..CREATED_BY.len() - 1;
 /// `created_by` is within this many bytes of the end of the file, since only a few bytes per column follow it.
-const TAIL_BYTES: u64 = 1 << 20;
+const FOOTER_SEARCH_BYTES: u64 = 1 << 20;
 
 /// Hashes and forwards bytes, but holds back the footer until the checksum is known.
 pub(super) struct ChecksumWriter<W> {
@@ -66,7 +66,7 @@ pub(super) fn check(file: &File) -> Result<()> {
     let (length, mut footer_bytes) = (file.metadata()?.len(), [0; 4]);
     file.read_exact_at(&mut footer_bytes, length.saturating_sub(8))?;
     let footer_bytes = u32::from_le_bytes(footer_bytes);
-    let mut tail = vec![0; (u64::from(footer_bytes) + 8).min(TAIL_BYTES).min(length) as usize];
+    let mut tail = vec![0; (u64::from(footer_bytes) + 8).min(FOOTER_SEARCH_BYTES).min(length) as usize];
     let before = length - tail.len() as u64;
     file.read_exact_at(&mut tail, before)?;
     let Some(slot) = find_checksum(&mut tail) else {
@@ -75,8 +75,8 @@ pub(super) fn check(file: &File) -> Result<()> {
     let expected = slot.to_vec();
     slot.fill(b'0');
     let (mut hasher, mut piece) = (XxHash32::with_seed(0), Vec::new());
-    for at in (0..before).step_by(TAIL_BYTES as usize) {
-        piece.resize((before - at).min(TAIL_BYTES) as usize, 0);
+    for at in (0..before).step_by(FOOTER_SEARCH_BYTES as usize) {
+        piece.resize((before - at).min(FOOTER_SEARCH_BYTES) as usize, 0);
         file.read_exact_at(&mut piece, at)?;
         hasher.write(&piece);
     }
@@ -95,9 +95,10 @@ fn hex_digest(hasher: &XxHash32) -> String {
 /// Finds the checksum in a footer. The Thrift list marker after `created_by` distinguishes it from a column's min or
 /// max statistic.
 fn find_checksum(footer: &mut [u8]) -> Option<&mut [u8]> {
-    const LIST: u8 = 0x19;
-    let is_name =
-        |some: &[u8]| some.starts_with(&CREATED_BY.as_bytes()[..CHECKSUM_RANGE.start]) && some.ends_with(&[b')', LIST]);
+    const THRIFT_LIST_MARKER: u8 = 0x19;
+    let is_name = |some: &[u8]| {
+        some.starts_with(&CREATED_BY.as_bytes()[..CHECKSUM_RANGE.start]) && some.ends_with(&[b')', THRIFT_LIST_MARKER])
+    };
     let at = footer.windows(CREATED_BY.len() + 1).rposition(is_name)?;
     Some(&mut footer[at..][CHECKSUM_RANGE])
 }

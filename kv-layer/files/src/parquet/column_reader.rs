@@ -8,7 +8,7 @@ use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader}
 use parquet::data_type::{ByteArray, DataType, FixedLenByteArray, Int96};
 use parquet::schema::types::ColumnDescPtr;
 
-use super::budget::Budget;
+use super::budget::PageMemoryLimit;
 use super::pages::CheckedPages;
 
 const BATCH_ROWS: usize = 128;
@@ -27,7 +27,7 @@ pub(super) enum RawValue<'a> {
 }
 
 /// A cursor over a leaf column.
-pub(super) struct Leaf {
+pub(super) struct ColumnCursor {
     values: Box<dyn BatchReader>,
     /// The definition and repetition levels of the current batch. Empty if the column has none.
     definitions: Vec<i16>,
@@ -42,16 +42,16 @@ pub(super) struct Leaf {
     pub(super) has_nan: bool,
 }
 
-impl Leaf {
-    pub(super) fn new(pages: Box<dyn PageReader>, descriptor: &ColumnDescPtr, budget: &Arc<Budget>) -> Self {
+impl ColumnCursor {
+    pub(super) fn new(pages: Box<dyn PageReader>, descriptor: &ColumnDescPtr, budget: &Arc<PageMemoryLimit>) -> Self {
         fn boxed<T: DataType>(reader: ColumnReaderImpl<T>, to_raw: fn(&T::T) -> RawValue<'_>) -> Box<dyn BatchReader> {
             let values = Vec::new();
             Box::new(TypedReader { reader, values, to_raw })
         }
-        fn array(value: &ByteArray) -> RawValue<'_> {
+        fn byte_array_value(value: &ByteArray) -> RawValue<'_> {
             RawValue::Bytes(value.data())
         }
-        fn fixed(value: &FixedLenByteArray) -> RawValue<'_> {
+        fn fixed_len_value(value: &FixedLenByteArray) -> RawValue<'_> {
             RawValue::Bytes(value.data())
         }
         let batch_bytes = Arc::new(AtomicUsize::new(0));
@@ -68,10 +68,10 @@ impl Leaf {
             ColumnReader::Int96ColumnReader(reader) => boxed(reader, |value| RawValue::Int96(*value)),
             ColumnReader::FloatColumnReader(reader) => boxed(reader, |value| RawValue::Float(*value)),
             ColumnReader::DoubleColumnReader(reader) => boxed(reader, |value| RawValue::Double(*value)),
-            ColumnReader::ByteArrayColumnReader(reader) => boxed(reader, array),
-            ColumnReader::FixedLenByteArrayColumnReader(reader) => boxed(reader, fixed),
+            ColumnReader::ByteArrayColumnReader(reader) => boxed(reader, byte_array_value),
+            ColumnReader::FixedLenByteArrayColumnReader(reader) => boxed(reader, fixed_len_value),
         };
-        Leaf {
+        ColumnCursor {
             values,
             definitions: Vec::new(),
             repetitions: Vec::new(),
@@ -85,7 +85,7 @@ impl Leaf {
     }
 
     /// Reads the next batch if this one is used up.
-    fn fill(&mut self) -> Result<(), String> {
+    fn refill_batch(&mut self) -> Result<(), String> {
         if self.level == self.levels {
             self.definitions.clear();
             self.repetitions.clear();
@@ -98,8 +98,8 @@ impl Leaf {
     }
 
     /// The definition level of the next entry.
-    pub(super) fn definition(&mut self) -> Result<i16, String> {
-        self.fill()?;
+    pub(super) fn definition_level(&mut self) -> Result<i16, String> {
+        self.refill_batch()?;
         match self.levels {
             0 => Err(CORRUPT_MESSAGE.to_owned()),
             _ => Ok(self.definitions.get(self.level).copied().unwrap_or(0)),
@@ -108,20 +108,20 @@ impl Leaf {
 
     /// Fails if the column has entries left after the last row.
     pub(super) fn expect_end(&mut self) -> Result<(), String> {
-        self.fill()?;
+        self.refill_batch()?;
         (self.levels == 0)
             .then_some(())
             .ok_or_else(|| CORRUPT_MESSAGE.to_owned())
     }
 
     /// The repetition level of the next entry; 0 starts a new row. Batches end on row boundaries.
-    pub(super) fn repetition(&self) -> i16 {
+    pub(super) fn repetition_level(&self) -> i16 {
         self.repetitions.get(self.level).copied().unwrap_or(0)
     }
 
     /// Skips a null entry.
-    pub(super) fn skip(&mut self) -> Result<(), String> {
-        if self.definition()? >= self.max_def_level {
+    pub(super) fn skip_null(&mut self) -> Result<(), String> {
+        if self.definition_level()? >= self.max_def_level {
             return Err(CORRUPT_MESSAGE.to_owned());
         }
         self.level += 1;
@@ -129,7 +129,7 @@ impl Leaf {
     }
 
     pub(super) fn next_value(&mut self) -> Result<RawValue<'_>, String> {
-        let is_present = self.definition()? == self.max_def_level;
+        let is_present = self.definition_level()? == self.max_def_level;
         (self.level, self.value) = (self.level + 1, self.value + 1);
         let value = self.values.get(self.value - 1).filter(|_| is_present);
         self.has_nan |= match value {

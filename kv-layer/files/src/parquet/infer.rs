@@ -1,16 +1,16 @@
 //! Infers the narrowest types that fit all rows. A field without a common type gets a JSON column.
 
 use crate::columns;
-use crate::json::{self, FieldName, Names, Number, Scanner, Text};
+use crate::json::{self, FieldName, FieldNameTable, Number, Scanner, Text};
 
 /// Objects and lists nested more deeply are stored as JSON.
 const MAX_DEPTH: usize = 8;
 /// A nested object with more distinct names is treated as a map, and stored as JSON.
-const MAX_NAMES: usize = 200;
+const MAX_STRUCT_FIELDS: usize = 200;
 
 /// The inferred type of one field across all rows.
 #[derive(Debug, Default)]
-pub(super) struct Shape {
+pub(super) struct InferredType {
     pub(super) kind: Kind,
     pub(super) has_nulls: bool,
 }
@@ -21,16 +21,16 @@ pub(super) enum Kind {
     #[default]
     Unknown,
     Bool,
-    Number(Numbers),
+    Number(NumberProfile),
     Text,
-    List(Box<Shape>),
+    List(Box<InferredType>),
     Object(Box<Fields>),
     Json,
 }
 
 /// The kinds and magnitudes of the numbers seen in a field.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Numbers {
+pub(super) struct NumberProfile {
     pub(super) has_integers: bool,
     pub(super) has_fractions: bool,
     pub(super) exceeds_int: bool,
@@ -41,14 +41,14 @@ pub(super) struct Numbers {
 /// The fields seen in the objects at one path.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
-    pub(super) names: Names,
+    pub(super) names: FieldNameTable,
     pub(super) fields: Vec<Field>,
     pub(super) objects: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Field {
-    pub(super) shape: Shape,
+    pub(super) shape: InferredType,
     /// The number of objects that had this field, and the ordinal of the last one.
     pub(super) objects: u64,
     last: u64,
@@ -57,12 +57,12 @@ pub(super) struct Field {
 #[derive(Debug, Default)]
 pub(super) struct InferredSchema {
     pub(super) root: Fields,
-    pub(super) findings: Findings,
+    pub(super) findings: InferenceFindings,
 }
 
 /// Irregularities found during inference.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct InferenceFindings {
     /// Some top-level field has no column.
     pub(super) has_unmapped: bool,
     /// Some row has a duplicate field name.
@@ -87,7 +87,7 @@ impl InferredSchema {
 
 impl Fields {
     /// Widens the field types to fit an object. Returns whether a struct can represent it.
-    fn observe(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut Findings) -> Option<bool> {
+    fn observe(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut InferenceFindings) -> Option<bool> {
         self.objects += 1;
         let (is_row, mut fits, mut likely) = (depth == 0, true, 0);
         let mut has_more = scanner.open(b'{', b'}')?;
@@ -117,13 +117,13 @@ impl Fields {
         Some(fits)
     }
 
-    fn add(&mut self, name: Text<'_>, is_row: bool, findings: &mut Findings) -> Option<usize> {
+    fn add(&mut self, name: Text<'_>, is_row: bool, findings: &mut InferenceFindings) -> Option<usize> {
         let name = name.to_str().filter(|name| columns::is_valid_name(name))?;
         let is_allowed = match is_row {
             true => findings.allows_reserved || !columns::is_own(&name),
-            false => self.fields.len() < MAX_NAMES,
+            false => self.fields.len() < MAX_STRUCT_FIELDS,
         };
-        (is_allowed && findings.fields < columns::MAX).then(|| {
+        (is_allowed && findings.fields < columns::MAX_FIELD_COLUMNS).then(|| {
             findings.fields += 1;
             self.fields.push(Field::default());
             self.names.add(&name)
@@ -131,8 +131,8 @@ impl Fields {
     }
 }
 
-impl Shape {
-    fn observe(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut Findings) -> Option<()> {
+impl InferredType {
+    fn observe(&mut self, scanner: &mut Scanner<'_>, depth: usize, findings: &mut InferenceFindings) -> Option<()> {
         let first = scanner.peek()?;
         if first == b'n' {
             self.has_nulls = true;
@@ -172,7 +172,7 @@ impl Kind {
             b'[' => Kind::List(Box::default()),
             b'"' => Kind::Text,
             b't' | b'f' => Kind::Bool,
-            _ => Kind::Number(Numbers::default()),
+            _ => Kind::Number(NumberProfile::default()),
         }
     }
 
@@ -190,7 +190,7 @@ impl Kind {
     }
 }
 
-impl Numbers {
+impl NumberProfile {
     /// Returns whether a single column type can still represent all numbers seen.
     #[inline]
     fn observe(&mut self, number: &Number<'_>) -> bool {

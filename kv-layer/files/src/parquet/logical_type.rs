@@ -10,7 +10,7 @@ use super::column_reader::RawValue;
 use crate::json::{self, push_text};
 
 const DAY_SECONDS: i128 = 86_400;
-const NANOS: i128 = 1_000_000_000;
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
 /// The Julian day of 1970-01-01.
 const JULIAN_1970: i128 = 2_440_588;
 /// Limits on a decimal's scale and size.
@@ -56,7 +56,7 @@ impl ValueType {
         let per_second = |unit: &TimeUnit| match unit {
             TimeUnit::MILLIS => 1_000,
             TimeUnit::MICROS => 1_000_000,
-            TimeUnit::NANOS => NANOS,
+            TimeUnit::NANOS => NANOS_PER_SECOND,
         };
         let moment = |per_second, is_utc| ValueType::Timestamp { per_second, is_utc };
         let time = |per_second| ValueType::Time { per_second };
@@ -82,7 +82,7 @@ impl ValueType {
             (_, Old::UTF8 | Old::ENUM, _) => ValueType::Text,
             (_, Old::JSON, _) => ValueType::Json,
             (_, Old::INTERVAL, _) => ValueType::Interval,
-            (.., Physical::INT96) => moment(NANOS, true),
+            (.., Physical::INT96) => moment(NANOS_PER_SECOND, true),
             (.., Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY) => ValueType::Binary,
             _ => ValueType::Plain,
         }
@@ -106,7 +106,9 @@ impl ValueType {
             (_, RawValue::Int64(int)) => put(self.int_to_json(int.into())?),
             (_, RawValue::Int96(int)) => {
                 let part = |index: usize| i128::from(int.data()[index]);
-                put(self.int_to_json((part(2) - JULIAN_1970) * DAY_SECONDS * NANOS + (part(1) << 32 | part(0)))?);
+                put(self.int_to_json(
+                    (part(2) - JULIAN_1970) * DAY_SECONDS * NANOS_PER_SECOND + (part(1) << 32 | part(0)),
+                )?);
             }
             (ValueType::Text, RawValue::Bytes(bytes)) => {
                 push_text(
@@ -123,15 +125,15 @@ impl ValueType {
 
     fn int_to_json(self, int: i128) -> Result<String, &'static str> {
         Ok(match self {
-            ValueType::Decimal { scale } => decimal(&int.to_be_bytes(), scale)?,
-            ValueType::Date => format!("\"{}\"", date(int)),
-            ValueType::Time { per_second } => format!("\"{}\"", time_of_day(int, per_second)),
+            ValueType::Decimal { scale } => format_decimal(&int.to_be_bytes(), scale)?,
+            ValueType::Date => format!("\"{}\"", format_date(int)),
+            ValueType::Time { per_second } => format!("\"{}\"", format_time_of_day(int, per_second)),
             ValueType::Timestamp { per_second, is_utc } => {
                 let (day, zone) = (DAY_SECONDS * per_second, if is_utc { "Z" } else { "" });
                 format!(
                     "\"{}T{}{zone}\"",
-                    date(int.div_euclid(day)),
-                    time_of_day(int.rem_euclid(day), per_second)
+                    format_date(int.div_euclid(day)),
+                    format_time_of_day(int.rem_euclid(day), per_second)
                 )
             }
             ValueType::Milliseconds { per_second } => (int * 1000 / per_second).to_string(),
@@ -141,7 +143,7 @@ impl ValueType {
 
     fn bytes_to_json(self, bytes: &[u8]) -> Result<String, &'static str> {
         Ok(match (self, bytes, bytes.as_chunks::<4>()) {
-            (ValueType::Decimal { scale }, ..) => decimal(bytes, scale)?,
+            (ValueType::Decimal { scale }, ..) => format_decimal(bytes, scale)?,
             (ValueType::Float16, [low, high], _) => float_to_json(f16_to_f32(u16::from_le_bytes([*low, *high]))),
             (ValueType::Interval, _, ([months, days, ms], [])) => {
                 let [months, days, ms] = [months, days, ms].map(|part| u32::from_le_bytes(*part));
@@ -181,7 +183,7 @@ fn f16_to_f32(bits: u16) -> f32 {
 }
 
 /// Formats a big-endian two's complement integer exactly, with `scale` digits after the decimal point.
-fn decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
+fn format_decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
     if bytes.len() > MAX_DECIMAL_BYTES || scale > MAX_DECIMAL_SCALE {
         return Err("is a decimal with too many digits: write the column as text");
     }
@@ -209,7 +211,7 @@ fn decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
 }
 
 /// Formats the date `days` after 1970-01-01. Supports any year by using the calendar's 400-year cycle.
-fn date(days: i128) -> String {
+fn format_date(days: i128) -> String {
     const CYCLE_DAYS: i128 = 146_097;
     let within = jiff::SignedDuration::from_hours(24 * days.rem_euclid(CYCLE_DAYS) as i64);
     let date = jiff::civil::date(1970, 1, 1).saturating_add(within);
@@ -218,7 +220,7 @@ fn date(days: i128) -> String {
 }
 
 /// Formats a time of day with a fixed width, so that times sort correctly as strings.
-fn time_of_day(time: i128, per_second: i128) -> String {
+fn format_time_of_day(time: i128, per_second: i128) -> String {
     let (seconds, fraction, digits) = (time / per_second, time % per_second, per_second.ilog10() as usize);
     format!(
         "{:02}:{:02}:{:02}.{fraction:0digits$}",
@@ -247,7 +249,7 @@ mod tests {
         assert_eq!(moment(-1), "\"1969-12-31T23:59:59.999Z\"");
         assert_eq!(moment(1_709_210_096_007), "\"2024-02-29T12:34:56.007Z\"");
         assert_eq!(moment(253_402_300_799_000), "\"9999-12-31T23:59:59.000Z\"");
-        assert_eq!(date(-719_162), "0001-01-01");
+        assert_eq!(format_date(-719_162), "0001-01-01");
         assert_eq!([0x3c00, 0xc100, 0x7c00].map(f16_to_f32), [1.0, -2.5, f32::INFINITY]);
     }
 
@@ -255,9 +257,9 @@ mod tests {
         #[test]
         fn decimals_keep_full_precision(int in any::<i128>(), less in 0u32..128) {
             let int = int >> less;
-            prop_assert_eq!(decimal(&int.to_be_bytes(), 0).unwrap(), int.to_string());
+            prop_assert_eq!(format_decimal(&int.to_be_bytes(), 0).unwrap(), int.to_string());
             let (sign, size) = (if int < 0 { "-" } else { "" }, int.unsigned_abs());
-            prop_assert_eq!(decimal(&int.to_be_bytes(), 3).unwrap(), format!("{sign}{}.{:03}", size / 1000, size % 1000));
+            prop_assert_eq!(format_decimal(&int.to_be_bytes(), 3).unwrap(), format!("{sign}{}.{:03}", size / 1000, size % 1000));
         }
     }
 }

@@ -24,14 +24,14 @@ pub(crate) use write::{write, write_records};
 
 /// File metadata key for the [`crate::Origin`], as JSON.
 const ORIGIN_KEY: &str = "weir";
-/// File metadata key for the JSON formatting hints ([`Spelling`]).
-const HINTS_KEY: &str = "weir.spelling";
+/// File metadata key for the JSON formatting hints ([`JsonFormatHints`]).
+const FORMAT_HINTS_KEY: &str = "weir.spelling";
 /// File metadata key for the number of skipped rows. Only an incomplete export has it.
-const MISSING_KEY: &str = "weir.missing";
+const SKIPPED_ROWS_KEY: &str = "weir.missing";
 
 /// Details of the original JSON that Parquet types cannot express. Fields are identified by their paths.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Spelling {
+struct JsonFormatHints {
     /// Fields that are omitted if their column is null. All other fields become `null`.
     absent: BTreeSet<Vec<String>>,
     /// Float columns whose integral values are written without `.0`.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use parquet::column::page::{Page, PageMetadata, PageReader};
 use parquet::errors::{ParquetError, Result};
 
-use super::budget::Budget;
+use super::budget::PageMemoryLimit;
 
 /// Memory per decoded list element: for its levels alone, and in total.
 const LEVEL_BYTES: usize = 4;
@@ -15,7 +15,7 @@ const ELEMENT_BYTES: usize = 12;
 /// Refuses a dictionary that claims more values than it has bits, and a batch of rows that exceeds the budget.
 pub(super) struct CheckedPages {
     pub(super) inner: Box<dyn PageReader>,
-    pub(super) budget: Arc<Budget>,
+    pub(super) budget: Arc<PageMemoryLimit>,
     pub(super) is_in_list: bool,
     /// The memory for the data pages of the current batch. The column's reader resets it.
     pub(super) batch_bytes: Arc<AtomicUsize>,

@@ -10,21 +10,21 @@ use parquet::file::reader::{FileReader, SerializedFileReader};
 use serde::de::DeserializeOwned;
 
 use super::assemble::Node;
-use super::budget::{Budget, CheckedFile, varint};
-use super::column_reader::Leaf;
-use super::{HINTS_KEY, MISSING_KEY, ORIGIN_KEY, checksum};
+use super::budget::{CheckedFile, PageMemoryLimit, varint};
+use super::column_reader::ColumnCursor;
+use super::{FORMAT_HINTS_KEY, ORIGIN_KEY, SKIPPED_ROWS_KEY, checksum};
 use crate::error::listed;
 use crate::split::RecordLimit;
 use crate::{At, Error, Origin, Result};
 
 /// Maximum number of columns and groups in a schema, which also bounds its depth.
-const MAX_ELEMENTS: u64 = 20_000;
+const MAX_SCHEMA_ELEMENTS: u64 = 20_000;
 /// Base stack size, and the extra stack per schema element, because the Parquet library parses schemas recursively.
 const STACK_BYTES: usize = 8 << 20;
 const ELEMENT_STACK_BYTES: usize = 13 << 10;
 
 /// An open Parquet file with its footer parsed.
-pub(crate) struct Reader(SerializedFileReader<CheckedFile>, Arc<Budget>);
+pub(crate) struct Reader(SerializedFileReader<CheckedFile>, Arc<PageMemoryLimit>);
 
 impl Reader {
     pub(crate) fn open(file: File) -> Result<Self> {
@@ -33,12 +33,12 @@ impl Reader {
                 "the Parquet footer is missing, so the file is truncated or not Parquet: export or copy it again"
                     .to_owned(),
             )),
-            Some(count) if count > MAX_ELEMENTS => Err(Error::File(format!(
-                "the file has more than {MAX_ELEMENTS} columns: rewrite it with only those that you need"
+            Some(count) if count > MAX_SCHEMA_ELEMENTS => Err(Error::File(format!(
+                "the file has more than {MAX_SCHEMA_ELEMENTS} columns: rewrite it with only those that you need"
             ))),
             Some(_) => {
                 checksum::check(&file)?;
-                let budget = Budget::new();
+                let budget = PageMemoryLimit::new();
                 Ok(Reader(
                     SerializedFileReader::new(CheckedFile(file, budget.clone()))?,
                     budget,
@@ -53,8 +53,8 @@ impl Reader {
     }
 
     /// The number of keys that the export skipped.
-    pub(crate) fn missing(&self) -> Result<u64> {
-        Ok(self.metadata_entry(MISSING_KEY)?.unwrap_or(0))
+    pub(crate) fn skipped_key_count(&self) -> Result<u64> {
+        Ok(self.metadata_entry(SKIPPED_ROWS_KEY)?.unwrap_or(0))
     }
 
     /// Whether the schema has a top-level column with this name.
@@ -71,7 +71,7 @@ impl Reader {
     ) -> Result<Vec<String>> {
         self.1.set(page_limit);
         let schema = self.0.metadata().file_metadata().schema();
-        let root = Node::root(schema, &self.metadata_entry(HINTS_KEY)?.unwrap_or_default())?;
+        let root = Node::plan_root(schema, &self.metadata_entry(FORMAT_HINTS_KEY)?.unwrap_or_default())?;
         let (mut row, mut object, mut with_nan) = (0, Vec::new(), BTreeSet::new());
         for number in 0..self.0.num_row_groups() {
             let group = self.0.get_row_group(number)?;
@@ -83,14 +83,18 @@ impl Reader {
             }
             let leaves = (0..group.num_columns()).map(|column| {
                 let descriptor = group.metadata().column(column).column_descr_ptr();
-                Ok(Leaf::new(group.get_column_page_reader(column)?, &descriptor, &self.1))
+                Ok(ColumnCursor::new(
+                    group.get_column_page_reader(column)?,
+                    &descriptor,
+                    &self.1,
+                ))
             });
             let mut leaves = leaves.collect::<Result<Vec<_>>>()?;
             for _ in 0..group.metadata().num_rows() {
                 row += 1;
                 object.clear();
                 root.write(&mut leaves, RecordLimit::default(), &mut object)
-                    .map_err(|problem| At::Row(row).error(self.1.exceeded().unwrap_or(problem)))?;
+                    .map_err(|problem| At::Row(row).error(self.1.exceeded_message().unwrap_or(problem)))?;
                 visit(At::Row(row), &object)?;
             }
             let columns = leaves.iter().zip(group.metadata().columns());
@@ -101,7 +105,10 @@ impl Reader {
             );
             // An empty row group may have invalid page offsets.
             if group.metadata().num_rows() != 0 {
-                leaves.iter_mut().try_for_each(Leaf::expect_end).map_err(Error::File)?;
+                leaves
+                    .iter_mut()
+                    .try_for_each(ColumnCursor::expect_end)
+                    .map_err(Error::File)?;
             }
         }
         match self.0.metadata().file_metadata().num_rows() {
@@ -125,7 +132,7 @@ impl Reader {
 
 /// The stack that a thread needs to read a file of any format.
 pub(crate) fn stack_bytes(file: &File) -> usize {
-    STACK_BYTES + schema_len(file).unwrap_or(0).min(MAX_ELEMENTS) as usize * ELEMENT_STACK_BYTES
+    STACK_BYTES + schema_len(file).unwrap_or(0).min(MAX_SCHEMA_ELEMENTS) as usize * ELEMENT_STACK_BYTES
 }
 
 /// Reads the number of schema elements. The footer starts with a version and the element list, in Thrift's compact

@@ -1,4 +1,4 @@
-//! Maps a [`Shape`] to columns, and splits rows into them.
+//! Maps a [`InferredType`] to columns, and splits rows into them.
 //!
 //! A Parquet null stands for both a missing field and a JSON `null`. The file's metadata records which one applies to
 //! each field. If a field has both, the top-level field that contains the `null` is also written to `_rest`.
@@ -8,15 +8,15 @@ use std::ops::Range;
 use parquet::errors::Result;
 use parquet::schema::types::TypePtr;
 
-use super::Spelling;
-use super::infer::{Fields, Kind, Shape};
-use crate::json::{self, FieldName, Names, Object, Scanner};
+use super::JsonFormatHints;
+use super::infer::{Fields, InferredType, Kind};
+use crate::json::{self, FieldName, FieldNameTable, ObjectBuilder, Scanner};
 use crate::parquet_writer::{ColumnBuffer, ColumnType, list_node, struct_node};
 
 /// Maps an object's fields to columns.
 #[derive(Debug)]
-pub(super) struct Struct {
-    names: Names,
+pub(super) struct StructShredder {
+    names: FieldNameTable,
     fields: Vec<Node>,
     /// The number of objects shredded, and for each field the ordinal of the last object that had it.
     objects: u64,
@@ -39,19 +39,19 @@ enum NodeKind {
     Leaf(ColumnType),
     /// The element, and the repetition level of all elements but the first.
     List(Box<Node>, i16),
-    Struct(Struct),
+    Struct(StructShredder),
 }
 
 /// The column buffers of a row group. Planning creates them, and shredding fills them.
 #[derive(Debug, Default)]
 pub(super) struct RowGroup {
     pub(super) columns: Vec<ColumnBuffer>,
-    pub(super) hints: Spelling,
+    pub(super) hints: JsonFormatHints,
     /// Whether a `null` would not round-trip: in any row during planning, and in the current field during shredding.
     pub(super) loses_null: bool,
     /// Number of null entries in all columns.
     pub(super) nulls: usize,
-    pub(super) rest: Object,
+    pub(super) rest: ObjectBuilder,
     scratch: Vec<u8>,
 }
 
@@ -63,7 +63,7 @@ pub(super) struct Nesting {
     repetition: i16,
 }
 
-impl Struct {
+impl StructShredder {
     /// Adds columns for the fields to `group`, and returns their Parquet schema.
     pub(super) fn plan(shape: &Fields, nesting: &Nesting, group: &mut RowGroup) -> Result<(Self, Vec<TypePtr>)> {
         let (mut fields, mut schema) = (Vec::new(), Vec::new());
@@ -79,7 +79,7 @@ impl Struct {
             fields.push(node);
             schema.push(of_node);
         }
-        let planned = Struct {
+        let planned = StructShredder {
             names: shape.names.clone(),
             objects: 0,
             last: vec![0; fields.len()],
@@ -107,7 +107,7 @@ impl Struct {
                     (self.last[number], likely, count) = (self.objects, number + 1, count + 1);
                     if is_row && std::mem::take(&mut group.loses_null) {
                         let value = scanner.since(&begin).trim_ascii();
-                        group.rest.field(self.names.get(number)).extend_from_slice(value);
+                        group.rest.begin_field(self.names.get(number)).extend_from_slice(value);
                     }
                 }
                 FieldName::Other(name) => group.rest.push(name, scanner.value()?),
@@ -128,7 +128,7 @@ impl Struct {
 
 impl Node {
     fn plan(
-        shape: &Shape,
+        shape: &InferredType,
         name: &str,
         keeps_null: bool,
         mut nesting: Nesting,
@@ -148,7 +148,7 @@ impl Node {
             // Parquet has no struct without fields.
             Kind::Object(fields) if !fields.fields.is_empty() => {
                 nesting.definition += 1;
-                let (fields, schema) = Struct::plan(fields, &nesting, group)?;
+                let (fields, schema) = StructShredder::plan(fields, &nesting, group)?;
                 (NodeKind::Struct(fields), struct_node(name, None, schema)?)
             }
             kind => {
@@ -221,7 +221,7 @@ impl Node {
 }
 
 /// Removes duplicate fields from a row. The last occurrence wins.
-pub(super) fn dedup_fields<'o>(row: &[u8], out: &'o mut Object) -> Option<&'o [u8]> {
+pub(super) fn dedup_fields<'o>(row: &[u8], out: &'o mut ObjectBuilder) -> Option<&'o [u8]> {
     let mut fields = Vec::new();
     json::each_field(row, |name, value| fields.push((name, value)))?;
     let mut names = std::collections::HashSet::new();

@@ -11,10 +11,10 @@ use serde::Serialize;
 
 use super::checksum::{CREATED_BY, ChecksumWriter};
 use super::infer::InferredSchema;
-use super::shred::{Nesting, RowGroup, Struct, dedup_fields};
-use super::{HINTS_KEY, MISSING_KEY, ORIGIN_KEY};
+use super::shred::{Nesting, RowGroup, StructShredder, dedup_fields};
+use super::{FORMAT_HINTS_KEY, ORIGIN_KEY, SKIPPED_ROWS_KEY};
 use crate::columns::{EXPIRES, KEY, REST, TIMESTAMP, VALUE};
-use crate::json::{Number, Object, Scanner, is_utf_8};
+use crate::json::{Number, ObjectBuilder, Scanner, is_utf_8};
 use crate::parquet_writer::{self, ColumnBuffer, ColumnType, ROW_GROUP_BYTES};
 use crate::records::LEADING_COLUMNS;
 use crate::{Error, Layout, Origin, Result, Row, Rows};
@@ -31,11 +31,11 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
         true => ColumnType::Int64,
         false => bytes_type(profile.has_binary_keys),
     };
-    let (table, schema) = Table::plan(&profile, Some(key), layout.values)?;
-    let mut metadata = vec![entry(ORIGIN_KEY, origin)];
+    let (table, schema) = RowGroupWriter::plan(&profile, Some(key), layout.values)?;
+    let mut metadata = vec![metadata_entry(ORIGIN_KEY, origin)];
     let skips_invalid = origin.settings.get("kv.invalid").is_some_and(|value| value == "skip");
     let missing = rows.missing + if skips_invalid { 0 } else { keys - rows.count() };
-    metadata.extend((missing > 0).then(|| entry(MISSING_KEY, &missing)));
+    metadata.extend((missing > 0).then(|| metadata_entry(SKIPPED_ROWS_KEY, &missing)));
     write_table(rows, table, schema, metadata, out)
 }
 
@@ -44,8 +44,8 @@ pub(crate) fn write_records(rows: &mut Rows, out: impl Write + Send) -> Result<(
     let mut profile = RowProfile::default();
     profile.schema.findings.allows_reserved = true;
     profile.schema.observe(LEADING_COLUMNS);
-    rows.each(|row| profile.schema.observe(row.value).ok_or_else(mismatch))?;
-    let (table, mut schema) = Table::plan(&profile, None, Values::Json)?;
+    rows.each(|row| profile.schema.observe(row.value).ok_or_else(type_mismatch_error))?;
+    let (table, mut schema) = RowGroupWriter::plan(&profile, None, Values::Json)?;
     // The timestamp column was inferred as an integer, which has the same physical type.
     if let Some(column) = schema.iter_mut().find(|column| column.name() == TIMESTAMP) {
         *column = ColumnType::TimestampMillis.node(TIMESTAMP, None)?;
@@ -55,19 +55,19 @@ pub(crate) fn write_records(rows: &mut Rows, out: impl Write + Send) -> Result<(
 
 fn write_table(
     rows: &mut Rows,
-    mut table: Table,
+    mut table: RowGroupWriter,
     schema: Vec<TypePtr>,
     mut metadata: Vec<KeyValue>,
     out: impl Write + Send,
 ) -> Result<()> {
-    metadata.push(entry(HINTS_KEY, &table.group.hints));
+    metadata.push(metadata_entry(FORMAT_HINTS_KEY, &table.group.hints));
     let properties = parquet_writer::properties(Compression::SNAPPY)
         .set_created_by(CREATED_BY.to_owned())
         .set_column_dictionary_enabled(ColumnPath::from(KEY), false)
         .set_key_value_metadata(Some(metadata));
     let mut file = parquet_writer::create(ChecksumWriter::new(out), "row", schema, properties)?;
     rows.each(|row| {
-        table.push(row).ok_or_else(mismatch)?;
+        table.push(row).ok_or_else(type_mismatch_error)?;
         match table.rows >= MAX_GROUP_ROWS || table.bytes + table.group.nulls * LEVEL_BYTES >= ROW_GROUP_BYTES {
             true => table.write(&mut file),
             false => Ok(()),
@@ -80,11 +80,11 @@ fn write_table(
     file.into_inner()?.finish()
 }
 
-fn entry(key: &str, value: &impl Serialize) -> KeyValue {
+fn metadata_entry(key: &str, value: &impl Serialize) -> KeyValue {
     KeyValue::new(key.to_owned(), serde_json::to_string(value).ok())
 }
 
-fn mismatch() -> Error {
+fn type_mismatch_error() -> Error {
     Error::File("a row does not match the inferred column types".to_owned())
 }
 
@@ -119,7 +119,7 @@ impl RowProfile {
 
     fn observe(&mut self, row: Row<'_>, layout: &Layout) -> Option<()> {
         match layout.has_integer_keys() {
-            true => self.has_non_int_keys |= int(row.key).is_none(),
+            true => self.has_non_int_keys |= parse_int_key(row.key).is_none(),
             false => self.has_binary_keys |= !is_utf_8(row.key),
         }
         self.has_expiry |= row.expires.is_some();
@@ -132,37 +132,37 @@ impl RowProfile {
 }
 
 /// Buffers the current row group. The columns are the key, the value's fields, `_expires` and `_rest`, in that order.
-struct Table {
+struct RowGroupWriter {
     group: RowGroup,
     /// `None` if the rows' keys are not written.
     key: Option<ColumnType>,
     /// `None` if the values are raw bytes.
-    fields: Option<Struct>,
+    fields: Option<StructShredder>,
     expires: Option<usize>,
     rest: Option<usize>,
     /// A buffer for removing duplicate fields, if any row has them.
-    dedup_buffer: Option<Object>,
+    dedup_buffer: Option<ObjectBuilder>,
     rows: usize,
     bytes: usize,
 }
 
-impl Table {
+impl RowGroupWriter {
     fn plan(profile: &RowProfile, key: Option<ColumnType>, values: Values) -> Result<(Self, Vec<TypePtr>)> {
-        fn add(leaf: ColumnType, name: &str, group: &mut RowGroup, schema: &mut Vec<TypePtr>) -> Result<usize> {
+        fn add_column(leaf: ColumnType, name: &str, group: &mut RowGroup, schema: &mut Vec<TypePtr>) -> Result<usize> {
             schema.push(leaf.node(name, None)?);
             group.columns.push(ColumnBuffer::new(false));
             Ok(group.columns.len() - 1)
         }
         let (mut group, mut schema) = (RowGroup::default(), Vec::new());
         if let Some(key) = key {
-            add(key, KEY, &mut group, &mut schema)?;
+            add_column(key, KEY, &mut group, &mut schema)?;
         }
         let fields = match values {
             Values::Bytes => {
-                add(bytes_type(profile.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?
+                add_column(bytes_type(profile.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?
             }
             Values::Json => {
-                let (fields, of_fields) = Struct::plan(&profile.schema.root, &Nesting::default(), &mut group)?;
+                let (fields, of_fields) = StructShredder::plan(&profile.schema.root, &Nesting::default(), &mut group)?;
                 schema.extend(of_fields);
                 Some(fields)
             }
@@ -170,15 +170,15 @@ impl Table {
         let has_rest = std::mem::take(&mut group.loses_null) || profile.schema.findings.has_unmapped;
         let end = profile
             .has_expiry
-            .then(|| add(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));
-        let rest = has_rest.then(|| add(ColumnType::Json, REST, &mut group, &mut schema));
-        let table = Table {
+            .then(|| add_column(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));
+        let rest = has_rest.then(|| add_column(ColumnType::Json, REST, &mut group, &mut schema));
+        let table = RowGroupWriter {
             group,
             key,
             fields,
             expires: end.transpose()?,
             rest: rest.transpose()?,
-            dedup_buffer: profile.schema.findings.has_duplicates.then(Object::default),
+            dedup_buffer: profile.schema.findings.has_duplicates.then(ObjectBuilder::default),
             rows: 0,
             bytes: 0,
         };
@@ -188,7 +188,7 @@ impl Table {
     fn push(&mut self, row: Row<'_>) -> Option<()> {
         let group = &mut self.group;
         match self.key {
-            Some(ColumnType::Int64) => group.columns[0].level(1, 0).ints.push(int(row.key)?),
+            Some(ColumnType::Int64) => group.columns[0].level(1, 0).ints.push(parse_int_key(row.key)?),
             Some(_) => group.columns[0].level(1, 0).push_bytes(row.key),
             None => {}
         }
@@ -221,6 +221,6 @@ impl Table {
     }
 }
 
-fn int(key: &[u8]) -> Option<i64> {
+fn parse_int_key(key: &[u8]) -> Option<i64> {
     Number::of(key)?.int()
 }

@@ -7,7 +7,7 @@ const MIN_BYTES: usize = 16 << 20;
 /// The upper bound, whatever the topic's settings.
 const MAX_BYTES: usize = 128 << 20;
 /// Escapes, base64 and indentation make a record's text up to this many times larger than the record.
-const EXPANSION: usize = 8;
+const TEXT_EXPANSION_FACTOR: usize = 8;
 
 /// The maximum size of one record in an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,11 @@ pub struct RecordLimit(usize);
 impl RecordLimit {
     /// The limit for a topic with this `max.message.bytes`. It is above the size of any record that the topic accepts uncompressed.
     pub fn for_topic(max_message_bytes: usize) -> Self {
-        RecordLimit(max_message_bytes.saturating_mul(EXPANSION).clamp(MIN_BYTES, MAX_BYTES))
+        RecordLimit(
+            max_message_bytes
+                .saturating_mul(TEXT_EXPANSION_FACTOR)
+                .clamp(MIN_BYTES, MAX_BYTES),
+        )
     }
 
     /// The limit in bytes.

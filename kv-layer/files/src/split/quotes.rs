@@ -2,7 +2,7 @@
 
 /// Tracks the quoting state of a CSV parser's input.
 #[derive(Debug)]
-pub(super) struct Quotes {
+pub(super) struct QuoteTracker {
     separator: u8,
     state: State,
     has_trailing_text: bool,
@@ -20,9 +20,9 @@ enum State {
     Padding,
 }
 
-impl Quotes {
+impl QuoteTracker {
     pub(super) fn new(separator: u8) -> Self {
-        Quotes {
+        QuoteTracker {
             separator,
             state: State::FieldStart,
             has_trailing_text: false,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
 use super::RecordLimit;
-use super::quotes::Quotes;
+use super::quotes::QuoteTracker;
 
 const MAX_FIELDS: usize = 1 << 20;
 const INITIAL_BYTES: usize = 4 << 10;
@@ -17,7 +17,7 @@ pub struct Rows {
     limit: RecordLimit,
     separator: u8,
     reader: Reader,
-    quotes: Quotes,
+    quotes: QuoteTracker,
     /// Quotes are checked in the rows after this line.
     unchecked_lines: u64,
     /// The current row's concatenated fields. `ends` has the end offset of each.
@@ -36,7 +36,7 @@ impl Rows {
             source,
             limit: RecordLimit::default(),
             separator,
-            quotes: Quotes::new(separator),
+            quotes: QuoteTracker::new(separator),
             unchecked_lines: 0,
             reader: ReaderBuilder::new().delimiter(separator).build(),
             fields: vec![0; INITIAL_BYTES],
@@ -93,14 +93,14 @@ impl Rows {
                 ReadRecordResult::InputEmpty if is_end => {}
                 ReadRecordResult::InputEmpty | ReadRecordResult::End => return Ok(()),
                 ReadRecordResult::OutputFull if self.fields.len() >= self.limit.bytes() => {
-                    let record = format!("the row at line {} of {}", self.line(false), self.source);
+                    let record = format!("the row at line {} of {}", self.row_start_line(false), self.source);
                     return Err(self.limit.exceeded(&record, "check for an unclosed quote"));
                 }
                 ReadRecordResult::OutputFull => self.fields.resize(self.limit.bytes().min(self.fields.len() * 2), 0),
                 ReadRecordResult::OutputEndsFull if self.ends.len() >= MAX_FIELDS => {
                     return Err(format!(
                         "the row at line {} of {} has more than {MAX_FIELDS} fields: check its line endings",
-                        self.line(false),
+                        self.row_start_line(false),
                         self.source
                     ));
                 }
@@ -110,7 +110,7 @@ impl Rows {
                     let ends = &self.ends[..self.field_count];
                     let starts = std::iter::once(&0).chain(ends);
                     let fields: Vec<_> = starts.zip(ends).map(|(start, end)| row.slice(*start..*end)).collect();
-                    let line = self.line(has_ended_line);
+                    let line = self.row_start_line(has_ended_line);
                     self.check_quotes(line, &fields)?;
                     self.count += 1;
                     rows.push((line, fields));
@@ -125,7 +125,7 @@ impl Rows {
     }
 
     /// The line in which the current row begins.
-    fn line(&self, has_ended_line: bool) -> u64 {
+    fn row_start_line(&self, has_ended_line: bool) -> u64 {
         let within = self.fields[..self.written].iter().filter(|byte| **byte == b'\n');
         let line_ends = within.count() + usize::from(has_ended_line);
         // The reader does not count lines that end with a carriage return alone.

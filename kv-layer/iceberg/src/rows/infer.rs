@@ -17,7 +17,7 @@ pub(super) const MAX_DEPTH: usize = 7;
 /// The longest name of a field that gets a column.
 const MAX_NAME_BYTES: usize = 128;
 /// Names of the metadata columns that Iceberg readers add.
-const RESERVED: [&str; 10] = [
+const RESERVED_COLUMN_NAMES: [&str; 10] = [
     "_file",
     "_pos",
     "_deleted",
@@ -52,7 +52,7 @@ impl FromStr for Declared {
 
 impl Schema {
     /// Adds the declared columns that do not exist yet.
-    pub(crate) fn declare(&mut self, columns: &[Declared]) -> Result<()> {
+    pub(crate) fn add_declared_columns(&mut self, columns: &[Declared]) -> Result<()> {
         for Declared { field, kind } in columns {
             match self
                 .root
@@ -82,7 +82,7 @@ impl Schema {
         let mut inference = Inference {
             last_fixed_id: self.last_id,
             last_id: self.last_id,
-            leaves: self.root.columns.iter().map(|it| it.kind.leaves()).sum(),
+            leaves: self.root.columns.iter().map(|it| it.kind.leaf_count()).sum(),
         };
         objects.for_each(|members| inference.infer_fields(&mut self.root, &members, 0));
         self.last_id = inference.last_id;
@@ -109,7 +109,7 @@ impl Inference {
                 .columns_for(name)
                 .iter()
                 .filter(|it| fields.columns[**it].id > self.last_fixed_id);
-            let wider = { widenable }.find_map(|it| Some((*it, widened(&fields.columns[*it].kind, value)?)));
+            let wider = { widenable }.find_map(|it| Some((*it, widen_to_fit(&fields.columns[*it].kind, value)?)));
             if let Some((index, kind)) = wider {
                 fields.columns[index].kind = kind;
             } else if is_valid_name(name)
@@ -149,7 +149,7 @@ impl Inference {
                 if list.accepts(value) {
                     list
                 } else {
-                    widened(&list, value)?
+                    widen_to_fit(&list, value)?
                 }
             }
             _ => {
@@ -159,7 +159,7 @@ impl Inference {
             }
         };
         trial.infer_nested(&mut kind, value, depth);
-        (kind.leaves() > 0).then(|| {
+        (kind.leaf_count() > 0).then(|| {
             *self = trial;
             kind
         })
@@ -172,15 +172,15 @@ impl Inference {
 }
 
 /// Widens `long` to `double`, also within lists, if the result accepts the value.
-fn widened(kind: &Kind, value: &str) -> Option<Kind> {
-    fn wider(kind: &Kind) -> Option<Kind> {
+fn widen_to_fit(kind: &Kind, value: &str) -> Option<Kind> {
+    fn wider_type(kind: &Kind) -> Option<Kind> {
         match kind {
             Kind::Long => Some(Kind::Double),
-            Kind::List(id, element) => Some(Kind::List(*id, Box::new(wider(element)?))),
+            Kind::List(id, element) => Some(Kind::List(*id, Box::new(wider_type(element)?))),
             _ => None,
         }
     }
-    wider(kind).filter(|kind| kind.accepts(value))
+    wider_type(kind).filter(|kind| kind.accepts(value))
 }
 
 fn is_valid_name(field: &str) -> bool {
@@ -194,7 +194,7 @@ fn add_column(fields: &mut Struct, field: &str, id: i32, kind: Kind) {
         base = format!("{base}_{}", kind.name());
     }
     let (mut name, mut number) = (base.clone(), 1);
-    while fields.has_name(&name) || RESERVED.iter().any(|it| it.eq_ignore_ascii_case(&name)) {
+    while fields.has_name(&name) || RESERVED_COLUMN_NAMES.iter().any(|it| it.eq_ignore_ascii_case(&name)) {
         number += 1;
         name = format!("{base}_{number}");
     }

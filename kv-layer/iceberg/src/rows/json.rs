@@ -16,12 +16,12 @@ pub(super) fn members(text: &str) -> Option<Members<'_>> {
     model::json::members(text.trim_start_matches('\u{feff}'))
 }
 
-pub(super) fn text(value: &str) -> Option<Cow<'_, str>> {
+pub(super) fn parse_string(value: &str) -> Option<Cow<'_, str>> {
     model::json::Text::of(value.as_bytes())?.to_str()
 }
 
 /// Parses a number as a double. An integer must convert exactly; other numbers are rounded.
-pub(super) fn double(value: &str) -> Option<f64> {
+pub(super) fn parse_double(value: &str) -> Option<f64> {
     let is_near_enough = value.contains(['.', 'e', 'E']) || value.parse::<i64>().ok()?.unsigned_abs() <= EXACT;
     let number: f64 = value.parse().ok()?;
     (is_near_enough && number.is_finite()).then_some(number)
@@ -34,14 +34,14 @@ pub(super) fn is_exact(value: &str, float: f64) -> bool {
 
 /// Whether a time has digits beyond microseconds.
 pub(super) fn has_nanoseconds(value: &str) -> bool {
-    let time = text(value).and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    let time = parse_string(value).and_then(|text| text.parse::<jiff::Timestamp>().ok());
     time.is_some_and(|time| time.subsec_nanosecond() % 1000 != 0)
 }
 
 /// Parses a timestamp string with a time zone, or epoch milliseconds, into microseconds since 1970.
-pub(super) fn time(value: &str) -> Option<i64> {
-    let Some(text) = text(value) else {
-        return micros(value.parse().ok()?);
+pub(super) fn parse_timestamp_micros(value: &str) -> Option<i64> {
+    let Some(text) = parse_string(value) else {
+        return millis_to_micros(value.parse().ok()?);
     };
     let time: jiff::Timestamp = text.parse().ok()?;
     VALID_MILLIS
@@ -49,7 +49,7 @@ pub(super) fn time(value: &str) -> Option<i64> {
         .then(|| time.as_microsecond())
 }
 
-pub(super) fn micros(ms: i64) -> Option<i64> {
+pub(super) fn millis_to_micros(ms: i64) -> Option<i64> {
     VALID_MILLIS.contains(&ms).then(|| ms * 1000)
 }
 

@@ -41,7 +41,7 @@ impl Row {
     }
 
     /// The value's fields, if it is a JSON object.
-    pub(crate) fn object(&self) -> Option<json::Members<'_>> {
+    pub(crate) fn json_fields(&self) -> Option<json::Members<'_>> {
         json::members(str::from_utf8(self.json.as_deref()?).ok()?)
     }
 }

@@ -10,16 +10,16 @@ use super::json;
 use crate::{Error, Result};
 
 /// Field ids of the built-in columns.
-pub(super) const PARTITION: i32 = 1;
-pub(super) const OFFSET: i32 = 2;
-pub(super) const TIMESTAMP: i32 = 3;
-pub(super) const KEY: i32 = 4;
-pub(super) const HEADERS: i32 = 5;
-pub(super) const VALUE: i32 = 6;
-pub(super) const REST: i32 = 7;
-const HEADER: i32 = 8;
-pub(super) const HEADER_KEY: i32 = 9;
-pub(super) const HEADER_VALUE: i32 = 10;
+pub(super) const PARTITION_FIELD_ID: i32 = 1;
+pub(super) const OFFSET_FIELD_ID: i32 = 2;
+pub(super) const TIMESTAMP_FIELD_ID: i32 = 3;
+pub(super) const KEY_FIELD_ID: i32 = 4;
+pub(super) const HEADERS_FIELD_ID: i32 = 5;
+pub(super) const VALUE_FIELD_ID: i32 = 6;
+pub(super) const REST_FIELD_ID: i32 = 7;
+const HEADER_FIELD_ID: i32 = 8;
+pub(super) const HEADER_KEY_FIELD_ID: i32 = 9;
+pub(super) const HEADER_VALUE_FIELD_ID: i32 = 10;
 /// Tables with a higher field id are rejected.
 const MAX_FIELD_ID: i32 = 100_000;
 
@@ -78,24 +78,25 @@ impl Schema {
         let column =
             |id: i32, name: &str, kind: Value| json!({"id": id, "name": name, "required": false, "type": kind});
         let header = [
-            column(HEADER_KEY, "key", json!("string")),
-            column(HEADER_VALUE, "value", json!("binary")),
+            column(HEADER_KEY_FIELD_ID, "key", json!("string")),
+            column(HEADER_VALUE_FIELD_ID, "value", json!("binary")),
         ];
         let header = json!({"type": "struct", "fields": header});
-        let headers = json!({"type": "list", "element-id": HEADER, "element-required": false, "element": header});
+        let headers =
+            json!({"type": "list", "element-id": HEADER_FIELD_ID, "element-required": false, "element": header});
         json!([
-            column(PARTITION, "_kafka_partition", json!("int")),
-            column(OFFSET, "_kafka_offset", json!("long")),
-            column(TIMESTAMP, "_kafka_timestamp", json!("timestamptz")),
-            column(KEY, "_kafka_key", json!("binary")),
-            column(HEADERS, "_kafka_headers", headers),
-            column(VALUE, "_kafka_value", json!("binary")),
-            column(REST, "_rest", json!("string")),
+            column(PARTITION_FIELD_ID, "_kafka_partition", json!("int")),
+            column(OFFSET_FIELD_ID, "_kafka_offset", json!("long")),
+            column(TIMESTAMP_FIELD_ID, "_kafka_timestamp", json!("timestamptz")),
+            column(KEY_FIELD_ID, "_kafka_key", json!("binary")),
+            column(HEADERS_FIELD_ID, "_kafka_headers", headers),
+            column(VALUE_FIELD_ID, "_kafka_value", json!("binary")),
+            column(REST_FIELD_ID, "_rest", json!("string")),
         ])
     }
 
     /// The highest id in [`Schema::builtin`].
-    pub(crate) const LAST_BUILTIN_ID: i32 = HEADER_VALUE;
+    pub(crate) const LAST_BUILTIN_ID: i32 = HEADER_VALUE_FIELD_ID;
 
     /// Parses the `fields` array of a schema in the table metadata.
     pub(crate) fn from_json(fields: &Value, last_id: i32) -> Result<Self> {
@@ -121,19 +122,19 @@ impl Schema {
     }
 
     /// Lists the name and type of each column whose id is above `id`.
-    pub(crate) fn added_since(&self, id: i32) -> Vec<String> {
-        fn collect(kind: &Kind, path: &str, id: i32, found: &mut Vec<String>) {
+    pub(crate) fn columns_added_since(&self, id: i32) -> Vec<String> {
+        fn collect_new_columns(kind: &Kind, path: &str, id: i32, found: &mut Vec<String>) {
             match kind {
-                Kind::List(_, element) => collect(element, path, id, found),
+                Kind::List(_, element) => collect_new_columns(element, path, id, found),
                 Kind::Struct(fields) => fields.columns.iter().for_each(|it| match it.id > id {
                     true => found.push(format!("{path}{} {}", it.name, it.kind.name())),
-                    false => collect(&it.kind, &format!("{path}{}.", it.name), id, found),
+                    false => collect_new_columns(&it.kind, &format!("{path}{}.", it.name), id, found),
                 }),
                 _ => {}
             }
         }
         let mut found = Vec::new();
-        collect(&Kind::Struct(self.root.clone()), "", id, &mut found);
+        collect_new_columns(&Kind::Struct(self.root.clone()), "", id, &mut found);
         found
     }
 }
@@ -143,7 +144,7 @@ impl Struct {
         let (mut all, mut ids) = (Struct::default(), HashSet::new());
         for field in fields.as_array()? {
             let mut extra = field.as_object().filter(|_| field["required"] == false)?.clone();
-            let id = id_of(&extra.remove("id")?, last_id).filter(|id| ids.insert(*id))?;
+            let id = parse_field_id(&extra.remove("id")?, last_id).filter(|id| ids.insert(*id))?;
             let name = extra.remove("name")?.as_str()?.to_owned();
             let named =
                 |prefix: &str| serde_json::from_str::<String>(field["doc"].as_str()?.strip_prefix(prefix)?).ok();
@@ -230,12 +231,12 @@ impl Kind {
             Some("struct") => Struct::from_json(&kind["fields"], last_id).map(Kind::Struct),
             Some("list") if kind["element-required"] == false => {
                 let element = Box::new(Kind::from_json(&kind["element"], last_id));
-                Some(Kind::List(id_of(&kind["element-id"], last_id)?, element))
+                Some(Kind::List(parse_field_id(&kind["element-id"], last_id)?, element))
             }
             _ => Kind::from_name(kind.as_str()?),
         };
         // Parquet has no groups without columns.
-        let known = known().filter(|known| known.leaves() > 0);
+        let known = known().filter(|known| known.leaf_count() > 0);
         known.unwrap_or_else(|| Kind::Unsupported(kind.clone()))
     }
 
@@ -252,10 +253,10 @@ impl Kind {
     }
 
     /// The number of Parquet leaf columns for this type.
-    pub(super) fn leaves(&self) -> usize {
+    pub(super) fn leaf_count(&self) -> usize {
         match self {
-            Kind::Struct(fields) => fields.columns.iter().map(|it| it.kind.leaves()).sum(),
-            Kind::List(_, element) => element.leaves(),
+            Kind::Struct(fields) => fields.columns.iter().map(|it| it.kind.leaf_count()).sum(),
+            Kind::List(_, element) => element.leaf_count(),
             Kind::Unsupported(_) => 0,
             _ => 1,
         }
@@ -267,10 +268,10 @@ impl Kind {
             Kind::Boolean => value.parse::<bool>().is_ok(),
             Kind::Int => value.parse::<i32>().is_ok(),
             Kind::Long => value.parse::<i64>().is_ok(),
-            Kind::Double => json::double(value).is_some(),
-            Kind::Text => json::text(value).is_some(),
+            Kind::Double => json::parse_double(value).is_some(),
+            Kind::Text => json::parse_string(value).is_some(),
             Kind::Json => true,
-            Kind::Time => json::time(value).is_some(),
+            Kind::Time => json::parse_timestamp_micros(value).is_some(),
             Kind::Struct(_) => value.starts_with('{'),
             Kind::List(_, element) => {
                 json::elements(value).is_some_and(|all| all.iter().all(|it| *it == "null" || element.accepts(it)))
@@ -280,7 +281,7 @@ impl Kind {
     }
 }
 
-fn id_of(id: &Value, last_id: i32) -> Option<i32> {
+fn parse_field_id(id: &Value, last_id: i32) -> Option<i32> {
     let id = i32::try_from(id.as_i64()?).ok()?;
     (1..=last_id).contains(&id).then_some(id)
 }

@@ -4,7 +4,7 @@ use super::Row;
 use super::infer::MAX_DEPTH;
 use super::json::{self, Members};
 use super::schema::{self, Kind, Schema, Struct};
-use super::statistics::{Leaf, Level};
+use super::statistics::{LeafColumn, Level};
 
 /// Limit on the cells of one row's lists. Each element uses a cell in every leaf column of the list, even if it is null
 /// there.
@@ -14,7 +14,7 @@ const MAX_ROW_CELLS: usize = 4 << 20;
 #[derive(Default)]
 pub(super) struct Shredder {
     /// Indexed by field id.
-    pub(super) leaves: Vec<Leaf>,
+    pub(super) leaves: Vec<LeafColumn>,
     /// Number of values and nulls buffered in total, and before the current row.
     pub(super) cells: usize,
     cells_before: usize,
@@ -24,7 +24,7 @@ pub(super) struct Shredder {
 
 impl Level {
     /// Raises the definition level by `groups` non-null levels.
-    fn deeper(self, groups: i16) -> Self {
+    fn raise_definition(self, groups: i16) -> Self {
         Level {
             definition: self.definition + groups,
             ..self
@@ -35,7 +35,7 @@ impl Level {
 impl Shredder {
     pub(super) fn new(schema: &Schema) -> Self {
         Shredder {
-            leaves: (0..=schema.last_id).map(|_| Leaf::new()).collect(),
+            leaves: (0..=schema.last_id).map(|_| LeafColumn::new()).collect(),
             ..Shredder::default()
         }
     }
@@ -43,40 +43,40 @@ impl Shredder {
     pub(super) fn push(&mut self, schema: &Schema, row: &Row) {
         let (record, top) = (&row.record, Level::default());
         self.cells_before = self.cells;
-        self.int(schema::PARTITION, top, Some(row.partition.into()));
-        self.int(schema::OFFSET, top, Some(record.offset));
-        let time = json::micros(record.timestamp).filter(|time| *time >= 0);
-        self.int(schema::TIMESTAMP, top, time);
-        self.bytes(schema::KEY, top, record.key.as_deref());
-        self.bytes(schema::VALUE, top, record.value.as_deref());
+        self.push_optional_int(schema::PARTITION_FIELD_ID, top, Some(row.partition.into()));
+        self.push_optional_int(schema::OFFSET_FIELD_ID, top, Some(record.offset));
+        let time = json::millis_to_micros(record.timestamp).filter(|time| *time >= 0);
+        self.push_optional_int(schema::TIMESTAMP_FIELD_ID, top, time);
+        self.push_optional_bytes(schema::KEY_FIELD_ID, top, record.key.as_deref());
+        self.push_optional_bytes(schema::VALUE_FIELD_ID, top, record.value.as_deref());
         if record.headers.is_empty() {
-            self.bytes(schema::HEADER_KEY, top.deeper(1), None);
-            self.bytes(schema::HEADER_VALUE, top.deeper(1), None);
+            self.push_optional_bytes(schema::HEADER_KEY_FIELD_ID, top.raise_definition(1), None);
+            self.push_optional_bytes(schema::HEADER_VALUE_FIELD_ID, top.raise_definition(1), None);
         }
         for (index, header) in record.headers.iter().enumerate() {
             let repetition = (index > 0).into();
             let level = Level {
                 repetition,
-                ..top.deeper(3)
+                ..top.raise_definition(3)
             };
             let key = String::from_utf8_lossy(&header.key);
-            self.bytes(schema::HEADER_KEY, level, Some(key.as_bytes()));
-            self.bytes(schema::HEADER_VALUE, level, header.value.as_deref());
+            self.push_optional_bytes(schema::HEADER_KEY_FIELD_ID, level, Some(key.as_bytes()));
+            self.push_optional_bytes(schema::HEADER_VALUE_FIELD_ID, level, header.value.as_deref());
         }
-        let members = row.object();
+        let members = row.json_fields();
         self.opaque_rows += u64::from(members.is_none() && record.value.is_some());
         let members = members.unwrap_or_default();
-        let unmapped = self.fields(&schema.root, &members, top, 0);
+        let unmapped = self.shred_fields(&schema.root, &members, top, 0);
         let member = |index: &usize| format!("{}:{}", serde_json::json!(members[*index].0), members[*index].1);
         let rest = (!unmapped.is_empty()).then(|| unmapped.iter().map(member).collect::<Vec<_>>().join(","));
         let rest = rest.map(|rest| format!("{{{rest}}}"));
         self.rows_with_rest += u64::from(rest.is_some());
-        self.bytes(schema::REST, top, rest.as_deref().map(str::as_bytes));
+        self.push_optional_bytes(schema::REST_FIELD_ID, top, rest.as_deref().map(str::as_bytes));
     }
 
     /// Shreds an object, and returns the indexes of members that columns do not fully represent. `lists` is the number
     /// of enclosing lists.
-    fn fields(&mut self, fields: &Struct, members: &Members<'_>, level: Level, lists: i16) -> Vec<usize> {
+    fn shred_fields(&mut self, fields: &Struct, members: &Members<'_>, level: Level, lists: i16) -> Vec<usize> {
         let (mut taken, mut unmapped) = (vec![None; fields.columns.len()], Vec::new());
         for (index, (name, value)) in members.iter().enumerate() {
             match fields.accepting_column(name, value) {
@@ -89,7 +89,7 @@ impl Shredder {
         let columns = fields.columns.iter().zip(taken);
         for (column, index) in columns.filter(|(column, _)| column.id > Schema::LAST_BUILTIN_ID) {
             let value = index.map_or("null", |index| members[index].1);
-            if !self.value(column.id, &column.kind, value, level, lists) {
+            if !self.shred_value(column.id, &column.kind, value, level, lists) {
                 unmapped.extend(index);
             }
         }
@@ -98,50 +98,55 @@ impl Shredder {
     }
 
     /// Shreds a value of this type, or `null`. Returns whether the columns represent it without loss.
-    fn value(&mut self, id: i32, kind: &Kind, value: &str, level: Level, lists: i16) -> bool {
+    fn shred_value(&mut self, id: i32, kind: &Kind, value: &str, level: Level, lists: i16) -> bool {
         if value == "null" {
             self.push_null(id, kind, level);
             return true;
         }
         match kind {
-            Kind::Boolean => self.int(id, level, Some((value == "true").into())),
-            Kind::Int | Kind::Long => self.int(id, level, value.parse().ok()),
+            Kind::Boolean => self.push_optional_int(id, level, Some((value == "true").into())),
+            Kind::Int | Kind::Long => self.push_optional_int(id, level, value.parse().ok()),
             Kind::Time => {
-                self.int(id, level, json::time(value));
+                self.push_optional_int(id, level, json::parse_timestamp_micros(value));
                 return !json::has_nanoseconds(value);
             }
-            Kind::Double => match json::double(value) {
+            Kind::Double => match json::parse_double(value) {
                 Some(float) => {
-                    self.leaf(id, level.deeper(1)).push_float(float);
+                    self.begin_leaf_entry(id, level.raise_definition(1)).push_float(float);
                     return json::is_exact(value, float);
                 }
                 None => self.push_null(id, kind, level),
             },
-            Kind::Text => self.bytes(id, level, json::text(value).as_deref().map(str::as_bytes)),
-            Kind::Json | Kind::Binary => self.bytes(id, level, Some(value.as_bytes())),
+            Kind::Text => self.push_optional_bytes(id, level, json::parse_string(value).as_deref().map(str::as_bytes)),
+            Kind::Json | Kind::Binary => self.push_optional_bytes(id, level, Some(value.as_bytes())),
             Kind::Struct(fields) => {
                 let members = json::members(value);
-                let misfits = self.fields(fields, members.as_ref().unwrap_or(&Vec::new()), level.deeper(1), lists);
+                let misfits = self.shred_fields(
+                    fields,
+                    members.as_ref().unwrap_or(&Vec::new()),
+                    level.raise_definition(1),
+                    lists,
+                );
                 return members.is_some() && misfits.is_empty();
             }
-            Kind::List(id, element) => return self.list(*id, element, value, level, lists + 1),
+            Kind::List(id, element) => return self.shred_list(*id, element, value, level, lists + 1),
             Kind::Unsupported(_) => return false,
         }
         true
     }
 
-    fn list(&mut self, id: i32, element: &Kind, value: &str, mut level: Level, lists: i16) -> bool {
+    fn shred_list(&mut self, id: i32, element: &Kind, value: &str, mut level: Level, lists: i16) -> bool {
         let elements = json::elements(value).unwrap_or_default();
-        if self.cells - self.cells_before + elements.len() * element.leaves() > MAX_ROW_CELLS {
+        if self.cells - self.cells_before + elements.len() * element.leaf_count() > MAX_ROW_CELLS {
             self.push_null(id, element, level);
             return false;
         }
         if elements.is_empty() {
-            self.push_null(id, element, level.deeper(1));
+            self.push_null(id, element, level.raise_definition(1));
         }
         let mut is_whole = true;
         for value in elements {
-            is_whole &= self.value(id, element, value, level.deeper(2), lists);
+            is_whole &= self.shred_value(id, element, value, level.raise_definition(2), lists);
             level.repetition = lists;
         }
         is_whole
@@ -155,21 +160,21 @@ impl Shredder {
                 .for_each(|it| self.push_null(it.id, &it.kind, level)),
             Kind::List(id, element) => self.push_null(*id, element, level),
             Kind::Unsupported(_) => {}
-            _ => _ = self.leaf(id, level),
+            _ => _ = self.begin_leaf_entry(id, level),
         }
     }
 
-    fn int(&mut self, id: i32, level: Level, int: Option<i64>) {
-        let leaf = self.leaf(id, level.deeper(int.is_some().into()));
+    fn push_optional_int(&mut self, id: i32, level: Level, int: Option<i64>) {
+        let leaf = self.begin_leaf_entry(id, level.raise_definition(int.is_some().into()));
         int.into_iter().for_each(|int| leaf.push_int(int));
     }
 
-    fn bytes(&mut self, id: i32, level: Level, bytes: Option<&[u8]>) {
-        let leaf = self.leaf(id, level.deeper(bytes.is_some().into()));
+    fn push_optional_bytes(&mut self, id: i32, level: Level, bytes: Option<&[u8]>) {
+        let leaf = self.begin_leaf_entry(id, level.raise_definition(bytes.is_some().into()));
         bytes.into_iter().for_each(|bytes| leaf.push_bytes(bytes));
     }
 
-    fn leaf(&mut self, id: i32, level: Level) -> &mut Leaf {
+    fn begin_leaf_entry(&mut self, id: i32, level: Level) -> &mut LeafColumn {
         self.cells += 1;
         self.leaves[id as usize].push_level(level)
     }

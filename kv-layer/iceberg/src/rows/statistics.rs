@@ -27,7 +27,7 @@ pub(crate) struct Statistics {
 
 /// A column buffer, and the statistics of all values that went through it.
 #[derive(Debug)]
-pub(super) struct Leaf {
+pub(super) struct LeafColumn {
     buffer: ColumnBuffer,
     bounds: Bounds,
 }
@@ -42,10 +42,10 @@ struct Bounds {
     bytes: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Leaf {
+impl LeafColumn {
     pub(super) fn new() -> Self {
         let (buffer, bounds) = (ColumnBuffer::new(true), Bounds::default());
-        Leaf { buffer, bounds }
+        LeafColumn { buffer, bounds }
     }
 
     /// Appends an entry, which is null unless a value is pushed next.
@@ -100,7 +100,7 @@ impl Leaf {
                 .bounds
                 .floats
                 .map(|(low, high)| (float(low, -0.0), float(high, 0.0))),
-            Kind::Text => bytes.map(|(low, high)| (Some(valid_prefix(low).into()), text_upper_bound(high))),
+            Kind::Text => bytes.map(|(low, high)| (Some(valid_utf8_prefix(low).into()), text_upper_bound(high))),
             Kind::Binary => bytes.map(|(low, high)| (Some(low.clone()), bytes_upper_bound(high))),
             _ => None,
         };
@@ -116,7 +116,7 @@ impl Leaf {
 }
 
 /// Drops a trailing partial character from a truncated string.
-fn valid_prefix(head: &[u8]) -> &str {
+fn valid_utf8_prefix(head: &[u8]) -> &str {
     head.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }
 
@@ -125,7 +125,7 @@ fn text_upper_bound(head: &[u8]) -> Option<Vec<u8>> {
     if head.len() <= BOUND_BYTES {
         return Some(head.to_vec());
     }
-    let text = valid_prefix(head);
+    let text = valid_utf8_prefix(head);
     let mut letters = text.char_indices().rev();
     let (at, next) = letters.find_map(|(at, letter)| Some((at, char::from_u32(u32::from(letter) + 1)?)))?;
     Some(format!("{}{next}", &text[..at]).into_bytes())

@@ -29,11 +29,11 @@ fn commit(commits: &[&[&str]]) -> (Vec<String>, DataFile) {
     );
     for values in commits {
         let rows = rows(values);
-        schema.infer(rows.iter().filter_map(Row::object));
+        schema.infer(rows.iter().filter_map(Row::json_fields));
         file = Some(write(&schema, &rows).unwrap());
         schema = Schema::from_json(&schema.to_json(), schema.last_id).unwrap();
     }
-    (schema.added_since(Schema::LAST_BUILTIN_ID), file.unwrap())
+    (schema.columns_added_since(Schema::LAST_BUILTIN_ID), file.unwrap())
 }
 
 /// Each row's value in a column, as the `parquet` crate formats it.

@@ -14,7 +14,7 @@ use super::{Row, Statistics};
 /// A row group also ends at this many values and nulls.
 const MAX_GROUP_CELLS: usize = 4 << 20;
 /// Maximum number of columns with statistics in a manifest.
-const MAX_STATISTICS: usize = 100;
+const MAX_STATISTICS_COLUMNS: usize = 100;
 
 /// An encoded data file with the metadata for its manifest entry.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct DataFile {
 
 pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {
     let properties = parquet_writer::properties(Compression::ZSTD(ZstdLevel::default()));
-    let mut file = parquet_writer::create(Vec::new(), "table", types(&schema.root)?, properties)?;
+    let mut file = parquet_writer::create(Vec::new(), "table", parquet_fields(&schema.root)?, properties)?;
     let columns = file.schema_descr().columns().iter();
     let ids: Vec<_> = columns.map(|it| it.self_type().get_basic_info().id()).collect();
     let (mut shredder, mut bytes) = (Shredder::new(schema), 0);
@@ -44,7 +44,7 @@ pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {
     let mut statistics = Vec::new();
     collect_statistics(&schema.root, &shredder, &mut statistics);
     statistics.sort_by_key(|it| it.id);
-    statistics.truncate(MAX_STATISTICS);
+    statistics.truncate(MAX_STATISTICS_COLUMNS);
     Ok(DataFile {
         bytes: file.into_inner()?.into(),
         records: rows.len() as u64,
@@ -61,18 +61,20 @@ fn collect_statistics(fields: &Struct, shredder: &Shredder, all: &mut Vec<Statis
         match &column.kind {
             Kind::Struct(fields) => collect_statistics(fields, shredder, all),
             Kind::List(..) | Kind::Unsupported(_) => {}
-            _ if matches!(column.id, schema::VALUE | schema::REST) => all.push(leaf.statistics(column.id, &Kind::Json)),
+            _ if matches!(column.id, schema::VALUE_FIELD_ID | schema::REST_FIELD_ID) => {
+                all.push(leaf.statistics(column.id, &Kind::Json))
+            }
             kind => all.push(leaf.statistics(column.id, kind)),
         }
     }
 }
 
-fn types(fields: &Struct) -> Result<Vec<TypePtr>> {
-    let written = fields.columns.iter().filter(|it| it.kind.leaves() > 0);
-    written.map(|it| type_of(it.id, &it.name, &it.kind)).collect()
+fn parquet_fields(fields: &Struct) -> Result<Vec<TypePtr>> {
+    let written = fields.columns.iter().filter(|it| it.kind.leaf_count() > 0);
+    written.map(|it| parquet_type(it.id, &it.name, &it.kind)).collect()
 }
 
-fn type_of(id: i32, name: &str, kind: &Kind) -> Result<TypePtr> {
+fn parquet_type(id: i32, name: &str, kind: &Kind) -> Result<TypePtr> {
     let leaf = match kind {
         Kind::Boolean => ColumnType::Bool,
         Kind::Int => ColumnType::Int32,
@@ -81,8 +83,10 @@ fn type_of(id: i32, name: &str, kind: &Kind) -> Result<TypePtr> {
         Kind::Text | Kind::Json => ColumnType::String,
         Kind::Binary | Kind::Unsupported(_) => ColumnType::Binary,
         Kind::Time => ColumnType::TimestampMicros,
-        Kind::Struct(fields) => return struct_node(name, Some(id), types(fields)?),
-        Kind::List(element_id, element) => return list_node(name, Some(id), type_of(*element_id, "element", element)?),
+        Kind::Struct(fields) => return struct_node(name, Some(id), parquet_fields(fields)?),
+        Kind::List(element_id, element) => {
+            return list_node(name, Some(id), parquet_type(*element_id, "element", element)?);
+        }
     };
     leaf.node(name, Some(id))
 }

@@ -12,15 +12,15 @@ const MAGIC: &[u8] = b"Obj\x01";
 /// A record's fields.
 pub(super) type Fields = Vec<(String, Value)>;
 
-pub(super) fn required(id: i32, name: &str, kind: impl Into<serde_json::Value>) -> serde_json::Value {
+pub(super) fn required_field(id: i32, name: &str, kind: impl Into<serde_json::Value>) -> serde_json::Value {
     json!({"name": name, "type": kind.into(), "field-id": id})
 }
 
-pub(super) fn optional(id: i32, name: &str, kind: impl Into<serde_json::Value>) -> serde_json::Value {
+pub(super) fn optional_field(id: i32, name: &str, kind: impl Into<serde_json::Value>) -> serde_json::Value {
     json!({"name": name, "type": ["null", kind.into()], "default": null, "field-id": id})
 }
 
-pub(super) fn record_of(name: &str, fields: &[serde_json::Value]) -> serde_json::Value {
+pub(super) fn record_schema(name: &str, fields: &[serde_json::Value]) -> serde_json::Value {
     json!({"type": "record", "name": name, "fields": fields})
 }
 
@@ -29,11 +29,11 @@ pub(super) fn record<const N: usize>(fields: [(&str, Value); N]) -> Value {
 }
 
 /// The non-null branch of an optional field.
-pub(super) fn some(value: Value) -> Value {
+pub(super) fn union_value(value: Value) -> Value {
     Value::Union(1, Box::new(value))
 }
 
-pub(super) fn none() -> Value {
+pub(super) fn union_null() -> Value {
     Value::Union(0, Box::new(Value::Null))
 }
 

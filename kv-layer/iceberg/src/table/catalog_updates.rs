@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::metadata::{GC_ENABLED, MAIN, Metadata, Snapshot};
-use super::names::Attempt;
+use super::metadata::{GC_ENABLED, MAIN_BRANCH, Metadata, Snapshot};
+use super::names::CommitAttempt;
 use super::{Table, columns};
 use crate::{Error, Result};
 
 /// Properties that stop the catalog's clients from deleting files the table may need, and make the catalog delete its
 /// own old metadata.
-const PROPERTIES: [(&str, &str); 2] = [
+const CATALOG_CLEANUP_PROPERTIES: [(&str, &str); 2] = [
     (GC_ENABLED, "false"),
     ("write.metadata.delete-after-commit.enabled", "true"),
 ];
@@ -25,13 +25,13 @@ impl Table {
         let parse_error = |problem| Error::Catalog(format!("cannot parse its table metadata: {problem}"));
         let theirs: Metadata = serde_json::from_value(copy).map_err(parse_error)?;
         let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
-        let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::from_path(&it.manifest_list).is_none();
+        let is_foreign = |it: &Snapshot| !is_known(it) && CommitAttempt::from_path(&it.manifest_list).is_none();
         // Even a foreign snapshot that is on a branch or was rolled back has used a sequence number that ours need.
         let mut latest = theirs
             .snapshots
             .iter()
             .filter(|it| it.sequence_number >= ours.last_sequence_number);
-        if theirs.current().is_some_and(is_foreign) || latest.any(is_foreign) {
+        if theirs.current_snapshot().is_some_and(is_foreign) || latest.any(is_foreign) {
             bail!(
                 "another writer has committed through the catalog, and the table's own metadata lacks those commits\n  drop the \
                  table from the catalog without purging; it is then registered again without those writes"
@@ -42,14 +42,14 @@ impl Table {
         }
         if let Some((name, _)) = theirs
             .ref_snapshots()
-            .find(|(name, id)| *name != MAIN && ours.snapshot(*id).is_none())
+            .find(|(name, id)| *name != MAIN_BRANCH && ours.snapshot(*id).is_none())
         {
             bail!(
                 "the tag or branch {name:?} was created through the catalog, and its snapshot's files are about to be deleted\n  \
                  drop it in the catalog; tags and branches created through the Hadoop catalog are retained"
             );
         }
-        let mut updates = columns::updates(ours, &theirs)?;
+        let mut updates = columns::schema_updates(ours, &theirs)?;
         for snapshot in ours
             .snapshots
             .iter()
@@ -62,14 +62,16 @@ impl Table {
             };
             updates.push(json!({"action": "add-snapshot", "snapshot": snapshot}));
         }
-        let [from, to] = [&theirs, ours].map(|it| it.current().map(|it| it.snapshot_id));
+        let [from, to] = [&theirs, ours].map(|it| it.current_snapshot().map(|it| it.snapshot_id));
         if from != to {
-            updates.push(json!({"action": "set-snapshot-ref", "ref-name": MAIN, "type": "branch", "snapshot-id": to}));
+            updates.push(
+                json!({"action": "set-snapshot-ref", "ref-name": MAIN_BRANCH, "type": "branch", "snapshot-id": to}),
+            );
         }
         // Some catalogs remove only one snapshot per update.
         let expired = theirs.snapshots.iter().filter(|it| !is_known(it));
         updates.extend(expired.map(|it| json!({"action": "remove-snapshots", "snapshot-ids": [it.snapshot_id]})));
-        for (name, value) in PROPERTIES
+        for (name, value) in CATALOG_CLEANUP_PROPERTIES
             .iter()
             .filter(|(name, _)| !theirs.properties.contains_key(*name))
         {
@@ -77,7 +79,7 @@ impl Table {
         }
         let requirements = json!([
             {"type": "assert-table-uuid", "uuid": id},
-            {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": from},
+            {"type": "assert-ref-snapshot-id", "ref": MAIN_BRANCH, "snapshot-id": from},
             {"type": "assert-current-schema-id", "current-schema-id": theirs.current_schema_id},
             {"type": "assert-last-assigned-field-id", "last-assigned-field-id": theirs.last_column_id},
         ]);

@@ -11,12 +11,12 @@ use objects::object_store;
 use uuid::Uuid;
 
 use super::Table;
-use super::names::{self, Attempt, DATA, METADATA};
+use super::names::{self, CommitAttempt, DATA, METADATA};
 use crate::{Error, Result};
 
 /// Cleanup runs only once per this many versions (or `keep`, if smaller), because it reads every snapshot's manifest
 /// list.
-const CLEANUP_INTERVAL: usize = 10;
+const VERSIONS_PER_CLEANUP: usize = 10;
 /// Number of manifest lists that are read concurrently.
 const READ_CONCURRENCY: usize = 8;
 
@@ -25,13 +25,13 @@ impl Table {
     pub(crate) async fn clean_up(&self) -> Result<()> {
         let is_due = self
             .version
-            .is_multiple_of(self.keep.get().min(CLEANUP_INTERVAL) as u64);
+            .is_multiple_of(self.keep.get().min(VERSIONS_PER_CLEANUP) as u64);
         if !is_due || !self.metadata.is_gc_enabled() {
             return Ok(());
         }
         match self.delete_unreachable().await {
             // A later version's cleanup has run concurrently.
-            Err(Error::Store(object_store::Error::NotFound { .. })) if self.is_behind().await? => Ok(()),
+            Err(Error::Store(object_store::Error::NotFound { .. })) if self.has_newer_version().await? => Ok(()),
             swept => swept,
         }
     }
@@ -56,7 +56,7 @@ impl Table {
         let oldest = self.version.saturating_sub(self.keep.get() as u64);
         for name in files {
             let is_unused =
-                Attempt::from_path(&name).is_some_and(|it| it.version <= self.version) && !needed.contains(&name);
+                CommitAttempt::from_path(&name).is_some_and(|it| it.version <= self.version) && !needed.contains(&name);
             if is_unused || names::version_of(&name).is_some_and(|version| version < oldest) {
                 self.delete(METADATA, &name).await?;
             }
@@ -70,17 +70,18 @@ impl Table {
             .metadata
             .snapshots
             .iter()
-            .filter_map(|it| Attempt::from_path(&it.manifest_list));
+            .filter_map(|it| CommitAttempt::from_path(&it.manifest_list));
         let winners: BTreeMap<u64, Uuid> = attempts.map(|it| (it.version, it.id)).collect();
         let Some(&version) = winners.keys().next() else {
             return Ok(());
         };
         let id = Uuid::nil();
-        let first = self.path(DATA, &Attempt { version, id }.file(""));
+        let first = self.path(DATA, &CommitAttempt { version, id }.file(""));
         let mut files = self.root.store.list_with_offset(Some(&self.root.below(DATA)), &first);
         while let Some(file) = files.try_next().await? {
             let name = file.location.filename().unwrap_or_default();
-            if Attempt::from_path(name).is_some_and(|it| winners.get(&it.version).is_some_and(|id| *id != it.id)) {
+            if CommitAttempt::from_path(name).is_some_and(|it| winners.get(&it.version).is_some_and(|id| *id != it.id))
+            {
                 self.delete(DATA, name).await?;
             }
         }

@@ -21,8 +21,11 @@ struct Field<'s> {
 }
 
 /// The REST updates that give the catalog the table's current schema. Fails if the schema was changed through the catalog.
-pub(super) fn updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<Value>> {
-    let (wanted, found) = (fields(ours.current_schema()), fields(theirs.current_schema()));
+pub(super) fn schema_updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<Value>> {
+    let (wanted, found) = (
+        flatten_fields(ours.current_schema()),
+        flatten_fields(theirs.current_schema()),
+    );
     if !is_earlier_version(ours, &found, theirs.last_column_id) {
         let differs = |one: &[Field<'_>], other: &[Field<'_>]| {
             let field = one.iter().find(|field| !other.contains(field))?;
@@ -40,7 +43,7 @@ pub(super) fn updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<Value>> 
         return Ok(Vec::new());
     }
     // A catalog does not add a schema that it already has, and -1 would then refer to nothing.
-    if let Some(known) = theirs.schemas.iter().rfind(|schema| fields(schema) == wanted) {
+    if let Some(known) = theirs.schemas.iter().rfind(|schema| flatten_fields(schema) == wanted) {
         return Ok(vec![set_current(known["schema-id"].clone())]);
     }
     let mut schema = ours.current_schema().clone();
@@ -53,7 +56,7 @@ pub(super) fn updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<Value>> 
 fn is_earlier_version(ours: &Metadata, found: &[Field<'_>], last_id: i32) -> bool {
     // That schema may have expired. The later ones only add higher ids, unless another program has changed the table.
     let earlier = |schema| {
-        let mut fields = fields(schema);
+        let mut fields = flatten_fields(schema);
         fields.retain(|field| field.id <= last_id.into());
         fields
     };
@@ -66,7 +69,7 @@ fn is_earlier_version(ours: &Metadata, found: &[Field<'_>], last_id: i32) -> boo
 }
 
 /// The fields within a type, depth first.
-fn fields(kind: &Value) -> Vec<Field<'_>> {
+fn flatten_fields(kind: &Value) -> Vec<Field<'_>> {
     let members = kind["fields"].as_array().into_iter().flatten();
     let members = members.map(|it| {
         (
@@ -97,7 +100,7 @@ fn fields(kind: &Value) -> Vec<Field<'_>> {
                 .replace(' ', ""),
             is_required: *required == true,
         });
-        all.extend(fields(kind));
+        all.extend(flatten_fields(kind));
     }
     all
 }

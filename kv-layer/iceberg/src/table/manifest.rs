@@ -6,15 +6,15 @@ use apache_avro::types::Value;
 use bytes::Bytes;
 use serde_json::json;
 
-use super::avro::{self, Fields, optional, record, record_of, required, some};
+use super::avro::{self, Fields, optional_field, record, record_schema, required_field, union_value};
 use super::manifest_list::ManifestFile;
 use super::metadata::{Metadata, Snapshot};
 use crate::rows::{DataFile, Statistics};
 use crate::{Error, Result};
 
 /// Values of a manifest entry's `status`.
-const EXISTING: i32 = 0;
-const ADDED: i32 = 1;
+const STATUS_EXISTING: i32 = 0;
+const STATUS_ADDED: i32 = 1;
 
 /// Encodes the manifest for `path`, with the new data file and all entries of the `merged` manifests.
 pub(super) fn write(
@@ -62,7 +62,7 @@ pub(super) fn write(
         snapshot: snapshot.snapshot_id,
         files: [1, count, 0],
         rows: [file.records as i64, rows, 0],
-        partitions: some(Value::Array(Vec::new())),
+        partitions: union_value(Value::Array(Vec::new())),
     };
     Ok((listed, bytes))
 }
@@ -70,7 +70,7 @@ pub(super) fn write(
 fn added_entry(snapshot: &Snapshot, path: String, file: &DataFile) -> Value {
     let map = |value: &dyn Fn(&Statistics) -> Option<Value>| {
         let entry = |it: &Statistics| Some(record([("key", Value::Int(it.id)), ("value", value(it)?)]));
-        some(Value::Array(file.statistics.iter().filter_map(entry).collect()))
+        union_value(Value::Array(file.statistics.iter().filter_map(entry).collect()))
     };
     let records = file.records as i64;
     let file = record([
@@ -87,34 +87,40 @@ fn added_entry(snapshot: &Snapshot, path: String, file: &DataFile) -> Value {
         ("upper_bounds", map(&|it| it.upper.clone().map(Value::Bytes))),
     ]);
     record([
-        ("status", Value::Int(ADDED)),
-        ("snapshot_id", some(Value::Long(snapshot.snapshot_id))),
-        ("sequence_number", some(Value::Long(snapshot.sequence_number))),
-        ("file_sequence_number", some(Value::Long(snapshot.sequence_number))),
+        ("status", Value::Int(STATUS_ADDED)),
+        ("snapshot_id", union_value(Value::Long(snapshot.snapshot_id))),
+        ("sequence_number", union_value(Value::Long(snapshot.sequence_number))),
+        (
+            "file_sequence_number",
+            union_value(Value::Long(snapshot.sequence_number)),
+        ),
         ("data_file", file),
     ])
 }
 
 fn mark_existing(mut entry: Fields) -> Value {
     for (_, status) in entry.iter_mut().filter(|(name, _)| name == "status") {
-        *status = Value::Int(EXISTING);
+        *status = Value::Int(STATUS_EXISTING);
     }
     Value::Record(entry)
 }
 
 fn schema() -> serde_json::Value {
     let map = |id: i32, name: &str, key: i32, kind: &str| {
-        let fields = [required(key, "key", "int"), required(key + 1, "value", kind)];
-        let entry = record_of(&format!("k{key}_v{}", key + 1), &fields);
-        optional(id, name, json!({"type": "array", "logicalType": "map", "items": entry}))
+        let fields = [
+            required_field(key, "key", "int"),
+            required_field(key + 1, "value", kind),
+        ];
+        let entry = record_schema(&format!("k{key}_v{}", key + 1), &fields);
+        optional_field(id, name, json!({"type": "array", "logicalType": "map", "items": entry}))
     };
     let file = [
-        required(134, "content", "int"),
-        required(100, "file_path", "string"),
-        required(101, "file_format", "string"),
-        required(102, "partition", record_of("r102", &[])),
-        required(103, "record_count", "long"),
-        required(104, "file_size_in_bytes", "long"),
+        required_field(134, "content", "int"),
+        required_field(100, "file_path", "string"),
+        required_field(101, "file_format", "string"),
+        required_field(102, "partition", record_schema("r102", &[])),
+        required_field(103, "record_count", "long"),
+        required_field(104, "file_size_in_bytes", "long"),
         map(109, "value_counts", 119, "long"),
         map(110, "null_value_counts", 121, "long"),
         map(137, "nan_value_counts", 138, "long"),
@@ -122,11 +128,11 @@ fn schema() -> serde_json::Value {
         map(128, "upper_bounds", 129, "bytes"),
     ];
     let entry = [
-        required(0, "status", "int"),
-        optional(1, "snapshot_id", "long"),
-        optional(3, "sequence_number", "long"),
-        optional(4, "file_sequence_number", "long"),
-        required(2, "data_file", record_of("r2", &file)),
+        required_field(0, "status", "int"),
+        optional_field(1, "snapshot_id", "long"),
+        optional_field(3, "sequence_number", "long"),
+        optional_field(4, "file_sequence_number", "long"),
+        required_field(2, "data_file", record_schema("r2", &file)),
     ];
-    record_of("manifest_entry", &entry)
+    record_schema("manifest_entry", &entry)
 }

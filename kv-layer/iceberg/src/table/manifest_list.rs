@@ -3,14 +3,14 @@
 use apache_avro::types::Value;
 use serde_json::json;
 
-use super::avro::{self, Fields, optional, record, record_of, required};
+use super::avro::{self, Fields, optional_field, record, record_schema, required_field};
 use super::metadata::Snapshot;
-use super::names::Attempt;
+use super::names::CommitAttempt;
 use crate::{Error, Result};
 
 /// Tiered merging: 10 manifests of one tier merge into one of the next, so the largest have 1,000 files.
 const MERGE_FACTOR: usize = 10;
-const TIERS: u32 = 3;
+const MERGE_TIERS: u32 = 3;
 
 /// An entry of a manifest list.
 #[derive(Debug, Clone)]
@@ -60,7 +60,7 @@ impl ManifestFile {
             snapshot: long("added_snapshot_id")?,
             files: [files("added")?, files("existing")?, files("deleted")?],
             rows: [rows("added")?, rows("existing")?, rows("deleted")?],
-            partitions: field("partitions").cloned().unwrap_or_else(avro::none),
+            partitions: field("partitions").cloned().unwrap_or_else(avro::union_null),
         })
     }
 
@@ -108,11 +108,11 @@ pub(super) fn write(snapshot: &Snapshot, manifests: &[ManifestFile]) -> Result<V
 
 /// Removes and returns the manifests to merge into the next one. A full tier carries into the next, so a file's entry
 /// is written at most four times. Manifests of other programs are never merged.
-pub(super) fn take_merged(manifests: &mut Vec<ManifestFile>) -> Vec<ManifestFile> {
+pub(super) fn take_manifests_to_merge(manifests: &mut Vec<ManifestFile>) -> Vec<ManifestFile> {
     let mut merged = Vec::new();
-    for tier in 0..TIERS {
+    for tier in 0..MERGE_TIERS {
         let tier_of = |it: &ManifestFile| it.live_files().checked_ilog(MERGE_FACTOR as i32);
-        let is_peer = |it: &ManifestFile| Attempt::from_path(&it.path).is_some() && tier_of(it) == Some(tier);
+        let is_peer = |it: &ManifestFile| CommitAttempt::from_path(&it.path).is_some() && tier_of(it) == Some(tier);
         if manifests.iter().filter(|it| is_peer(it)).count() + 1 < MERGE_FACTOR {
             break;
         }
@@ -123,27 +123,27 @@ pub(super) fn take_merged(manifests: &mut Vec<ManifestFile>) -> Vec<ManifestFile
 
 fn schema() -> serde_json::Value {
     let bounds = [
-        required(509, "contains_null", "boolean"),
-        optional(518, "contains_nan", "boolean"),
-        optional(510, "lower_bound", "bytes"),
-        optional(511, "upper_bound", "bytes"),
+        required_field(509, "contains_null", "boolean"),
+        optional_field(518, "contains_nan", "boolean"),
+        optional_field(510, "lower_bound", "bytes"),
+        optional_field(511, "upper_bound", "bytes"),
     ];
-    let partitions = json!({"type": "array", "element-id": 508, "items": record_of("r508", &bounds)});
+    let partitions = json!({"type": "array", "element-id": 508, "items": record_schema("r508", &bounds)});
     let fields = [
-        required(500, "manifest_path", "string"),
-        required(501, "manifest_length", "long"),
-        required(502, "partition_spec_id", "int"),
-        required(517, "content", "int"),
-        required(515, "sequence_number", "long"),
-        required(516, "min_sequence_number", "long"),
-        required(503, "added_snapshot_id", "long"),
-        required(504, "added_files_count", "int"),
-        required(505, "existing_files_count", "int"),
-        required(506, "deleted_files_count", "int"),
-        required(512, "added_rows_count", "long"),
-        required(513, "existing_rows_count", "long"),
-        required(514, "deleted_rows_count", "long"),
-        optional(507, "partitions", partitions),
+        required_field(500, "manifest_path", "string"),
+        required_field(501, "manifest_length", "long"),
+        required_field(502, "partition_spec_id", "int"),
+        required_field(517, "content", "int"),
+        required_field(515, "sequence_number", "long"),
+        required_field(516, "min_sequence_number", "long"),
+        required_field(503, "added_snapshot_id", "long"),
+        required_field(504, "added_files_count", "int"),
+        required_field(505, "existing_files_count", "int"),
+        required_field(506, "deleted_files_count", "int"),
+        required_field(512, "added_rows_count", "long"),
+        required_field(513, "existing_rows_count", "long"),
+        required_field(514, "deleted_rows_count", "long"),
+        optional_field(507, "partitions", partitions),
     ];
-    record_of("manifest_file", &fields)
+    record_schema("manifest_file", &fields)
 }

@@ -12,7 +12,7 @@ use crate::checkpoint::Checkpoint;
 use crate::rows::Schema;
 use crate::{Error, Result};
 
-pub(super) const MAIN: &str = "main";
+pub(super) const MAIN_BRANCH: &str = "main";
 /// The property that says whether a table's files may be deleted.
 pub(super) const GC_ENABLED: &str = "gc.enabled";
 /// Metadata lists whose entries each belong to one snapshot.
@@ -82,7 +82,7 @@ impl Metadata {
         }
     }
 
-    pub(super) fn current(&self) -> Option<&Snapshot> {
+    pub(super) fn current_snapshot(&self) -> Option<&Snapshot> {
         self.snapshot(self.current_snapshot_id?)
     }
 
@@ -93,7 +93,7 @@ impl Metadata {
     /// Returns the checkpoint of the current snapshot or its nearest ancestor that has one, so a rolled-back table is
     /// refilled. Falls back to the table properties if other programs have expired all our snapshots.
     pub(super) fn checkpoint(&self) -> Result<Option<Checkpoint>> {
-        let ancestry = std::iter::successors(self.current(), |it| self.snapshot(it.parent_snapshot_id?));
+        let ancestry = std::iter::successors(self.current_snapshot(), |it| self.snapshot(it.parent_snapshot_id?));
         let summaries = ancestry.take(self.snapshots.len()).map(|it| &it.summary);
         let mut props = summaries.chain([&self.properties]);
         props
@@ -168,10 +168,10 @@ impl Metadata {
     }
 
     /// Makes this the current snapshot.
-    pub(super) fn add(&mut self, snapshot: Snapshot, checkpoint: &Checkpoint) {
+    pub(super) fn add_snapshot(&mut self, snapshot: Snapshot, checkpoint: &Checkpoint) {
         let id = snapshot.snapshot_id;
         self.properties.extend(checkpoint.to_properties());
-        let main = self.refs.entry(MAIN.to_owned()).or_default();
+        let main = self.refs.entry(MAIN_BRANCH.to_owned()).or_default();
         main.extend([
             ("snapshot-id".to_owned(), json!(id)),
             ("type".to_owned(), json!("branch")),
@@ -185,7 +185,7 @@ impl Metadata {
 
     /// Expires all snapshots except the newest `keep` and those that a tag or branch references. Drops metadata that
     /// only the expired snapshots needed.
-    pub(super) fn expire(&mut self, keep: usize) {
+    pub(super) fn expire_snapshots(&mut self, keep: usize) {
         let id_of = |entry: &Value| entry["snapshot-id"].as_i64();
         self.snapshots.sort_by_key(|it| it.sequence_number);
         let newest = self.snapshots.iter().rev().take(keep).map(|it| it.snapshot_id);

@@ -30,7 +30,7 @@ use crate::rows::{DataFile, Schema};
 use crate::{Error, Result};
 use manifest_list::ManifestFile;
 use metadata::{Metadata, Snapshot};
-use names::{Attempt, DATA, HINT, HINT_CHECKSUM, METADATA};
+use names::{CommitAttempt, DATA, METADATA, VERSION_HINT_CRC_FILE, VERSION_HINT_FILE};
 
 /// Maximum size of a metadata file that is read.
 const MAX_FILE_BYTES: u64 = 1 << 30;
@@ -74,12 +74,12 @@ impl Table {
                 return Ok(table);
             };
             let name = names::metadata_file(version);
-            let file = match table.get(&name).await {
+            let file = match table.read_metadata_file(&name).await {
                 Err(Error::Store(object_store::Error::NotFound { .. })) => continue,
                 file => file?,
             };
             let metadata = serde_json::from_slice(&file).map_err(|problem| Error::corrupt(&name, problem))?;
-            table.check(&metadata)?;
+            table.check_compatible(&metadata)?;
             // Recheck, because a stale writer can recreate a deleted version, but never the latest one.
             if table.latest_version().await? == Some(version) {
                 return Ok(Table {
@@ -92,7 +92,7 @@ impl Table {
         Err(Error::Contended(MAX_ATTEMPTS))
     }
 
-    fn check(&self, found: &Metadata) -> Result<()> {
+    fn check_compatible(&self, found: &Metadata) -> Result<()> {
         let reason = if found.format_version != 2 {
             format!(
                 "has format version {}, but only version 2 is supported",
@@ -121,7 +121,7 @@ impl Table {
 
     /// The location of this version's metadata file, as catalogs need it.
     pub(crate) fn metadata_location(&self) -> String {
-        self.address_of(METADATA, &names::metadata_file(self.version))
+        self.file_uri(METADATA, &names::metadata_file(self.version))
     }
 
     /// Returns `None` if the table does not exist yet.
@@ -136,13 +136,15 @@ impl Table {
     /// Returns true if the commit is now the latest version, to which `self` advances. Otherwise the caller must reopen
     /// the table: the commit may or may not have succeeded, and the checkpoint shows which.
     pub(crate) async fn commit(&mut self, commit: &Commit<'_>) -> Result<bool> {
-        let attempt = Attempt {
+        let attempt = CommitAttempt {
             version: self.version + 1,
             id: Uuid::new_v4(),
         };
-        let next = match self.prepare(attempt, commit).await {
+        let next = match self.write_commit_files(attempt, commit).await {
             // A faster writer has already cleaned up files of the base version.
-            Err(Error::Store(object_store::Error::NotFound { .. })) if self.is_behind().await? => return Ok(false),
+            Err(Error::Store(object_store::Error::NotFound { .. })) if self.has_newer_version().await? => {
+                return Ok(false);
+            }
             next => next?,
         };
         let (path, file) = (
@@ -160,12 +162,12 @@ impl Table {
         };
         (self.version, self.metadata) = (attempt.version, next);
         // While this writer was paused, another may have created this version and deleted it again.
-        Ok(!self.is_behind().await?)
+        Ok(!self.has_newer_version().await?)
     }
 
     /// Writes all files that the next version references, and returns its metadata.
-    async fn prepare(&self, attempt: Attempt, commit: &Commit<'_>) -> Result<Metadata> {
-        let (file, parent, mut next) = (commit.file, self.metadata.current(), self.metadata.clone());
+    async fn write_commit_files(&self, attempt: CommitAttempt, commit: &Commit<'_>) -> Result<Metadata> {
+        let (file, parent, mut next) = (commit.file, self.metadata.current_snapshot(), self.metadata.clone());
         let (list, added) = (attempt.file(names::LIST_EXT), (file.records, file.bytes.len() as u64));
         next.backfill_checkpoint()?;
         next.evolve(commit.schema);
@@ -175,7 +177,7 @@ impl Table {
             sequence_number: next.last_sequence_number.saturating_add(1),
             // Keep timestamps increasing despite clock skew, because readers reject a history that goes backwards.
             timestamp_ms: commit.now_ms.max(next.last_updated_ms.saturating_add(1)),
-            manifest_list: self.address_of(METADATA, &list),
+            manifest_list: self.file_uri(METADATA, &list),
             summary: metadata::summary(parent, (file.records > 0).then_some(added), commit.checkpoint),
             schema_id: Some(next.current_schema_id),
             more: serde_json::Map::new(),
@@ -187,12 +189,12 @@ impl Table {
         manifests.retain(|it| it.live_files() > 0);
         if file.records > 0 {
             let mut merged = Vec::new();
-            for listed in manifest_list::take_merged(&mut manifests) {
-                let file = self.get(&listed.path).await?;
+            for listed in manifest_list::take_manifests_to_merge(&mut manifests) {
+                let file = self.read_metadata_file(&listed.path).await?;
                 merged.push((listed, file));
             }
             let (rows, name) = (attempt.file(names::DATA_EXT), attempt.file(names::MANIFEST_EXT));
-            let (path, rows_path) = (self.address_of(METADATA, &name), self.address_of(DATA, &rows));
+            let (path, rows_path) = (self.file_uri(METADATA, &name), self.file_uri(DATA, &rows));
             let (listed, manifest) = manifest::write(&next, &snapshot, path, (rows_path, file), &merged)?;
             self.put(DATA, &rows, file.bytes.clone()).await?;
             self.put(METADATA, &name, manifest.into()).await?;
@@ -204,24 +206,29 @@ impl Table {
             let before = json!({"metadata-file": self.metadata_location(), "timestamp-ms": next.last_updated_ms});
             next.metadata_log.push(before);
         }
-        next.add(snapshot, commit.checkpoint);
-        next.expire(self.keep.get());
+        next.add_snapshot(snapshot, commit.checkpoint);
+        next.expire_snapshots(self.keep.get());
         Ok(next)
     }
 
     /// Points the version hint at the latest version. A killed writer can leave it stale, and a slow writer can move it
     /// back.
-    pub(crate) async fn update_hint(&self) -> Result<()> {
+    pub(crate) async fn update_version_hint(&self) -> Result<()> {
         let mut version = self.version;
         for _ in 0..MAX_ATTEMPTS {
             let hint = Bytes::from(version.to_string());
-            if version == 0 || self.get(HINT).await.is_ok_and(|it| it == hint) {
+            if version == 0
+                || self
+                    .read_metadata_file(VERSION_HINT_FILE)
+                    .await
+                    .is_ok_and(|it| it == hint)
+            {
                 break;
             }
             if self.root.local.is_some() {
-                self.delete(METADATA, HINT_CHECKSUM).await?;
+                self.delete(METADATA, VERSION_HINT_CRC_FILE).await?;
             }
-            self.put(METADATA, HINT, hint).await?;
+            self.put(METADATA, VERSION_HINT_FILE, hint).await?;
             match self.latest_version().await? {
                 Some(newest) if newest > version => version = newest,
                 _ => break,
@@ -230,7 +237,7 @@ impl Table {
         Ok(())
     }
 
-    async fn is_behind(&self) -> Result<bool> {
+    async fn has_newer_version(&self) -> Result<bool> {
         Ok(self.latest_version().await? > Some(self.version))
     }
 
@@ -257,11 +264,14 @@ impl Table {
     }
 
     async fn manifests(&self, snapshot: &Snapshot) -> Result<Vec<ManifestFile>> {
-        manifest_list::read(&snapshot.manifest_list, &self.get(&snapshot.manifest_list).await?)
+        manifest_list::read(
+            &snapshot.manifest_list,
+            &self.read_metadata_file(&snapshot.manifest_list).await?,
+        )
     }
 
     /// Reads a file from the metadata directory, using only the file name of `address`.
-    async fn get(&self, address: &str) -> Result<Bytes> {
+    async fn read_metadata_file(&self, address: &str) -> Result<Bytes> {
         let found = self
             .root
             .store
@@ -292,7 +302,7 @@ impl Table {
         self.root.below(&format!("{folder}/{name}"))
     }
 
-    fn address_of(&self, folder: &str, name: &str) -> String {
+    fn file_uri(&self, folder: &str, name: &str) -> String {
         format!("{}/{folder}/{name}", self.metadata.location.trim_end_matches('/'))
     }
 }

@@ -8,9 +8,9 @@ use uuid::Uuid;
 pub(super) const METADATA: &str = "metadata";
 pub(super) const DATA: &str = "data";
 /// Holds the latest version number, for readers without a catalog.
-pub(super) const HINT: &str = "version-hint.text";
+pub(super) const VERSION_HINT_FILE: &str = "version-hint.text";
 /// The checksum file that Hadoop writes next to the hint.
-pub(super) const HINT_CHECKSUM: &str = ".version-hint.text.crc";
+pub(super) const VERSION_HINT_CRC_FILE: &str = ".version-hint.text.crc";
 pub(super) const METADATA_SUFFIX: &str = ".metadata.json";
 /// Extensions of the files that a commit attempt writes.
 pub(super) const DATA_EXT: &str = "parquet";
@@ -19,17 +19,17 @@ pub(super) const LIST_EXT: &str = "list.avro";
 
 /// One attempt to commit a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Attempt {
+pub(super) struct CommitAttempt {
     pub(super) version: u64,
     pub(super) id: Uuid,
 }
 
-impl Attempt {
+impl CommitAttempt {
     /// Identifies the attempt that wrote a file. Returns `None` for files of other programs.
     pub(super) fn from_path(address: &str) -> Option<Self> {
         let (version, rest) = file_name(address).strip_prefix("weir-")?.split_once('-')?;
         let (id, extension) = rest.split_once('.')?;
-        let attempt = Attempt {
+        let attempt = CommitAttempt {
             version: version.parse().ok()?,
             id: id.parse().ok()?,
         };

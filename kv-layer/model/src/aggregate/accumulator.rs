@@ -2,21 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Measure, json, text_len};
+use super::{Measure, text_len, to_json_text};
 use crate::{Error, Found, Number, Result, Value};
 
 /// The state of one aggregate function.
 #[derive(Debug)]
 pub(super) enum Accumulator {
-    Sum(Total),
-    Avg(Total),
+    Sum(RunningSum),
+    Avg(RunningSum),
     Min(Value),
     Max(Value),
 }
 
 /// A running sum. Integers are added separately from floats so that they stay exact; 2^63 of them cannot overflow.
 #[derive(Debug, Default)]
-pub(super) struct Total {
+pub(super) struct RunningSum {
     integers: i128,
     floats: f64,
     /// Accumulated rounding error of `floats` (compensated summation).
@@ -27,7 +27,7 @@ pub(super) struct Total {
 
 /// An accumulator as nodes send it to each other. Floats are sent as bits, because a sum may be infinite.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Partial {
+pub(super) enum PartialAggregate {
     Total(i128, Option<(u64, u64)>, u64),
     Extreme(serde_json::Value),
 }
@@ -35,8 +35,8 @@ pub(super) enum Partial {
 impl Accumulator {
     pub(super) fn new(measure: Measure) -> Self {
         match measure {
-            Measure::Sum => Accumulator::Sum(Total::default()),
-            Measure::Avg => Accumulator::Avg(Total::default()),
+            Measure::Sum => Accumulator::Sum(RunningSum::default()),
+            Measure::Avg => Accumulator::Avg(RunningSum::default()),
             Measure::Min => Accumulator::Min(Value::Null),
             Measure::Max => Accumulator::Max(Value::Null),
         }
@@ -46,7 +46,7 @@ impl Accumulator {
     #[inline]
     pub(super) fn add(&mut self, value: &Found<'_>) {
         let order = |current: &Value| value.order(&current.into());
-        let owned = || Value::scalar(value.clone()).unwrap_or(Value::Null);
+        let owned = || Value::try_from_scalar(value.clone()).unwrap_or(Value::Null);
         match (self, value) {
             (_, Found::Null) => {}
             (Accumulator::Sum(total) | Accumulator::Avg(total), Found::Number(number)) => total.add(*number),
@@ -56,22 +56,22 @@ impl Accumulator {
         }
     }
 
-    pub(super) fn partial(&self) -> Partial {
+    pub(super) fn to_partial(&self) -> PartialAggregate {
         match self {
             Accumulator::Sum(total) | Accumulator::Avg(total) => {
                 let floats = total
                     .has_floats
                     .then(|| (total.floats.to_bits(), total.compensation.to_bits()));
-                Partial::Total(total.integers, floats, total.count)
+                PartialAggregate::Total(total.integers, floats, total.count)
             }
-            Accumulator::Min(value) | Accumulator::Max(value) => Partial::Extreme(value.into()),
+            Accumulator::Min(value) | Accumulator::Max(value) => PartialAggregate::Extreme(value.into()),
         }
     }
 
     /// Merges a partial result computed over other rows. Returns `None` if it belongs to a different function.
-    pub(super) fn merge(&mut self, partial: &Partial) -> Option<()> {
+    pub(super) fn merge(&mut self, partial: &PartialAggregate) -> Option<()> {
         match (&mut *self, partial) {
-            (Accumulator::Sum(total) | Accumulator::Avg(total), Partial::Total(integers, floats, count)) => {
+            (Accumulator::Sum(total) | Accumulator::Avg(total), PartialAggregate::Total(integers, floats, count)) => {
                 total.integers = total.integers.checked_add(*integers)?;
                 total.count = total.count.checked_add(*count)?;
                 if let Some((floats, compensation)) = floats {
@@ -79,7 +79,7 @@ impl Accumulator {
                     total.compensation += f64::from_bits(*compensation);
                 }
             }
-            (Accumulator::Min(_) | Accumulator::Max(_), Partial::Extreme(value)) => {
+            (Accumulator::Min(_) | Accumulator::Max(_), PartialAggregate::Extreme(value)) => {
                 self.add(&Found::from(&Value::try_from(value).ok()?));
             }
             _ => return None,
@@ -95,11 +95,11 @@ impl Accumulator {
         }
     }
 
-    pub(super) fn json(&self) -> Result<String> {
+    pub(super) fn result_json(&self) -> Result<String> {
         let rounded = match self {
-            Accumulator::Min(value) | Accumulator::Max(value) => return Ok(json(value)),
+            Accumulator::Min(value) | Accumulator::Max(value) => return Ok(to_json_text(value)),
             Accumulator::Sum(total) if !total.has_floats => return Ok(total.integers.to_string()),
-            Accumulator::Avg(total) if total.count == 0 => return Ok(json(&Value::Null)),
+            Accumulator::Avg(total) if total.count == 0 => return Ok(to_json_text(&Value::Null)),
             Accumulator::Sum(total) => total.to_f64(),
             Accumulator::Avg(total) => total.to_f64() / total.count as f64,
         };
@@ -112,7 +112,7 @@ impl Accumulator {
     }
 }
 
-impl Total {
+impl RunningSum {
     fn add(&mut self, number: Number) {
         self.count += 1;
         if let Some(integer) = number.as_integer() {

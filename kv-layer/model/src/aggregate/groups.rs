@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
-use super::accumulator::{Accumulator, Partial};
-use super::{MAX_BYTES, Measure, Summary, json, text_len};
+use super::accumulator::{Accumulator, PartialAggregate};
+use super::{MAX_RESULT_BYTES, Measure, Summary, text_len, to_json_text};
 use crate::{Column, Condition, Error, Filter, Found, KvRow, Result, Value};
 
 /// Also limits the number of distinct values.
@@ -20,7 +20,7 @@ pub struct Groups<'s> {
     columns: Vec<(&'s Column, bool)>,
     /// Also extracts `columns`.
     filter: Filter,
-    /// Maps a group's [`encode`]d values to its index in `groups`.
+    /// Maps a group's [`encode_group_value`]d values to its index in `groups`.
     positions: HashMap<Box<[u8]>, usize, RandomState>,
     groups: Vec<Group>,
     /// The encoded values of the current row.
@@ -36,7 +36,7 @@ struct Group {
 }
 
 /// A group as nodes send it to each other: its values, its count and its accumulators.
-type PartialGroup = (Vec<serde_json::Value>, u64, Vec<Partial>);
+type PartialGroup = (Vec<serde_json::Value>, u64, Vec<PartialAggregate>);
 
 impl<'s> Groups<'s> {
     /// Creates an empty aggregation.
@@ -60,7 +60,7 @@ impl<'s> Groups<'s> {
             bytes: 0,
         };
         if summary.group.is_empty() {
-            groups.position_of(&[]);
+            groups.find_or_create_group(&[]);
         }
         groups
     }
@@ -68,7 +68,7 @@ impl<'s> Groups<'s> {
     /// Adds a row to its group.
     pub fn add(&mut self, row: &KvRow) -> Result<()> {
         match self.filter.picker().pick(&row.value) {
-            Ok(mut found) => self.add_fields(&row.key, &mut found),
+            Ok(mut found) => self.accumulate_row(&row.key, &mut found),
             Err(_) if self.summary.skip_invalid => Ok(()),
             Err(error) => Err(error),
         }
@@ -83,14 +83,14 @@ impl<'s> Groups<'s> {
         for (key, value) in rows {
             found.iter_mut().for_each(|field| field.set(Found::Null));
             let picked = self.filter.picker().extract_trusted(value, &mut found);
-            picked.map_err(|error| error.in_row(key))?;
-            self.add_fields(key, &mut found)?;
+            picked.map_err(|error| error.into_decode_error(key))?;
+            self.accumulate_row(key, &mut found)?;
         }
         Ok(())
     }
 
     #[inline]
-    fn add_fields<'r>(&mut self, key: &[u8], found: &mut [Found<'r>]) -> Result<()>
+    fn accumulate_row<'r>(&mut self, key: &[u8], found: &mut [Found<'r>]) -> Result<()>
     where
         's: 'r,
     {
@@ -116,7 +116,7 @@ impl<'s> Groups<'s> {
         }
 
         let (grouped, measured) = values.split_at(self.summary.group.len());
-        let position = self.position_of(grouped);
+        let position = self.find_or_create_group(grouped);
         let group = &mut self.groups[position];
         group.count += 1;
         for (accumulator, value) in group.accumulators.iter_mut().zip(measured) {
@@ -129,11 +129,11 @@ impl<'s> Groups<'s> {
 
     #[inline]
     fn check_size(&self) -> Result<()> {
-        if self.groups.len() > MAX_GROUPS || self.bytes > MAX_BYTES {
+        if self.groups.len() > MAX_GROUPS || self.bytes > MAX_RESULT_BYTES {
             bail!(
                 "the result exceeds {MAX_GROUPS} groups or distinct values, or {} MiB: narrow the condition, or page through the \
                  rows with select",
-                MAX_BYTES >> 20
+                MAX_RESULT_BYTES >> 20
             );
         }
         Ok(())
@@ -141,15 +141,20 @@ impl<'s> Groups<'s> {
 
     /// The position of the group with these scalar values, which is created if needed.
     #[inline]
-    fn position_of(&mut self, values: &[Found<'_>]) -> usize {
+    fn find_or_create_group(&mut self, values: &[Found<'_>]) -> usize {
         self.encoded.clear();
-        values.iter().for_each(|value| encode(value, &mut self.encoded));
+        values
+            .iter()
+            .for_each(|value| encode_group_value(value, &mut self.encoded));
         if let Some(position) = self.positions.get(&self.encoded[..]) {
             return *position;
         }
         let measures = self.summary.measures();
         let group = Group {
-            values: values.iter().flat_map(|value| Value::scalar(value.clone())).collect(),
+            values: values
+                .iter()
+                .flat_map(|value| Value::try_from_scalar(value.clone()))
+                .collect(),
             count: 0,
             accumulators: measures.map(|(measure, _)| Accumulator::new(measure)).collect(),
         };
@@ -163,7 +168,7 @@ impl<'s> Groups<'s> {
     /// The exact state as a JSON list, for [`Groups::merge`]. Results cannot be merged: averages lack their weights.
     pub fn into_partial(self) -> String {
         let groups = self.groups.iter().map(|group| -> PartialGroup {
-            let accumulators = group.accumulators.iter().map(Accumulator::partial);
+            let accumulators = group.accumulators.iter().map(Accumulator::to_partial);
             (
                 group.values.iter().map(Into::into).collect(),
                 group.count,
@@ -182,7 +187,7 @@ impl<'s> Groups<'s> {
                 return Err(malformed());
             }
             let values = values.iter().map(Value::try_from).collect::<Result<Vec<_>>>()?;
-            let position = self.position_of(&values.iter().map(Found::from).collect::<Vec<_>>());
+            let position = self.find_or_create_group(&values.iter().map(Found::from).collect::<Vec<_>>());
             let group = &mut self.groups[position];
             group.count += count;
             for (accumulator, partial) in group.accumulators.iter_mut().zip(&partials) {
@@ -204,10 +209,10 @@ impl<'s> Groups<'s> {
         });
         let mut text = String::from("[");
         for (index, group) in self.groups.iter().enumerate() {
-            let mut columns: Vec<_> = group.values.iter().map(json).collect();
+            let mut columns: Vec<_> = group.values.iter().map(to_json_text).collect();
             columns.push(group.count.to_string());
             for accumulator in &group.accumulators {
-                columns.push(accumulator.json()?);
+                columns.push(accumulator.result_json()?);
             }
             text += &format!("{}[{}]", if index > 0 { "," } else { "" }, columns.join(","));
         }
@@ -217,7 +222,7 @@ impl<'s> Groups<'s> {
 
 /// Appends a scalar. Two sequences have the same bytes exactly if their values are equal, as 1 and 1.0 are.
 #[inline]
-fn encode(value: &Found<'_>, out: &mut Vec<u8>) {
+fn encode_group_value(value: &Found<'_>, out: &mut Vec<u8>) {
     match value {
         Found::Null | Found::List(_) | Found::Other => out.push(0),
         Found::Bool(bool) => out.push(1 + u8::from(*bool)),

@@ -17,7 +17,7 @@ pub use sample::Sample;
 use crate::{Column, Value};
 
 /// Memory limit for all groups of an aggregation, or for a sample.
-const MAX_BYTES: usize = 32 << 20;
+const MAX_RESULT_BYTES: usize = 32 << 20;
 
 /// An aggregate function over a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl fmt::Display for Summary {
     }
 }
 
-fn json(value: &Value) -> String {
+fn to_json_text(value: &Value) -> String {
     serde_json::Value::from(value).to_string()
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use twox_hash::XxHash3_128;
 
-use super::MAX_BYTES;
+use super::MAX_RESULT_BYTES;
 use crate::{KvRow, Result};
 
 const MAX_ROWS: usize = 10_000;
@@ -57,8 +57,8 @@ impl Sample {
             .then(|| self.rows.pop_last())
             .flatten();
         self.bytes -= replaced.or(evicted.map(|(_, row)| row)).as_ref().map_or(0, size);
-        match self.bytes > MAX_BYTES {
-            true => bail!("the sample exceeds {} MiB: request fewer rows", MAX_BYTES >> 20),
+        match self.bytes > MAX_RESULT_BYTES {
+            true => bail!("the sample exceeds {} MiB: request fewer rows", MAX_RESULT_BYTES >> 20),
             false => Ok(()),
         }
     }

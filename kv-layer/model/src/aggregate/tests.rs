@@ -65,7 +65,7 @@ fn rejects_wrong_types_overflow_and_oversized_results() {
             .collect::<Vec<_>>()
     };
     assert!(refused("g", numbered(MAX_GROUPS + 1, 1)).contains("100000 groups"));
-    assert!(refused("g", numbered(MAX_BYTES / 60_000 + 1, 60_000)).contains("32 MiB"));
+    assert!(refused("g", numbered(MAX_RESULT_BYTES / 60_000 + 1, 60_000)).contains("32 MiB"));
 }
 
 #[test]

@@ -7,9 +7,9 @@ use std::fmt::{self, Write};
 use super::{Condition, ExtendedTest, FieldPath, Test, Value};
 
 /// Precedence levels. A condition is parenthesized if its level is lower than its context requires.
-const OR: u8 = 0;
-const AND: u8 = 1;
-const UNARY: u8 = 2;
+const OR_PRECEDENCE: u8 = 0;
+const AND_PRECEDENCE: u8 = 1;
+const UNARY_PRECEDENCE: u8 = 2;
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -17,7 +17,7 @@ impl fmt::Display for Condition {
             text: f,
             arguments: None,
         };
-        writer.condition(self, OR)
+        writer.write_condition(self, OR_PRECEDENCE)
     }
 }
 
@@ -31,7 +31,7 @@ impl Condition {
             arguments: Some(&mut arguments),
         };
         // Writing to a String cannot fail.
-        let _ = writer.condition(self, OR);
+        let _ = writer.write_condition(self, OR_PRECEDENCE);
         (text, arguments)
     }
 }
@@ -43,18 +43,18 @@ struct Writer<'w> {
 }
 
 impl Writer<'_> {
-    fn condition(&mut self, condition: &Condition, min_level: u8) -> fmt::Result {
+    fn write_condition(&mut self, condition: &Condition, min_level: u8) -> fmt::Result {
         match condition {
             Condition::All => self.text.write_str("true"),
-            Condition::Test { field, test } => self.test(field, test, false),
-            Condition::And(parts) => self.write_joined(parts, "and", AND, min_level),
-            Condition::Or(parts) => self.write_joined(parts, "or", OR, min_level),
+            Condition::Test { field, test } => self.write_predicate(field, test, false),
+            Condition::And(parts) => self.write_joined(parts, "and", AND_PRECEDENCE, min_level),
+            Condition::Or(parts) => self.write_joined(parts, "or", OR_PRECEDENCE, min_level),
             Condition::Not(inner) => match &**inner {
                 Condition::All => self.text.write_str("false"),
-                Condition::Test { field, test } => self.test(field, test, true),
+                Condition::Test { field, test } => self.write_predicate(field, test, true),
                 inner => {
                     self.text.write_str("not ")?;
-                    self.condition(inner, UNARY)
+                    self.write_condition(inner, UNARY_PRECEDENCE)
                 }
             },
         }
@@ -63,7 +63,9 @@ impl Writer<'_> {
     fn write_joined(&mut self, parts: &[Condition], word: &str, level: u8, min_level: u8) -> fmt::Result {
         if let [] | [_] = parts {
             write!(self.text, "{word}(")?;
-            parts.iter().try_for_each(|part| self.condition(part, OR))?;
+            parts
+                .iter()
+                .try_for_each(|part| self.write_condition(part, OR_PRECEDENCE))?;
             return self.text.write_str(")");
         }
         let needs_parens = level < min_level;
@@ -74,7 +76,7 @@ impl Writer<'_> {
             if index > 0 {
                 write!(self.text, " {word} ")?;
             }
-            self.condition(part, level + 1)?;
+            self.write_condition(part, level + 1)?;
         }
         if needs_parens {
             self.text.write_str(")")?;
@@ -82,81 +84,81 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn test(&mut self, field: &FieldPath, test: &Test, negated: bool) -> fmt::Result {
+    fn write_predicate(&mut self, field: &FieldPath, test: &Test, negated: bool) -> fmt::Result {
         let not = if negated { "not " } else { "" };
         // A leading `not` is valid for every test, but the infix forms are more idiomatic.
         match test {
-            Test::Eq(value) if negated => self.comparison(format_args!("{field} !="), value),
-            Test::Eq(value) => self.comparison(format_args!("{field} ="), value),
+            Test::Eq(value) if negated => self.write_comparison(format_args!("{field} !="), value),
+            Test::Eq(value) => self.write_comparison(format_args!("{field} ="), value),
             Test::IsNull => write!(self.text, "{field} is {not}null"),
-            Test::Lt(value) => self.comparison(format_args!("{not}{field} <"), value),
-            Test::Lte(value) => self.comparison(format_args!("{not}{field} <="), value),
-            Test::Gt(value) => self.comparison(format_args!("{not}{field} >"), value),
-            Test::Gte(value) => self.comparison(format_args!("{not}{field} >="), value),
-            Test::Has(value) => self.comparison(format_args!("{field} {not}has"), value),
+            Test::Lt(value) => self.write_comparison(format_args!("{not}{field} <"), value),
+            Test::Lte(value) => self.write_comparison(format_args!("{not}{field} <="), value),
+            Test::Gt(value) => self.write_comparison(format_args!("{not}{field} >"), value),
+            Test::Gte(value) => self.write_comparison(format_args!("{not}{field} >="), value),
+            Test::Has(value) => self.write_comparison(format_args!("{field} {not}has"), value),
             Test::OneOf(values) => {
                 write!(self.text, "{field} {not}in ")?;
-                self.values(values)
+                self.write_value_list(values)
             }
-            Test::StartsWith(text) => self.string_test(format_args!("{field} {not}starts with"), text),
-            Test::Matches(words) => match words.extended() {
-                None => self.string_test(format_args!("{field} {not}matches"), words.text()),
+            Test::StartsWith(text) => self.write_string_predicate(format_args!("{field} {not}starts with"), text),
+            Test::Matches(words) => match words.extended_test() {
+                None => self.write_string_predicate(format_args!("{field} {not}matches"), words.text()),
                 Some(ExtendedTest::Like(pattern)) => {
-                    self.string_test(format_args!("{field} {not}like"), pattern.text())
+                    self.write_string_predicate(format_args!("{field} {not}like"), pattern.text())
                 }
                 Some(ExtendedTest::Between(low, high)) => {
-                    self.comparison(format_args!("{field} {not}between"), low)?;
-                    self.comparison(format_args!(" and"), high)
+                    self.write_comparison(format_args!("{field} {not}between"), low)?;
+                    self.write_comparison(format_args!(" and"), high)
                 }
             },
-            Test::Contains(text) => self.string_test(format_args!("{field} {not}contains"), text),
+            Test::Contains(text) => self.write_string_predicate(format_args!("{field} {not}contains"), text),
         }
     }
 
-    fn string_test(&mut self, prefix: fmt::Arguments<'_>, text: &str) -> fmt::Result {
+    fn write_string_predicate(&mut self, prefix: fmt::Arguments<'_>, text: &str) -> fmt::Result {
         write!(self.text, "{prefix} ")?;
-        self.quoted(text)
+        self.write_quoted(text)
     }
 
-    fn comparison(&mut self, prefix: fmt::Arguments<'_>, value: &Value) -> fmt::Result {
+    fn write_comparison(&mut self, prefix: fmt::Arguments<'_>, value: &Value) -> fmt::Result {
         write!(self.text, "{prefix} ")?;
-        self.value(value)
+        self.write_value(value)
     }
 
-    fn values(&mut self, values: &[Value]) -> fmt::Result {
+    fn write_value_list(&mut self, values: &[Value]) -> fmt::Result {
         if self.arguments.is_some() {
-            return self.argument(values.iter().map(serde_json::Value::from).collect());
+            return self.write_placeholder(values.iter().map(serde_json::Value::from).collect());
         }
         self.text.write_str("(")?;
         for (index, value) in values.iter().enumerate() {
             if index > 0 {
                 self.text.write_str(", ")?;
             }
-            self.value(value)?;
+            self.write_value(value)?;
         }
         self.text.write_str(")")
     }
 
-    fn value(&mut self, value: &Value) -> fmt::Result {
+    fn write_value(&mut self, value: &Value) -> fmt::Result {
         if self.arguments.is_some() {
-            return self.argument(value.into());
+            return self.write_placeholder(value.into());
         }
         match value {
             Value::Null => self.text.write_str("null"),
             Value::Bool(bool) => write!(self.text, "{bool}"),
             Value::Number(number) => write!(self.text, "{number}"),
-            Value::Text(text) => self.quoted(text),
+            Value::Text(text) => self.write_quoted(text),
         }
     }
 
-    fn quoted(&mut self, text: &str) -> fmt::Result {
+    fn write_quoted(&mut self, text: &str) -> fmt::Result {
         if self.arguments.is_some() {
-            return self.argument(text.into());
+            return self.write_placeholder(text.into());
         }
         write!(self.text, "'{}'", text.replace('\'', "''"))
     }
 
-    fn argument(&mut self, value: serde_json::Value) -> fmt::Result {
+    fn write_placeholder(&mut self, value: serde_json::Value) -> fmt::Result {
         let Some(arguments) = &mut self.arguments else {
             return Ok(());
         };

@@ -39,13 +39,13 @@ impl Test {
     /// Returns the extended test, if this is a `like` or `between`.
     pub fn extended(&self) -> Option<&ExtendedTest> {
         match self {
-            Test::Matches(words) => words.extended(),
+            Test::Matches(words) => words.extended_test(),
             _ => None,
         }
     }
 
     /// Whether this test is a full-text `matches`.
     pub fn is_full_text(&self) -> bool {
-        matches!(self, Test::Matches(words) if words.extended().is_none())
+        matches!(self, Test::Matches(words) if words.extended_test().is_none())
     }
 }

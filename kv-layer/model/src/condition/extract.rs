@@ -112,7 +112,7 @@ impl<'v> From<&'v Value> for Found<'v> {
 /// Extracts a fixed set of fields from rows. Create it once and reuse it.
 #[derive(Debug, Clone)]
 pub struct Picker {
-    root: Node,
+    root: PathNode,
     fields: usize,
     /// Fast search for the top-level names in `root.children`.
     finder: Option<FieldFinder>,
@@ -120,11 +120,11 @@ pub struct Picker {
 
 /// A node in the tree of requested field paths.
 #[derive(Debug, Clone, Default)]
-struct Node {
+struct PathNode {
     /// The output slots that receive this node's value. Empty if only nested fields are requested.
     slots: Vec<usize>,
     /// The requested nested fields, sorted by name.
-    children: Vec<(String, Node)>,
+    children: Vec<(String, PathNode)>,
     /// The paths that have `[]` here.
     lists: Vec<ListPath>,
 }
@@ -135,7 +135,7 @@ struct ListPath {
     /// The output slot that receives the list of values.
     slot: usize,
     /// Extracts the remaining path from one element into slot 0.
-    rest: Node,
+    rest: PathNode,
     /// Whether the remaining path has another `[]`, so that each element contributes any number of values.
     is_nested: bool,
 }
@@ -143,9 +143,9 @@ struct ListPath {
 impl Picker {
     /// Creates an extractor for these fields.
     pub fn new<'f>(fields: impl IntoIterator<Item = &'f FieldPath>) -> Self {
-        let (mut root, mut count) = (Node::default(), 0);
+        let (mut root, mut count) = (PathNode::default(), 0);
         for field in fields {
-            root.add(field, 0, count);
+            root.add_path(field, 0, count);
             count += 1;
         }
         Picker {
@@ -185,30 +185,30 @@ impl Picker {
     }
 }
 
-impl Node {
+impl PathNode {
     /// Adds a path without its first `skipped` names.
-    fn add(&mut self, field: &FieldPath, skipped: usize, slot: usize) {
-        let list = field.next_list(skipped);
+    fn add_path(&mut self, field: &FieldPath, skipped: usize, slot: usize) {
+        let list = field.next_list_depth(skipped);
         let names = &field.names()[skipped..list.unwrap_or(field.names().len())];
-        let node = names.iter().fold(self, |node, name| node.child(name));
+        let node = names.iter().fold(self, |node, name| node.get_or_insert_child(name));
         let Some(list) = list else {
             return node.slots.push(slot);
         };
-        let mut rest = Node::default();
-        rest.add(field, list, 0);
-        let is_nested = field.next_list(list).is_some();
+        let mut rest = PathNode::default();
+        rest.add_path(field, list, 0);
+        let is_nested = field.next_list_depth(list).is_some();
         node.lists.push(ListPath { slot, rest, is_nested });
     }
 
-    fn child(&mut self, name: &str) -> &mut Node {
-        let index = self.find(name.as_bytes()).unwrap_or_else(|index| {
-            self.children.insert(index, (name.to_owned(), Node::default()));
+    fn get_or_insert_child(&mut self, name: &str) -> &mut PathNode {
+        let index = self.find_child(name.as_bytes()).unwrap_or_else(|index| {
+            self.children.insert(index, (name.to_owned(), PathNode::default()));
             index
         });
         &mut self.children[index].1
     }
 
-    fn find(&self, name: &[u8]) -> Result<usize, usize> {
+    fn find_child(&self, name: &[u8]) -> Result<usize, usize> {
         self.children.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
     }
 
@@ -216,7 +216,7 @@ impl Node {
     fn extract_fields<'r>(&self, object: &'r str, found: &mut [Found<'r>]) -> Option<()> {
         let mut buffer = Vec::new();
         json::each_member(object, |name, value| {
-            if let Ok(index) = self.find(name.unescaped(&mut buffer)) {
+            if let Ok(index) = self.find_child(name.unescaped(&mut buffer)) {
                 self.children[index].1.extract(value, found);
             }
         })
@@ -224,7 +224,7 @@ impl Node {
 
     /// Extracts this node's value and its requested nested fields.
     fn extract<'r>(&self, value: &'r str, found: &mut [Found<'r>]) {
-        self.clear(found);
+        self.clear_nested_values(found);
         if let Some((last, others)) = self.slots.split_last() {
             let read = parse_value(value);
             others.iter().for_each(|slot| found[*slot] = read.clone());
@@ -235,7 +235,7 @@ impl Node {
             self.extract_fields(value, found);
         }
         for list in &self.lists {
-            found[list.slot] = list.values(value);
+            found[list.slot] = list.extract_from_elements(value);
         }
     }
 
@@ -262,18 +262,18 @@ impl Node {
     }
 
     /// Resets the nested values extracted from an earlier duplicate of this field.
-    fn clear(&self, found: &mut [Found<'_>]) {
+    fn clear_nested_values(&self, found: &mut [Found<'_>]) {
         for (_, node) in &self.children {
             node.slots.iter().for_each(|slot| found[*slot] = Found::Null);
             node.lists.iter().for_each(|list| found[list.slot] = Found::Null);
-            node.clear(found);
+            node.clear_nested_values(found);
         }
     }
 }
 
 impl ListPath {
     /// Evaluates the path on each element of `array`. Returns `Null` if that is not an array.
-    fn values<'r>(&self, array: &'r str) -> Found<'r> {
+    fn extract_from_elements<'r>(&self, array: &'r str) -> Found<'r> {
         let Some(elements) = json::elements(array) else {
             return Found::Null;
         };

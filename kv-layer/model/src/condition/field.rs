@@ -10,7 +10,7 @@ use crate::{Error, Result};
 pub(super) const MAX_DEPTH: usize = 32;
 
 /// Keywords that can start a condition, and so must be quoted when used as field names.
-const RESERVED: [&str; 6] = ["and", "false", "not", "null", "or", "true"];
+const RESERVED_WORDS: [&str; 6] = ["and", "false", "not", "null", "or", "true"];
 
 /// The path to a possibly nested field: `address.zip`. A name that is not a plain identifier is double-quoted, with
 /// embedded quotes doubled. In conditions and indexes, `[]` after a name means each element of that array:
@@ -56,13 +56,15 @@ impl FieldPath {
     }
 
     /// The number of names before the first `[]` that follows more than `after` names.
-    pub(super) fn next_list(&self, after: usize) -> Option<usize> {
+    pub(super) fn next_list_depth(&self, after: usize) -> Option<usize> {
         self.lists.iter().copied().find(|names| *names > after)
     }
 }
 
 pub(super) fn is_reserved(word: &str) -> bool {
-    RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(word))
+    RESERVED_WORDS
+        .iter()
+        .any(|reserved| reserved.eq_ignore_ascii_case(word))
 }
 
 pub(super) fn begins_word(char: char) -> bool {
@@ -102,7 +104,7 @@ impl FromStr for FieldPath {
 
     fn from_str(text: &str) -> Result<Self> {
         let mut lexer = Lexer::new(text, "field")?;
-        let field = lexer.field()?;
+        let field = lexer.parse_field()?;
         lexer.expect_end("the end")?;
         Ok(field)
     }

@@ -9,19 +9,19 @@ use crate::Result;
 #[derive(Debug, Clone)]
 pub struct Filter {
     picker: Picker,
-    root: Node,
+    root: CompiledCondition,
 }
 
 /// Mirrors [`Condition`], but refers to each field by its slot in the extracted values.
 #[derive(Debug, Clone)]
-enum Node {
+enum CompiledCondition {
     All,
     Test(usize, Test),
     /// A test of a path with `[]`.
     AnyElement(usize, Test),
-    And(Vec<Node>),
-    Or(Vec<Node>),
-    Not(Box<Node>),
+    And(Vec<CompiledCondition>),
+    Or(Vec<CompiledCondition>),
+    Not(Box<CompiledCondition>),
 }
 
 impl Filter {
@@ -49,7 +49,7 @@ impl Filter {
     }
 
     /// Like [`Filter::holds`], but faster, for a row that is known to be a valid JSON object.
-    pub(crate) fn matches_trusted<'r>(&self, row: &'r [u8]) -> Result<bool> {
+    pub(crate) fn matches_valid_json<'r>(&self, row: &'r [u8]) -> Result<bool> {
         let holds = |found: &mut [Found<'r>]| {
             self.picker
                 .extract_trusted(row, found)
@@ -72,10 +72,10 @@ impl Filter {
     }
 }
 
-fn compile(condition: &Condition, fields: &[&FieldPath]) -> Node {
+fn compile(condition: &Condition, fields: &[&FieldPath]) -> CompiledCondition {
     let nodes = |parts: &[Condition]| parts.iter().map(|part| compile(part, fields)).collect();
     match condition {
-        Condition::All => Node::All,
+        Condition::All => CompiledCondition::All,
         Condition::Test { field, test } => {
             let slot = fields.partition_point(|other| *other < field);
             let mut test = test.clone();
@@ -83,33 +83,33 @@ fn compile(condition: &Condition, fields: &[&FieldPath]) -> Node {
                 values.sort_by(|one, other| Found::from(one).order(&Found::from(other)));
             }
             match field.has_lists() && !test.is_full_text() {
-                true => Node::AnyElement(slot, test),
-                false => Node::Test(slot, test),
+                true => CompiledCondition::AnyElement(slot, test),
+                false => CompiledCondition::Test(slot, test),
             }
         }
-        Condition::And(parts) => Node::And(nodes(parts)),
-        Condition::Or(parts) => Node::Or(nodes(parts)),
-        Condition::Not(inner) => Node::Not(Box::new(compile(inner, fields))),
+        Condition::And(parts) => CompiledCondition::And(nodes(parts)),
+        Condition::Or(parts) => CompiledCondition::Or(nodes(parts)),
+        Condition::Not(inner) => CompiledCondition::Not(Box::new(compile(inner, fields))),
     }
 }
 
-impl Node {
+impl CompiledCondition {
     fn evaluate(&self, found: &[Found<'_>]) -> bool {
         match self {
-            Node::All => true,
-            Node::Test(slot, test) => passes(test, &found[*slot]),
-            Node::AnyElement(slot, test) => {
-                matches!(&found[*slot], Found::List(elements) if elements.iter().any(|one| passes(test, one)))
+            CompiledCondition::All => true,
+            CompiledCondition::Test(slot, test) => satisfies_predicate(test, &found[*slot]),
+            CompiledCondition::AnyElement(slot, test) => {
+                matches!(&found[*slot], Found::List(elements) if elements.iter().any(|one| satisfies_predicate(test, one)))
             }
-            Node::And(parts) => parts.iter().all(|part| part.evaluate(found)),
-            Node::Or(parts) => parts.iter().any(|part| part.evaluate(found)),
-            Node::Not(inner) => !inner.evaluate(found),
+            CompiledCondition::And(parts) => parts.iter().all(|part| part.evaluate(found)),
+            CompiledCondition::Or(parts) => parts.iter().any(|part| part.evaluate(found)),
+            CompiledCondition::Not(inner) => !inner.evaluate(found),
         }
     }
 }
 
 /// Whether a field passes a test. The values of `OneOf` are sorted.
-fn passes(test: &Test, found: &Found<'_>) -> bool {
+fn satisfies_predicate(test: &Test, found: &Found<'_>) -> bool {
     let compared = |value: &Value| match (found, value) {
         (Found::Number(number), Value::Number(other)) => Some(number.cmp(other)),
         _ => found.compare(&value.into()),
@@ -128,7 +128,7 @@ fn passes(test: &Test, found: &Found<'_>) -> bool {
             Found::List(elements) => elements.contains(&Found::Text(part.into())),
             _ => false,
         },
-        Test::Matches(words) => match words.extended() {
+        Test::Matches(words) => match words.extended_test() {
             Some(test) => test.passes(found),
             None => words.matches(found),
         },

@@ -40,33 +40,33 @@ impl<'t> Lexer<'t> {
 
     /// Fails if input remains. `what` describes the expected tokens.
     pub(crate) fn expect_end(&mut self, what: &str) -> Result<()> {
-        self.at_end().then_some(()).ok_or_else(|| self.expected(what))
+        self.at_end().then_some(()).ok_or_else(|| self.syntax_error(what))
     }
 
     /// Consumes the symbol if it is next.
-    pub(crate) fn symbol(&mut self, symbol: &str) -> bool {
+    pub(crate) fn consume_symbol(&mut self, symbol: &str) -> bool {
         let next = self.rest().starts_with(symbol);
         self.pos += if next { symbol.len() } else { 0 };
         next
     }
 
     /// Consumes the keyword if it is next, ignoring case.
-    pub(crate) fn keyword(&mut self, keyword: &str) -> bool {
-        let word = word(self.rest());
+    pub(crate) fn consume_keyword(&mut self, keyword: &str) -> bool {
+        let word = leading_identifier(self.rest());
         let next = word.eq_ignore_ascii_case(keyword);
         self.pos += if next { word.len() } else { 0 };
         next
     }
 
     /// Consumes a string delimited by `quote`, if one is next. A doubled quote is an escaped quote.
-    pub(crate) fn quoted(&mut self, quote: char) -> Result<Option<String>> {
+    pub(crate) fn parse_quoted(&mut self, quote: char) -> Result<Option<String>> {
         let Some(mut rest) = self.rest().strip_prefix(quote) else {
             return Ok(None);
         };
         let mut text = String::new();
         loop {
             let Some((part, after)) = rest.split_once(quote) else {
-                return Err(self.expected(&format!("a closing {quote} for the quote")));
+                return Err(self.syntax_error(&format!("a closing {quote} for the quote")));
             };
             text.push_str(part);
             match after.strip_prefix(quote) {
@@ -82,7 +82,7 @@ impl<'t> Lexer<'t> {
         }
     }
 
-    fn number(&mut self) -> Result<Option<Number>> {
+    fn parse_number(&mut self) -> Result<Option<Number>> {
         let rest = self.rest();
         if !rest.starts_with(|char: char| char == '-' || char.is_ascii_digit()) {
             return Ok(None);
@@ -95,38 +95,38 @@ impl<'t> Lexer<'t> {
                 !(sign || char == '.' || continues_word(char))
             })
             .unwrap_or(rest.len());
-        let number = Number::parse(&rest[..length]).ok_or_else(|| self.expected("a number"))?;
+        let number = Number::parse(&rest[..length]).ok_or_else(|| self.syntax_error("a number"))?;
         self.pos += length;
         Ok(Some(number))
     }
 
     /// A string, number or boolean, if one is next.
-    pub(crate) fn literal(&mut self) -> Result<Option<Value>> {
-        if let Some(text) = self.quoted('\'')? {
+    pub(crate) fn parse_literal(&mut self) -> Result<Option<Value>> {
+        if let Some(text) = self.parse_quoted('\'')? {
             return Ok(Some(Value::Text(text)));
         }
-        Ok(match self.number()? {
+        Ok(match self.parse_number()? {
             Some(number) => Some(Value::Number(number)),
-            None if self.keyword("true") => Some(Value::Bool(true)),
-            None => self.keyword("false").then_some(Value::Bool(false)),
+            None if self.consume_keyword("true") => Some(Value::Bool(true)),
+            None => self.consume_keyword("false").then_some(Value::Bool(false)),
         })
     }
 
     /// Consumes a `$n` placeholder, if one is next, and returns `n`.
-    pub(crate) fn placeholder(&mut self) -> Result<Option<usize>> {
+    pub(crate) fn parse_placeholder(&mut self) -> Result<Option<usize>> {
         let Some(rest) = self.rest().strip_prefix('$') else {
             return Ok(None);
         };
         let length = rest.find(|char: char| !continues_word(char)).unwrap_or(rest.len());
         let number = rest[..length].parse().ok().filter(|number| *number > 0);
-        let number = number.ok_or_else(|| self.expected("an argument number, such as $1,"))?;
+        let number = number.ok_or_else(|| self.syntax_error("an argument number, such as $1,"))?;
         self.pos += 1 + length;
         Ok(Some(number))
     }
 
     /// Parses a field path, rejecting `[]`.
-    pub(crate) fn field(&mut self) -> Result<FieldPath> {
-        let path = self.field_with_lists()?;
+    pub(crate) fn parse_field(&mut self) -> Result<FieldPath> {
+        let path = self.parse_field_with_lists()?;
         if path.has_lists() {
             bail!("{path} has several values: [] is allowed only in conditions and indexes");
         }
@@ -134,51 +134,51 @@ impl<'t> Lexer<'t> {
     }
 
     /// Parses a field path that may contain `[]`.
-    pub(crate) fn field_with_lists(&mut self) -> Result<FieldPath> {
-        if is_reserved(word(self.rest())) {
-            return Err(self.expected(EXPECTED_FIELD));
+    pub(crate) fn parse_field_with_lists(&mut self) -> Result<FieldPath> {
+        if is_reserved(leading_identifier(self.rest())) {
+            return Err(self.syntax_error(EXPECTED_FIELD));
         }
-        let outermost = FieldPath::named(self.name()?);
-        let mut path = self.brackets(outermost)?;
+        let outermost = FieldPath::named(self.parse_name()?);
+        let mut path = self.parse_list_brackets(outermost)?;
         while self.text[self.pos..].starts_with('.') {
             if path.names().len() == MAX_DEPTH {
-                return Err(self.expected(&format!("a field path of at most {MAX_DEPTH} names")));
+                return Err(self.syntax_error(&format!("a field path of at most {MAX_DEPTH} names")));
             }
             self.pos += 1;
             if self.text[self.pos..].starts_with(char::is_whitespace) {
-                return Err(self.expected(EXPECTED_FIELD));
+                return Err(self.syntax_error(EXPECTED_FIELD));
             }
-            path = path.child(self.name()?);
-            path = self.brackets(path)?;
+            path = path.child(self.parse_name()?);
+            path = self.parse_list_brackets(path)?;
         }
         Ok(path)
     }
 
     /// Adds `[]` to a path, if that follows immediately.
-    fn brackets(&mut self, path: FieldPath) -> Result<FieldPath> {
+    fn parse_list_brackets(&mut self, path: FieldPath) -> Result<FieldPath> {
         if !self.text[self.pos..].starts_with('[') {
             return Ok(path);
         }
-        match self.symbol("[]") {
+        match self.consume_symbol("[]") {
             true => Ok(path.elements()),
-            false => Err(self.expected("[] for any element (positions are not supported)")),
+            false => Err(self.syntax_error("[] for any element (positions are not supported)")),
         }
     }
 
-    fn name(&mut self) -> Result<String> {
-        if let Some(name) = self.quoted('"')? {
+    fn parse_name(&mut self) -> Result<String> {
+        if let Some(name) = self.parse_quoted('"')? {
             return Ok(name);
         }
-        let name = word(self.rest());
+        let name = leading_identifier(self.rest());
         if name.is_empty() {
-            return Err(self.expected(EXPECTED_FIELD));
+            return Err(self.syntax_error(EXPECTED_FIELD));
         }
         self.pos += name.len();
         Ok(name.to_owned())
     }
 
     /// Builds a syntax error for the current position.
-    pub(crate) fn expected(&mut self, what: &str) -> Error {
+    pub(crate) fn syntax_error(&mut self, what: &str) -> Error {
         let (rest, kind) = (self.rest(), self.kind);
         if rest.is_empty() {
             return Error::invalid(format!("expected {what} at the end of the {kind}"));
@@ -193,7 +193,7 @@ impl<'t> Lexer<'t> {
 }
 
 /// The identifier at the start of `text`, or an empty string.
-fn word(text: &str) -> &str {
+fn leading_identifier(text: &str) -> &str {
     if !text.starts_with(begins_word) {
         return "";
     }

@@ -20,7 +20,7 @@ fn check(matching: &[&str], others: &[&str]) {
             assert_eq!(condition.to_string(), *text);
             let filter = Filter::new(&condition);
             assert_eq!(filter.holds(ROW.as_bytes()), Ok(expected), "{text}");
-            assert_eq!(filter.matches_trusted(ROW.as_bytes()), Ok(expected), "{text}");
+            assert_eq!(filter.matches_valid_json(ROW.as_bytes()), Ok(expected), "{text}");
         }
     }
 }
@@ -192,7 +192,7 @@ proptest! {
         let (condition, row) = (parse(&texts.join(" and ")), row.to_string());
         let filter = Filter::new(&condition);
         prop_assert_eq!(filter.holds(row.as_bytes()), Ok(expected));
-        prop_assert_eq!(filter.matches_trusted(row.as_bytes()), Ok(expected));
+        prop_assert_eq!(filter.matches_valid_json(row.as_bytes()), Ok(expected));
 
         let index: Index = paths.join("+").parse().unwrap();
         if expected && let Some(lookup) = index.lookup(&condition) {

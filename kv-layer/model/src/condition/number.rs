@@ -64,7 +64,7 @@ impl Number {
 
     /// The exact value, if it is an integer with a magnitude below 2^64.
     #[inline(never)]
-    fn integer(self) -> Option<i128> {
+    fn to_exact_integer(self) -> Option<i128> {
         (self.floor.fract() == 0.0 && self.floor.abs() < INTEGER_LIMIT)
             .then(|| self.floor as i128 + i128::from(self.rest))
     }
@@ -76,7 +76,7 @@ impl Number {
             let integer = self.floor as i64;
             return (integer as f64 == self.floor).then_some(integer.into());
         }
-        self.integer().filter(|integer| *integer >= i64::MIN.into())
+        self.to_exact_integer().filter(|integer| *integer >= i64::MIN.into())
     }
 
     /// The value as a float. Only large integers lose precision; [`Number::as_integer`] returns those exactly.
@@ -96,7 +96,7 @@ impl Number {
     }
 
     pub(crate) fn to_json(self) -> serde_json::Value {
-        match self.integer() {
+        match self.to_exact_integer() {
             Some(integer) => match i64::try_from(integer) {
                 Ok(integer) => integer.into(),
                 Err(_) => u64::try_from(integer).map_or(self.floor.into(), Into::into),
@@ -139,7 +139,7 @@ impl PartialOrd for Number {
 
 impl fmt::Display for Number {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.integer() {
+        match self.to_exact_integer() {
             Some(integer) => write!(f, "{integer}"),
             None => write!(f, "{:?}", self.floor),
         }

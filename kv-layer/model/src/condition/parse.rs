@@ -17,7 +17,7 @@
 use std::str::FromStr;
 
 use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
-use crate::full_text::{MAX_MATCHES, MAX_SEARCH_BYTES};
+use crate::full_text::{MAX_MATCH_CLAUSES, MAX_SEARCH_BYTES};
 use crate::{Error, Result, Words};
 
 /// Maximum nesting of parentheses and `not`. Also bounds stack use.
@@ -50,7 +50,7 @@ impl Condition {
         if parser.lexer.at_end() {
             return Ok(Condition::All);
         }
-        let condition = parser.disjunction()?;
+        let condition = parser.parse_disjunction()?;
         parser.lexer.expect_end("'and', 'or' or the end")?;
         Ok(condition)
     }
@@ -78,72 +78,72 @@ struct Parser<'t> {
 }
 
 impl<'t> Parser<'t> {
-    fn disjunction(&mut self) -> Result<Condition> {
-        self.operator_chain("or", Condition::Or, Self::conjunction)
+    fn parse_disjunction(&mut self) -> Result<Condition> {
+        self.parse_operator_chain("or", Condition::Or, Self::parse_conjunction)
     }
 
-    fn conjunction(&mut self) -> Result<Condition> {
-        self.operator_chain("and", Condition::And, Self::unary)
+    fn parse_conjunction(&mut self) -> Result<Condition> {
+        self.parse_operator_chain("and", Condition::And, Self::parse_unary)
     }
 
-    fn operator_chain(
+    fn parse_operator_chain(
         &mut self,
         word: &str,
         join: fn(Vec<Condition>) -> Condition,
         part: fn(&mut Self) -> Result<Condition>,
     ) -> Result<Condition> {
         let first = part(self)?;
-        if !self.lexer.keyword(word) {
+        if !self.lexer.consume_keyword(word) {
             return Ok(first);
         }
         let mut parts = vec![first, part(self)?];
-        while self.lexer.keyword(word) {
+        while self.lexer.consume_keyword(word) {
             parts.push(part(self)?);
         }
         Ok(join(parts))
     }
 
-    fn unary(&mut self) -> Result<Condition> {
-        if self.lexer.keyword("not") {
-            return Ok(Condition::Not(Box::new(self.nested(Self::unary)?)));
+    fn parse_unary(&mut self) -> Result<Condition> {
+        if self.lexer.consume_keyword("not") {
+            return Ok(Condition::Not(Box::new(self.parse_nested(Self::parse_unary)?)));
         }
-        if self.lexer.symbol("(") {
-            return self.parenthesized();
+        if self.lexer.consume_symbol("(") {
+            return self.parse_parenthesized();
         }
-        if self.lexer.keyword("true") {
+        if self.lexer.consume_keyword("true") {
             return Ok(Condition::All);
         }
-        if self.lexer.keyword("false") {
+        if self.lexer.consume_keyword("false") {
             return Ok(Condition::Not(Box::new(Condition::All)));
         }
-        if self.lexer.keyword("and") {
-            return Ok(Condition::And(self.prefix_operands()?));
+        if self.lexer.consume_keyword("and") {
+            return Ok(Condition::And(self.parse_prefix_operands()?));
         }
-        if self.lexer.keyword("or") {
-            return Ok(Condition::Or(self.prefix_operands()?));
+        if self.lexer.consume_keyword("or") {
+            return Ok(Condition::Or(self.parse_prefix_operands()?));
         }
-        let field = self.lexer.field_with_lists()?;
-        let (test, negated) = self.test()?;
+        let field = self.lexer.parse_field_with_lists()?;
+        let (test, negated) = self.parse_predicate()?;
         let condition = Condition::Test { field, test };
         Ok(if negated { !condition } else { condition })
     }
 
     /// Parses the zero or one operands of the prefix forms `and(…)` and `or(…)`.
-    fn prefix_operands(&mut self) -> Result<Vec<Condition>> {
-        if !self.lexer.symbol("(") {
-            return Err(self.lexer.expected("a condition"));
+    fn parse_prefix_operands(&mut self) -> Result<Vec<Condition>> {
+        if !self.lexer.consume_symbol("(") {
+            return Err(self.lexer.syntax_error("a condition"));
         }
-        if self.lexer.symbol(")") {
+        if self.lexer.consume_symbol(")") {
             return Ok(Vec::new());
         }
-        Ok(vec![self.parenthesized()?])
+        Ok(vec![self.parse_parenthesized()?])
     }
 
-    fn nested(&mut self, part: fn(&mut Self) -> Result<Condition>) -> Result<Condition> {
+    fn parse_nested(&mut self, part: fn(&mut Self) -> Result<Condition>) -> Result<Condition> {
         if self.depth == MAX_DEPTH {
             return Err(self
                 .lexer
-                .expected(&format!("at most {MAX_DEPTH} nested parentheses or 'not'")));
+                .syntax_error(&format!("at most {MAX_DEPTH} nested parentheses or 'not'")));
         }
         self.depth += 1;
         let inner = part(self)?;
@@ -152,16 +152,16 @@ impl<'t> Parser<'t> {
     }
 
     /// Parses a condition and the `)` after it.
-    fn parenthesized(&mut self) -> Result<Condition> {
-        let inner = self.nested(Self::disjunction)?;
-        let is_closed = self.lexer.symbol(")");
+    fn parse_parenthesized(&mut self) -> Result<Condition> {
+        let inner = self.parse_nested(Self::parse_disjunction)?;
+        let is_closed = self.lexer.consume_symbol(")");
         is_closed
             .then_some(inner)
-            .ok_or_else(|| self.lexer.expected("'and', 'or' or ')'"))
+            .ok_or_else(|| self.lexer.syntax_error("'and', 'or' or ')'"))
     }
 
     /// Parses a test. The flag is set if it is negated.
-    fn test(&mut self) -> Result<(Test, bool)> {
+    fn parse_predicate(&mut self) -> Result<(Test, bool)> {
         // Try longer symbols first, because `<` is a prefix of `<=`.
         for (symbol, test, negated) in [
             ("=", Test::Eq as fn(Value) -> Test, false),
@@ -172,108 +172,108 @@ impl<'t> Parser<'t> {
             (">=", Test::Gte, false),
             (">", Test::Gt, false),
         ] {
-            if self.lexer.symbol(symbol) {
-                return Ok((test(self.value()?), negated));
+            if self.lexer.consume_symbol(symbol) {
+                return Ok((test(self.parse_value()?), negated));
             }
         }
-        if self.lexer.keyword("is") {
-            let negated = self.lexer.keyword("not");
-            if self.lexer.keyword("null") {
+        if self.lexer.consume_keyword("is") {
+            let negated = self.lexer.consume_keyword("not");
+            if self.lexer.consume_keyword("null") {
                 return Ok((Test::IsNull, negated));
             }
-            return Err(self.lexer.expected("'null'"));
+            return Err(self.lexer.syntax_error("'null'"));
         }
-        let negated = self.lexer.keyword("not");
-        if self.lexer.keyword("in") {
-            return Ok((Test::OneOf(self.values()?), negated));
+        let negated = self.lexer.consume_keyword("not");
+        if self.lexer.consume_keyword("in") {
+            return Ok((Test::OneOf(self.parse_value_list()?), negated));
         }
-        if self.lexer.keyword("has") {
-            return Ok((Test::Has(self.value()?), negated));
+        if self.lexer.consume_keyword("has") {
+            return Ok((Test::Has(self.parse_value()?), negated));
         }
-        if self.lexer.keyword("contains") {
-            return Ok((Test::Contains(self.text()?), negated));
+        if self.lexer.consume_keyword("contains") {
+            return Ok((Test::Contains(self.parse_string()?), negated));
         }
-        if self.lexer.keyword("matches") {
-            return Ok((Test::Matches(self.words()?), negated));
+        if self.lexer.consume_keyword("matches") {
+            return Ok((Test::Matches(self.parse_search_words()?), negated));
         }
-        if self.lexer.keyword("like") {
-            return Ok((ExtendedTest::Like(self.pattern()?).into(), negated));
+        if self.lexer.consume_keyword("like") {
+            return Ok((ExtendedTest::Like(self.parse_like_pattern()?).into(), negated));
         }
-        if self.lexer.keyword("between") {
-            let low = self.value()?;
-            if self.lexer.keyword("and") {
-                return Ok((ExtendedTest::Between(low, self.value()?).into(), negated));
+        if self.lexer.consume_keyword("between") {
+            let low = self.parse_value()?;
+            if self.lexer.consume_keyword("and") {
+                return Ok((ExtendedTest::Between(low, self.parse_value()?).into(), negated));
             }
-            return Err(self.lexer.expected("'and' and an upper bound"));
+            return Err(self.lexer.syntax_error("'and' and an upper bound"));
         }
-        if self.lexer.keyword("starts") {
-            if self.lexer.keyword("with") {
-                return Ok((Test::StartsWith(self.text()?), negated));
+        if self.lexer.consume_keyword("starts") {
+            if self.lexer.consume_keyword("with") {
+                return Ok((Test::StartsWith(self.parse_string()?), negated));
             }
-            return Err(self.lexer.expected("'with'"));
+            return Err(self.lexer.syntax_error("'with'"));
         }
         Err(self
             .lexer
-            .expected("one of = != < <= > >= in between like has contains matches 'starts with' 'is null'"))
+            .syntax_error("one of = != < <= > >= in between like has contains matches 'starts with' 'is null'"))
     }
 
-    fn values(&mut self) -> Result<Vec<Value>> {
-        if let Some(number) = self.lexer.placeholder()? {
+    fn parse_value_list(&mut self) -> Result<Vec<Value>> {
+        if let Some(number) = self.lexer.parse_placeholder()? {
             let serde_json::Value::Array(list) = self.argument(number)? else {
                 bail!("argument ${number} must be an array, because it follows 'in'");
             };
-            return list.iter().map(|value| self.bind(number, value)).collect();
+            return list.iter().map(|value| self.bind_argument(number, value)).collect();
         }
-        if !self.lexer.symbol("(") {
+        if !self.lexer.consume_symbol("(") {
             return Err(self
                 .lexer
-                .expected("values in parentheses, such as ('Oslo', 'Bergen'),"));
+                .syntax_error("values in parentheses, such as ('Oslo', 'Bergen'),"));
         }
         let mut values = Vec::new();
-        if self.lexer.symbol(")") {
+        if self.lexer.consume_symbol(")") {
             return Ok(values);
         }
         loop {
-            values.push(self.value()?);
-            if self.lexer.symbol(")") {
+            values.push(self.parse_value()?);
+            if self.lexer.consume_symbol(")") {
                 return Ok(values);
             }
-            if !self.lexer.symbol(",") {
-                return Err(self.lexer.expected("',' or ')'"));
+            if !self.lexer.consume_symbol(",") {
+                return Err(self.lexer.syntax_error("',' or ')'"));
             }
         }
     }
 
-    fn value(&mut self) -> Result<Value> {
-        if let Some(number) = self.lexer.placeholder()? {
+    fn parse_value(&mut self) -> Result<Value> {
+        if let Some(number) = self.lexer.parse_placeholder()? {
             let value = self.argument(number)?;
-            return self.bind(number, value);
+            return self.bind_argument(number, value);
         }
-        let value = match self.lexer.literal()? {
+        let value = match self.lexer.parse_literal()? {
             Some(value) => value,
-            None if self.lexer.keyword("null") => Value::Null,
-            None => return Err(self.lexer.expected(EXPECTED_VALUE)),
+            None if self.lexer.consume_keyword("null") => Value::Null,
+            None => return Err(self.lexer.syntax_error(EXPECTED_VALUE)),
         };
         self.count_value()?;
         Ok(value)
     }
 
-    fn text(&mut self) -> Result<String> {
-        if let Some(number) = self.lexer.placeholder()? {
+    fn parse_string(&mut self) -> Result<String> {
+        if let Some(number) = self.lexer.parse_placeholder()? {
             let value = self.argument(number)?;
-            return match self.bind(number, value)? {
+            return match self.bind_argument(number, value)? {
                 Value::Text(text) => Ok(text),
                 _ => Err(Error::invalid(format!("argument ${number} must be a string"))),
             };
         }
-        match self.lexer.quoted('\'')? {
+        match self.lexer.parse_quoted('\'')? {
             Some(text) => self.count_value().map(|()| text),
-            None => Err(self.lexer.expected("a string in single quotes")),
+            None => Err(self.lexer.syntax_error("a string in single quotes")),
         }
     }
 
-    fn pattern(&mut self) -> Result<Pattern> {
-        let text = self.text()?;
+    fn parse_like_pattern(&mut self) -> Result<Pattern> {
+        let text = self.parse_string()?;
         self.pattern_bytes += text.len();
         if self.pattern_bytes > MAX_PATTERN_BYTES {
             bail!("the patterns after 'like' exceed {MAX_PATTERN_BYTES} bytes in total");
@@ -282,12 +282,12 @@ impl<'t> Parser<'t> {
     }
 
     /// Parses the operand of `matches`.
-    fn words(&mut self) -> Result<Words> {
-        let text = self.text()?;
+    fn parse_search_words(&mut self) -> Result<Words> {
+        let text = self.parse_string()?;
         self.matches += 1;
         self.search_bytes += text.len();
-        if self.matches > MAX_MATCHES {
-            bail!("the condition has more than {MAX_MATCHES} 'matches'");
+        if self.matches > MAX_MATCH_CLAUSES {
+            bail!("the condition has more than {MAX_MATCH_CLAUSES} 'matches'");
         }
         if self.search_bytes > MAX_SEARCH_BYTES {
             bail!("the strings after 'matches' exceed {MAX_SEARCH_BYTES} bytes in total: search for fewer words");
@@ -305,7 +305,7 @@ impl<'t> Parser<'t> {
     }
 
     /// Converts an argument, or an element of an array argument, and counts it against the limits.
-    fn bind(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
+    fn bind_argument(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
         self.count_value()?;
         self.argument_bytes += value.as_str().map_or(0, str::len);
         if self.argument_bytes > MAX_ARGUMENT_BYTES {

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::Result;
 
-/// Up to this length, trying each position is faster than [`ShiftAnd`].
-const SHORT_SEGMENT: usize = 8;
+/// Up to this length, trying each position is faster than [`ShiftAndMatcher`].
+const MAX_NAIVE_SEARCH_CHARS: usize = 8;
 
 /// A compiled `like` pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +28,12 @@ struct Segment {
     /// The literal after each `_`.
     others: Vec<String>,
     chars: usize,
-    search: Option<ShiftAnd>,
+    search: Option<ShiftAndMatcher>,
 }
 
 /// A bit-parallel search. Bit `n` of a character's mask is set if it matches position `n` of the segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct ShiftAnd {
+struct ShiftAndMatcher {
     masks: BTreeMap<char, Vec<u64>>,
     /// The mask of all other characters.
     wildcards: Vec<u64>,
@@ -61,8 +61,8 @@ impl Pattern {
             }
         }
         for segment in others.iter_mut().rev().skip(1) {
-            if segment.chars > SHORT_SEGMENT && !segment.others.is_empty() {
-                segment.search = Some(ShiftAnd::new(segment));
+            if segment.chars > MAX_NAIVE_SEARCH_CHARS && !segment.others.is_empty() {
+                segment.search = Some(ShiftAndMatcher::new(segment));
             }
         }
         let text = text.to_owned();
@@ -81,13 +81,15 @@ impl Pattern {
 
     /// Whether the whole of `text` matches.
     pub(crate) fn matches(&self, text: &str) -> bool {
-        let Some(rest) = self.first.strip(text) else {
+        let Some(rest) = self.first.strip_matching_prefix(text) else {
             return false;
         };
         let Some((last, middle)) = self.others.split_last() else {
             return rest.is_empty();
         };
-        let rest = middle.iter().try_fold(rest, |rest, segment| segment.find(rest));
+        let rest = middle
+            .iter()
+            .try_fold(rest, |rest, segment| segment.rest_after_match(rest));
         rest.is_some_and(|rest| last.matches_suffix(rest))
     }
 }
@@ -103,7 +105,7 @@ impl Segment {
     }
 
     /// The rest of `text`, if it starts with a match.
-    fn strip<'t>(&self, text: &'t str) -> Option<&'t str> {
+    fn strip_matching_prefix<'t>(&self, text: &'t str) -> Option<&'t str> {
         let rest = text.strip_prefix(&self.literal)?;
         self.others.iter().try_fold(rest, |rest, literal| {
             let mut chars = rest.chars();
@@ -113,23 +115,27 @@ impl Segment {
     }
 
     /// The rest of `text` after its leftmost match.
-    fn find<'t>(&self, text: &'t str) -> Option<&'t str> {
+    fn rest_after_match<'t>(&self, text: &'t str) -> Option<&'t str> {
         match &self.search {
             _ if text.len() < self.chars => None,
-            Some(search) => search.find(text, self.chars),
+            Some(search) => search.rest_after_match(text, self.chars),
             None if self.others.is_empty() => text.split_once(&self.literal).map(|(_, rest)| rest),
-            None => text.char_indices().find_map(|(start, _)| self.strip(&text[start..])),
+            None => text
+                .char_indices()
+                .find_map(|(start, _)| self.strip_matching_prefix(&text[start..])),
         }
     }
 
     /// Whether `text` ends with a match.
     fn matches_suffix(&self, text: &str) -> bool {
         let start = text.char_indices().rev().take(self.chars).last();
-        start.map_or(self.chars == 0, |(start, _)| self.strip(&text[start..]).is_some())
+        start.map_or(self.chars == 0, |(start, _)| {
+            self.strip_matching_prefix(&text[start..]).is_some()
+        })
     }
 }
 
-impl ShiftAnd {
+impl ShiftAndMatcher {
     fn new(segment: &Segment) -> Self {
         let others = segment
             .others
@@ -143,10 +149,10 @@ impl ShiftAnd {
         for (at, char) in positions.filter_map(|(at, char)| Some((at, char?))) {
             masks.entry(char).or_insert_with(|| wildcards.clone())[at / 64] |= 1 << (at % 64);
         }
-        ShiftAnd { masks, wildcards }
+        ShiftAndMatcher { masks, wildcards }
     }
 
-    fn find<'t>(&self, text: &'t str, chars: usize) -> Option<&'t str> {
+    fn rest_after_match<'t>(&self, text: &'t str, chars: usize) -> Option<&'t str> {
         // Bit `n` is set if the text so far ends with a match of positions 0 to `n`.
         let (mut state, last) = (vec![0_u64; self.wildcards.len()], chars - 1);
         let mut rest = text.chars();

@@ -30,11 +30,11 @@ impl Value {
                 "{text} does not fit in 64 bits, and larger numbers are compared by only about 16 digits: store it as a string"
             );
         }
-        Value::scalar(parse_value(&text)).map_err(not_a_scalar)
+        Value::try_from_scalar(parse_value(&text)).map_err(not_a_scalar)
     }
 
     /// Fails with a description of an array or object.
-    pub(crate) fn scalar(found: Found<'_>) -> Result<Self, &'static str> {
+    pub(crate) fn try_from_scalar(found: Found<'_>) -> Result<Self, &'static str> {
         match found {
             Found::Null => Ok(Value::Null),
             Found::Bool(bool) => Ok(Value::Bool(bool)),

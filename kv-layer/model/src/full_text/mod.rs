@@ -13,7 +13,7 @@ pub use relevance::{Counts, Relevance, SearchTerms, TermStatistics, Weights};
 pub use tokenize::{WORDS_VERSION, each_word};
 
 /// Maximum number of `matches` in a condition. Each one tokenizes the field again.
-pub(crate) const MAX_MATCHES: usize = 32;
+pub(crate) const MAX_MATCH_CLAUSES: usize = 32;
 /// Maximum total size of `matches` operands. Tokenizing multiplies their size, and one argument can be used in all of
 /// them.
 pub(crate) const MAX_SEARCH_BYTES: usize = 256 << 10;
@@ -50,7 +50,7 @@ impl Words {
         }
     }
 
-    pub(crate) fn extended(&self) -> Option<&ExtendedTest> {
+    pub(crate) fn extended_test(&self) -> Option<&ExtendedTest> {
         self.extended.as_deref()
     }
 
@@ -69,7 +69,7 @@ impl Words {
     }
 
     /// The first `limit` distinct words, in order.
-    fn first(&self, limit: usize) -> Vec<String> {
+    fn first_distinct_words(&self, limit: usize) -> Vec<String> {
         let mut first = vec![String::new(); self.positions.len().min(limit)];
         for (word, position) in self.positions.iter().filter(|(_, position)| **position < limit) {
             first[*position].push_str(word);

@@ -3,11 +3,11 @@
 //! Invariant: a score is an integer that depends only on the row and the [`Weights`], which the cursor carries. A row
 //! therefore ranks the same on every page and every node, despite concurrent writes, and with or without an index.
 
-use super::{MAX_MATCHES, each_word};
+use super::{MAX_MATCH_CLAUSES, each_word};
 use crate::{Condition, Cursor, Error, FieldPath, Found, Picker, Result, Test};
 
 /// Only this many words of a `matches` are scored and looked up in an index.
-const RANKED_WORDS: usize = 32;
+const MAX_SCORED_WORDS: usize = 32;
 /// Term frequency saturation.
 const BM25_K1: f64 = 1.2;
 /// Strength of the document length normalization.
@@ -73,7 +73,7 @@ impl SearchTerms {
 
     fn collect(condition: &Condition, all: &mut Vec<Self>) {
         match condition {
-            _ if all.len() == MAX_MATCHES => {}
+            _ if all.len() == MAX_MATCH_CLAUSES => {}
             Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| Self::collect(part, all)),
             single => {
                 let new = Self::of(single).filter(|terms| !all.contains(terms));
@@ -88,9 +88,9 @@ impl SearchTerms {
             Condition::Test {
                 field,
                 test: Test::Matches(words),
-            } if words.extended().is_none() => Some(SearchTerms {
+            } if words.extended_test().is_none() => Some(SearchTerms {
                 field: field.clone(),
-                words: words.first(RANKED_WORDS),
+                words: words.first_distinct_words(MAX_SCORED_WORDS),
             }),
             _ => None,
         }
@@ -203,7 +203,7 @@ impl Relevance {
     pub(crate) fn cursor(&self, score: u64, key: &[u8]) -> Cursor {
         let weights = self.weights.iter();
         let weights = weights.flat_map(|weights| std::iter::once(&weights.avg_length).chain(&weights.idf));
-        Cursor::ranked(
+        Cursor::for_ranked_search(
             std::iter::once(score).chain(weights.map(|weight| u64::from(*weight))),
             key,
         )

@@ -50,7 +50,7 @@ fn match_requires_all_words() {
     assert!(holds("\"rust\" -tea* (", row("rust tea")) && holds("京都", row("東京都")));
     assert!(!holds("rust tea", row("rust rust teas")) && !holds("7", row(7)) && !holds("都京", row("東京都")));
     assert!(!holds("", row("tea")) && !holds("?!", row("?!")));
-    let many = vec!["a matches 'x'"; MAX_MATCHES + 1].join(" or ");
+    let many = vec!["a matches 'x'"; MAX_MATCH_CLAUSES + 1].join(" or ");
     assert!(many.parse::<Condition>().unwrap_err().to_string().contains("'matches'"));
 }
 

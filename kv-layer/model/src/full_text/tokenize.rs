@@ -14,22 +14,27 @@ const MAX_WORD_BYTES: usize = 64;
 /// no words.
 pub fn each_word(found: &Found<'_>, emit: &mut impl FnMut(&str)) {
     match found {
-        Found::Text(text) if text.is_ascii() => split(text.chars().map(|letter| letter.to_ascii_lowercase()), emit),
-        Found::Text(text) => split(text.chars().map(blank_symbol).nfkd().flat_map(char::to_lowercase), emit),
+        Found::Text(text) if text.is_ascii() => {
+            split_words(text.chars().map(|letter| letter.to_ascii_lowercase()), emit)
+        }
+        Found::Text(text) => split_words(
+            text.chars().map(symbol_to_space).nfkd().flat_map(char::to_lowercase),
+            emit,
+        ),
         Found::List(elements) => elements.iter().for_each(|element| each_word(element, emit)),
         _ => {}
     }
 }
 
 /// Replaces with a space the symbols that NFKD would expand into letters of the preceding word.
-fn blank_symbol(letter: char) -> char {
+fn symbol_to_space(letter: char) -> char {
     match letter {
         '™' | '℠' => ' ',
         _ => letter,
     }
 }
 
-fn split(letters: impl Iterator<Item = char>, emit: &mut impl FnMut(&str)) {
+fn split_words(letters: impl Iterator<Item = char>, emit: &mut impl FnMut(&str)) {
     let mut word = Word::default();
     for letter in letters {
         match letter {
@@ -37,9 +42,9 @@ fn split(letters: impl Iterator<Item = char>, emit: &mut impl FnMut(&str)) {
             _ if letter.is_ascii() => word.end(emit),
             _ if is_ignored(letter) => {}
             // A combining mark belongs to the preceding letter.
-            _ if is_combining_mark(letter) => word.add_mark(letter),
+            _ if is_combining_mark(letter) => word.add_combining_mark(letter),
             _ if !letter.is_alphanumeric() => word.end(emit),
-            _ if is_unspaced(letter) => word.add_unspaced(letter, emit),
+            _ if is_unspaced_script(letter) => word.add_ngram_letter(letter, emit),
             _ => match fold_letter(letter) {
                 Some(plain) => plain.chars().for_each(|letter| word.add(letter, emit)),
                 None => word.add(letter, emit),
@@ -67,13 +72,13 @@ impl Word {
         }
     }
 
-    fn add_mark(&mut self, mark: char) {
+    fn add_combining_mark(&mut self, mark: char) {
         if (1..MAX_WORD_BYTES).contains(&(self.text.len() - self.last_unspaced.unwrap_or(0))) {
             self.text.push(mark);
         }
     }
 
-    fn add_unspaced(&mut self, letter: char, emit: &mut impl FnMut(&str)) {
+    fn add_ngram_letter(&mut self, letter: char, emit: &mut impl FnMut(&str)) {
         self.emit_tokens(emit);
         let done = self.last_unspaced.unwrap_or(self.text.len());
         self.text.drain(..done);
@@ -104,7 +109,7 @@ fn is_ignored(letter: char) -> bool {
 }
 
 /// Whether the script is written without spaces: Thai, Lao, Burmese, Khmer, Japanese or Chinese.
-fn is_unspaced(letter: char) -> bool {
+fn is_unspaced_script(letter: char) -> bool {
     matches!(letter,
         '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}' | '\u{3005}'..='\u{30ff}'
         | '\u{3400}'..='\u{9fff}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')

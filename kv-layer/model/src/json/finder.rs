@@ -8,7 +8,7 @@
 use memchr::memmem;
 
 use super::Scanner;
-use super::masks::{BLOCK, Masks};
+use super::masks::{BLOCK_BYTES, Masks};
 
 /// Each name needs one bit in an entry of [`FieldFinder::candidates`].
 const MAX_NAMES: usize = u8::BITS as usize;
@@ -57,7 +57,7 @@ impl FieldFinder {
     #[inline]
     pub fn find<'r>(&self, row: &'r [u8], mut visit: impl FnMut(usize, Scanner<'r>)) -> bool {
         let mut starts = [0; MAX_NAMES];
-        if !self.search_flat(row, &mut starts) && !self.find_values(row, &mut starts) {
+        if !self.search_flat_object(row, &mut starts) && !self.find_values(row, &mut starts) {
             return false;
         }
         for (number, start) in starts[..self.names.len()].iter().enumerate() {
@@ -71,7 +71,7 @@ impl FieldFinder {
     /// Fast path for rows without nested objects. If it returns false, call [`FieldFinder::find_values`], which
     /// overwrites any partial result or fails.
     #[inline]
-    fn search_flat(&self, row: &[u8], starts: &mut [usize; MAX_NAMES]) -> bool {
+    fn search_flat_object(&self, row: &[u8], starts: &mut [usize; MAX_NAMES]) -> bool {
         if self.searches.is_empty() || memchr::memchr2(b'{', b'\\', row.get(1..).unwrap_or_default()).is_some() {
             return false;
         }
@@ -94,8 +94,8 @@ impl FieldFinder {
     fn find_values(&self, row: &[u8], starts: &mut [usize; MAX_NAMES]) -> bool {
         // `in_string` and `after_quote` carry the state of a block's last byte into the next block.
         let (mut depth, mut in_string, mut after_quote) = (0_isize, 0_u64, 0_u64);
-        for base in (0..row.len()).step_by(BLOCK) {
-            let masks = Masks::at(row, base);
+        for base in (0..row.len()).step_by(BLOCK_BYTES) {
+            let masks = Masks::classify_at(row, base);
             let inside = prefix_xor(masks.quotes) ^ in_string;
             let (mut colons, mut braces) = (masks.colons & !inside, masks.braces & !inside);
             if masks.has_backslash || colons & !(masks.quotes << 1 | after_quote) != 0 {

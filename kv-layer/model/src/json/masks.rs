@@ -1,7 +1,7 @@
 //! Classifies 64 bytes of JSON into bit masks, with SSE2 where it exists.
 
 /// Bytes per mask.
-pub(super) const BLOCK: usize = 64;
+pub(super) const BLOCK_BYTES: usize = 64;
 
 /// One bit per byte, the first byte lowest.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -16,15 +16,15 @@ pub(super) struct Masks {
 impl Masks {
     /// Classifies up to 64 bytes from `start`, which must be inside `text`.
     #[inline(always)]
-    pub(super) fn at(text: &[u8], start: usize) -> Self {
+    pub(super) fn classify_at(text: &[u8], start: usize) -> Self {
         let rest = &text[start..];
         let mut padded;
         let (block, overlap) = match (rest.first_chunk(), text.last_chunk()) {
             (Some(block), _) => (block, 0),
             // Reading some bytes again is cheaper than copying the rest.
-            (None, Some(last)) => (last, BLOCK - rest.len()),
+            (None, Some(last)) => (last, BLOCK_BYTES - rest.len()),
             (None, None) => {
-                padded = [b' '; BLOCK];
+                padded = [b' '; BLOCK_BYTES];
                 padded[..rest.len()].copy_from_slice(rest);
                 (&padded, 0)
             }
@@ -44,7 +44,7 @@ use classify_portable as classify;
 
 #[cfg(target_feature = "sse2")]
 #[inline(always)]
-fn classify(block: &[u8; BLOCK]) -> Masks {
+fn classify(block: &[u8; BLOCK_BYTES]) -> Masks {
     use safe_arch::{cmp_eq_mask_i8_m128i, load_unaligned_m128i, m128i, move_mask_i8_m128i, set_splat_i8_m128i};
 
     let (mut masks, mut backslashes) = (Masks::default(), m128i::default());
@@ -63,10 +63,10 @@ fn classify(block: &[u8; BLOCK]) -> Masks {
 
 #[cfg(any(test, not(target_feature = "sse2")))]
 #[inline(always)]
-fn classify_portable(block: &[u8; BLOCK]) -> Masks {
+fn classify_portable(block: &[u8; BLOCK_BYTES]) -> Masks {
     /// The comparisons are vectorized, and the multiplication collects the lowest bits of 8 bytes in the highest byte.
     #[inline(always)]
-    fn bits(block: &[u8; BLOCK], is_wanted: impl Fn(u8) -> bool) -> u64 {
+    fn bits(block: &[u8; BLOCK_BYTES], is_wanted: impl Fn(u8) -> bool) -> u64 {
         let flags = block.map(|byte| u8::from(is_wanted(byte)));
         let collect = |word: &[u8; 8]| u64::from_le_bytes(*word).wrapping_mul(0x0102_0408_1020_4080) >> 56;
         let words = flags.as_chunks().0.iter().rev();

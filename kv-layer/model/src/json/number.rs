@@ -7,10 +7,10 @@ const FLOAT_DIGITS: usize = 17;
 /// An `f64` preserves every decimal number with up to this many digits.
 pub const PRESERVED_DIGITS: usize = 15;
 /// Maximum number of digits that cannot overflow [`Number::digits`].
-const SAFE_DIGITS: usize = 19;
+const MAX_DIGITS_WITHOUT_OVERFLOW: usize = 19;
 /// Maximum Parquet decimal precision that other readers support.
 pub const DECIMAL_DIGITS: usize = 38;
-const POWERS_OF_TEN: [f64; SAFE_DIGITS] = [
+const POWERS_OF_TEN: [f64; MAX_DIGITS_WITHOUT_OVERFLOW] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
 ];
 
@@ -69,7 +69,7 @@ impl<'a> Number<'a> {
     /// The value, if it is an integer that fits an `i64`.
     #[inline(always)]
     pub fn int(&self) -> Option<i64> {
-        let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= SAFE_DIGITS)?;
+        let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= MAX_DIGITS_WITHOUT_OVERFLOW)?;
         match self.text[0] {
             b'-' => 0i64.checked_sub_unsigned(digits),
             _ => digits.try_into().ok(),
@@ -78,14 +78,14 @@ impl<'a> Number<'a> {
 
     /// The value, if it is an integer of at most [`DECIMAL_DIGITS`] digits.
     pub fn decimal(&self) -> Option<i128> {
-        self.parsed().filter(|_| self.count <= DECIMAL_DIGITS)
+        self.parse_as().filter(|_| self.count <= DECIMAL_DIGITS)
     }
 
     /// The nearest float.
     #[inline(always)]
     pub fn float(&self) -> Option<f64> {
-        if self.has_exponent || self.count > SAFE_DIGITS || self.digits > EXACT {
-            return self.parsed();
+        if self.has_exponent || self.count > MAX_DIGITS_WITHOUT_OVERFLOW || self.digits > EXACT {
+            return self.parse_as();
         }
         // Both operands are exact, so the result is rounded only once.
         let magnitude = self.digits as f64 / POWERS_OF_TEN[self.decimals];
@@ -96,18 +96,18 @@ impl<'a> Number<'a> {
     #[inline(always)]
     pub fn fits_float(&self) -> bool {
         if self.is_whole() {
-            return self.count <= SAFE_DIGITS && self.digits <= EXACT;
+            return self.count <= MAX_DIGITS_WITHOUT_OVERFLOW && self.digits <= EXACT;
         }
-        !self.has_exponent && self.count <= PRESERVED_DIGITS || self.is_printed_float()
+        !self.has_exponent && self.count <= PRESERVED_DIGITS || self.round_trips_as_float()
     }
 
-    fn is_printed_float(&self) -> bool {
+    fn round_trips_as_float(&self) -> bool {
         let is_printed = |float: f64| float.is_normal() && has_digits_of(self.text, float);
         self.float()
             .is_some_and(|float| significant_digits(self.text).is_empty() || is_printed(float))
     }
 
-    fn parsed<T: std::str::FromStr>(&self) -> Option<T> {
+    fn parse_as<T: std::str::FromStr>(&self) -> Option<T> {
         str::from_utf8(self.text).ok()?.parse().ok()
     }
 }

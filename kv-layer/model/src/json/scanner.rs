@@ -4,8 +4,8 @@
 
 use super::{Number, Text};
 
-const ONES: u64 = u64::from_le_bytes([1; 8]);
-const HIGH_BITS: u64 = ONES << 7;
+const LOW_BIT_OF_EACH_BYTE: u64 = u64::from_le_bytes([1; 8]);
+const HIGH_BIT_OF_EACH_BYTE: u64 = LOW_BIT_OF_EACH_BYTE << 7;
 /// Strings longer than this are searched in blocks of this size.
 const BLOCK_BYTES: usize = 32;
 
@@ -66,14 +66,14 @@ impl<'a> Scanner<'a> {
     /// Consumes a field name and its colon. Tables allow control characters in top-level names.
     #[inline(always)]
     pub fn name(&mut self, is_outermost: bool) -> Option<Text<'a>> {
-        let name = self.quoted(is_outermost)?;
+        let name = self.scan_string(is_outermost)?;
         self.word(b":").map(|()| name)
     }
 
     /// Consumes a string.
     #[inline(always)]
     pub fn text(&mut self) -> Option<Text<'a>> {
-        self.quoted(false)
+        self.scan_string(false)
     }
 
     /// Consumes a number.
@@ -109,11 +109,11 @@ impl<'a> Scanner<'a> {
         match first {
             b'"' => self.text().map(|_| self.since(&begin)),
             b'-' | b'0'..=b'9' => self.number().map(|number| number.text),
-            _ => self.any_value(),
+            _ => self.scan_any_value(),
         }
     }
 
-    fn any_value(&mut self) -> Option<&'a [u8]> {
+    fn scan_any_value(&mut self) -> Option<&'a [u8]> {
         // A local copy stays in registers. `close` ends the innermost open container, and is 0 outside all of them.
         let (mut scanner, mut close, mut outer) = (self.clone(), 0, ByteStack::default());
         loop {
@@ -155,11 +155,11 @@ impl<'a> Scanner<'a> {
     }
 
     #[inline(always)]
-    fn quoted(&mut self, allow_controls: bool) -> Option<Text<'a>> {
+    fn scan_string(&mut self, allow_controls: bool) -> Option<Text<'a>> {
         self.word(b"\"")?;
         let (bytes, mut at, mut is_plain) = (self.rest, 0, true);
         loop {
-            at = next_special(bytes, at);
+            at = find_special_byte(bytes, at);
             at += match &bytes[at..] {
                 [b'"', rest @ ..] => {
                     self.rest = rest;
@@ -178,33 +178,33 @@ impl<'a> Scanner<'a> {
 /// The position of the next quote, backslash or control character, or the end of the input. Checks eight bytes at a
 /// time.
 #[inline(always)]
-pub(super) fn next_special(bytes: &[u8], start: usize) -> usize {
-    let each = |byte: u8| ONES * u64::from(byte);
+pub(super) fn find_special_byte(bytes: &[u8], start: usize) -> usize {
+    let each = |byte: u8| LOW_BIT_OF_EACH_BYTE * u64::from(byte);
     let mut at = start;
     while let Some(word) = bytes[at..].first_chunk() {
         // A subtraction sets the high bit of an ASCII byte only if that byte, or an earlier one, is special.
         let word = u64::from_le_bytes(*word);
-        let equal = |byte: u8| (word ^ each(byte)).wrapping_sub(ONES);
-        let found = (word.wrapping_sub(each(b' ')) | equal(b'"') | equal(b'\\')) & !word & HIGH_BITS;
+        let equal = |byte: u8| (word ^ each(byte)).wrapping_sub(LOW_BIT_OF_EACH_BYTE);
+        let found = (word.wrapping_sub(each(b' ')) | equal(b'"') | equal(b'\\')) & !word & HIGH_BIT_OF_EACH_BYTE;
         if found != 0 {
             return at + found.trailing_zeros() as usize / 8;
         }
         at += 8;
         if at - start == BLOCK_BYTES {
-            at += plain_blocks(&bytes[at..]);
+            at += plain_prefix_len(&bytes[at..]);
         }
     }
-    at + bytes[at..].iter().take_while(|byte| !is_special(**byte)).count()
+    at + bytes[at..].iter().take_while(|byte| !needs_escaping(**byte)).count()
 }
 
 /// The length of the leading blocks without a special byte. A block is tested without branches, so that the test is vectorized.
-fn plain_blocks(bytes: &[u8]) -> usize {
-    let is_plain = |block: &&[u8; BLOCK_BYTES]| !block.iter().fold(false, |found, byte| found | is_special(*byte));
+fn plain_prefix_len(bytes: &[u8]) -> usize {
+    let is_plain = |block: &&[u8; BLOCK_BYTES]| !block.iter().fold(false, |found, byte| found | needs_escaping(*byte));
     BLOCK_BYTES * bytes.as_chunks().0.iter().take_while(is_plain).count()
 }
 
 #[inline(always)]
-fn is_special(byte: u8) -> bool {
+fn needs_escaping(byte: u8) -> bool {
     (byte < b' ') | (byte == b'"') | (byte == b'\\')
 }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::scanner::next_special;
+use super::scanner::find_special_byte;
 use super::{Scanner, is_utf_8};
 
 /// The contents of a JSON string, still escaped. Its escapes are well formed.
@@ -87,7 +87,7 @@ pub fn push_text(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = text.as_bytes();
     loop {
-        let (plain, special) = rest.split_at(next_special(rest, 0));
+        let (plain, special) = rest.split_at(find_special_byte(rest, 0));
         out.extend_from_slice(plain);
         let [byte, tail @ ..] = special else { break };
         escape(*byte, out);

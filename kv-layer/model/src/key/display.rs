@@ -35,7 +35,9 @@ impl KeyFormat {
     /// Converts a valid stored key to its displayed form.
     pub fn shown(&self, stored: Bytes) -> Bytes {
         match &self.0 {
-            Kind::Integer | Kind::Long => self.number(&stored).map_or(stored, |number| number.to_string().into()),
+            Kind::Integer | Kind::Long => self
+                .decode_integer(&stored)
+                .map_or(stored, |number| number.to_string().into()),
             Kind::Text(_) | Kind::Bytes => stored,
         }
     }

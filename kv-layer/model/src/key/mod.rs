@@ -17,14 +17,14 @@ use std::str::FromStr;
 
 use part::Part;
 
-use crate::encode::escape;
+use crate::encode::escape_zero_bytes;
 use crate::{Error, Result};
 
 /// Maximum key size in bytes.
 pub const KEY_LIMIT: usize = 16 * 1024;
 /// How much of an invalid key an error message quotes.
 const EXCERPT_CHARS: usize = 40;
-const FORMATS: &str =
+const VALID_FORMATS_MESSAGE: &str =
     "kv.key must be string, int, uuid, time, a combination such as string/int, or integer, long or bytes";
 
 /// The format of a table's keys, set by `kv.key`: `string`, `int`, `uuid` or `time`, a combination such as
@@ -54,8 +54,8 @@ impl KeyFormat {
             });
         }
         match &self.0 {
-            Kind::Text(parts) => self.fields(parts, key).map(drop),
-            Kind::Integer | Kind::Long => self.number(key).map(drop),
+            Kind::Text(parts) => self.split_fields(parts, key).map(drop),
+            Kind::Integer | Kind::Long => self.decode_integer(key).map(drop),
             Kind::Bytes => Ok(()),
         }
     }
@@ -90,9 +90,13 @@ impl KeyFormat {
     pub fn split(&self, key: &[u8]) -> Result<Vec<String>> {
         self.check(key)?;
         Ok(match &self.0 {
-            Kind::Text(parts) => self.fields(parts, key)?.into_iter().map(Cow::into_owned).collect(),
-            Kind::Integer | Kind::Long => vec![self.number(key)?.to_string()],
-            Kind::Bytes => vec![self.text(key)?.to_owned()],
+            Kind::Text(parts) => self
+                .split_fields(parts, key)?
+                .into_iter()
+                .map(Cow::into_owned)
+                .collect(),
+            Kind::Integer | Kind::Long => vec![self.decode_integer(key)?.to_string()],
+            Kind::Bytes => vec![self.decode_utf8(key)?.to_owned()],
         })
     }
 
@@ -102,7 +106,7 @@ impl KeyFormat {
         let mut bytes = Vec::with_capacity(key.len() + 2);
         match &self.0 {
             Kind::Text(parts) => {
-                let fields = self.fields(parts, key)?;
+                let fields = self.split_fields(parts, key)?;
                 parts
                     .iter()
                     .zip(&fields)
@@ -110,7 +114,7 @@ impl KeyFormat {
             }
             Kind::Integer | Kind::Long => encode_signed(key, &mut bytes),
             Kind::Bytes => {
-                escape(key, &mut bytes);
+                escape_zero_bytes(key, &mut bytes);
                 bytes.extend_from_slice(&[0, 1]);
             }
         }
@@ -128,7 +132,7 @@ impl KeyFormat {
                 encode_prefix(parts, text, &mut bytes);
             }
             Kind::Integer | Kind::Long => encode_signed(prefix, &mut bytes),
-            Kind::Bytes => escape(prefix, &mut bytes),
+            Kind::Bytes => escape_zero_bytes(prefix, &mut bytes),
         }
         bytes
     }
@@ -143,8 +147,8 @@ impl KeyFormat {
     }
 
     /// Splits a text key and validates each field.
-    fn fields<'k>(&self, parts: &[Part], key: &'k [u8]) -> Result<Vec<Cow<'k, str>>> {
-        let text = self.text(key)?;
+    fn split_fields<'k>(&self, parts: &[Part], key: &'k [u8]) -> Result<Vec<Cow<'k, str>>> {
+        let text = self.decode_utf8(key)?;
         let fields: Vec<_> = if let [_] = parts {
             vec![Cow::Borrowed(text)]
         } else {
@@ -155,16 +159,16 @@ impl KeyFormat {
             return Err(self.invalid_key(key, &format!("{} fields separated by '/'", parts.len())));
         }
         match parts.iter().zip(&fields).find(|(part, field)| !part.is_valid(field)) {
-            Some((part, _)) => Err(self.invalid_key(key, part.example())),
+            Some((part, _)) => Err(self.invalid_key(key, part.expected_format())),
             None => Ok(fields),
         }
     }
 
-    fn text<'k>(&self, key: &'k [u8]) -> Result<&'k str> {
+    fn decode_utf8<'k>(&self, key: &'k [u8]) -> Result<&'k str> {
         std::str::from_utf8(key).map_err(|_| self.invalid_key(key, "valid UTF-8"))
     }
 
-    fn number(&self, key: &[u8]) -> Result<i64> {
+    fn decode_integer(&self, key: &[u8]) -> Result<i64> {
         let length = if self.0 == Kind::Integer { 4 } else { 8 };
         if key.len() != length {
             return Err(self.invalid_key(key, &format!("{length} bytes, big-endian")));
@@ -260,7 +264,7 @@ impl FromStr for KeyFormat {
             "bytes" => Kind::Bytes,
             _ => {
                 let parts: Option<Vec<_>> = text.split('/').map(Part::from_name).collect();
-                Kind::Text(parts.ok_or_else(|| Error::invalid(format!("{FORMATS}, not '{text}'")))?)
+                Kind::Text(parts.ok_or_else(|| Error::invalid(format!("{VALID_FORMATS_MESSAGE}, not '{text}'")))?)
             }
         }))
     }

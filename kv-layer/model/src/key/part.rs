@@ -1,7 +1,7 @@
 //! Validation and order-preserving encoding of one field of a text key.
 
 use super::parse_canonical;
-use crate::encode::escape;
+use crate::encode::escape_zero_bytes;
 
 /// The type of one field of a text key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,11 +15,11 @@ pub(super) enum Part {
     Time,
 }
 
-const PARTS: [Part; 4] = [Part::String, Part::Int, Part::Uuid, Part::Time];
+const ALL_PART_TYPES: [Part; 4] = [Part::String, Part::Int, Part::Uuid, Part::Time];
 
 impl Part {
     pub(super) fn from_name(name: &str) -> Option<Self> {
-        PARTS.into_iter().find(|part| part.name() == name)
+        ALL_PART_TYPES.into_iter().find(|part| part.name() == name)
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -32,7 +32,7 @@ impl Part {
     }
 
     /// Describes the expected format for error messages.
-    pub(super) fn example(self) -> &'static str {
+    pub(super) fn expected_format(self) -> &'static str {
         match self {
             Part::String => "a string",
             Part::Int => "an integer such as 42",
@@ -54,7 +54,7 @@ impl Part {
     pub(super) fn encode(self, field: &str, bytes: &mut Vec<u8>) {
         match self {
             Part::String => {
-                escape(field.as_bytes(), bytes);
+                escape_zero_bytes(field.as_bytes(), bytes);
                 bytes.extend_from_slice(&[0, 1]);
             }
             Part::Int => {
@@ -75,7 +75,7 @@ impl Part {
     /// Appends the common prefix of [`Part::encode`] for all fields that start with `prefix`.
     pub(super) fn encode_prefix(self, prefix: &str, bytes: &mut Vec<u8>) {
         match self {
-            Part::String => escape(prefix.as_bytes(), bytes),
+            Part::String => escape_zero_bytes(prefix.as_bytes(), bytes),
             // 1, 10 and 100 share a prefix but are not adjacent in numeric order.
             Part::Int => {}
             Part::Uuid => decode_hex(prefix, bytes),

@@ -15,11 +15,11 @@ pub(crate) const ID_RETENTION_MS: i64 = storage::compaction::KEEP_MS;
 /// The capacity of a generation. Each id and each row is one entry.
 const MAX_ENTRIES: usize = if cfg!(test) { 2_000 } else { 900_000 };
 /// The maximum rows per id. No request has more, and an id that kept growing would never expire and evict all others.
-const MAX_ROWS: usize = MAX_TXN_ROWS;
+const MAX_ROWS_PER_ID: usize = MAX_TXN_ROWS;
 /// The approximate memory of one entry.
 const ENTRY_BYTES: usize = 64;
 /// Added to the age that a retry reports, to allow for clock skew and latency.
-const MARGIN_MS: i64 = 5_000;
+const RETRY_AGE_MARGIN_MS: i64 = 5_000;
 
 pub(crate) struct Ledger {
     young: Generation,
@@ -32,21 +32,21 @@ pub(crate) struct Ledger {
 
 #[derive(Default)]
 struct Generation {
-    requests: HashMap<u128, Request>,
+    requests: HashMap<u128, RecordedRequest>,
     count: usize,
     newest_ms: i64,
 }
 
 /// The latest request with an id.
-struct Request {
+struct RecordedRequest {
     sequence: u64,
     /// Attempts with a lower age are rejected.
     age_ms: u32,
     /// Sorted by key hash and ordinal.
-    rows: Vec<Row>,
+    rows: Vec<RecordedWrite>,
 }
 
-struct Row {
+struct RecordedWrite {
     key: u64,
     ordinal: u16,
     digest: u32,
@@ -75,17 +75,17 @@ impl Ledger {
         written_ms: i64,
     ) {
         let number = value.filter(|value| value.len() <= 20);
-        let row = Row {
+        let row = RecordedWrite {
             key: hash(key),
             ordinal: write_id.turn,
             digest: write_id.asked,
             offset,
             number: number.and_then(|value| str::from_utf8(value).ok()?.parse().ok()),
         };
-        self.change(write_id, written_ms, |request| {
+        self.update_request(write_id, written_ms, |request| {
             // The last admitted request can add another `MAX_ROWS`. Only a Kafka producer's records can exceed that.
-            if request.rows.len() < 2 * MAX_ROWS
-                && let Err(position) = request.position(row.key, row.ordinal)
+            if request.rows.len() < 2 * MAX_ROWS_PER_ID
+                && let Err(position) = request.find_row_index(row.key, row.ordinal)
             {
                 request.rows.insert(position, row);
             }
@@ -95,7 +95,7 @@ impl Ledger {
     /// Rejects attempts with a lower age from now on, because the client relies on the response to this one.
     pub(crate) fn fence_earlier_attempts(&mut self, write_id: &WriteId, now_ms: i64) {
         if let Some(age_ms) = write_id.age_ms.filter(|age_ms| *age_ms > 0 && write_id.sequence > 0) {
-            self.change(write_id, now_ms, |request| request.age_ms = request.age_ms.max(age_ms));
+            self.update_request(write_id, now_ms, |request| request.age_ms = request.age_ms.max(age_ms));
         }
     }
 
@@ -110,7 +110,7 @@ impl Ledger {
             return Err(WriteId::overtaken());
         }
         let key = hash(key);
-        match request.position(key, write_id.turn) {
+        match request.find_row_index(key, write_id.turn) {
             Ok(position) => match &request.rows[position] {
                 row if row.digest == write_id.asked => Ok(Some(EarlierAttempt::Written(row.offset, row.number))),
                 _ => Err(Error::invalid(
@@ -121,8 +121,8 @@ impl Ledger {
                 Ok(Some(EarlierAttempt::Passed))
             }
             Err(_) if write_id.age_ms.is_some_and(|age_ms| age_ms < request.age_ms) => Err(WriteId::overtaken()),
-            Err(_) if request.rows.len() >= MAX_ROWS => Err(Error::invalid(format!(
-                "this Idempotency-Key was already used for {MAX_ROWS} writes: use a new key or a higher Weir-Sequence for each request"
+            Err(_) if request.rows.len() >= MAX_ROWS_PER_ID => Err(Error::invalid(format!(
+                "this Idempotency-Key was already used for {MAX_ROWS_PER_ID} writes: use a new key or a higher Weir-Sequence for each request"
             ))),
             Err(_) => Ok(None),
         }
@@ -130,7 +130,7 @@ impl Ledger {
 
     /// Whether a retry's first attempt may have been applied although the ledger has no entry for it.
     pub(crate) fn is_in_doubt(&self, write_id: &WriteId, now_ms: i64) -> bool {
-        let first_ms = now_ms - i64::from(write_id.age_ms.unwrap_or(0)) - MARGIN_MS;
+        let first_ms = now_ms - i64::from(write_id.age_ms.unwrap_or(0)) - RETRY_AGE_MARGIN_MS;
         write_id.is_repeat() && first_ms <= self.forgotten_ms
     }
 
@@ -158,14 +158,14 @@ impl Ledger {
     }
 
     /// Updates a request's entry, unless the id already has a higher sequence.
-    fn change(&mut self, write_id: &WriteId, now_ms: i64, change: impl FnOnce(&mut Request)) {
+    fn update_request(&mut self, write_id: &WriteId, now_ms: i64, change: impl FnOnce(&mut RecordedRequest)) {
         if self.young.count >= MAX_ENTRIES {
             self.begin_generation(now_ms);
         }
         let known = self.young.take(write_id.id).or_else(|| self.old.take(write_id.id));
         let mut request = known
             .filter(|known| known.sequence >= write_id.sequence)
-            .unwrap_or_else(|| Request {
+            .unwrap_or_else(|| RecordedRequest {
                 sequence: write_id.sequence,
                 age_ms: 0,
                 rows: Vec::with_capacity(1),
@@ -180,15 +180,15 @@ impl Ledger {
 }
 
 impl Generation {
-    fn take(&mut self, id: u128) -> Option<Request> {
+    fn take(&mut self, id: u128) -> Option<RecordedRequest> {
         let request = self.requests.remove(&id)?;
         self.count -= 1 + request.rows.len();
         Some(request)
     }
 }
 
-impl Request {
-    fn position(&self, key: u64, ordinal: u16) -> Result<usize, usize> {
+impl RecordedRequest {
+    fn find_row_index(&self, key: u64, ordinal: u16) -> Result<usize, usize> {
         self.rows
             .binary_search_by_key(&(key, ordinal), |row| (row.key, row.ordinal))
     }
@@ -240,12 +240,12 @@ mod tests {
     #[test]
     fn rows_per_id_are_bounded() {
         let (mut ledger, write_id) = (ledger(), WriteId::new(b"a", 1, None));
-        for row in 0..2 * MAX_ROWS + 9 {
+        for row in 0..2 * MAX_ROWS_PER_ID + 9 {
             let key = row.to_be_bytes();
-            assert_eq!(ledger.lookup(&write_id, &key).is_ok(), row < MAX_ROWS);
+            assert_eq!(ledger.lookup(&write_id, &key).is_ok(), row < MAX_ROWS_PER_ID);
             ledger.record(&write_id, &key, None, 7, NOW);
         }
-        assert_eq!(ledger.size(), (1 + 2 * MAX_ROWS) * ENTRY_BYTES);
+        assert_eq!(ledger.size(), (1 + 2 * MAX_ROWS_PER_ID) * ENTRY_BYTES);
         let first = ledger.lookup(&write_id, &0_usize.to_be_bytes());
         assert_eq!(first, Ok(Some(EarlierAttempt::Written(7, None))));
         assert_eq!(ledger.lookup(&WriteId::new(b"a", 2, None), b"k"), Ok(None));

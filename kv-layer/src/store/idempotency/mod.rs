@@ -26,7 +26,7 @@ use ledger::Ledger;
 
 pub(crate) const WRITE_ID_HEADER: &str = "once";
 /// The length of the header's value before base64 encoding.
-const LEN: usize = 30;
+const WRITE_ID_LEN: usize = 30;
 
 /// The idempotency key of one write to one row, and the attempt that carries it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +96,7 @@ impl WriteId {
     }
 
     pub(crate) fn header(&self) -> (&'static str, Option<Bytes>) {
-        let mut bytes = Vec::with_capacity(LEN);
+        let mut bytes = Vec::with_capacity(WRITE_ID_LEN);
         bytes.put_u128(self.id);
         bytes.put_u64(self.sequence);
         bytes.put_u16(self.turn);
@@ -107,16 +107,16 @@ impl WriteId {
     /// The header that exempts the record from compaction while its id is valid. It must be the last header. A client
     /// that reports the age of its attempts needs none: it gets an error if the first attempt may have been compacted
     /// away.
-    pub(crate) fn keep_header(&self) -> Option<(&'static str, Option<Bytes>)> {
+    pub(crate) fn compaction_exemption_header(&self) -> Option<(&'static str, Option<Bytes>)> {
         self.age_ms.is_none().then_some((KEEP_HEADER, None))
     }
 
     /// Parses the header. `None` if the value has another format.
     pub(crate) fn parse(header: &[u8]) -> Option<Self> {
-        let mut bytes = [0; LEN];
+        let mut bytes = [0; WRITE_ID_LEN];
         let len = BASE64_URL_SAFE_NO_PAD.decode_slice(header, &mut bytes).ok()?;
         let mut bytes = &bytes[..];
-        (len == LEN).then(|| WriteId {
+        (len == WRITE_ID_LEN).then(|| WriteId {
             id: bytes.get_u128(),
             sequence: bytes.get_u64(),
             turn: bytes.get_u16(),
@@ -147,7 +147,7 @@ pub(crate) struct EpochLedger {
 }
 
 impl Ledgers {
-    pub(crate) fn of(&self, write_id: &WriteId) -> &Mutex<Option<EpochLedger>> {
+    pub(crate) fn ledger_for(&self, write_id: &WriteId) -> &Mutex<Option<EpochLedger>> {
         &self.by_kind[usize::from(write_id.sequence > 0)]
     }
 

@@ -1,27 +1,27 @@
 //! The entries of a segment's key list, and how they are loaded into the keydir.
 //!
 //! An entry is a slot that has one of these tags in place of the file number:
-//! - [`ROW`]: the record is a row;
-//! - [`TOMBSTONE`]: a deletion;
-//! - [`SKIPPED_RECORD`]: a record that is not a valid row;
-//! - [`ROW_WITH_EXPIRY`]: the next entry starts with the row's expiry time, in milliseconds since 1970;
-//! - [`ROW_WITH_TTL`]: a row that expires by `kv.ttl.ms`. The next entry starts with its write time.
+//! - [`KIND_ROW`]: the record is a row;
+//! - [`KIND_TOMBSTONE`]: a deletion;
+//! - [`KIND_SKIPPED`]: a record that is not a valid row;
+//! - [`KIND_ROW_WITH_EXPIRY`]: the next entry starts with the row's expiry time, in milliseconds since 1970;
+//! - [`KIND_ROW_WITH_TTL`]: a row that expires by `kv.ttl.ms`. The next entry starts with its write time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::RwLockWriteGuard;
 
 use super::shard::Slots;
-use super::{KeyHash, Keydir, Location, OCCUPIED, RecordKind, Slot};
+use super::{KeyHash, Keydir, Location, OCCUPIED_FLAG, RecordKind, Slot};
 use crate::store::Expiries;
 
 pub(crate) const KEY_ENTRY_LEN: usize = 28;
 
-const ROW: u16 = 0;
-const TOMBSTONE: u16 = 1;
-const ROW_WITH_EXPIRY: u16 = 2;
-const SKIPPED_RECORD: u16 = 3;
-const ROW_WITH_TTL: u16 = 4;
+const KIND_ROW: u16 = 0;
+const KIND_TOMBSTONE: u16 = 1;
+const KIND_ROW_WITH_EXPIRY: u16 = 2;
+const KIND_SKIPPED: u16 = 3;
+const KIND_ROW_WITH_TTL: u16 = 4;
 
 /// Encodes a record's entry in a key list.
 pub(crate) struct KeyListEntry;
@@ -30,14 +30,14 @@ impl KeyListEntry {
     /// Appends a record's entry to `out`.
     pub(crate) fn write(hash: KeyHash, location: Location, record: RecordKind, out: &mut Vec<u8>) {
         let kind = match record {
-            RecordKind::Tombstone => TOMBSTONE,
-            RecordKind::Skipped(_) => SKIPPED_RECORD,
-            RecordKind::Row(None) => ROW,
-            RecordKind::Row(Some(_)) => ROW_WITH_EXPIRY,
-            RecordKind::RowWithTtl(_) => ROW_WITH_TTL,
+            RecordKind::Tombstone => KIND_TOMBSTONE,
+            RecordKind::Skipped(_) => KIND_SKIPPED,
+            RecordKind::Row(None) => KIND_ROW,
+            RecordKind::Row(Some(_)) => KIND_ROW_WITH_EXPIRY,
+            RecordKind::RowWithTtl(_) => KIND_ROW_WITH_TTL,
         };
         let Slot([low, offset, bytes], checksum) = match record {
-            RecordKind::Skipped(reason) => Slot::skipped(hash, location.offset, reason),
+            RecordKind::Skipped(reason) => Slot::for_skipped_record(hash, location.offset, reason),
             _ => Slot::new(hash, location),
         };
         let mut put = |words: [u64; 3]| {
@@ -84,12 +84,12 @@ impl ShardLoader<'_> {
             let [low, offset, bytes] = words(entry);
             let checksum = u32::from_le_bytes(*entry.last_chunk().expect("four"));
             let kind = (bytes >> 48) as u16;
-            let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | OCCUPIED], checksum);
+            let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | OCCUPIED_FLAG], checksum);
             if slot.location().bytes.is_some() {
                 slot.0[2] |= u64::from(file) << 48;
             }
             let time_ms = match kind {
-                ROW_WITH_EXPIRY | ROW_WITH_TTL => entries.next().map(|entry| words(entry)[0] as i64),
+                KIND_ROW_WITH_EXPIRY | KIND_ROW_WITH_TTL => entries.next().map(|entry| words(entry)[0] as i64),
                 _ => None,
             };
             if slot.offset() < start {
@@ -97,11 +97,11 @@ impl ShardLoader<'_> {
             }
             let hash = slot.hash(self.number);
             match kind {
-                TOMBSTONE => self.shard.remove(hash),
+                KIND_TOMBSTONE => self.shard.remove(hash),
                 _ => self.shard.put(hash, slot),
             };
             match (kind, time_ms) {
-                (ROW_WITH_TTL, Some(written_ms)) => expiries.set_write_time(hash, slot.offset(), written_ms),
+                (KIND_ROW_WITH_TTL, Some(written_ms)) => expiries.set_write_time(hash, slot.offset(), written_ms),
                 (_, expiry_ms) => expiries.set(hash, slot.offset(), expiry_ms),
             }
         }

@@ -7,9 +7,9 @@ use model::SkipReason;
 use super::{KeyHash, Slot};
 
 /// The load factor above which a shard grows, as a fraction.
-const MAX_LOAD: (usize, usize) = (7, 8);
-/// The ratio of one size to the one before. It keeps a key within [`super::ROW_BYTES`].
-const GROWTH: (usize, usize) = (5, 3);
+const MAX_LOAD_FACTOR: (usize, usize) = (7, 8);
+/// The ratio of one size to the one before. It keeps a key within [`super::MEMORY_BYTES_PER_ROW`].
+const GROWTH_FACTOR: (usize, usize) = (5, 3);
 const MIN_SLOTS: usize = 8;
 /// A shard with more slots than this shrinks when three quarters are free.
 const SHRINK_THRESHOLD: usize = if cfg!(test) { 8 } else { 1 << 10 };
@@ -34,7 +34,7 @@ impl Slots {
     }
 
     /// The number of skipped keys by reason.
-    pub(super) fn skipped(&self) -> impl Iterator<Item = (SkipReason, u64)> {
+    pub(super) fn skipped_counts_by_reason(&self) -> impl Iterator<Item = (SkipReason, u64)> {
         SkipReason::ALL.iter().copied().zip(self.skipped.map(u64::from))
     }
 
@@ -51,7 +51,7 @@ impl Slots {
     }
 
     /// The slot of a key that has a row.
-    pub(super) fn row(&self, hash: KeyHash) -> Option<&Slot> {
+    pub(super) fn find_row_slot(&self, hash: KeyHash) -> Option<&Slot> {
         let slot = &self.slots[self.probe(hash).ok()?];
         (!slot.is_skipped()).then_some(slot)
     }
@@ -61,8 +61,8 @@ impl Slots {
     }
 
     /// Loads the key's home slot into the CPU cache. The return value is meaningless.
-    pub(super) fn touch(&self, hash: KeyHash) -> u64 {
-        let slot = self.slots.get(self.home(hash.low));
+    pub(super) fn prefetch_slot(&self, hash: KeyHash) -> u64 {
+        let slot = self.slots.get(self.home_slot_index(hash.low));
         slot.map_or(0, |slot| slot.0[0])
     }
 
@@ -70,7 +70,7 @@ impl Slots {
     pub(super) fn put(&mut self, hash: KeyHash, slot: Slot) -> bool {
         let (index, is_new) = match self.probe(hash) {
             Ok(index) => (index, false),
-            Err(_) if (self.len + 1) * MAX_LOAD.1 > self.slots.len() * MAX_LOAD.0 => {
+            Err(_) if (self.len + 1) * MAX_LOAD_FACTOR.1 > self.slots.len() * MAX_LOAD_FACTOR.0 => {
                 self.resize(self.len + 1);
                 return self.put(hash, slot);
             }
@@ -103,7 +103,7 @@ impl Slots {
             }
             // A slot may shift back as far as its home position, but no further.
             let distance = |from: usize| if from <= next { next - from } else { next + len - from };
-            if distance(self.home(slot.0[0])) >= distance(free) {
+            if distance(self.home_slot_index(slot.0[0])) >= distance(free) {
                 self.slots[free] = slot;
                 free = next;
             }
@@ -120,15 +120,15 @@ impl Slots {
     pub(super) fn resize(&mut self, rows: usize) {
         let rows = rows.max(self.len);
         let mut slots = MIN_SLOTS;
-        while rows * MAX_LOAD.1 > slots * MAX_LOAD.0 {
-            slots = slots * GROWTH.0 / GROWTH.1;
+        while rows * MAX_LOAD_FACTOR.1 > slots * MAX_LOAD_FACTOR.0 {
+            slots = slots * GROWTH_FACTOR.0 / GROWTH_FACTOR.1;
         }
         if slots == self.slots.len() {
             return;
         }
         let old = std::mem::replace(&mut self.slots, vec![Slot::FREE; slots]);
         for slot in old.into_iter().filter(Slot::is_occupied) {
-            let mut index = self.home(slot.0[0]);
+            let mut index = self.home_slot_index(slot.0[0]);
             while self.slots[index].is_occupied() {
                 index = self.next_index(index);
             }
@@ -138,7 +138,7 @@ impl Slots {
 
     /// The first index to probe: the hash's low half, scaled to the number of slots.
     #[inline]
-    fn home(&self, hash: u64) -> usize {
+    fn home_slot_index(&self, hash: u64) -> usize {
         ((u64::from(hash as u32) * self.slots.len() as u64) >> 32) as usize
     }
 
@@ -153,7 +153,7 @@ impl Slots {
         if self.slots.is_empty() {
             return Err(0);
         }
-        let mut index = self.home(hash.low);
+        let mut index = self.home_slot_index(hash.low);
         loop {
             let slot = &self.slots[index];
             if !slot.is_occupied() {
@@ -191,7 +191,7 @@ mod tests {
         for rows in MIN_SLOTS..20_000 {
             slots.resize(rows);
             assert!(
-                size_of_val(&slots.slots[..]) <= rows * super::super::ROW_BYTES,
+                size_of_val(&slots.slots[..]) <= rows * super::super::MEMORY_BYTES_PER_ROW,
                 "{rows}"
             );
         }
@@ -207,7 +207,7 @@ mod tests {
                     0..4 => prop_assert_eq!(slots.remove(hash), model.remove(&key).is_some()),
                     4 => slots.resize(offset as usize % 100),
                     5 => {
-                        let slot = Slot::skipped(hash, offset, SkipReason::ALL[offset as usize % SkipReason::ALL.len()]);
+                        let slot = Slot::for_skipped_record(hash, offset, SkipReason::ALL[offset as usize % SkipReason::ALL.len()]);
                         prop_assert_eq!(slots.put(hash, slot), model.insert(key, None).is_none());
                     }
                     _ => {
@@ -220,7 +220,7 @@ mod tests {
                 prop_assert_eq!(slots.rows().count(), rows);
             }
             for key in 0..60 {
-                prop_assert_eq!(slots.row(hash(key)).map(Slot::offset), model.get(&key).copied().flatten());
+                prop_assert_eq!(slots.find_row_slot(hash(key)).map(Slot::offset), model.get(&key).copied().flatten());
             }
         }
     }

@@ -18,7 +18,7 @@ pub(crate) type ValuePosition = (usize, usize);
 
 /// Orders competing writers by start time, then partition. Any order would do if all nodes agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Priority(pub(crate) i64, pub(crate) i32);
+pub(crate) struct WriterPriority(pub(crate) i64, pub(crate) i32);
 
 /// A partition's response to a [`ValueQuery`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,12 +26,12 @@ pub(crate) enum ValueStatus {
     /// These values are taken, and the others are free.
     Taken(Vec<ValuePosition>),
     /// A writer with this priority wants one of the values. `None` is a transaction, which precedes all writers.
-    Wanted(Option<Priority>),
+    Wanted(Option<WriterPriority>),
 }
 
 /// A writer's intent to take unique values.
 pub(crate) struct Intent {
-    pub(crate) priority: Priority,
+    pub(crate) priority: WriterPriority,
     /// Released when the intent ends.
     pub(crate) lock: Arc<Lock>,
 }
@@ -60,7 +60,7 @@ impl Intents {
 }
 
 /// An intent and the responses of the other partitions. Dropping it ends the intent. Do not keep it across any other wait.
-pub(crate) struct Clearance {
+pub(crate) struct UniquenessClearance {
     pub(crate) intent: Arc<Intent>,
     pub(crate) write_epoch: i64,
     /// The values of each constraint, sorted.
@@ -69,7 +69,7 @@ pub(crate) struct Clearance {
     pub(crate) taken: HashSet<ValuePosition>,
 }
 
-impl Clearance {
+impl UniquenessClearance {
     pub(crate) fn query(&self) -> ValueQuery {
         let entry = |(constraint, values): &(Arc<Constraint>, Vec<Bytes>)| {
             (constraint.name.to_string(), values.iter().cloned().map(Blob).collect())
@@ -84,7 +84,7 @@ impl Clearance {
     }
 }
 
-impl Drop for Clearance {
+impl Drop for UniquenessClearance {
     fn drop(&mut self) {
         for (constraint, values) in &self.values {
             let intents = &mut constraint.claims.lock().intents;
@@ -97,7 +97,7 @@ impl Drop for Clearance {
 impl UniqueKeys {
     /// Whether another partition has reported this value as taken.
     pub(crate) fn is_taken_elsewhere(&self, constraint: &Arc<Constraint>, value: &[u8]) -> bool {
-        let is_taken = |clearance: &Clearance| {
+        let is_taken = |clearance: &UniquenessClearance| {
             clearance
                 .position_of(constraint, value)
                 .is_some_and(|at| clearance.taken.contains(&at))

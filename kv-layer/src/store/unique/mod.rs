@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use super::{IndexKind, KeyHash, Lock, Outcome, key_text};
 use build_state::{BuildState, DuplicateScan};
 use claims::Claims;
-use intent::Clearance;
+use intent::UniquenessClearance;
 
 /// A row with fewer bytes cannot have too many values for an index, unless it has several lists.
 const SMALL_ROW_BYTES: usize = 1_000;
@@ -104,7 +104,7 @@ pub(crate) struct Constraint {
 impl Constraint {
     pub(crate) fn new(index: &Index, state: UniqueState) -> Arc<Self> {
         Arc::new(Constraint {
-            kind: IndexKind::fields(index),
+            kind: IndexKind::for_index_fields(index),
             name: index.clone().plain().to_string().into(),
             picker: index.picker(),
             index: index.clone(),
@@ -116,7 +116,7 @@ impl Constraint {
     }
 
     /// The unique values of a row: empty if the row is invalid, `None` if there are too many.
-    pub(crate) fn values(&self, value: &[u8]) -> Option<Vec<Vec<u8>>> {
+    pub(crate) fn extract_unique_values(&self, value: &[u8]) -> Option<Vec<Vec<u8>>> {
         match self.picker.pick(value) {
             Ok(found) => self.index.values(&found),
             Err(_) => Some(Vec::new()),
@@ -124,18 +124,18 @@ impl Constraint {
     }
 
     /// Whether a row has too many values to index.
-    pub(crate) fn has_too_many(&self, value: &[u8]) -> bool {
+    pub(crate) fn has_too_many_values(&self, value: &[u8]) -> bool {
         // Several lists produce their cross product.
         let has_lists = || value.iter().filter(|byte| **byte == b'[').nth(1).is_some();
         let may_have = value.len() >= SMALL_ROW_BYTES || self.index.fields().len() > 1 && has_lists();
-        may_have && self.values(value).is_none()
+        may_have && self.extract_unique_values(value).is_none()
     }
 
     pub(crate) fn is_enforced(&self) -> bool {
         matches!(*self.state.borrow(), UniqueState::Checked | UniqueState::Ready)
     }
 
-    pub(crate) fn too_many_error(&self, key: &[u8]) -> Error {
+    pub(crate) fn too_many_values_error(&self, key: &[u8]) -> Error {
         Error::invalid(format!(
             "row '{}' has too many values for the unique index {}",
             key_text(key),
@@ -153,29 +153,29 @@ pub(crate) struct Constraints(pub(crate) ArcSwap<Vec<Arc<Constraint>>>);
 #[derive(Clone)]
 pub(crate) struct UniqueKeys {
     pub(crate) constraints: ConstraintList,
-    pub(crate) rows: Vec<RowKeys>,
+    pub(crate) rows: Vec<RowUniqueValues>,
     /// The other partitions' responses about these values.
-    pub(crate) clearance: Option<Arc<Clearance>>,
+    pub(crate) clearance: Option<Arc<UniquenessClearance>>,
 }
 
 /// The unique values of one row, per constraint.
-pub(crate) type RowKeys = Vec<Vec<Vec<u8>>>;
+pub(crate) type RowUniqueValues = Vec<Vec<Vec<u8>>>;
 
 impl Constraints {
     /// The constraints of a table that is being opened. Writes wait until they are enforced.
-    pub(crate) fn opening(indexes: &[Index]) -> Self {
+    pub(crate) fn for_opening_table(indexes: &[Index]) -> Self {
         let unique = indexes.iter().filter(|index| index.is_unique());
         let constraints = unique.map(|index| Constraint::new(index, UniqueState::building(true)));
         Constraints(ArcSwap::from_pointee(constraints.collect()))
     }
 
-    /// Extracts the unique values of these rows. Needs no lock; [`Constraints::refresh`] rechecks under the gate.
-    pub(crate) fn encode<'v>(&self, values: impl Iterator<Item = Option<&'v Bytes>>) -> UniqueKeys {
+    /// Extracts the unique values of these rows. Needs no lock; [`Constraints::refresh_unique_keys`] rechecks under the gate.
+    pub(crate) fn extract_unique_keys<'v>(&self, values: impl Iterator<Item = Option<&'v Bytes>>) -> UniqueKeys {
         let constraints = self.0.load_full();
         let of_row = |value: Option<&Bytes>| match value {
             Some(value) => constraints
                 .iter()
-                .map(|constraint| constraint.values(value).unwrap_or_default())
+                .map(|constraint| constraint.extract_unique_values(value).unwrap_or_default())
                 .collect(),
             None => Vec::new(),
         };
@@ -190,19 +190,19 @@ impl Constraints {
     }
 
     /// Extracts the unique values again if the constraints have changed. The caller must hold the gate.
-    pub(crate) fn refresh<'e, 'v>(
+    pub(crate) fn refresh_unique_keys<'e, 'v>(
         &self,
         encoded: &'e UniqueKeys,
         values: impl Iterator<Item = Option<&'v Bytes>>,
     ) -> Cow<'e, UniqueKeys> {
         match Arc::ptr_eq(&self.0.load(), &encoded.constraints) {
             true => Cow::Borrowed(encoded),
-            false => Cow::Owned(self.encode(values)),
+            false => Cow::Owned(self.extract_unique_keys(values)),
         }
     }
 
     /// Claims the values of a row that is about to be appended at this offset. The caller must hold the gate.
-    pub(crate) fn claim(&self, encoded: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
+    pub(crate) fn claim_row_values(&self, encoded: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
         let Some(wanted) = encoded.rows.get(row) else { return };
         for (constraint, values) in encoded.constraints.iter().zip(wanted) {
             let mut claims = constraint.claims.lock();
@@ -278,7 +278,7 @@ pub(crate) struct Violation {
 
 impl Violation {
     /// The outcomes of all reads and writes of the request that this violation rejects.
-    pub(crate) fn outcomes(self, reads: usize, writes: usize) -> Vec<Outcome> {
+    pub(crate) fn into_outcomes(self, reads: usize, writes: usize) -> Vec<Outcome> {
         let mut outcomes = vec![Outcome::Unneeded; reads + writes];
         outcomes[reads + self.row] = Outcome::Taken(self.index);
         outcomes

@@ -11,11 +11,11 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 /// A larger block is split.
 const BLOCK_BYTES: usize = 4096;
 /// A sweep stops after about this many entries, because it blocks writes.
-const SWEEP_LIMIT: usize = 1_000;
+const MAX_ENTRIES_PER_SWEEP: usize = 1_000;
 /// The approximate memory of a block's start key and tree node.
 const BLOCK_OVERHEAD: usize = 120;
 const OFFSET_LEN: usize = 6;
-const LENGTH_LEN: usize = 2;
+const LENGTH_PREFIX_BYTES: usize = 2;
 
 /// The entries of one index, each with the offset of its record.
 pub(super) struct Blocks {
@@ -110,9 +110,9 @@ impl Blocks {
     }
 
     /// Drops stale entries, cycling through the blocks as far as the sweep debt allows. The rest is carried over.
-    pub(super) fn sweep(&mut self, is_live: impl Fn(&[u8], i64) -> bool) {
+    pub(super) fn sweep_stale_entries(&mut self, is_live: impl Fn(&[u8], i64) -> bool) {
         let mut checked = 0;
-        while checked < SWEEP_LIMIT {
+        while checked < MAX_ENTRIES_PER_SWEEP {
             let next = self.blocks.range::<[u8], _>((Included(&*self.next), Unbounded)).next();
             let Some((start, block)) = next.or_else(|| self.blocks.first_key_value()) else {
                 return;
@@ -161,7 +161,7 @@ impl Block {
     fn entries(&self) -> impl Iterator<Item = (&[u8], i64)> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || {
-            let (length, more) = rest.split_first_chunk::<LENGTH_LEN>()?;
+            let (length, more) = rest.split_first_chunk::<LENGTH_PREFIX_BYTES>()?;
             let (entry, more) = more.split_at(usize::from(u16::from_be_bytes(*length)));
             let (offset, more) = more.split_first_chunk::<OFFSET_LEN>()?;
             rest = more;
@@ -178,11 +178,11 @@ impl Block {
                 existing = (known == entry).then_some(known_offset);
                 break;
             }
-            at += LENGTH_LEN + known.len() + OFFSET_LEN;
+            at += LENGTH_PREFIX_BYTES + known.len() + OFFSET_LEN;
         }
         if let Some(known_offset) = existing {
             if offset > known_offset {
-                let position = at + LENGTH_LEN + entry.len();
+                let position = at + LENGTH_PREFIX_BYTES + entry.len();
                 self.bytes[position..position + OFFSET_LEN].copy_from_slice(&write_offset(offset));
             }
             return false;
@@ -201,7 +201,7 @@ impl Block {
             if at >= self.bytes.len() / 2 || kept + 1 == self.len {
                 break;
             }
-            at += LENGTH_LEN + entry.len() + OFFSET_LEN;
+            at += LENGTH_PREFIX_BYTES + entry.len() + OFFSET_LEN;
             kept += 1;
         }
         let half = Block {
@@ -294,9 +294,9 @@ mod tests {
             prop_assert_eq!(blocks.size(), blocks.blocks.values().map(Block::size).sum::<usize>());
             // After enough sweeps, exactly the live entries remain.
             let is_live = |_: &[u8], offset: i64| offset % alive == 0;
-            for _ in 0..3 * (1 + blocks.len() / SWEEP_LIMIT) {
+            for _ in 0..3 * (1 + blocks.len() / MAX_ENTRIES_PER_SWEEP) {
                 blocks.add_sweep_debt(blocks.len() + 10);
-                blocks.sweep(is_live);
+                blocks.sweep_stale_entries(is_live);
             }
             model.retain(|_, offset| *offset % alive == 0);
             prop_assert_eq!(all(&blocks, b"", b"\xFF"), model.into_iter().collect::<Vec<_>>());

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use model::{Error, Result};
 
 use super::IndexDefinition;
-use crate::store::{Cache, CacheHolder, CachePriority, IndexKind};
+use crate::store::{CacheHolder, CachePriority, EvictableCache, IndexKind};
 use crate::table::Table;
 
 const LOG_TARGET: &str = "tables::index::eviction";
@@ -18,15 +18,15 @@ const LOG_TARGET: &str = "tables::index::eviction";
 const REBUILD_DELAY_MS: u64 = 60_000;
 
 impl CacheHolder for Table {
-    fn caches(self: Arc<Self>) -> Vec<Cache> {
+    fn caches(self: Arc<Self>) -> Vec<EvictableCache> {
         // An index may have become unique, or ceased to be, since the last write.
-        self.count_memory();
+        self.update_memory_reservation();
         let mut caches = self.text_caches();
         caches.extend(self.history_cache());
         for definition in self.indexes.definitions() {
-            let (table, priority) = (self.clone(), self.priority(&definition.kind));
+            let (table, priority) = (self.clone(), self.cache_priority(&definition.kind));
             if priority < CachePriority::Required {
-                caches.push(Cache {
+                caches.push(EvictableCache {
                     priority,
                     idle_ms: self.idle_ms(&definition.used_ms),
                     evict: Box::new(move || table.evict_index(&definition)),
@@ -39,7 +39,7 @@ impl CacheHolder for Table {
 
 impl Table {
     /// Builds an index if necessary, and returns `false` if there is no memory for it.
-    pub(crate) async fn try_index(self: &Arc<Self>, kind: &IndexKind) -> Result<bool> {
+    pub(crate) async fn try_build_index(self: &Arc<Self>, kind: &IndexKind) -> Result<bool> {
         match self.build_index(kind).await {
             Err(Error::Full(_)) => Ok(false),
             built => built.map(|()| true),
@@ -53,7 +53,7 @@ impl Table {
         }
         let (mut unique, mut cached) = (0, self.indexes.loading.load(Relaxed));
         for index in self.indexes.list.read().iter() {
-            match self.priority(&index.definition.kind) {
+            match self.cache_priority(&index.definition.kind) {
                 CachePriority::Required => unique += index.blocks.size(),
                 _ => cached += index.blocks.size(),
             }
@@ -63,20 +63,20 @@ impl Table {
 
     /// Fails if an index that is being built may not grow further.
     pub(super) fn check_index_memory(&self, kind: &IndexKind) -> Result<()> {
-        self.count_memory();
-        match self.priority(kind) {
-            CachePriority::Required => self.memory().check(),
+        self.update_memory_reservation();
+        match self.cache_priority(kind) {
+            CachePriority::Required => self.memory().check_limit(),
             priority if self.memory().make_room(0, priority) => Ok(()),
             _ => Err(self.mark_evicted(kind)),
         }
     }
 
     /// Fails if it is too early to build an evicted index again.
-    pub(super) fn check_rebuild(&self, kind: &IndexKind) -> Result<()> {
+    pub(super) fn check_rebuild_delay(&self, kind: &IndexKind) -> Result<()> {
         let mut evicted = self.indexes.evicted.lock();
         evicted.retain(|(_, at_ms)| self.node.clock().monotonic_ms() < at_ms + REBUILD_DELAY_MS);
-        match evicted.iter().any(|(other, _)| other == kind) && self.priority(kind) < CachePriority::Required {
-            true => Err(no_memory(kind)),
+        match evicted.iter().any(|(other, _)| other == kind) && self.cache_priority(kind) < CachePriority::Required {
+            true => Err(out_of_memory_error(kind)),
             false => Ok(()),
         }
     }
@@ -89,11 +89,11 @@ impl Table {
             .push((kind.clone(), self.node.clock().monotonic_ms()));
         tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %kind,
             "no memory for an index, so its queries scan the table; raise weir.tables.memory.bytes");
-        no_memory(kind)
+        out_of_memory_error(kind)
     }
 
     /// Records a use of an index.
-    pub(super) fn touch(&self, used_ms: &AtomicU64) {
+    pub(super) fn mark_index_used(&self, used_ms: &AtomicU64) {
         used_ms.store(self.node.clock().monotonic_ms(), Relaxed);
     }
 
@@ -101,7 +101,7 @@ impl Table {
         self.node.clock().monotonic_ms().saturating_sub(used_ms.load(Relaxed))
     }
 
-    pub(super) fn priority(&self, kind: &IndexKind) -> CachePriority {
+    pub(super) fn cache_priority(&self, kind: &IndexKind) -> CachePriority {
         match kind {
             IndexKind::Keys => CachePriority::Implicit,
             _ if self.uniques.0.load().iter().any(|constraint| constraint.kind == *kind) => CachePriority::Required,
@@ -112,11 +112,11 @@ impl Table {
     fn evict_index(&self, definition: &Arc<IndexDefinition>) {
         let kind = &definition.kind;
         self.remove_index(definition, || {
-            (self.priority(kind) < CachePriority::Required).then(|| self.mark_evicted(kind))
+            (self.cache_priority(kind) < CachePriority::Required).then(|| self.mark_evicted(kind))
         });
     }
 }
 
-fn no_memory(kind: &IndexKind) -> Error {
+fn out_of_memory_error(kind: &IndexKind) -> Error {
     Error::Full(format!("index {kind} does not fit weir.tables.memory.bytes"))
 }

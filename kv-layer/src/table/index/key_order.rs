@@ -13,8 +13,8 @@ use crate::store::{IndexKind, KeyHash, Row};
 use crate::table::{Scan, Table};
 
 /// Without an index, one scan sorts at least this many bytes of keys, and at most this fraction of the tables' memory.
-const MIN_PASS_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
-const PASS_FRACTION: usize = 64;
+const MIN_SORT_PASS_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
+const SORT_PASS_MEMORY_DIVISOR: usize = 64;
 
 /// Reads rows in key order, concurrently with writes. A key that exists throughout is returned exactly once.
 ///
@@ -31,7 +31,7 @@ pub struct Walk {
 impl Table {
     /// The rows whose displayed keys have `prefix` and sort after `after`. The first walk builds the key index.
     pub async fn walk(self: &Arc<Self>, prefix: &[u8], after: Option<&[u8]>) -> Result<Walk> {
-        let is_indexed = self.try_index(&IndexKind::Keys).await?;
+        let is_indexed = self.try_build_index(&IndexKind::Keys).await?;
         self.apply_to(self.reader.high_watermark().offset)?;
         let keys = &self.layout.keys;
         let after = after.map(|after| keys.place(after));
@@ -42,8 +42,8 @@ impl Table {
             found: Vec::new().into_iter(),
         };
         if let Some(range) = walk.rest.take_if(|_| !is_indexed) {
-            let mut pass = Pass::new(self, range, MIN_PASS_BYTES)?;
-            while pass.step()? {
+            let mut pass = KeySortPass::new(self, range, MIN_SORT_PASS_BYTES)?;
+            while pass.scan_next_block()? {
                 yield_now().await;
             }
             pass.finish(&mut walk);
@@ -53,21 +53,22 @@ impl Table {
 }
 
 impl Walk {
-    fn find_next(&mut self, range: Range<Vec<u8>>) -> Result<()> {
-        if let Ok(found) = self.table.look_up(&IndexKind::Keys, &mut self.rest, false) {
+    fn load_next_keys(&mut self, range: Range<Vec<u8>>) -> Result<()> {
+        if let Ok(found) = self.table.read_index_entries(&IndexKind::Keys, &mut self.rest, false) {
             self.found = found.into_iter();
             return Ok(());
         }
-        let bytes = self.table.memory().bound() / PASS_FRACTION / self.table.layout.partitions.max(1) as usize;
-        let mut pass = Pass::new(&self.table, range, bytes.max(MIN_PASS_BYTES))?;
-        while pass.step()? {}
+        let bytes =
+            self.table.memory().bound() / SORT_PASS_MEMORY_DIVISOR / self.table.layout.partitions.max(1) as usize;
+        let mut pass = KeySortPass::new(&self.table, range, bytes.max(MIN_SORT_PASS_BYTES))?;
+        while pass.scan_next_block()? {}
         pass.finish(self);
         Ok(())
     }
 }
 
 /// A scan that finds the first entries which the key index would have in a range.
-struct Pass {
+struct KeySortPass {
     scan: Scan,
     range: Range<Vec<u8>>,
     /// The lowest entry that did not fit.
@@ -79,9 +80,9 @@ struct Pass {
 
 type Entry = (Vec<u8>, (KeyHash, i64));
 
-impl Pass {
+impl KeySortPass {
     fn new(table: &Arc<Table>, range: Range<Vec<u8>>, max_bytes: usize) -> Result<Self> {
-        Ok(Pass {
+        Ok(KeySortPass {
             scan: table.scan()?.with_expired(),
             range,
             cutoff: None,
@@ -92,7 +93,7 @@ impl Pass {
     }
 
     /// Reads the next block, and returns whether there was one.
-    fn step(&mut self) -> Result<bool> {
+    fn scan_next_block(&mut self) -> Result<bool> {
         let Some(block) = self.scan.next_block()? else {
             return Ok(false);
         };
@@ -133,7 +134,7 @@ impl Iterator for Walk {
         loop {
             if let Some((hash, _)) = self.found.next() {
                 // The row may have been deleted meanwhile.
-                let Some(row) = self.table.latest(hash).transpose() else {
+                let Some(row) = self.table.latest_row(hash).transpose() else {
                     continue;
                 };
                 let is_match = |row: &Row| match &self.prefix {
@@ -145,7 +146,7 @@ impl Iterator for Walk {
                     _ => return Some(row),
                 }
             }
-            if let Err(error) = self.find_next(self.rest.clone()?) {
+            if let Err(error) = self.load_next_keys(self.rest.clone()?) {
                 return Some(Err(error));
             }
         }

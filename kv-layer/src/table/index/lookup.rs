@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use model::{Lookup, Result};
 
-use super::{catch_all_range, list_range};
+use super::{catch_all_range, list_rows_range};
 use crate::store::{IndexKind, KeyHash, Row};
 use crate::table::multi_get::LOOKUP_BATCH;
 use crate::table::{Scan, Table};
@@ -52,7 +52,7 @@ impl Table {
         (field, range): (usize, Range<Vec<u8>>),
         backwards: bool,
     ) -> Result<Search> {
-        let ranges = [catch_all_range(), list_range(field), range];
+        let ranges = [catch_all_range(), list_rows_range(field), range];
         self.search_ranges(index, ranges.into(), backwards).await
     }
 
@@ -62,12 +62,12 @@ impl Table {
         ranges: VecDeque<Range<Vec<u8>>>,
         backwards: bool,
     ) -> Result<Search> {
-        let kind = IndexKind::fields(kind);
-        let mut is_indexed = self.try_index(&kind).await?;
+        let kind = IndexKind::for_index_fields(kind);
+        let mut is_indexed = self.try_build_index(&kind).await?;
         self.apply_to(self.reader.high_watermark().offset)?;
         if is_indexed && let Err(error) = self.reindex_catch_all(&kind).await {
             // The index may have been evicted meanwhile.
-            is_indexed = self.check_rebuild(&kind).is_ok();
+            is_indexed = self.check_rebuild_delay(&kind).is_ok();
             if is_indexed {
                 return Err(error);
             }
@@ -81,7 +81,7 @@ impl Table {
             found: Vec::new().into_iter(),
             prefetched: 0,
             seen: HashSet::new(),
-            start_offset: Some(self.applied()),
+            start_offset: Some(self.applied_offset()),
             ordered_offset: None,
             scan: (!is_indexed).then(|| self.scan()).transpose()?,
         })
@@ -121,7 +121,7 @@ impl Iterator for Search {
                 self.prefetched -= 1;
                 self.ordered_offset = Some(offset).filter(|_| self.ranges.is_empty() && self.start_offset.is_some());
                 if self.seen.insert(hash)
-                    && let Some(row) = self.table.latest(hash).transpose()
+                    && let Some(row) = self.table.latest_row(hash).transpose()
                 {
                     return Some(row);
                 }
@@ -132,13 +132,13 @@ impl Iterator for Search {
                 Some(_) => {
                     let backwards = self.backwards && self.ranges.is_empty();
                     self.table
-                        .look_up(&self.kind, &mut self.rest, backwards)
+                        .read_index_entries(&self.kind, &mut self.rest, backwards)
                         .or_else(|_evicted| {
                             (self.scan, self.ordered_offset) = (Some(self.table.scan()?), None);
                             Ok(Vec::new())
                         })
                 }
-                None => self.table.written_since(self.start_offset.take()?).map(|written| {
+                None => self.table.keys_written_since(self.start_offset.take()?).map(|written| {
                     let unplaced = written.into_iter().map(|hash| (hash, i64::MAX));
                     unplaced.collect()
                 }),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::{Error, Result};
 
-use super::{CATCH_ALL, IndexDefinition, catch_all_range, live_key};
+use super::{CATCH_ALL_PREFIX, IndexDefinition, catch_all_range, live_key};
 use crate::runtime::yield_now;
 use crate::store::{IndexKind, KeyHash};
 use crate::table::Table;
@@ -23,7 +23,7 @@ impl Table {
         };
         let mut rest = Some(catch_all_range());
         while rest.is_some() {
-            for (hash, _) in self.look_up(kind, &mut rest, false)? {
+            for (hash, _) in self.read_index_entries(kind, &mut rest, false)? {
                 self.reindex_row(&definition, hash)?;
             }
             yield_now().await;
@@ -32,14 +32,14 @@ impl Table {
     }
 
     fn reindex_row(&self, definition: &Arc<IndexDefinition>, hash: KeyHash) -> Result<()> {
-        let row = match self.latest(hash) {
+        let row = match self.latest_row(hash) {
             Ok(Some(row)) => row,
             // The query decides how to handle a row that does not match its schema.
             Ok(None) | Err(Error::Decode { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };
         let entries = definition.entries(&self.layout.keys, hash, &row.key, &row.value);
-        let catch_all = [CATCH_ALL, &hash.to_bytes()[..]].concat();
+        let catch_all = [CATCH_ALL_PREFIX, &hash.to_bytes()[..]].concat();
         let mut list = self.indexes.list.write();
         let index = list.iter_mut().find(|index| Arc::ptr_eq(&index.definition, definition));
         let Some(index) = index.filter(|_| !entries.contains(&catch_all) && self.keydir.is_latest(hash, row.offset))
@@ -53,7 +53,7 @@ impl Table {
         index.blocks.put(&catch_all, row.offset + 1);
         index.blocks.add_sweep_debt(2 * (entries.len() + 1));
         let is_live = |entry: &[u8], offset| live_key(&self.keydir, entry, offset).is_some();
-        index.blocks.sweep(is_live);
+        index.blocks.sweep_stale_entries(is_live);
         Ok(())
     }
 }

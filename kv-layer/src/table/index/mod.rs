@@ -35,12 +35,12 @@ use saved::SavedIndexes;
 use text::TextIndexes;
 
 /// The reserved prefix for rows whose fields are unreadable or have too many values. Every query reads this range.
-const CATCH_ALL: &[u8] = &[0];
+const CATCH_ALL_PREFIX: &[u8] = &[0];
 /// The prefix of an extra entry for rows with a list, whose other entries do not give their sort position. The field's
 /// position follows it.
-const LISTS: &[u8] = &[1];
+const LIST_ROWS_PREFIX: &[u8] = &[1];
 /// The lower bound of the encoded values.
-const VALUES: &[u8] = &[2];
+const VALUE_RANGE_START: &[u8] = &[2];
 /// The number of rows that an index build reads before it adds their entries.
 const ROWS_PER_STEP: usize = if cfg!(test) { 2 } else { 64 };
 /// The number of keys that are read from an index under one lock. The rows are read without the lock.
@@ -107,9 +107,9 @@ impl IndexDefinition {
                 let mut fields = index.entries(&found).filter(|_| !found.is_empty());
                 let lists = (0..).zip(&found).filter(|(_, found)| matches!(found, Found::List(_)));
                 if let Some(fields) = &mut fields {
-                    fields.extend(lists.map(|(field, _)| [LISTS, &[field]].concat()));
+                    fields.extend(lists.map(|(field, _)| [LIST_ROWS_PREFIX, &[field]].concat()));
                 }
-                fields.unwrap_or_else(|| vec![CATCH_ALL.to_vec()])
+                fields.unwrap_or_else(|| vec![CATCH_ALL_PREFIX.to_vec()])
             }
         };
         entries.iter_mut().for_each(|entry| entry.extend(hash.to_bytes()));
@@ -146,7 +146,7 @@ impl Indexes {
     }
 
     /// Computes the index entries of a batch, without the write lock.
-    pub(crate) fn prepare(
+    pub(crate) fn prepare_update(
         &self,
         keydir: &Keydir,
         keys: &KeyFormat,
@@ -206,7 +206,7 @@ impl IndexGuard<'_> {
         for index in self.0.iter_mut() {
             index.blocks.add_sweep_debt(2 * update.tombstones);
             let is_live = |entry: &[u8], offset| live_key(keydir, entry, offset).is_some();
-            index.blocks.sweep(is_live);
+            index.blocks.sweep_stale_entries(is_live);
         }
     }
 }
@@ -220,17 +220,17 @@ fn live_key(keydir: &Keydir, entry: &[u8], offset: i64) -> Option<KeyHash> {
 impl Table {
     /// Waits until an index is ready, and builds it if necessary.
     pub(crate) async fn build_index(self: &Arc<Self>, kind: &IndexKind) -> Result<()> {
-        let (mut built, to_build) = self.begin_index(kind)?;
+        let (mut built, to_build) = self.begin_index_build(kind)?;
         if let Some(definition) = to_build {
             let (table, defined) = (self.clone(), definition.clone());
             let build = async move {
                 let filled = catch_unwind(AssertUnwindSafe(|| table.backfill(&defined)));
                 let panicked = |_| Err(Error::Unavailable(format!("cannot build index {}", defined.kind)));
-                table.finish_index(&defined, filled.unwrap_or_else(panicked));
+                table.finish_index_build(&defined, filled.unwrap_or_else(panicked));
             };
-            if let Err(error) = self.spawn_long("weir-index", Box::pin(build)) {
+            if let Err(error) = self.spawn_long_task("weir-index", Box::pin(build)) {
                 let error = Error::Unavailable(format!("cannot start a thread: {error}"));
-                self.finish_index(&definition, Err(error));
+                self.finish_index_build(&definition, Err(error));
             }
         }
         let built = built.wait_for(Option::is_some).await.map(|built| built.clone());
@@ -265,12 +265,12 @@ impl Table {
     /// Sets the topic's declared indexes; no others are built. Returns whether the table has indexes to drop.
     pub(crate) fn declare_indexes(&self, indexes: &[model::Index]) -> bool {
         let list = self.indexes.list.read();
-        *self.indexes.declared.lock() = Some(indexes.iter().map(IndexKind::fields).collect());
+        *self.indexes.declared.lock() = Some(indexes.iter().map(IndexKind::for_index_fields).collect());
         list.iter().any(|index| self.indexes.is_dropped(&index.definition.kind))
     }
 
     /// Drops the indexes that are no longer declared, and their files.
-    pub(crate) fn drop_undeclared(&self) {
+    pub(crate) fn drop_undeclared_indexes(&self) {
         let dropped = {
             let _applying = self.applying.lock();
             let mut list = self.indexes.list.write();
@@ -281,18 +281,18 @@ impl Table {
         };
         if dropped {
             self.remove_undeclared_files();
-            self.count_memory();
+            self.update_memory_reservation();
         }
     }
 
     /// Deletes the files of indexes that are no longer declared.
     pub(crate) fn remove_undeclared_files(&self) {
         let declared = self.indexes.declared.lock().clone().unwrap_or_default();
-        self.remove_saved(&[&declared[..], &[IndexKind::Keys]].concat());
+        self.remove_index_files(&[&declared[..], &[IndexKind::Keys]].concat());
     }
 
     /// Adds an empty index, unless it exists. If this returns a definition, the caller must backfill the index.
-    fn begin_index(&self, kind: &IndexKind) -> Result<(BuildResult, Option<Arc<IndexDefinition>>)> {
+    fn begin_index_build(&self, kind: &IndexKind) -> Result<(BuildResult, Option<Arc<IndexDefinition>>)> {
         let find = |list: &Vec<Index>| {
             let known = list.iter().find(|index| index.definition.kind == *kind);
             known.map(|index| index.built.subscribe())
@@ -309,18 +309,18 @@ impl Table {
         // The index may have just been added to the metadata.
         let is_declared = || {
             let known = indexes_of(&self.node.image(), &self.partition.topic);
-            known.iter().any(|index| IndexKind::fields(index) == *kind)
+            known.iter().any(|index| IndexKind::for_index_fields(index) == *kind)
         };
         if self.indexes.is_dropped(kind) && !is_declared() {
-            return Err(index_dropped(kind));
+            return Err(index_dropped_error(kind));
         }
-        self.check_rebuild(kind)?;
+        self.check_rebuild_delay(kind)?;
         let (sender, built) = watch::channel(None);
         let definition = Arc::new(IndexDefinition {
             codec: self.schema_codec().filter(|_| *kind != IndexKind::Keys),
             ..IndexDefinition::new(kind)
         });
-        self.touch(&definition.used_ms);
+        self.mark_index_used(&definition.used_ms);
         list.push(Index {
             definition: definition.clone(),
             blocks: Blocks::default(),
@@ -331,7 +331,7 @@ impl Table {
     }
 
     /// Reports the result of a build to its waiters. A failed index is removed, so that the build can be retried.
-    fn finish_index(&self, definition: &Arc<IndexDefinition>, result: Result<()>) {
+    fn finish_index_build(&self, definition: &Arc<IndexDefinition>, result: Result<()>) {
         if result.is_err() {
             return self.remove_index(definition, || result.err());
         }
@@ -352,7 +352,7 @@ impl Table {
         let Index { blocks, built, .. } = list.remove(position);
         self.indexes.has_any.store(!list.is_empty(), Ordering::Release);
         drop(list);
-        self.count_memory();
+        self.update_memory_reservation();
         // Writes do not wait for the deallocation.
         drop(applying);
         drop(blocks);
@@ -364,7 +364,7 @@ impl Table {
         if let Some(codec) = &definition.codec {
             codec.sync_schemas();
         }
-        let mut rows = self.missing_rows(definition)?;
+        let mut rows = self.load_and_scan_unindexed_rows(definition)?;
         while self.backfill_step(definition, &mut *rows)? {}
         Ok(())
     }
@@ -375,7 +375,7 @@ impl Table {
         definition: &Arc<IndexDefinition>,
         rows: &mut dyn Iterator<Item = Result<Row>>,
     ) -> Result<bool> {
-        self.touch(&definition.used_ms);
+        self.mark_index_used(&definition.used_ms);
         self.check_index_memory(&definition.kind)?;
         let mut batch = Vec::with_capacity(ROWS_PER_STEP);
         for row in rows.take(ROWS_PER_STEP) {
@@ -401,7 +401,7 @@ impl Table {
 
     /// Reads up to [`KEYS_PER_STEP`] entries from the range `rest` and advances it, from its end if `backwards`.
     /// Returns the key hash and offset of the live ones. `rest` becomes `None` when it is exhausted.
-    pub(crate) fn look_up(
+    pub(crate) fn read_index_entries(
         &self,
         kind: &IndexKind,
         rest: &mut Option<Range<Vec<u8>>>,
@@ -415,8 +415,8 @@ impl Table {
         let index = list.iter().find(|index| index.definition.kind == *kind);
         // A dropped index may be in the middle of a rebuild.
         let index = index.filter(|index| matches!(*index.built.borrow(), Some(Ok(()))));
-        let index = index.ok_or_else(|| index_dropped(kind))?;
-        self.touch(&index.definition.used_ms);
+        let index = index.ok_or_else(|| index_dropped_error(kind))?;
+        self.mark_index_used(&index.definition.used_ms);
         let visit = |entry: &[u8], offset| {
             let hash = entry.last_chunk::<HASH_LEN>().map(KeyHash::from_bytes);
             entries.extend(hash.map(|hash| (hash, offset)));
@@ -443,23 +443,23 @@ impl Table {
     }
 }
 
-fn index_dropped(kind: &IndexKind) -> Error {
+fn index_dropped_error(kind: &IndexKind) -> Error {
     Error::Unavailable(format!("index {kind} was just dropped: retry the query"))
 }
 
 /// The range of an index that holds the encoded values.
 pub(crate) fn value_range() -> Range<Vec<u8>> {
-    VALUES.to_vec()..vec![u8::MAX]
+    VALUE_RANGE_START.to_vec()..vec![u8::MAX]
 }
 
 /// The range of the rows that have a list in the field at this position.
-pub(crate) fn list_range(field: usize) -> Range<Vec<u8>> {
+pub(crate) fn list_rows_range(field: usize) -> Range<Vec<u8>> {
     // The position of a field always fits into a byte.
     let field = u8::try_from(field).unwrap_or(u8::MAX);
-    [LISTS, &[field]].concat()..[LISTS, &[field, u8::MAX], &[u8::MAX; HASH_LEN]].concat()
+    [LIST_ROWS_PREFIX, &[field]].concat()..[LIST_ROWS_PREFIX, &[field, u8::MAX], &[u8::MAX; HASH_LEN]].concat()
 }
 
 /// The range of an index that every query reads.
 pub(crate) fn catch_all_range() -> Range<Vec<u8>> {
-    CATCH_ALL.to_vec()..LISTS.to_vec()
+    CATCH_ALL_PREFIX.to_vec()..LIST_ROWS_PREFIX.to_vec()
 }

@@ -10,12 +10,12 @@ use crate::table::Table;
 impl Table {
     /// Builds an index on the caller's thread, and calls `between` after each step.
     pub(crate) fn build_index_inline(self: &Arc<Self>, kind: &IndexKind, mut between: impl FnMut()) -> Result<()> {
-        if let (_, Some(definition)) = self.begin_index(kind)? {
-            let mut rows = self.missing_rows(&definition)?;
+        if let (_, Some(definition)) = self.begin_index_build(kind)? {
+            let mut rows = self.load_and_scan_unindexed_rows(&definition)?;
             while self.backfill_step(&definition, &mut *rows)? {
                 between();
             }
-            self.finish_index(&definition, Ok(()));
+            self.finish_index_build(&definition, Ok(()));
         }
         Ok(())
     }

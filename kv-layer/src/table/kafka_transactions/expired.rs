@@ -16,7 +16,7 @@ pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 
 impl Table {
     /// At the leader: the time up to which rows are to be hidden, if an open transaction keeps it from deleting them.
-    pub(crate) fn undeletable_until_ms(&self) -> Option<i64> {
+    pub(crate) fn blocked_expiry_cutoff_ms(&self) -> Option<i64> {
         let is_blocked = self.reader.is_in_transaction() || self.reader.has_unstable();
         is_blocked.then(|| self.now_ms() - MAX_CLOCK_SKEW_MS)
     }
@@ -28,7 +28,7 @@ impl Table {
     }
 
     /// Rows that expire by this time are absent for readers, though they are not deleted yet. `None`: only deleted rows are.
-    pub(crate) fn hidden_until_ms(&self) -> Option<i64> {
+    pub(crate) fn expiry_cutoff_ms(&self) -> Option<i64> {
         if self.expires_by_clock() {
             return Some(self.now_ms());
         }
@@ -38,8 +38,8 @@ impl Table {
     }
 
     /// Whether the row of a key, or any row, has expired by this node's clock and is neither deleted nor hidden.
-    pub(crate) fn shows_expired(&self, key: Option<&[u8]>) -> bool {
-        let (now_ms, hidden_ms) = (self.now_ms(), self.hidden_until_ms().unwrap_or(i64::MIN));
+    pub(crate) fn has_visible_expired_row(&self, key: Option<&[u8]>) -> bool {
+        let (now_ms, hidden_ms) = (self.now_ms(), self.expiry_cutoff_ms().unwrap_or(i64::MIN));
         let Some(hash) = key.map(|key| self.keydir.hash(key)) else {
             let hidden = self.expiries.expired(hidden_ms, usize::MAX).len();
             return self.expiries.expired(now_ms, hidden + 1).len() > hidden;

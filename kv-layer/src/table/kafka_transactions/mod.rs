@@ -23,11 +23,11 @@ use tokio::sync::watch;
 
 use super::Table;
 use crate::store::Blocked;
-use strict_isolation::Unstable;
+use strict_isolation::UnstableKeys;
 
 /// How long a request waits for Kafka transactions to finish. It is shorter than a producer's wait for a lock, so in a
 /// deadlock the table's commit fails first.
-const WAIT_MS: u64 = 3_000;
+const TRANSACTION_WAIT_MS: u64 = 3_000;
 /// The maximum delay of a new Kafka transaction after the last one, so that waiting writers can proceed.
 const WRITER_PRIORITY_MS: u64 = 200;
 
@@ -42,7 +42,7 @@ pub(crate) struct KafkaTransactions {
     writers: AtomicUsize,
     /// Waiting writers have priority over new transactions until this monotonic time.
     priority_until_ms: AtomicU64,
-    unstable: Mutex<Unstable>,
+    unstable: Mutex<UnstableKeys>,
     /// See [`expired`]; 0 until a leader has named a time.
     hidden_until_ms: AtomicI64,
 }
@@ -57,9 +57,9 @@ impl KafkaTransactions {
 }
 
 /// Counts as a waiting writer until it is dropped.
-struct Waiting<'t>(&'t AtomicUsize);
+struct WaitingWriterGuard<'t>(&'t AtomicUsize);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitingWriterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -67,13 +67,13 @@ impl Drop for Waiting<'_> {
 
 impl Table {
     /// The last stable offset, up to which records are applied.
-    pub(crate) fn stable(&self) -> LogPosition {
+    pub(crate) fn last_stable_position(&self) -> LogPosition {
         self.reader.watermarks().stable
     }
 
     /// Whether all records that bypassed the pending window are applied.
     pub(crate) fn has_applied_untracked(&self) -> bool {
-        self.applied() >= self.transactions.untracked_below.load(Ordering::Acquire)
+        self.applied_offset() >= self.transactions.untracked_below.load(Ordering::Acquire)
     }
 
     /// Records that the pending window may lack records below `end`. The caller must hold the gate.
@@ -113,7 +113,7 @@ impl Table {
         if !header.is_of_transaction() {
             return Ok(());
         }
-        if self.has_unique() {
+        if self.has_unique_index() {
             let topic = &self.partition.topic;
             return Err(AppendError::Record {
                 record: 0,
@@ -149,23 +149,23 @@ impl Table {
     /// Waits, as a writer, until no Kafka transaction is open.
     pub(crate) async fn await_kafka_transactions(&self) -> Result<()> {
         self.transactions.writers.fetch_add(1, Ordering::AcqRel);
-        let _waiting = Waiting(&self.transactions.writers);
+        let _waiting = WaitingWriterGuard(&self.transactions.writers);
         self.wait_until(|| !self.reader.is_in_transaction() || !self.is_ready_leader())
             .await
     }
 
     async fn wait_until(&self, is_done: impl Fn() -> bool) -> Result<()> {
-        let until_ms = self.node.clock().monotonic_ms() + WAIT_MS;
+        let until_ms = self.node.clock().monotonic_ms() + TRANSACTION_WAIT_MS;
         let mut changed = self.transactions.changed.subscribe();
         while !is_done() {
             if !self.serves() {
-                return Err(self.out_of_service());
+                return Err(self.out_of_service_error());
             }
             if self.node.clock().monotonic_ms() >= until_ms {
                 return Err(Error::Unavailable(format!(
                     "a Kafka transaction is open in {} since offset {}; the request had no effect: retry after it ends",
                     self.partition,
-                    self.stable().offset
+                    self.last_stable_position().offset
                 )));
             }
             // Cannot fail: the sender lives as long as the table.

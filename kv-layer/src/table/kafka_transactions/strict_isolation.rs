@@ -15,14 +15,14 @@ use crate::store::{KeyHash, for_each_batch, for_each_key, read_log};
 use crate::table::Table;
 
 /// The maximum number of keys that are tracked individually. Beyond that, all keys count as locked.
-const MAX_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
+const MAX_TRACKED_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
 
 /// The keys of records that are not stable.
 #[derive(Default)]
-pub(super) struct Unstable {
+pub(super) struct UnstableKeys {
     /// The offset of each key's last record, and the producer id if that record is transactional.
     keys: HashMap<KeyHash, (i64, Option<i64>)>,
-    /// The offset of the last record whose key exceeded [`MAX_KEYS`].
+    /// The offset of the last record whose key exceeded [`MAX_TRACKED_KEYS`].
     overflow: Option<i64>,
     /// The log has been read up to this offset.
     end: i64,
@@ -32,17 +32,17 @@ pub(super) struct Unstable {
     swept_at: i64,
 }
 
-impl Unstable {
+impl UnstableKeys {
     /// The offset of the last record that may have this key.
-    fn last_of(&self, key: KeyHash) -> Option<i64> {
+    fn last_offset_of(&self, key: KeyHash) -> Option<i64> {
         self.keys.get(&key).map(|(offset, _)| *offset).max(self.overflow)
     }
 
     fn insert(&mut self, key: KeyHash, offset: i64, header: &BatchHeader, stable: i64) {
-        if self.keys.len() >= MAX_KEYS && std::mem::replace(&mut self.swept_at, stable) != stable {
+        if self.keys.len() >= MAX_TRACKED_KEYS && std::mem::replace(&mut self.swept_at, stable) != stable {
             self.keys.retain(|_, (offset, _)| *offset >= stable);
         }
-        if self.keys.len() >= MAX_KEYS && !self.keys.contains_key(&key) {
+        if self.keys.len() >= MAX_TRACKED_KEYS && !self.keys.contains_key(&key) {
             self.overflow = Some(offset);
             return;
         }
@@ -62,17 +62,21 @@ impl Table {
         let mut end = self.reader.committed();
         if let Some(key) = key {
             let mut unstable = self.transactions.unstable.lock();
-            while self.read_unstable(&mut unstable)? {}
-            end = end.min(unstable.last_of(self.keydir.hash(key)).map_or(0, |last| last + 1));
+            while self.load_unstable_keys(&mut unstable)? {}
+            end = end.min(
+                unstable
+                    .last_offset_of(self.keydir.hash(key))
+                    .map_or(0, |last| last + 1),
+            );
         }
-        self.wait_until(|| self.stable().offset >= end).await
+        self.wait_until(|| self.last_stable_position().offset >= end).await
     }
 
     /// Whether a read of this key may have to wait. Reads at most one chunk of the log.
     pub(crate) fn may_be_unstable(&self, key: &[u8]) -> bool {
         let mut unstable = self.transactions.unstable.lock();
-        self.read_unstable(&mut unstable) != Ok(false)
-            || unstable.last_of(self.keydir.hash(key)) >= Some(self.stable().offset)
+        self.load_unstable_keys(&mut unstable) != Ok(false)
+            || unstable.last_offset_of(self.keydir.hash(key)) >= Some(self.last_stable_position().offset)
     }
 
     /// Fails if another producer's open transaction has written one of these keys. The caller must hold the gate.
@@ -86,9 +90,11 @@ impl Table {
         }
         let mut unstable = self.transactions.unstable.lock();
         let unknown = |error: model::Error| AppendError::NotChecked(error.to_string());
-        while self.read_unstable(&mut unstable).map_err(unknown)? {}
+        while self.load_unstable_keys(&mut unstable).map_err(unknown)? {}
         let written: Vec<_> = keys.filter_map(|key| unstable.keys.get(&key).copied()).collect();
-        let overflow = unstable.overflow.filter(|offset| *offset >= self.stable().offset);
+        let overflow = unstable
+            .overflow
+            .filter(|offset| *offset >= self.last_stable_position().offset);
         drop(unstable);
         let is_locked = self.partition.with_producers(|producers| {
             let holds = |id: i64, offset: i64| {
@@ -106,15 +112,15 @@ impl Table {
     }
 
     /// Reads the next chunk of the log after the last stable offset. Returns whether there is more.
-    fn read_unstable(&self, unstable: &mut Unstable) -> Result<bool> {
-        let (stable, limit) = (self.stable().offset, self.reader.end());
+    fn load_unstable_keys(&self, unstable: &mut UnstableKeys) -> Result<bool> {
+        let (stable, limit) = (self.last_stable_position().offset, self.reader.end());
         if unstable.end <= stable
             || unstable.end > limit.offset
             || self.reader.epoch_of(unstable.end - 1) != unstable.epoch
         {
-            *unstable = Unstable {
+            *unstable = UnstableKeys {
                 end: stable,
-                ..Unstable::default()
+                ..UnstableKeys::default()
             };
         }
         let Some(bytes) = read_log(&self.reader, unstable.end, limit)? else {

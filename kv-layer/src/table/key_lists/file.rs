@@ -21,38 +21,38 @@ use crate::store::{KEY_ENTRY_LEN, LastBatch, SECRET_LEN, SHARDS, checksum};
 use crate::table::Table;
 
 const MAGIC: &[u8; 8] = b"weirkey3";
-const FOOTER_LEN: usize = IDENTITY_LEN + COVERED_LEN + 4 + 8 + MAGIC.len();
-const IDENTITY_LEN: usize = SECRET_LEN + 8;
-const COVERED_LEN: usize = 64;
+const FOOTER_LEN: usize = FINGERPRINT_LEN + COVERAGE_ENCODED_LEN + 4 + 8 + MAGIC.len();
+const FINGERPRINT_LEN: usize = SECRET_LEN + 8;
+const COVERAGE_ENCODED_LEN: usize = 64;
 /// The size of the index entry for one shard in one block.
 pub(super) const SECTION_LEN: usize = 8;
 
 /// Everything besides the segment on which the entries depend.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Identity([u8; IDENTITY_LEN]);
+pub(super) struct KeyListFingerprint([u8; FINGERPRINT_LEN]);
 
-impl Identity {
+impl KeyListFingerprint {
     /// Covers the hash secret, the layout, and the aborted transactions among the listed batches. A power cut can lose
     /// an unsynced marker, and a different marker may replace it.
     pub(super) fn of(table: &Table, aborted: &[Aborted]) -> Self {
-        let mut bytes = [0; IDENTITY_LEN];
+        let mut bytes = [0; FINGERPRINT_LEN];
         let (secret, layout) = bytes.split_at_mut(SECRET_LEN);
         secret.copy_from_slice(table.keydir.secret());
         let mut input = table.layout.to_string().into_bytes();
-        input.extend_from_slice(if table.expiries.tracks_times() {
+        input.extend_from_slice(if table.expiries.tracks_write_times() {
             b" with times"
         } else {
             b""
         });
         input.extend(aborted.iter().flat_map(|aborted| aborted.last_offset.to_le_bytes()));
         layout.copy_from_slice(&checksum(&input).to_le_bytes());
-        Identity(bytes)
+        KeyListFingerprint(bytes)
     }
 }
 
 /// The prefix of a segment that a list covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Coverage {
+pub(super) struct SegmentCoverage {
     pub(super) base: i64,
     /// The length of the prefix in bytes.
     pub(super) size: u64,
@@ -63,9 +63,9 @@ pub(super) struct Coverage {
     pub(super) last: LastBatch,
 }
 
-impl Coverage {
-    fn encode(&self) -> [u8; COVERED_LEN] {
-        let mut bytes = Vec::with_capacity(COVERED_LEN);
+impl SegmentCoverage {
+    fn encode(&self) -> [u8; COVERAGE_ENCODED_LEN] {
+        let mut bytes = Vec::with_capacity(COVERAGE_ENCODED_LEN);
         bytes.extend(self.base.to_le_bytes());
         bytes.extend(self.size.to_le_bytes());
         bytes.extend(self.next_offset.to_le_bytes());
@@ -75,13 +75,13 @@ impl Coverage {
                 .to_le_bytes(),
         );
         bytes.extend(self.last.encode());
-        bytes.resize(COVERED_LEN, 0);
+        bytes.resize(COVERAGE_ENCODED_LEN, 0);
         bytes.try_into().expect("it was given that length")
     }
 
-    fn decode(bytes: &[u8; COVERED_LEN]) -> Self {
+    fn decode(bytes: &[u8; COVERAGE_ENCODED_LEN]) -> Self {
         let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        Coverage {
+        SegmentCoverage {
             base: number(0) as i64,
             size: number(8),
             next_offset: number(16) as i64,
@@ -119,16 +119,16 @@ impl Coverage {
 
 /// A key list with a valid footer and index.
 pub(super) struct KeyList {
-    pub(super) covered: Coverage,
+    pub(super) covered: SegmentCoverage,
     pub(super) segment: Arc<Segment>,
-    pub(super) identity: Identity,
+    pub(super) identity: KeyListFingerprint,
     file: Arc<dyn DiskFile>,
     /// The file position and sections of each block.
-    blocks: Vec<(u64, Vec<Section>)>,
+    blocks: Vec<(u64, Vec<ShardSection>)>,
 }
 
 #[derive(Clone, Copy)]
-struct Section {
+struct ShardSection {
     entries: u32,
     checksum: u32,
 }
@@ -140,10 +140,10 @@ impl KeyList {
         let index_end = file.len().ok()?.checked_sub(FOOTER_LEN as u64)?;
         let mut footer = [0; FOOTER_LEN];
         read_exact_at(&*file, &mut footer, index_end).ok()?;
-        let (identity, rest) = footer.split_first_chunk::<IDENTITY_LEN>()?;
-        let (covered, rest) = rest.split_first_chunk::<COVERED_LEN>()?;
+        let (identity, rest) = footer.split_first_chunk::<FINGERPRINT_LEN>()?;
+        let (covered, rest) = rest.split_first_chunk::<COVERAGE_ENCODED_LEN>()?;
         let (blocks, rest) = rest.split_first_chunk::<4>()?;
-        let covered = Coverage::decode(covered);
+        let covered = SegmentCoverage::decode(covered);
         if !rest.ends_with(MAGIC) || !covered.matches(segment) {
             return None;
         }
@@ -157,11 +157,11 @@ impl KeyList {
         }
         let (mut blocks, mut position) = (Vec::new(), 0);
         for block in index[..index_len as usize].chunks_exact(SHARDS * SECTION_LEN) {
-            let section = |bytes: &[u8]| Section {
+            let section = |bytes: &[u8]| ShardSection {
                 entries: u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]),
                 checksum: u32::from_le_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]),
             };
-            let sections: Vec<Section> = block.chunks_exact(SECTION_LEN).map(section).collect();
+            let sections: Vec<ShardSection> = block.chunks_exact(SECTION_LEN).map(section).collect();
             let entries: u64 = sections.iter().map(|section| u64::from(section.entries)).sum();
             blocks.push((position, sections));
             position += entries * KEY_ENTRY_LEN as u64;
@@ -169,14 +169,14 @@ impl KeyList {
         (position == index_begin).then_some(KeyList {
             covered,
             segment: segment.clone(),
-            identity: Identity(*identity),
+            identity: KeyListFingerprint(*identity),
             file,
             blocks,
         })
     }
 
     /// The number of entries for a shard.
-    pub(super) fn entries(&self, shard: usize) -> usize {
+    pub(super) fn entry_count(&self, shard: usize) -> usize {
         self.blocks
             .iter()
             .map(|(_, sections)| sections[shard].entries as usize)
@@ -199,7 +199,7 @@ impl KeyList {
 }
 
 /// Encodes the count and checksum of a shard's entries in one block.
-pub(super) fn section(entries: &[u8]) -> [u8; SECTION_LEN] {
+pub(super) fn encode_section(entries: &[u8]) -> [u8; SECTION_LEN] {
     let count = (entries.len() / KEY_ENTRY_LEN) as u32;
     let mut section = [0; SECTION_LEN];
     section[..4].copy_from_slice(&count.to_le_bytes());
@@ -208,7 +208,7 @@ pub(super) fn section(entries: &[u8]) -> [u8; SECTION_LEN] {
 }
 
 /// Encodes the index and footer, which follow the blocks.
-pub(super) fn trailer(mut index: Vec<u8>, identity: &Identity, covered: &Coverage) -> Vec<u8> {
+pub(super) fn encode_trailer(mut index: Vec<u8>, identity: &KeyListFingerprint, covered: &SegmentCoverage) -> Vec<u8> {
     let blocks = (index.len() / (SHARDS * SECTION_LEN)) as u32;
     index.extend(identity.0);
     index.extend(covered.encode());

@@ -16,7 +16,7 @@ use storage::log::{KEYS, Segment, Watermarks};
 
 use super::Table;
 use crate::store::{SHARDS, unavailable};
-use file::{Identity, KeyList};
+use file::{KeyList, KeyListFingerprint};
 use write::KeyListWriter;
 
 const LOG_TARGET: &str = "tables::lists";
@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "tables::lists";
 /// At shutdown, the active segment gets a key list only if this many bytes lack one. Less is read just as fast.
 const MIN_UNLISTED_BYTES: u64 = if cfg!(test) { 1 } else { 4 << 20 };
 /// From this many entries on, key lists are loaded by several threads.
-const PARALLEL_THRESHOLD: usize = 200_000;
+const PARALLEL_LOAD_MIN_ENTRIES: usize = 200_000;
 /// More threads than these gain little.
 const MAX_THREADS: usize = 4;
 
@@ -52,7 +52,7 @@ impl KeyLists {
         listed.map_or(0, |(_, size)| *size)
     }
 
-    fn set_listed(&mut self, segment: &Arc<Segment>, size: u64) {
+    fn set_listed_bytes(&mut self, segment: &Arc<Segment>, size: u64) {
         self.listed
             .insert(segment.base_offset(), (Arc::downgrade(segment), size));
     }
@@ -61,7 +61,7 @@ impl KeyLists {
 impl Table {
     /// Loads all stable records: from the key lists, and from the log where there are none.
     pub(crate) fn load(&self) -> Result<()> {
-        let limit = self.stable().offset;
+        let limit = self.last_stable_position().offset;
         let segments = self.reader.segments();
         let mut run = Vec::new();
         for (segment, next_index) in segments.iter().zip(1..) {
@@ -75,11 +75,11 @@ impl Table {
                 let until = if is_whole { end } else { list.covered.next_offset };
                 let aborted = || self.reader.aborted_among(&segments, segment.base_offset(), until);
                 list.covered.next_offset <= limit
-                    && aborted().is_ok_and(|aborted| list.identity == Identity::of(self, &aborted))
+                    && aborted().is_ok_and(|aborted| list.identity == KeyListFingerprint::of(self, &aborted))
             });
             let covered = list.as_ref().map_or(0, |list| list.covered.size);
             if let Some(list) = list {
-                self.key_lists.lock().set_listed(segment, covered);
+                self.key_lists.lock().set_listed_bytes(segment, covered);
                 // Compaction may have left a gap after the last batch.
                 let to = if covered == segment.size() {
                     end
@@ -104,21 +104,21 @@ impl Table {
         let _applying = self.applying.lock();
         let mut lists = Vec::with_capacity(run.len());
         for (list, _) in run {
-            let Some(file) = self.files.number_of(list.segment.file()) else {
+            let Some(file) = self.files.get_or_assign_number(list.segment.file()) else {
                 return Ok(());
             };
             lists.push((file, list));
         }
-        let entries = |shard: usize| lists.iter().map(|(_, list)| list.entries(shard)).sum::<usize>();
+        let entries = |shard: usize| lists.iter().map(|(_, list)| list.entry_count(shard)).sum::<usize>();
         let threads = match (0..SHARDS).map(entries).sum::<usize>() {
-            PARALLEL_THRESHOLD.. => available_parallelism().map_or(1, |threads| threads.get().min(MAX_THREADS)),
+            PARALLEL_LOAD_MIN_ENTRIES.. => available_parallelism().map_or(1, |threads| threads.get().min(MAX_THREADS)),
             _ => 1,
         };
         let load = |first: usize| {
             let mut bytes = Vec::new();
             for shard in (first..SHARDS).step_by(threads) {
                 // Size for the largest list: keys are mostly distinct within a list, but may repeat across lists.
-                let largest = lists.iter().map(|(_, list)| list.entries(shard)).max();
+                let largest = lists.iter().map(|(_, list)| list.entry_count(shard)).max();
                 let mut loader = self.keydir.shard_loader(shard, largest.unwrap_or_default());
                 let is_intact = lists.iter().all(|(file, list)| {
                     list.read(shard, &mut bytes, |listed| {
@@ -155,7 +155,7 @@ impl Table {
 
     /// Writes the next chunk of a sealed segment's missing key list, and returns whether there is more to do. With
     /// `at_shutdown`, the active segment gets a list too.
-    pub(crate) fn key_list_step(&self, at_shutdown: bool) -> bool {
+    pub(crate) fn write_key_list_step(&self, at_shutdown: bool) -> bool {
         if !self.serves() {
             return false;
         }
@@ -166,10 +166,11 @@ impl Table {
             None => {
                 // Read the limit first, so that the segments include the markers of all transactions below it.
                 let (limit, segments) = (self.reader.watermarks(), self.reader.segments());
-                let Some((segment, end, end_offset)) = self.next_unlisted(lists, &segments, limit, at_shutdown) else {
+                let Some((segment, end, end_offset)) = self.next_unlisted_segment(lists, &segments, limit, at_shutdown)
+                else {
                     return false;
                 };
-                lists.set_listed(&segment, end);
+                lists.set_listed_bytes(&segment, end);
                 let aborted = self.reader.aborted_among(&segments, segment.base_offset(), end_offset);
                 let started = aborted
                     .map_err(unavailable)
@@ -196,7 +197,7 @@ impl Table {
     }
 
     /// The next segment that needs a key list, with its end position and offset. Also removes orphaned lists.
-    fn next_unlisted(
+    fn next_unlisted_segment(
         &self,
         lists: &mut KeyLists,
         segments: &[Arc<Segment>],

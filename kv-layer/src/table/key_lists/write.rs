@@ -8,7 +8,7 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::BatchHeader;
 use storage::txn_index::{Aborted, AbortedSet};
 
-use super::file::{Coverage, Identity, section, trailer};
+use super::file::{KeyListFingerprint, SegmentCoverage, encode_section, encode_trailer};
 use crate::store::{
     KEY_ENTRY_LEN, KeyListEntry, LastBatch, SHARDS, finish_file, for_each_batch, for_each_key, read_batches,
     unavailable,
@@ -26,7 +26,7 @@ pub(super) struct KeyListWriter {
     /// The aborted transactions, whose records are omitted.
     aborted: (Vec<Aborted>, AbortedSet),
     file: NewFile,
-    covered: Coverage,
+    covered: SegmentCoverage,
     shards: Vec<Vec<u8>>,
     entries: usize,
     index: Vec<u8>,
@@ -50,7 +50,7 @@ impl KeyListWriter {
             end,
             aborted: (aborted.clone(), AbortedSet::new(aborted)),
             file: NewFile::begin(files, &files.path(base, KEYS)).map_err(unavailable)?,
-            covered: Coverage {
+            covered: SegmentCoverage {
                 base,
                 size: 0,
                 next_offset: base,
@@ -91,7 +91,7 @@ impl KeyListWriter {
                 let hash = table.keydir.hash(key);
                 let entries = &mut self.shards[hash.shard()];
                 let before = entries.len();
-                let kind = times.add_to(table.classify(key, location.offset, value), location.offset);
+                let kind = times.attach_write_time(table.classify_record(key, location.offset, value), location.offset);
                 KeyListEntry::write(hash, location, kind, entries);
                 self.entries += (entries.len() - before) / KEY_ENTRY_LEN;
             })
@@ -105,7 +105,7 @@ impl KeyListWriter {
 
     fn end_block(&mut self) -> Result<()> {
         for entries in &mut self.shards {
-            self.index.extend(section(entries));
+            self.index.extend(encode_section(entries));
             self.file.write(entries).map_err(unavailable)?;
             entries.clear();
         }
@@ -116,8 +116,8 @@ impl KeyListWriter {
     /// Writes the trailer and installs the file.
     pub(super) fn finish(mut self, table: &Table) -> Result<()> {
         let written = self.end_block().and_then(|()| {
-            let identity = Identity::of(table, &self.aborted.0);
-            let ending = trailer(std::mem::take(&mut self.index), &identity, &self.covered);
+            let identity = KeyListFingerprint::of(table, &self.aborted.0);
+            let ending = encode_trailer(std::mem::take(&mut self.index), &identity, &self.covered);
             self.file.write(&ending).map_err(unavailable)
         });
         finish_file(self.file, written)

@@ -18,11 +18,11 @@ use crate::store::{
 use crate::table::Table;
 
 /// A record's length is stored in units of this many bytes.
-const UNIT: usize = 64;
+const LENGTH_UNIT_BYTES: usize = 64;
 /// The memory per key, excluding its bytes and versions.
 const KEY_OVERHEAD: usize = 96;
 /// A history leaves `1 / RESERVE_DIVISOR` of the memory budget to writers.
-const RESERVE_DIVISOR: usize = 4;
+const WRITER_MEMORY_RESERVE_DIVISOR: usize = 4;
 /// The number of keys that are read under one lock.
 const KEYS_PER_STEP: usize = 256;
 
@@ -35,14 +35,14 @@ pub(super) struct Version {
     position: u32,
     checksum: u32,
     file: u16,
-    /// The length in [`UNIT`]s, or 0 if the record must be looked up by offset.
+    /// The length in [`LENGTH_UNIT_BYTES`]s, or 0 if the record must be looked up by offset.
     units: u16,
 }
 
 impl Version {
     fn new(location: Location, kind: RecordKind) -> Self {
         let bytes = location.bytes;
-        let units = bytes.and_then(|bytes| u16::try_from(bytes.len.div_ceil(UNIT)).ok());
+        let units = bytes.and_then(|bytes| u16::try_from(bytes.len.div_ceil(LENGTH_UNIT_BYTES)).ok());
         Version {
             offset: location.offset,
             expiry_ms: match kind {
@@ -58,7 +58,7 @@ impl Version {
     }
 
     /// The last version below offset `until`, if it is a row that has not expired by `at_ms`.
-    fn visible(all: &[Version], until: i64, at_ms: i64) -> Option<Version> {
+    fn find_visible(all: &[Version], until: i64, at_ms: i64) -> Option<Version> {
         let below = &all[..all.partition_point(|version| version.offset < until)];
         below.last().filter(|version| version.expiry_ms > at_ms).copied()
     }
@@ -70,13 +70,13 @@ impl Version {
 
 /// All versions of a table's keys.
 pub(super) struct History {
-    keys: RwLock<Keys>,
+    keys: RwLock<VersionsByKey>,
     files: Mutex<Vec<Arc<dyn DiskFile>>>,
     memory: Reservation,
 }
 
 #[derive(Default)]
-struct Keys {
+struct VersionsByKey {
     /// Ordered by [`sort_key`].
     versions: BTreeMap<Box<[u8]>, Vec<Version>>,
     /// The next offset to read.
@@ -100,7 +100,7 @@ impl History {
         }
         self.check_memory(table)?;
         let mut keys = self.keys.write();
-        let (from, limit) = (keys.next.max(table.reader.start_offset()), table.stable());
+        let (from, limit) = (keys.next.max(table.reader.start_offset()), table.last_stable_position());
         let Some((slice, bytes, aborted)) = read_stable(&table.reader, from, limit, READ_BYTES)? else {
             keys.next = limit.offset.max(until);
             return Ok(true);
@@ -111,7 +111,7 @@ impl History {
                 let at = file.map(|file| (file, slice.position + at as u64));
                 for_each_key(header, batch, at, table.max_decompressed, |key, location, value| {
                     if location.offset >= from && table.layout.accepts_key(table.partition.id.partition, key) {
-                        let version = Version::new(location, table.classify(key, location.offset, value));
+                        let version = Version::new(location, table.classify_record(key, location.offset, value));
                         keys.add(sort_key(table, Bytes::copy_from_slice(key)), version);
                     }
                 })?;
@@ -119,17 +119,16 @@ impl History {
             keys.next = header.next_offset();
             Ok(())
         })?;
-        self.memory.set_cached(keys.bytes);
+        self.memory.set_cached_bytes(keys.bytes);
         Ok(true)
     }
 
     fn check_memory(&self, table: &Table) -> Result<()> {
         let bound = self.memory.budget().bound();
-        match self
-            .memory
-            .budget()
-            .make_room(bound / RESERVE_DIVISOR, crate::store::CachePriority::Implicit)
-        {
+        match self.memory.budget().make_room(
+            bound / WRITER_MEMORY_RESERVE_DIVISOR,
+            crate::store::CachePriority::Implicit,
+        ) {
             true => Ok(()),
             false => Err(Error::Unavailable(format!(
                 "not enough memory for the history of {}: raise weir.tables.memory.bytes ({bound}) or lower min.compaction.lag.ms",
@@ -160,7 +159,7 @@ impl History {
         let location = FileLocation {
             file: version.file,
             position: version.position,
-            len: usize::from(version.units) * UNIT,
+            len: usize::from(version.units) * LENGTH_UNIT_BYTES,
             checksum: version.checksum,
         };
         let file = self.files.lock().get(usize::from(version.file)).cloned();
@@ -170,18 +169,23 @@ impl History {
     /// The version of a stored key's row below offset `until`, even if it had expired.
     pub(super) fn version_of(&self, table: &Table, key: &Bytes, until: i64) -> Option<Version> {
         let keys = self.keys.read();
-        Version::visible(keys.versions.get(&sort_key(table, key.clone()))?, until, i64::MIN)
+        Version::find_visible(keys.versions.get(&sort_key(table, key.clone()))?, until, i64::MIN)
     }
 
     /// The number of rows below offset `until` that had not expired by `at_ms`.
-    pub(super) fn count(&self, until: i64, at_ms: i64) -> u64 {
+    pub(super) fn count_visible_rows(&self, until: i64, at_ms: i64) -> u64 {
         let keys = self.keys.read();
         let rows = keys.versions.values();
-        rows.filter_map(|all| Version::visible(all, until, at_ms)).count() as u64
+        rows.filter_map(|all| Version::find_visible(all, until, at_ms)).count() as u64
     }
 
     /// The visible versions of the first keys in a range, and the remaining range, if any.
-    pub(super) fn page(&self, range: Range<Vec<u8>>, until: i64, at_ms: i64) -> (Vec<Version>, Option<Range<Vec<u8>>>) {
+    pub(super) fn visible_versions_page(
+        &self,
+        range: Range<Vec<u8>>,
+        until: i64,
+        at_ms: i64,
+    ) -> (Vec<Version>, Option<Range<Vec<u8>>>) {
         if range.is_empty() {
             return (Vec::new(), None);
         }
@@ -190,13 +194,13 @@ impl History {
         let mut keys = keys.versions.range::<[u8], _>(bounds);
         let page = keys.by_ref().take(KEYS_PER_STEP);
         let rows = page
-            .filter_map(|(_, all)| Version::visible(all, until, at_ms))
+            .filter_map(|(_, all)| Version::find_visible(all, until, at_ms))
             .collect();
         (rows, keys.next().map(|(next, _)| next.to_vec()..range.end))
     }
 }
 
-impl Keys {
+impl VersionsByKey {
     fn add(&mut self, sort_key: Box<[u8]>, version: Version) {
         let len = sort_key.len();
         let all = self.versions.entry(sort_key).or_default();

@@ -19,15 +19,15 @@ use storage::record_batch::BatchHeader;
 
 use super::Table;
 use crate::runtime::yield_now;
-use crate::store::{Cache, CachePriority, Memory, Row, read_up_to, unavailable};
+use crate::store::{CachePriority, EvictableCache, Memory, Row, read_up_to, unavailable};
 use history::History;
 
 /// How far a requested time may be ahead of this node's clock, to allow for clock skew of the client.
-const MAX_AHEAD_MS: i64 = 5_000;
+const MAX_CLOCK_SKEW_MS: i64 = 5_000;
 /// An unused history is evicted after this time.
-const IDLE_MS: u64 = 300_000;
+const HISTORY_IDLE_TIMEOUT_MS: u64 = 300_000;
 /// How often one read rebuilds the history after compaction has replaced its files.
-const MAX_ATTEMPTS: usize = 8;
+const MAX_HISTORY_REBUILDS: usize = 8;
 
 /// A table's state for point-in-time reads.
 pub(crate) struct HistoryCache {
@@ -71,12 +71,12 @@ impl Table {
 
     async fn at_time(self: &Arc<Self>, ms: i64) -> Result<TableAsOf> {
         let ahead_ms = ms.saturating_sub(self.node.clock().wall_ms());
-        if ahead_ms > MAX_AHEAD_MS {
+        if ahead_ms > MAX_CLOCK_SKEW_MS {
             let reason = format!("that time is {} s in the future", ahead_ms / 1000);
             return Err(AsOf::refusal(reason));
         }
         let first_later = || {
-            let stable = self.stable();
+            let stable = self.last_stable_position();
             let found = self.reader.offset_for_timestamp(ms + 1, stable, self.max_decompressed);
             found.map(|found| (found.map(|found| found.offset), stable.offset))
         };
@@ -91,7 +91,7 @@ impl Table {
         };
         if until > self.reader.start_offset() {
             // Verify the CRC of the previous batch, because the search skipped it by its timestamp.
-            read_up_to(&self.reader, until - 1, self.stable(), 1)?;
+            read_up_to(&self.reader, until - 1, self.last_stable_position(), 1)?;
         }
         Ok(TableAsOf {
             table: self.clone(),
@@ -102,7 +102,7 @@ impl Table {
     }
 
     fn at_revision(self: &Arc<Self>, revision: Revision) -> Result<TableAsOf> {
-        let (partition, stable) = (&self.partition, self.stable());
+        let (partition, stable) = (&self.partition, self.last_stable_position());
         if revision.partition != partition.id.partition {
             return Err(AsOf::refusal(format!(
                 "revision {revision} belongs to partition {} and does not apply to {partition}: use a time",
@@ -131,9 +131,9 @@ impl Table {
     }
 
     /// Readers keep an evicted history until they finish.
-    pub(crate) fn history_cache(self: &Arc<Self>) -> Option<Cache> {
+    pub(crate) fn history_cache(self: &Arc<Self>) -> Option<EvictableCache> {
         let (table, used_ms) = (self.clone(), self.history.history.lock().as_ref()?.1);
-        Some(Cache {
+        Some(EvictableCache {
             priority: CachePriority::Implicit,
             idle_ms: self.node.clock().monotonic_ms().saturating_sub(used_ms),
             evict: Box::new(move || table.discard_history()),
@@ -148,7 +148,7 @@ impl Table {
     /// Drops a history that is idle, or that keeps files on disk which compaction has replaced.
     pub(crate) fn evict_history(&self) {
         let is_stale = |(history, used_ms): &mut (Arc<History>, u64)| {
-            self.node.clock().monotonic_ms() > *used_ms + IDLE_MS || history.is_outdated(self)
+            self.node.clock().monotonic_ms() > *used_ms + HISTORY_IDLE_TIMEOUT_MS || history.is_outdated(self)
         };
         let evicted = self.history.history.lock().take_if(is_stale);
         drop(evicted);
@@ -159,7 +159,7 @@ impl TableAsOf {
     /// Returns the row of a key, which is given in stored form.
     pub(crate) async fn get(&self, key: &Bytes) -> Result<Option<Row>> {
         let table = &self.table;
-        let row = match table.stored(table.keydir.hash(key))? {
+        let row = match table.stored_row(table.keydir.hash(key))? {
             // The row has not changed since that point.
             Some(row) if row.offset < self.until => Some(row),
             _ => {
@@ -168,7 +168,7 @@ impl TableAsOf {
                 version.map(|version| self.read(&history, version)).transpose()?
             }
         };
-        table.decoded(row.filter(|row| row.ends_ms.is_none_or(|expiry_ms| expiry_ms > self.at_ms)))
+        table.decode_row(row.filter(|row| row.ends_ms.is_none_or(|expiry_ms| expiry_ms > self.at_ms)))
     }
 
     /// The Unix timestamp of the record at this offset.
@@ -178,13 +178,13 @@ impl TableAsOf {
     }
 
     pub(crate) async fn len(&self) -> Result<u64> {
-        Ok(self.history().await?.count(self.until, self.at_ms))
+        Ok(self.history().await?.count_visible_rows(self.until, self.at_ms))
     }
 
     /// Returns a history that covers all records of this snapshot.
     async fn history(&self) -> Result<Arc<History>> {
         let (table, cache) = (&self.table, &self.table.history);
-        for _ in 0..MAX_ATTEMPTS {
+        for _ in 0..MAX_HISTORY_REBUILDS {
             table.evict_history();
             let history = {
                 let mut cached = cache.history.lock();

@@ -12,30 +12,30 @@ use crate::planted::PlantedBug;
 use crate::store::unavailable;
 use crate::table::Table;
 
-const LAG: &str = "min.compaction.lag.ms";
+const COMPACTION_LAG_SETTING: &str = "min.compaction.lag.ms";
 
 impl TableAsOf {
     /// Rejects a point in time whose rows compaction may have removed.
     pub(super) fn check_retained(&self) -> Result<()> {
         let (table, topic) = (&self.table, &self.table.partition.topic);
-        let lag_ms = table.topic_lag_ms();
+        let lag_ms = table.compaction_lag_ms();
         if lag_ms <= 0 {
             return Err(AsOf::refusal(format!(
-                "table {topic} keeps no history: set {LAG} on its topic to how far back you want to read"
+                "table {topic} keeps no history: set {COMPACTION_LAG_SETTING} on its topic to how far back you want to read"
             )));
         }
         let age_ms = table.node.clock().wall_ms().saturating_sub(self.valid_to_ms);
         if age_ms > lag_ms {
             return Err(AsOf::refusal(format!(
-                "table {topic} keeps {lag_ms} ms of history ({LAG}), but that point is {age_ms} ms old: use a later one"
+                "table {topic} keeps {lag_ms} ms of history ({COMPACTION_LAG_SETTING}), but that point is {age_ms} ms old: use a later one"
             )));
         }
         let is_cleaned = table.reader.segments().first().is_some_and(|it| it.cleaned().is_some());
         let is_cleaned = is_cleaned && !PlantedBug::EarlierLagsForgotten.is_planted();
         let begin = table.reader.first_uncleaned().max(table.reader.start_offset());
-        match self.until < begin || is_cleaned && self.valid_to_ms < table.compactable_ms()? {
+        match self.until < begin || is_cleaned && self.valid_to_ms < table.compactable_until_ms()? {
             true => Err(AsOf::refusal(format!(
-                "table {topic} was compacted while its {LAG} was shorter, so that point may be incomplete: use a later one"
+                "table {topic} was compacted while its {COMPACTION_LAG_SETTING} was shorter, so that point may be incomplete: use a later one"
             ))),
             false => Ok(()),
         }
@@ -44,14 +44,16 @@ impl TableAsOf {
 
 impl Table {
     /// The topic's own compaction lag, or 0. A broker default does not count, because its earlier values are unknown.
-    fn topic_lag_ms(&self) -> i64 {
+    fn compaction_lag_ms(&self) -> i64 {
         let image = self.node.image();
-        let own = image.overrides(ResourceType::Topic, &self.partition.topic).get(LAG);
+        let own = image
+            .overrides(ResourceType::Topic, &self.partition.topic)
+            .get(COMPACTION_LAG_SETTING);
         own.map_or(0, |_| self.partition.settings().log.compaction.min_lag_ms)
     }
 
     /// Under the topic's earlier lags, the cleaner may have read records with timestamps up to this one.
-    fn compactable_ms(&self) -> Result<i64> {
+    fn compactable_until_ms(&self) -> Result<i64> {
         let history = self.node.metadata_history().map_err(unavailable)?;
         Ok(history.compactable_until_ms(self.partition.id.topic_id))
     }

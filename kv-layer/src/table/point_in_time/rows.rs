@@ -56,17 +56,19 @@ impl Iterator for RowsAsOf {
         let snapshot = &self.snapshot;
         loop {
             let Some(version) = self.found.next() else {
-                let (found, rest) = self.history.page(self.rest.take()?, snapshot.until, snapshot.at_ms);
+                let (found, rest) =
+                    self.history
+                        .visible_versions_page(self.rest.take()?, snapshot.until, snapshot.at_ms);
                 (self.found, self.rest) = (found.into_iter(), rest);
                 continue;
             };
             match snapshot
                 .read(&self.history, version)
-                .map(|row| snapshot.table.display(row))
+                .map(|row| snapshot.table.with_display_key(row))
             {
                 Ok(row) if !row.key.starts_with(&self.prefix) => {}
                 Ok(row) => {
-                    let json = snapshot.table.json_of(&row.key, &row.value);
+                    let json = snapshot.table.decode_to_json(&row.key, &row.value);
                     return Some(json.map(|value| Row { value, ..row }));
                 }
                 failed => return Some(failed),

@@ -35,14 +35,14 @@ impl KeyReader {
         {
             self.prefetch(table);
             // The row may have been deleted meanwhile.
-            let mut row = table.stored(hash)?;
+            let mut row = table.stored_row(hash)?;
             if !with_expired {
                 row = table.unless_expired(hash, row)?;
             }
             bytes += row.as_ref().map_or(0, |row| row.key.len() + row.value.len());
             rows.extend(row);
         }
-        Ok((!rows.is_empty()).then(|| RowBlock::of(&rows)))
+        Ok((!rows.is_empty()).then(|| RowBlock::from_rows(&rows)))
     }
 
     fn next_key(&mut self, table: &Table) -> Option<KeyHash> {

@@ -19,7 +19,7 @@ use storage::log::Segment;
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Records, verify_crc};
 
 use crate::planted::PlantedBug;
-use crate::store::{EXPIRES, LiveOffsets, RowBlock, RowRef, decompress_records, parse_expiry, unavailable};
+use crate::store::{EXPIRES_HEADER, LiveOffsets, RowBlock, RowRef, decompress_records, parse_expiry, unavailable};
 use crate::table::Table;
 
 /// Small batches are read this many bytes at a time, which fits the processor's cache.
@@ -27,9 +27,9 @@ const READ_BYTES: usize = if cfg!(test) { 400 } else { 256 << 10 };
 /// A batch of at least this size is read by itself, and not at all if it has no row.
 const LARGE_BATCH_BYTES: usize = READ_BYTES / 2;
 /// How many bytes of earlier reads are kept for reuse while the caller still has their rows.
-const MAX_RECENT_BYTES: usize = 8 << 20;
+const MAX_REUSABLE_BUFFER_BYTES: usize = 8 << 20;
 /// How often the scan starts again because compaction overtook it.
-const MAX_ATTEMPTS: usize = 16;
+const MAX_SCAN_RESTARTS: usize = 16;
 
 pub(super) struct LogOrderReader {
     segments: VecDeque<PinnedSegment>,
@@ -54,16 +54,16 @@ struct PinnedSegment {
 
 impl LogOrderReader {
     pub(super) fn new(table: &Table) -> Result<Self> {
-        for _ in 0..MAX_ATTEMPTS {
+        for _ in 0..MAX_SCAN_RESTARTS {
             let mut segments = Vec::clone(&table.reader.segments());
             if !PlantedBug::ScanWithStaleKeydir.is_planted() {
                 table.apply_to(table.reader.committed())?;
             }
-            let mut live = table.keydir.live_offsets(table.applied());
+            let mut live = table.keydir.live_offsets(table.applied_offset());
             #[cfg(test)]
-            crate::planted::interleave();
+            crate::planted::run_interleaving_hook();
             let (committed, current) = (table.reader.high_watermark(), table.reader.segments());
-            table.check_intact()?;
+            table.check_log_intact()?;
             // Compaction replaces segments from the oldest on, so those after an unchanged one are unchanged.
             let is_last = |segment: &Arc<Segment>| segments.last().is_some_and(|last| Arc::ptr_eq(last, segment));
             let Some(last) = current.iter().rposition(is_last) else {
@@ -108,7 +108,7 @@ impl LogOrderReader {
             if is_needed && self.position < pinned.size {
                 return self.read_block(table, with_expired).map(Some);
             }
-            self.skip_removed(table, pinned.end_offset)?;
+            self.skip_compacted_offsets(table, pinned.end_offset)?;
             self.segments.pop_front();
             (self.position, self.buffer) = (0, Bytes::new());
         }
@@ -117,9 +117,9 @@ impl LogOrderReader {
 
     fn read_block(&mut self, table: &Table, with_expired: bool) -> Result<RowBlock> {
         if self.buffer.len() < HEADER_LEN {
-            self.fill(table, HEADER_LEN)?;
+            self.fill_buffer(table, HEADER_LEN)?;
         }
-        let first = self.header(table, 0)?;
+        let first = self.parse_batch_header(table, 0)?;
         if self.buffer.len() < first.size() {
             match first.size() >= LARGE_BATCH_BYTES {
                 true if self.wanted >= first.next_offset() => {
@@ -127,15 +127,15 @@ impl LogOrderReader {
                     (self.next_offset, self.buffer) = (first.next_offset(), Bytes::new());
                     return Ok(RowBlock::default());
                 }
-                true => self.fill(table, first.size() + HEADER_LEN)?,
-                false => self.fill(table, READ_BYTES)?,
+                true => self.fill_buffer(table, first.size() + HEADER_LEN)?,
+                false => self.fill_buffer(table, READ_BYTES)?,
             }
         }
 
         let buffer = self.buffer.clone();
         let (mut block, mut at) = (RowBlock::default(), 0);
         while at + HEADER_LEN <= buffer.len() {
-            let header = self.header(table, at)?;
+            let header = self.parse_batch_header(table, at)?;
             let Some(batch) = buffer.get(at..at + header.size()) else {
                 break;
             };
@@ -145,7 +145,7 @@ impl LogOrderReader {
                 break;
             }
             if has_rows {
-                verify_crc(batch, &header).map_err(|error| self.corrupt(table, error))?;
+                verify_crc(batch, &header).map_err(|error| self.report_corruption(table, error))?;
                 let expired = match with_expired || table.expiries.ttl_ms().is_none() {
                     true => Vec::new(),
                     false => table.expired_offsets(&buffer.slice_ref(batch))?,
@@ -155,13 +155,13 @@ impl LogOrderReader {
                 };
                 if is_compressed {
                     let records = Bytes::from(decompress_records(&header, batch, table.max_decompressed)?);
-                    block = RowBlock::within(&records, expected_rows(&header));
-                    self.take_rows(table, &header, &records, is_visible, &mut block)?;
+                    block = RowBlock::with_buffer(&records, expected_rows(&header));
+                    self.collect_batch_rows(table, &header, &records, is_visible, &mut block)?;
                 } else {
                     if block.len() == 0 {
-                        block = RowBlock::within(&buffer, expected_rows(&header));
+                        block = RowBlock::with_buffer(&buffer, expected_rows(&header));
                     }
-                    self.take_rows(table, &header, &batch[HEADER_LEN..], is_visible, &mut block)?;
+                    self.collect_batch_rows(table, &header, &batch[HEADER_LEN..], is_visible, &mut block)?;
                 }
             }
             (at, self.next_offset) = (at + header.size(), header.next_offset());
@@ -174,7 +174,7 @@ impl LogOrderReader {
     }
 
     /// Adds the wanted records of a batch to `block`.
-    fn take_rows(
+    fn collect_batch_rows(
         &mut self,
         table: &Table,
         header: &BatchHeader,
@@ -186,20 +186,20 @@ impl LogOrderReader {
             let record = record.map_err(unavailable)?;
             let offset = header.base_offset + i64::from(record.offset_delta);
             if self.wanted < offset {
-                self.skip_removed(table, offset)?;
+                self.skip_compacted_offsets(table, offset)?;
             }
             if self.wanted != offset {
                 continue;
             }
             self.wanted = self.remaining.next().unwrap_or(i64::MAX);
             let (Some(key), Some(value)) = (record.key, record.value) else {
-                return Err(self.corrupt(table, format!("the record at offset {offset} is not a row")));
+                return Err(self.report_corruption(table, format!("the record at offset {offset} is not a row")));
             };
             let row = RowRef {
                 key,
                 value,
                 offset,
-                expiry_ms: parse_expiry(record.header(EXPIRES)),
+                expiry_ms: parse_expiry(record.header(EXPIRES_HEADER)),
             };
             if is_visible(&row) {
                 block.push(row);
@@ -211,7 +211,7 @@ impl LogOrderReader {
     /// Skips the wanted offsets below `end`, which the log does not have. Their keys were deleted, and compaction removed the
     /// tombstones before the table had applied them.
     #[cold]
-    fn skip_removed(&mut self, table: &Table, end: i64) -> Result<()> {
+    fn skip_compacted_offsets(&mut self, table: &Table, end: i64) -> Result<()> {
         let segment = &self.segments[0].segment;
         let is_complete = |offset: i64| segment.cleaned().is_none() && offset >= segment.base_offset();
         while self.wanted < end {
@@ -219,7 +219,7 @@ impl LogOrderReader {
             if is_complete(self.wanted)
                 || self.wanted >= table.reader.start_offset() && table.row_at(self.wanted)?.is_some()
             {
-                return Err(self.corrupt(table, format!("offset {} is missing", self.wanted)));
+                return Err(self.report_corruption(table, format!("offset {} is missing", self.wanted)));
             }
             self.wanted = self.remaining.next().unwrap_or(i64::MAX);
         }
@@ -227,20 +227,20 @@ impl LogOrderReader {
     }
 
     /// The batch header at byte `at` of the buffer. Its offset and length are not covered by the CRC, so they are checked here.
-    fn header(&self, table: &Table, at: usize) -> Result<BatchHeader> {
-        let header = BatchHeader::parse(&self.buffer[at..]).map_err(|error| self.corrupt(table, error))?;
+    fn parse_batch_header(&self, table: &Table, at: usize) -> Result<BatchHeader> {
+        let header = BatchHeader::parse(&self.buffer[at..]).map_err(|error| self.report_corruption(table, error))?;
         let pinned = &self.segments[0];
         let fits = self.position + (at + header.size()) as u64 <= pinned.size;
         let expected = self.next_offset.max(pinned.segment.base_offset());
         let has_gap = header.base_offset > expected && pinned.segment.cleaned().is_none();
         if !fits || has_gap || header.base_offset < expected || header.next_offset() > pinned.end_offset {
-            return Err(self.corrupt(table, "a batch has an invalid offset or length"));
+            return Err(self.report_corruption(table, "a batch has an invalid offset or length"));
         }
         Ok(header)
     }
 
     /// Reads `len` bytes from `position`, or the rest of the segment.
-    fn fill(&mut self, table: &Table, len: usize) -> Result<()> {
+    fn fill_buffer(&mut self, table: &Table, len: usize) -> Result<()> {
         let len = (self.segments[0].size - self.position).min(len as u64) as usize;
         let mut bytes = self.unused_buffer();
         bytes.resize(len.max(bytes.len()), 0);
@@ -261,7 +261,7 @@ impl LogOrderReader {
         self.buffer = Bytes::new();
         let index = self.recent.iter().rposition(Bytes::is_unique);
         let unused = index.and_then(|index| self.recent.remove(index));
-        while self.recent.iter().map(Bytes::len).sum::<usize>() > MAX_RECENT_BYTES {
+        while self.recent.iter().map(Bytes::len).sum::<usize>() > MAX_REUSABLE_BUFFER_BYTES {
             self.recent.pop_front();
         }
         unused.map(BytesMut::from).unwrap_or_default()
@@ -269,7 +269,7 @@ impl LogOrderReader {
 
     /// Reports corruption to the log, which then verifies the segment and has the replica repaired.
     #[cold]
-    fn corrupt(&self, table: &Table, reason: impl std::fmt::Display) -> Error {
+    fn report_corruption(&self, table: &Table, reason: impl std::fmt::Display) -> Error {
         let offset = self.next_offset.max(self.segments[0].segment.base_offset());
         table
             .reader

@@ -106,7 +106,7 @@ impl Iterator for Scan {
                 self.next_row += 1;
                 return match self.with_expired {
                     true => Some(Ok(row.to_row())),
-                    false => self.table.decoded(Some(row.to_row())).transpose(),
+                    false => self.table.decode_row(Some(row.to_row())).transpose(),
                 };
             }
             match self.next_block().transpose()? {

@@ -29,7 +29,7 @@ use super::clients::{Client, LEASES, Observations, TABLES, number};
 use super::member::{Member, Process, ReplySender};
 use crate::RpcError;
 use crate::store::for_each_batch;
-use crate::table::DECISIONS;
+use crate::table::DECISION_LOG_PARTITION;
 use crate::tests::history::{Logs, check};
 
 const NODES: i32 = 3;
@@ -199,7 +199,7 @@ impl World {
                 let table = self.random.random_range(0..=TABLES.len());
                 // The last table has only one replica, so move the decision log instead.
                 let group = if table == TABLES.len() - 1 {
-                    DECISIONS
+                    DECISION_LOG_PARTITION
                 } else {
                     group(table)
                 };
@@ -264,7 +264,7 @@ impl World {
                 process.node.housekeep();
             }
             if let Some(tables) = process.tables().filter(|_| self.step.is_multiple_of(50)) {
-                tables.maintain_unique();
+                tables.maintain_unique_indexes();
             }
             process.poll();
             if self.random.random_bool(0.8) {

@@ -235,7 +235,7 @@ impl World {
 
     /// Runs a random number of steps of writing key lists and saving indexes.
     fn save_some_files(&mut self, env: &TestEnv) {
-        let steps = (0..self.random.random_range(1..20)).take_while(|_| env.table.key_list_step(false));
+        let steps = (0..self.random.random_range(1..20)).take_while(|_| env.table.write_key_list_step(false));
         let listed = steps.count();
         let mut saved = 0;
         for _ in 0..self.random.random_range(0..4) {
@@ -252,7 +252,7 @@ impl World {
         let was_ready = Self::is_ready(&env);
         let TestEnv { node, table } = env;
         if how == 97 {
-            while table.key_list_step(true) {}
+            while table.write_key_list_step(true) {}
             while table.save_index_step(true) {}
         }
         drop(table);

@@ -118,18 +118,18 @@ impl World {
         if Self::is_ready(env) {
             // Drop the index. A later step may add it again.
             self.has_unique = false;
-            return env.table.set_unique(&[]);
+            return env.table.set_unique_constraints(&[]);
         }
         if self.random.random_bool(0.8) {
             self.remove_duplicates(env);
         }
         self.has_unique = true;
-        env.table.set_unique(&[unique_index()]);
+        env.table.set_unique_constraints(&[unique_index()]);
         env.table
-            .build_index_inline(&IndexKind::fields(&unique_index()), || self.maybe_write(env))
+            .build_index_inline(&IndexKind::for_index_fields(&unique_index()), || self.maybe_write(env))
             .unwrap();
         let table = env.table.clone();
-        wait_while(&env.node, table.maintain_unique(), || self.maybe_write(env));
+        wait_while(&env.node, table.maintain_unique_indexes(), || self.maybe_write(env));
         self.trace(|| format!("unique: {:?}", env.table.unique_states()));
         self.check_unique(env);
     }
@@ -163,10 +163,10 @@ impl World {
         let refused = env.node.append(&env.table.partition, &producer_batch(&batch));
         assert!(matches!(refused, Err(AppendError::NotChecked(_))), "{refused:?}");
         env.table
-            .build_index_inline(&IndexKind::fields(&unique_index()), || ())
+            .build_index_inline(&IndexKind::for_index_fields(&unique_index()), || ())
             .unwrap();
         let table = env.table.clone();
-        wait_while(&env.node, table.maintain_unique(), || ());
+        wait_while(&env.node, table.maintain_unique_indexes(), || ());
         assert!(
             !was_ready || Self::is_ready(env),
             "it was ready, and is {:?}",

@@ -8,18 +8,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::Result;
 
-use crate::catalog::Needed;
+use crate::catalog::NeededPartitions;
 use crate::store::{for_each_batch, for_each_key, read_log};
 use crate::table::Table;
 use crate::topic::Topic;
 
 /// The maximum number of bytes that one check reads from a partition's log.
-const MAX_BYTES: usize = 256 << 20;
+const MAX_SCAN_BYTES: usize = 256 << 20;
 
 impl Topic {
     /// The offset in a key's partition below which all records are visible to reads; 0 if the topic does not exist.
     pub async fn visible_end(&self, key: &[u8]) -> Result<i64> {
-        Ok(self.locate(key).await?.map_or(0, |(_, table)| table.stable().offset))
+        Ok(self
+            .locate_key(key)
+            .await?
+            .map_or(0, |(_, table)| table.last_stable_position().offset))
     }
 
     /// Whether any of these keys may have been given a value at or after its offset, even if it was deleted again. That is also assumed
@@ -27,7 +30,7 @@ impl Topic {
     pub async fn may_be_written_since(&self, keys: &[(Bytes, i64)]) -> Result<bool> {
         let mut partitions = BTreeMap::new();
         for (key, since) in keys {
-            let Some((key, table)) = self.locate(key).await? else {
+            let Some((key, table)) = self.locate_key(key).await? else {
                 return Ok(keys.iter().any(|(_, since)| *since > 0));
             };
             let partition = partitions.entry(table.partition.id.partition);
@@ -45,12 +48,12 @@ impl Topic {
     }
 
     /// A key as it is stored, and the table of its partition.
-    async fn locate(&self, key: &[u8]) -> Result<Option<(Vec<u8>, Arc<Table>)>> {
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
+    async fn locate_key(&self, key: &[u8]) -> Result<Option<(Vec<u8>, Arc<Table>)>> {
+        let Some(tables) = self.local_partitions(NeededPartitions::Key(key)).await? else {
             return Ok(None);
         };
         let key = tables.stored_key(key)?;
-        let (_, table) = tables.of_key(&key)?;
+        let (_, table) = tables.table_for_key(&key)?;
         Ok(Some((key.into_owned(), table.clone())))
     }
 }
@@ -65,7 +68,7 @@ impl Table {
         }
         let (mut is_written, mut read) = (false, 0);
         while next < limit.offset && !is_written {
-            let Some(bytes) = read_log(&self.reader, next, limit)?.filter(|_| read < MAX_BYTES) else {
+            let Some(bytes) = read_log(&self.reader, next, limit)?.filter(|_| read < MAX_SCAN_BYTES) else {
                 return Ok(true);
             };
             read += bytes.len();

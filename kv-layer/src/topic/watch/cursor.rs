@@ -25,19 +25,19 @@ pub(super) fn from_offsets<'t>(
     is_part: bool,
 ) -> WatchPlace {
     if is_part {
-        return gathered::part_cursor(read, at_ms);
+        return gathered::subset_cursor(read, at_ms);
     }
     let is_clustered = read.clone().take(1).any(|(table, _)| table.node.meta().place.is_some());
     let min_epoch = if is_clustered { FIRST_RECOVERY_EPOCH } else { 0 };
     WatchPlace {
-        topic: tag(read.clone().map(|(table, next)| (&*table.partition, next)), min_epoch),
+        topic: log_fingerprint(read.clone().map(|(table, next)| (&*table.partition, next)), min_epoch),
         offsets: read.map(|(_, next)| next).collect(),
         at_ms,
     }
 }
 
 /// The next offset of each partition, if the watcher can resume there.
-pub(super) fn offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
+pub(super) fn resume_offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
     // The time 0 stands for a restart that was not delivered yet.
     let resumes = cursor.at_ms > 0 && matches_logs(cursor, tables.iter().map(|table| &*table.partition));
     resumes.then(|| cursor.offsets.clone())
@@ -48,19 +48,20 @@ pub(crate) fn matches_logs<'p>(
     cursor: &WatchPlace,
     partitions: impl ExactSizeIterator<Item = &'p Partition> + Clone,
 ) -> bool {
-    let matches = |min_epoch| tag(partitions.clone().zip(cursor.offsets.iter().copied()), min_epoch) == cursor.topic;
+    let matches =
+        |min_epoch| log_fingerprint(partitions.clone().zip(cursor.offsets.iter().copied()), min_epoch) == cursor.topic;
     partitions.len() == cursor.offsets.len() && (matches(0) || matches(FIRST_RECOVERY_EPOCH))
 }
 
-fn tag<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> u16 {
-    tag_of_epochs(
+fn log_fingerprint<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> u16 {
+    fingerprint_epochs(
         read.map(|(partition, next)| (partition.id, partition.reader().epoch_of(next - 1))),
         min_epoch,
     )
 }
 
 /// The last bits of the topic id, changed by the epochs from `min_epoch` on.
-pub(super) fn tag_of_epochs(epochs: impl Iterator<Item = (GroupId, Option<i32>)>, min_epoch: i32) -> u16 {
+pub(super) fn fingerprint_epochs(epochs: impl Iterator<Item = (GroupId, Option<i32>)>, min_epoch: i32) -> u16 {
     let (mut topic, mut digest) = (0, None);
     for (id, epoch) in epochs {
         topic = id.topic_id.as_u128() as u16;
@@ -100,8 +101,8 @@ pub(crate) fn cursor_at(
     let (mut read, mut at_ms) = (Vec::new(), now_ms(tables));
     for table in tables {
         let start = table.reader.start_offset();
-        let offset = offset_of(table.number()).unwrap_or(start);
-        if (start..table.stable().offset).contains(&offset) {
+        let offset = offset_of(table.partition_index()).unwrap_or(start);
+        if (start..table.last_stable_position().offset).contains(&offset) {
             at_ms = at_ms.min(table.record_at(offset)?.map_or(0, |record| record.timestamp.max(0)));
         }
         read.push((table, offset));

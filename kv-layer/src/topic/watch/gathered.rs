@@ -12,9 +12,9 @@ use model::{Result, WatchPlace};
 use storage::journal::GroupId;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 
-use super::cursor::tag_of_epochs;
+use super::cursor::fingerprint_epochs;
 use crate::catalog::PartitionSet;
-use crate::rpc::unexpected;
+use crate::rpc::unexpected_response;
 use crate::table::Table;
 
 /// What has been delivered from each partition.
@@ -34,7 +34,7 @@ impl GatheredPlace {
     pub fn update(&mut self, set: &PartitionSet, place: &WatchPlace) -> Result<()> {
         let count = set.partitions().len();
         if place.offsets.len() != 2 * count {
-            return Err(unexpected());
+            return Err(unexpected_response());
         }
         for (index, partition) in set.partitions().iter().enumerate() {
             let position = Position {
@@ -57,7 +57,7 @@ impl GatheredPlace {
     pub fn place(&self) -> WatchPlace {
         debug_assert!(self.0.iter().map(|it| it.id.partition).eq(0..self.0.len() as i32));
         WatchPlace {
-            topic: self.tag(FIRST_RECOVERY_EPOCH),
+            topic: self.log_fingerprint(FIRST_RECOVERY_EPOCH),
             offsets: self.0.iter().map(|it| it.next).collect(),
             at_ms: self.0.iter().map(|it| it.at_ms).min().unwrap_or(0),
         }
@@ -66,15 +66,17 @@ impl GatheredPlace {
     /// Whether every part has resumed at this cursor, after the same records. Otherwise the whole watch has to restart.
     pub fn resumes(&self, cursor: &WatchPlace) -> bool {
         let place = self.place();
-        place.at_ms > 0 && place.offsets == cursor.offsets && [place.topic, self.tag(0)].contains(&cursor.topic)
+        place.at_ms > 0
+            && place.offsets == cursor.offsets
+            && [place.topic, self.log_fingerprint(0)].contains(&cursor.topic)
     }
 
-    fn tag(&self, min_epoch: i32) -> u16 {
-        tag_of_epochs(self.0.iter().map(|it| (it.id, it.epoch)), min_epoch)
+    fn log_fingerprint(&self, min_epoch: i32) -> u16 {
+        fingerprint_epochs(self.0.iter().map(|it| (it.id, it.epoch)), min_epoch)
     }
 }
 
-pub(super) fn part_cursor<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
+pub(super) fn subset_cursor<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
     let epochs = read.clone().map(|(table, next)| table.reader.epoch_of(next - 1));
     let epochs = epochs.map(|epoch| epoch.map_or(0, |epoch| i64::from(epoch) + 1));
     WatchPlace {
@@ -85,10 +87,10 @@ pub(super) fn part_cursor<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> 
 }
 
 /// A part's offsets in the cursor of a whole table. The tag is left to [`GatheredPlace::resumes`].
-pub(super) fn offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
+pub(super) fn subset_resume_offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
     let offset = |table: &Arc<Table>| {
         let fits = cursor.at_ms > 0 && cursor.offsets.len() == table.layout.partitions as usize;
-        fits.then(|| cursor.offsets[table.number() as usize])
+        fits.then(|| cursor.offsets[table.partition_index() as usize])
     };
     tables.iter().map(offset).collect()
 }

@@ -15,7 +15,7 @@ use model::{Change, From, KvRow, Result, Revision, WatchPlace};
 use storage::record_batch::{BatchHeader, Record, Records};
 use tokio::sync::Notify;
 
-use crate::store::{EXPIRED, expiry_of, read_stable, unavailable};
+use crate::store::{EXPIRED_HEADER, expiry_of, read_stable, unavailable};
 use crate::table::Table;
 
 pub use gathered::GatheredPlace;
@@ -62,10 +62,10 @@ impl Watch {
 
     pub(super) fn open(tables: &[Arc<Table>], from: &From, prefix: &[u8], is_part: bool) -> Result<Self> {
         let watched = |table: &Arc<Table>| {
-            let end = table.stable().offset;
+            let end = table.last_stable_position().offset;
             WatchedPartition {
                 table: table.clone(),
-                number: table.number(),
+                number: table.partition_index(),
                 next: end,
                 delivered: end,
                 snapshot_end: end,
@@ -85,8 +85,10 @@ impl Watch {
         match from {
             From::Now => {}
             From::Current => watch.start_snapshot(),
-            From::Place(place) if is_part => watch.resume(gathered::offsets(place, tables), Some(place.at_ms)),
-            From::Place(place) => watch.resume(cursor::offsets(place, tables), Some(place.at_ms)),
+            From::Place(place) if is_part => {
+                watch.resume(gathered::subset_resume_offsets(place, tables), Some(place.at_ms))
+            }
+            From::Place(place) => watch.resume(cursor::resume_offsets(place, tables), Some(place.at_ms)),
             From::Revision(revision) => {
                 let (offsets, at_ms) = cursor::after_revision(*revision, tables)?;
                 watch.resume(Some(offsets), at_ms);
@@ -100,7 +102,7 @@ impl Watch {
         for watched in &mut self.partitions {
             watched.next = watched.table.reader.start_offset();
             watched.delivered = watched.next;
-            watched.snapshot_end = watched.table.stable().offset;
+            watched.snapshot_end = watched.table.last_stable_position().offset;
         }
         self.complete_ms = self.now_ms();
         self.replicas_complete_ms = self.goal_ms;
@@ -117,7 +119,7 @@ impl Watch {
     fn resume(&mut self, offsets: Option<Vec<i64>>, at_ms: Option<i64>) {
         let is_in_log = |watched: &WatchedPartition, offset: i64| {
             let reader = &watched.table.reader;
-            (reader.start_offset()..=watched.table.stable().offset).contains(&offset)
+            (reader.start_offset()..=watched.table.last_stable_position().offset).contains(&offset)
         };
         let offsets = offsets.filter(|offsets| {
             let mut places = self.partitions.iter().zip(offsets);
@@ -145,39 +147,39 @@ impl Watch {
     pub async fn confirm(&mut self) -> Result<()> {
         let now_ms = self.now_ms();
         for watched in self.partitions.iter().filter(|watched| watched.table.is_replicated()) {
-            watched.table.read_index().await?;
+            watched.table.await_read_index().await?;
         }
-        self.advance_goal(now_ms);
+        self.advance_target_offsets(now_ms);
         Ok(())
     }
 
     /// Sets the next goal. The local replicas must have all records that were written by `now_ms`.
-    fn advance_goal(&mut self, now_ms: i64) {
+    fn advance_target_offsets(&mut self, now_ms: i64) {
         self.replicas_complete_ms = self.replicas_complete_ms();
-        if self.has_reached_goal() {
+        if self.has_reached_target_offsets() {
             self.goal_ms = now_ms;
             for watched in &mut self.partitions {
-                watched.goal = watched.table.stable().offset;
+                watched.goal = watched.table.last_stable_position().offset;
             }
         }
     }
 
     fn replicas_complete_ms(&self) -> i64 {
-        match self.has_reached_goal() {
+        match self.has_reached_target_offsets() {
             true => self.replicas_complete_ms.max(self.goal_ms),
             false => self.replicas_complete_ms,
         }
     }
 
-    fn has_reached_goal(&self) -> bool {
+    fn has_reached_target_offsets(&self) -> bool {
         // Undelivered changes may be older than the goal.
         self.changes.is_empty() && self.partitions.iter().all(|watched| watched.next >= watched.goal)
     }
 
     /// Restarts if compaction may have removed tombstones after the watcher's position.
-    fn check_age(&mut self) {
+    fn restart_if_tombstones_lost(&mut self) {
         self.replicas_complete_ms = self.replicas_complete_ms();
-        match self.has_all_deletions() {
+        match self.has_all_unread_tombstones() {
             true => self.complete_ms = self.now_ms(),
             false if self.is_past_retention() => self.restart(),
             false => {}
@@ -186,7 +188,7 @@ impl Watch {
 
     /// Whether the log certainly has all unread tombstones, with their full retention ahead. Retention starts with the
     /// first compaction pass that sees a tombstone, and no running pass includes the active segment.
-    fn has_all_deletions(&self) -> bool {
+    fn has_all_unread_tombstones(&self) -> bool {
         let is_whole = |watched: &WatchedPartition| {
             // Tombstones below `snapshot_end` are not delivered anyway.
             let from = watched.next.max(watched.snapshot_end);
@@ -206,7 +208,7 @@ impl Watch {
 
     /// Whether there is something to read.
     pub(crate) fn is_behind(&self) -> bool {
-        let is_behind = |watched: &WatchedPartition| watched.next < watched.table.stable().offset;
+        let is_behind = |watched: &WatchedPartition| watched.next < watched.table.last_stable_position().offset;
         self.partitions.iter().any(is_behind)
     }
 
@@ -221,7 +223,7 @@ impl Watch {
         let (complete_ms, all_delivered) = match self.changes.front() {
             // If the restart was not delivered, resuming from this cursor must restart too.
             Some(Change::Restart) => (0, false),
-            None if self.has_all_deletions() => (now_ms, true),
+            None if self.has_all_unread_tombstones() => (now_ms, true),
             next => (self.complete_ms, next.is_none()),
         };
         // The watcher may resume on another replica.
@@ -259,12 +261,12 @@ impl Watch {
         for watched in &mut self.partitions {
             watched.delivered = watched.next;
         }
-        self.check_age();
+        self.restart_if_tombstones_lost();
         for _ in 0..self.partitions.len() {
             self.last_read = (self.last_read + 1) % self.partitions.len();
             let watched = &mut self.partitions[self.last_read];
-            if self.changes.is_empty() && watched.next < watched.table.stable().offset {
-                self.changes.extend(watched.read(&self.prefix)?);
+            if self.changes.is_empty() && watched.next < watched.table.last_stable_position().offset {
+                self.changes.extend(watched.read_changes(&self.prefix)?);
                 break;
             }
         }
@@ -283,7 +285,7 @@ impl Watch {
                 return Ok(());
             }
             if let Some(gone) = self.partitions.iter().find(|watched| !watched.table.serves()) {
-                return Err(gone.table.out_of_service());
+                return Err(gone.table.out_of_service_error());
             }
             woken.notified().await;
         }
@@ -292,8 +294,8 @@ impl Watch {
 
 impl WatchedPartition {
     /// The changes in the next chunk of the log.
-    fn read(&mut self, prefix: &[u8]) -> Result<Vec<Change>> {
-        let (table, limit) = (&self.table, self.table.stable());
+    fn read_changes(&mut self, prefix: &[u8]) -> Result<Vec<Change>> {
+        let (table, limit) = (&self.table, self.table.last_stable_position());
         let from = self.next.max(table.reader.start_offset());
         let Some((_, bytes, aborted)) = read_stable(&table.reader, from, limit, READ_BYTES)? else {
             self.next = limit.offset;
@@ -311,7 +313,7 @@ impl WatchedPartition {
                 for record in Records::new(&batch, table.max_decompressed).map_err(unavailable)? {
                     let record = record.map_err(unavailable)?;
                     if record.offset >= from {
-                        changes.extend(self.change(record, prefix));
+                        changes.extend(self.record_to_change(record, prefix));
                     }
                 }
             }
@@ -323,7 +325,7 @@ impl WatchedPartition {
         Ok(changes)
     }
 
-    fn change(&self, record: Record, prefix: &[u8]) -> Option<Change> {
+    fn record_to_change(&self, record: Record, prefix: &[u8]) -> Option<Change> {
         let layout = &self.table.layout;
         let key = record.key.clone().filter(|key| layout.accepts_key(self.number, key))?;
         let shown = layout.keys.shown(key.clone());
@@ -339,12 +341,15 @@ impl WatchedPartition {
             offset: record.offset,
         };
         // A record that is not a valid row acts as a deletion.
-        let is_row = |value: &&Bytes| self.table.is_row(record.offset, &key, value);
+        let is_row = |value: &&Bytes| self.table.is_valid_row(record.offset, &key, value);
         let value = record.value.as_ref().filter(is_row);
         // Copied, so that one change does not keep the whole read buffer alive.
         let key = Bytes::copy_from_slice(&shown);
         let Some(value) = value else {
-            let expired = record.headers.iter().any(|it| it.key == EXPIRED && it.value.is_none());
+            let expired = record
+                .headers
+                .iter()
+                .any(|it| it.key == EXPIRED_HEADER && it.value.is_none());
             return Some(Change::Delete { key, revision, expired });
         };
         let expiry_ms = expiry_of(&record);

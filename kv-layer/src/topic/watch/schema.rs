@@ -15,10 +15,10 @@ pub(super) fn decode(table: &Table, changes: &mut [Change]) -> Result<()> {
         match codec.decode(&row.value)? {
             Ok(json) => row.value = json,
             // The row may be valid, so it must not be reported as deleted.
-            Err(error @ SchemaError::Away(_)) => return Err(codec.error(&row.key, error)),
+            Err(error @ SchemaError::Away(_)) => return Err(codec.decode_error(&row.key, error)),
             // The schema may be registered later. Overwriting the key also unblocks the watchers.
             Err(error @ SchemaError::NoSchema(_)) if is_latest(table, row)? => {
-                return Err(codec.error(&row.key, error));
+                return Err(codec.decode_error(&row.key, error));
             }
             Err(_) => {
                 *change = Change::Delete {
@@ -33,7 +33,7 @@ pub(super) fn decode(table: &Table, changes: &mut [Change]) -> Result<()> {
 }
 
 fn is_latest(table: &Table, row: &KvRow) -> Result<bool> {
-    table.apply_to(table.stable().offset)?;
+    table.apply_to(table.last_stable_position().offset)?;
     let key = table.layout.keys.stored(&row.key)?;
     Ok(table.keydir.is_latest(table.keydir.hash(&key), row.revision.offset))
 }

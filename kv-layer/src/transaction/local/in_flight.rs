@@ -17,7 +17,7 @@ use crate::table::Table;
 use crate::transaction::{Decision, DecisionPart};
 
 /// The maximum number of decisions that are deleted in one batch.
-const DELETE_BATCH: usize = 1_000;
+const MAX_DELETES_PER_BATCH: usize = 1_000;
 
 /// Coordinates the multi-partition transactions of a single node.
 pub(crate) struct LocalCoordinator {
@@ -50,7 +50,7 @@ pub(super) struct InFlightPart {
 
 impl InFlightPart {
     /// A part whose rows are not known to be written.
-    pub(super) fn unwritten(part: &DecisionPart, partition: Option<Arc<Partition>>) -> Self {
+    pub(super) fn new_unwritten(part: &DecisionPart, partition: Option<Arc<Partition>>) -> Self {
         InFlightPart {
             id: part.partition,
             partition,
@@ -100,7 +100,7 @@ impl InFlight {
     }
 
     /// Whether a committed transaction still has rows to write to this partition.
-    pub(crate) fn has_unwritten(&self, id: GroupId) -> bool {
+    pub(crate) fn has_unwritten_rows(&self, id: GroupId) -> bool {
         let mut parts = self.commits.values().flatten();
         parts.any(|part| part.id == id && part.end.is_none())
     }
@@ -112,7 +112,7 @@ impl InFlight {
     }
 
     /// Stops compaction of a reopened partition at its recovery offset, as in its predecessor.
-    pub(crate) fn pin_reopened(&mut self, partition: &Arc<Partition>) {
+    pub(crate) fn hold_compaction_after_reopen(&mut self, partition: &Arc<Partition>) {
         if let Some(from) = self.recovery_offset(partition.id) {
             partition.keep_uncleaned(Some(from.min(partition.uncleaned_from())));
             self.reopened.insert(partition.id, partition.clone());
@@ -120,7 +120,7 @@ impl InFlight {
     }
 
     /// Allows compaction of the ranges that recovery no longer needs.
-    fn unpin(&mut self, parts: Vec<InFlightPart>) {
+    fn release_compaction_holds(&mut self, parts: Vec<InFlightPart>) {
         let current = |part: InFlightPart| Some((part.id, self.reopened.get(&part.id).cloned().or(part.partition)?));
         let gone = parts.into_iter().filter_map(current);
         let gone: HashMap<_, _> = gone.collect();
@@ -147,7 +147,7 @@ impl InFlight {
         for (table, lock) in parts.iter_mut().filter_map(|part| part.lock.take()) {
             table.release(&lock);
         }
-        self.unpin(parts);
+        self.release_compaction_holds(parts);
     }
 }
 
@@ -161,20 +161,20 @@ impl LocalCoordinator {
     ) -> Result<u64, Failure> {
         let parts = decision.parts.iter().zip(tables).map(|(part, table)| InFlightPart {
             lock: Some((table.clone(), lock.clone())),
-            ..InFlightPart::unwritten(part, Some(table.partition.clone()))
+            ..InFlightPart::new_unwritten(part, Some(table.partition.clone()))
         });
         let id = {
             let mut open = self.txns.lock();
             // The partition may have been reopened, as after a move, with a new table that lacks the locks. A table
             // that opens after this point sees the unwritten rows.
             if let Some(table) = tables.iter().find(|table| !table.serves()) {
-                return Err(Failure::Aborted(table.out_of_service()));
+                return Err(Failure::Aborted(table.out_of_service_error()));
             }
             let id = open.last + 1;
             open.add(id, parts.collect());
             id
         };
-        let write = Write::new(key(id), Some(decision.encode()), OnlyIf::Always);
+        let write = Write::new(decision_key(id), Some(decision.encode()), OnlyIf::Always);
         let decided = self
             .log
             .decide(write)
@@ -209,14 +209,14 @@ impl LocalCoordinator {
     }
 
     /// Deletes decisions whose rows are synced. To be called about once a second.
-    pub(crate) fn sweep(&self) {
+    pub(crate) fn delete_synced_decisions(&self) {
         let mut open = self.txns.lock();
         let committed = self.log.reader.high_watermark().offset;
         let (gone, deleted): (Vec<_>, Vec<_>) = std::mem::take(&mut open.deleted)
             .into_iter()
             .partition(|(end, _)| *end <= committed);
         open.deleted = deleted;
-        open.unpin(gone.into_iter().flat_map(|(_, parts)| parts).collect());
+        open.release_compaction_holds(gone.into_iter().flat_map(|(_, parts)| parts).collect());
 
         open.commits
             .values_mut()
@@ -227,8 +227,8 @@ impl LocalCoordinator {
             .iter()
             .filter(|(_, parts)| parts.iter().all(InFlightPart::is_synced));
         let done: Vec<_> = done.map(|(id, _)| *id).collect();
-        let delete = |id: &u64| Write::new(key(*id), None, OnlyIf::Always);
-        for done in done.chunks(DELETE_BATCH) {
+        let delete = |id: &u64| Write::new(decision_key(*id), None, OnlyIf::Always);
+        for done in done.chunks(MAX_DELETES_PER_BATCH) {
             // The next sweep retries.
             if !self.log.try_submit(done.iter().map(delete).collect()) {
                 return;
@@ -243,6 +243,6 @@ impl LocalCoordinator {
 }
 
 /// The key of a decision.
-pub(super) fn key(id: u64) -> Bytes {
+pub(super) fn decision_key(id: u64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }

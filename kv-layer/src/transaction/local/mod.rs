@@ -42,7 +42,7 @@ impl LocalCoordinator {
         check_total_size(parts.iter().flat_map(|part| &part.writes).map(Write::size))?;
         for TxnPart { table, writes, .. } in &parts {
             writes.iter().try_for_each(|write| table.check_size(write))?;
-            table.precheck(writes).await?;
+            table.precheck_writes(writes).await?;
         }
         let count = parts.len();
         let outcomes = |all: Vec<PartResult>| all.into_iter().take(count).map(|it| it.outcomes).collect::<Vec<_>>();
@@ -109,7 +109,7 @@ impl LocalCoordinator {
         // Append all batches before waiting for any, so that they share a flush.
         let (mut appended, mut failed) = (Vec::with_capacity(indexes.len()), None);
         for (table, part) in tables.iter().zip(&decision.parts) {
-            appended.push(table.append_locked(&part.rows).await);
+            appended.push(table.append_locked_rows(&part.rows).await);
         }
         for ((index, table), appended) in indexes.into_iter().zip(&tables).zip(appended) {
             let settled = match appended {
@@ -149,7 +149,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
         order.is_sorted_by(|one, other| one.partition.id < other.partition.id),
         "each part is of another partition"
     );
-    let encode = |part: &TxnPart| part.table.uniques.encode(Write::values(&part.writes));
+    let encode = |part: &TxnPart| part.table.uniques.extract_unique_keys(Write::values(&part.writes));
     let mut unique: Vec<_> = parts.iter().map(encode).collect();
     // Gates are always locked in this order.
     let _gates: Vec<_> = order.iter().map(|table| table.gate.lock()).collect();
@@ -157,7 +157,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
     let mut conflict = txn_values.duplicate();
     for (index, (part, unique)) in parts.iter().zip(&mut unique).enumerate() {
         if !part.table.serves() {
-            return Err(part.table.out_of_service());
+            return Err(part.table.out_of_service_error());
         }
         if part
             .missing_tables
@@ -169,7 +169,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
         *unique = part
             .table
             .uniques
-            .refresh(unique, Write::values(&part.writes))
+            .refresh_unique_keys(unique, Write::values(&part.writes))
             .into_owned();
         let id = part.table.partition.id;
         match part.table.check_txn_values(txn_values.query(id), unique, &part.writes) {
@@ -185,7 +185,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
         }
     }
     if let Some(conflict) = conflict {
-        conflict.record(&mut results[conflict.part].outcomes, parts[conflict.part].reads.len());
+        conflict.record_in_outcomes(&mut results[conflict.part].outcomes, parts[conflict.part].reads.len());
         is_refused = true;
     }
     if is_refused {
@@ -204,7 +204,7 @@ async fn await_dependencies(parts: &[TxnPart], results: &[PartResult]) -> Result
         if let Some(end) = results.depends_on.filter(|_| !is_planted(Bug::DecidedOnUncommitted)) {
             part.table.await_commit(end).await?;
         }
-        if part.table.is_partitioned() && part.table.has_unique() {
+        if part.table.is_partitioned() && part.table.has_unique_index() {
             // With `write.caching`, a power cut could undo the write that freed a unique value.
             part.table.await_sync(results.from).await?;
         }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::planted::{Bug, is_planted};
 
-use super::in_flight::{InFlightPart, key};
+use super::in_flight::{InFlightPart, decision_key};
 use crate::store::{OnlyIf, Write};
 use crate::table::Table;
 use crate::transaction::part::find_txn_ids;
@@ -50,7 +50,7 @@ impl LocalCoordinator {
             for (id, decision) in &decisions {
                 if !txns.commits.contains_key(id) {
                     let found =
-                        |part: &DecisionPart| InFlightPart::unwritten(part, tables.find_partition(part.partition));
+                        |part: &DecisionPart| InFlightPart::new_unwritten(part, tables.find_partition(part.partition));
                     txns.add(*id, decision.parts.iter().map(found).collect());
                 }
             }
@@ -76,7 +76,7 @@ impl LocalCoordinator {
         }
         let mut decisions = BTreeMap::new();
         for id in ids {
-            match self.log.get(&key(id)) {
+            match self.log.get(&decision_key(id)) {
                 Ok(row) => decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?)))),
                 // The transaction's partitions must stay closed, because they lack its rows.
                 Err(error) => {
@@ -90,7 +90,7 @@ impl LocalCoordinator {
         }
         for partition in partitions {
             let written = match tables.find_table(partition).await {
-                Ok(Some(table)) => self.write_missing(&table, &mut decisions).await,
+                Ok(Some(table)) => self.write_missing_rows(&table, &mut decisions).await,
                 Ok(None) => {
                     self.mark_recovered(&decisions, partition, None, i64::MIN);
                     Ok(())
@@ -104,7 +104,7 @@ impl LocalCoordinator {
     }
 
     /// Writes the rows of these decisions that a table lacks.
-    async fn write_missing(&self, table: &Arc<Table>, decisions: &mut BTreeMap<u64, Decision>) -> Result<()> {
+    async fn write_missing_rows(&self, table: &Arc<Table>, decisions: &mut BTreeMap<u64, Decision>) -> Result<()> {
         let partition = table.partition.id;
         table.settle_all().await?;
         let end = table.reader.end_offset();
@@ -117,7 +117,7 @@ impl LocalCoordinator {
                 .filter(|part| part.partition == partition && part.from > end);
             let is_cut = cut.map(|part| part.from = end).count() > 0;
             if is_cut {
-                let write = Write::new(key(*id), Some(decision.encode()), OnlyIf::Always);
+                let write = Write::new(decision_key(*id), Some(decision.encode()), OnlyIf::Always);
                 self.log.write(write).await?;
             }
         }
@@ -133,7 +133,7 @@ impl LocalCoordinator {
         let written = find_txn_ids(table, from, end)?;
         for (txn_id, part) in parts {
             if !written.contains_key(&txn_id) || is_planted(Bug::DecisionCarriedOutTwice) {
-                let appended = table.append_locked(&part.rows).await?;
+                let appended = table.append_locked_rows(&part.rows).await?;
                 table.settled(appended).await?;
             }
         }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use model::{Error, Result};
 
-use crate::rpc::{Request, Response, retriable};
+use crate::rpc::{Request, Response, into_retriable};
 use crate::store::{OnlyIf, Write};
 use crate::table::{Cluster, Table};
 
@@ -21,7 +21,7 @@ impl Cluster {
     /// Creates the decision log if it does not exist.
     pub(super) async fn ensure_decision_log(self: &Arc<Self>) -> Result<()> {
         self.retry(|| async move {
-            if !self.is_in_use() {
+            if !self.is_two_phase_enabled() {
                 self.broadcast(&Request::MayBegin).await?;
                 self.tables()?.create_decision_log().await?;
             }
@@ -37,7 +37,7 @@ impl Cluster {
         }
         self.broadcast(&Request::HasBegun).await?;
         let marker = Write::new(Bytes::from_static(BOOTSTRAP_KEY), Some(Bytes::new()), OnlyIf::Absent);
-        log.write(marker).await.map(drop).map_err(retriable)
+        log.write(marker).await.map(drop).map_err(into_retriable)
     }
 
     pub(super) fn handle_may_begin(&self) -> Result<Response> {
@@ -45,9 +45,9 @@ impl Cluster {
     }
 
     pub(super) fn handle_has_begun(&self) -> Result<Response> {
-        match self.is_in_use() {
+        match self.is_two_phase_enabled() {
             true => Ok(Response::Is(true)),
-            false => Err(node_required(self.node.meta().node_id)),
+            false => Err(node_required_error(self.node.meta().node_id)),
         }
     }
 
@@ -61,13 +61,13 @@ impl Cluster {
         let calls = nodes.into_iter().map(|node| async move {
             self.call(node, request, || true)
                 .await
-                .map_err(|_| node_required(node))?
+                .map_err(|_| node_required_error(node))?
         });
         try_join_all(calls).await.map(drop)
     }
 }
 
-fn node_required(node: i32) -> Error {
+fn node_required_error(node: i32) -> Error {
     Error::Elsewhere(format!(
         "node {node} must be online: a cluster's first multi-partition transaction needs all nodes; later ones do not"
     ))

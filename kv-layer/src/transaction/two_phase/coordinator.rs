@@ -23,18 +23,19 @@ use super::bootstrap::BOOTSTRAP_KEY;
 use super::participant::add_result_size;
 use crate::planted::PlantedBug;
 use crate::rpc::{
-    PartRequest, PartResponse, PartitionId, Request, Response, Transaction, in_doubt, retriable, unexpected,
+    PartRequest, PartResponse, PartitionId, Request, Response, Transaction, in_doubt_error, into_retriable,
+    unexpected_response,
 };
 use crate::store::{Blob, OnlyIf, Outcome, Write};
-use crate::table::{ActiveTxn, Cluster, DECISIONS, Table, TxnId, await_metadata};
+use crate::table::{ActiveTxn, Cluster, DECISION_LOG_PARTITION, Table, TxnId, await_metadata};
 use crate::transaction::part::assign_offsets;
 use crate::transaction::unique_values::TxnValues;
 use crate::transaction::{Decision, DecisionPart};
 
 /// Keeps a transaction active until it is dropped.
-struct ActiveGuard(Arc<Cluster>, TxnId);
+struct ActiveTxnGuard(Arc<Cluster>, TxnId);
 
-impl Drop for ActiveGuard {
+impl Drop for ActiveTxnGuard {
     fn drop(&mut self) {
         self.0.active.lock().remove(&self.1);
     }
@@ -77,7 +78,9 @@ impl Cluster {
         let (log, epoch) = self.decision_log().await?;
         self.ensure_bootstrapped(&log).await?;
         let txn_id = rand::random();
-        let _guard = self.activate(txn_id).ok_or_else(|| self.leaderless(DECISIONS))?;
+        let _guard = self
+            .register_active_txn(txn_id)
+            .ok_or_else(|| self.no_leader_error(DECISION_LOG_PARTITION))?;
         let votes = self.collect_votes(transaction, txn_id).await;
         let Votes {
             mut responses,
@@ -87,7 +90,7 @@ impl Cluster {
         // If the outcome is in doubt, keep the locks: the participants ask the next coordinator.
         if decided.is_ok() {
             self.release_voters(txn_id, &to_write);
-        } else if decided != Err(in_doubt()) {
+        } else if decided != Err(in_doubt_error()) {
             self.release_voters(txn_id, &[]);
         }
         decided?;
@@ -122,7 +125,7 @@ impl Cluster {
             self.active.lock().entry(txn_id).or_default().voters.push(partition);
             let request = Request::Vote(parts[index].clone(), txn_id);
             let Response::Vote(vote) = self.call_leader(partition, &request).await? else {
-                return Err(unexpected());
+                return Err(unexpected_response());
             };
             vote.done
                 .found
@@ -147,7 +150,7 @@ impl Cluster {
             }
         }
         if let Some(conflict) = conflict {
-            conflict.record(&mut responses[conflict.part].outcomes, parts[conflict.part].reads.len());
+            conflict.record_in_outcomes(&mut responses[conflict.part].outcomes, parts[conflict.part].reads.len());
             is_refused = true;
         }
         responses.truncate(transaction.shares.len());
@@ -155,7 +158,7 @@ impl Cluster {
             // Only current metadata can prove that a table does not exist.
             let metadata = self.node.metadata_partition();
             if let Some(readable) = metadata.readable() {
-                readable.await.map_err(|_| self.leaderless(metadata.id))?;
+                readable.await.map_err(|_| self.no_leader_error(metadata.id))?;
             }
             let _running = self.tables()?;
             await_metadata(&self.node, &metadata).await;
@@ -173,7 +176,7 @@ impl Cluster {
         Ok(Votes { responses, to_write })
     }
 
-    /// Commits the decision if all voters still hold their locks. Any error except [`in_doubt`] means an abort.
+    /// Commits the decision if all voters still hold their locks. Any error except [`in_doubt_error`] means an abort.
     async fn log_decision(
         &self,
         log: &Arc<Table>,
@@ -185,29 +188,32 @@ impl Cluster {
         if rows.is_empty() {
             // A newer coordinator could have released the locks.
             log.confirm_leadership(epoch.into()).await?;
-            return fenced().map_or(Ok(()), |id| Err(self.leaderless(id)));
+            return fenced().map_or(Ok(()), |id| Err(self.no_leader_error(id)));
         }
         let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), self.node.clock().wall_ms());
         for (_, rows) in rows {
             batch.push(
                 now_ms,
-                Some(&key(txn_id, rows.part.partition)),
+                Some(&decision_key(txn_id, rows.part.partition)),
                 Some(&rows.encode()),
                 &[],
             );
         }
         let batch = batch.try_build().map_err(|error| Error::invalid(error.to_string()))?;
-        let decided = match log.append_locked_in(&batch, Some(epoch), || fenced().is_none()).await {
+        let decided = match log
+            .append_locked_rows_in_epoch(&batch, Some(epoch), || fenced().is_none())
+            .await
+        {
             Ok(decided) => decided,
             Err(error) if log.partition.out_of_service().is_none() => {
-                return Err(fenced().map_or(retriable(error), |id| self.leaderless(id)));
+                return Err(fenced().map_or(into_retriable(error), |id| self.no_leader_error(id)));
             }
-            Err(_) => return Err(in_doubt()),
+            Err(_) => return Err(in_doubt_error()),
         };
         match log.settled(decided).await {
             Ok(_) => Ok(()),
             Err(overruled @ Error::Elsewhere(_)) => Err(overruled),
-            Err(_) => Err(in_doubt()),
+            Err(_) => Err(in_doubt_error()),
         }
     }
 
@@ -220,13 +226,13 @@ impl Cluster {
         let is_gone = self.node.is_deleted(id.topic_id);
         if is_gone || matches!(response, Ok(Response::At(_))) {
             // If this fails, the next sweep deletes the decision.
-            log.try_submit(vec![Write::new(key(rows.txn_id, id), None, OnlyIf::Always)]);
+            log.try_submit(vec![Write::new(decision_key(rows.txn_id, id), None, OnlyIf::Always)]);
         }
         match response {
             Ok(Response::At(first)) => Ok(first),
-            Ok(_) => Err(unexpected()),
+            Ok(_) => Err(unexpected_response()),
             Err(error) if is_gone => Err(error),
-            Err(error) => Err(retriable(error)),
+            Err(error) => Err(into_retriable(error)),
         }
     }
 
@@ -242,7 +248,7 @@ impl Cluster {
     }
 
     /// Completes the decisions that no task is working on: delayed ones, and those of an earlier coordinator.
-    pub(super) async fn sweep(self: &Arc<Self>) -> Result<()> {
+    pub(super) async fn complete_orphaned_decisions(self: &Arc<Self>) -> Result<()> {
         let (log, _) = self.decision_log().await?;
         log.settle_all().await?;
         let mut orphans = pending_parts(&log)?;
@@ -251,7 +257,7 @@ impl Cluster {
         for rows in orphans {
             let guard = guard
                 .entry(rows.txn_id)
-                .or_insert_with(|| Arc::new(self.activate(rows.txn_id)));
+                .or_insert_with(|| Arc::new(self.register_active_txn(rows.txn_id)));
             let (cluster, log, guard) = (self.clone(), log.clone(), guard.clone());
             self.network.spawn(Box::pin(async move {
                 _ = cluster.complete_part(&log, &rows).await;
@@ -286,7 +292,7 @@ impl Cluster {
             return Ok(true);
         }
         self.await_decisions(&log, epoch).await?;
-        log.has(&key(txn_id, id))
+        log.has(&decision_key(txn_id, id))
     }
 
     /// The partition and lowest possible offset of the rows of each pending decision.
@@ -299,25 +305,30 @@ impl Cluster {
 
     /// The decision log, and the epoch in which this node leads it. Followers open it too, for a fast failover.
     async fn decision_log(&self) -> Result<(Arc<Table>, i32)> {
-        let log = self.table(&self.partition(DECISIONS)?).await.map_err(retriable)?;
+        let log = self
+            .table(&self.partition(DECISION_LOG_PARTITION)?)
+            .await
+            .map_err(into_retriable)?;
         let epoch = log.partition.established_epoch();
-        Ok((log, epoch.ok_or_else(|| self.leaderless(DECISIONS))?))
+        Ok((log, epoch.ok_or_else(|| self.no_leader_error(DECISION_LOG_PARTITION))?))
     }
 
     /// Waits until every decision that any coordinator has appended so far is either committed here or discarded.
     async fn await_decisions(&self, log: &Table, epoch: i32) -> Result<()> {
-        log.settle_all().await.map_err(|_| self.leaderless(DECISIONS))?;
+        log.settle_all()
+            .await
+            .map_err(|_| self.no_leader_error(DECISION_LOG_PARTITION))?;
         log.confirm_leadership(epoch.into())
             .await
-            .map_err(|_| self.leaderless(DECISIONS))
+            .map_err(|_| self.no_leader_error(DECISION_LOG_PARTITION))
     }
 
     /// Registers a transaction as active. `None` if it already is.
-    fn activate(self: &Arc<Self>, txn_id: TxnId) -> Option<ActiveGuard> {
+    fn register_active_txn(self: &Arc<Self>, txn_id: TxnId) -> Option<ActiveTxnGuard> {
         let mut active = self.active.lock();
         (!active.contains_key(&txn_id)).then(|| {
             active.insert(txn_id, ActiveTxn::default());
-            ActiveGuard(self.clone(), txn_id)
+            ActiveTxnGuard(self.clone(), txn_id)
         })
     }
 
@@ -329,7 +340,7 @@ impl Cluster {
         });
         let (txn_values, missing) = TxnValues::of(&self.node.image(), parts);
         let mut parts = shares.to_vec();
-        parts.extend(missing.into_iter().map(PartRequest::of));
+        parts.extend(missing.into_iter().map(PartRequest::for_partition));
         for part in &mut parts {
             part.unique = txn_values.query(part.id.into()).clone();
         }
@@ -345,7 +356,7 @@ fn pending_parts(log: &Arc<Table>) -> Result<Vec<DecidedPart>> {
     rows.into_iter().map(|row| DecidedPart::decode(row.value)).collect()
 }
 
-fn key(txn_id: TxnId, id: GroupId) -> Bytes {
+fn decision_key(txn_id: TxnId, id: GroupId) -> Bytes {
     let mut key = BytesMut::new();
     key.put_u64(txn_id);
     key.put_slice(id.topic_id.as_bytes());

@@ -7,9 +7,9 @@ use model::{Error, Result};
 
 use super::coordinator::DecidedPart;
 use crate::planted::PlantedBug;
-use crate::rpc::{Request, Response, unexpected};
+use crate::rpc::{Request, Response, unexpected_response};
 use crate::runtime::Task;
-use crate::table::{Cluster, DECISIONS, Participant, Term};
+use crate::table::{Cluster, DECISION_LOG_PARTITION, Participant, Term};
 use crate::transaction::part::find_txn_ids;
 
 const LOG_TARGET: &str = "tables::spread::fence";
@@ -33,13 +33,13 @@ impl Cluster {
     }
 
     async fn try_to_fence(self: &Arc<Self>, participant: &Participant, term: Term) -> Result<()> {
-        if participant.check(term).is_err() {
+        if participant.check_term(term).is_err() {
             // The term has ended, so it needs no fence.
             return Ok(());
         }
         let request = Request::Fence(participant.partition.id.into());
-        let Response::Owed(decided) = self.call_leader(DECISIONS, &request).await? else {
-            return Err(unexpected());
+        let Response::Owed(decided) = self.call_leader(DECISION_LOG_PARTITION, &request).await? else {
+            return Err(unexpected_response());
         };
         let decided = decided.into_iter().map(|stored| DecidedPart::decode(stored.0));
         let decided = decided.collect::<Result<Vec<_>, Error>>()?;
@@ -51,9 +51,9 @@ impl Cluster {
         self.make_durable(&table, term, table.partition.end()).await?;
         let written = find_txn_ids(&table, from, table.reader.end_offset())?;
         for decided in decided.iter().filter(|decided| !written.contains_key(&decided.txn_id)) {
-            let is_in_term = || participant.check(term).is_ok();
+            let is_in_term = || participant.check_term(term).is_ok();
             table
-                .append_locked_in(&decided.part.rows, Some(term.epoch), is_in_term)
+                .append_locked_rows_in_epoch(&decided.part.rows, Some(term.epoch), is_in_term)
                 .await?;
         }
         self.make_durable(&table, term, table.partition.end()).await

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use storage::journal::GroupId;
 
 use crate::rpc::{REQUEST_TIMEOUT_MS, Request, Response};
-use crate::table::{Cluster, DECISIONS, Participant, PreparedPart};
+use crate::table::{Cluster, DECISION_LOG_PARTITION, Participant, PreparedPart};
 
 /// How often terms, locks and decisions are checked.
 const INTERVAL_MS: u64 = 200;
@@ -18,15 +18,17 @@ const COMPACTION_CHECK_MS: u64 = 1_000;
 
 impl Cluster {
     pub(crate) fn start_maintenance(self: &Arc<Self>) {
-        self.every(INTERVAL_MS, |cluster| async move { cluster.maintain_participants() });
-        self.every(INTERVAL_MS, |cluster| async move { cluster.check_stale_locks().await });
-        self.every(INTERVAL_MS, |cluster| async move { _ = cluster.sweep().await });
-        self.every(COMPACTION_CHECK_MS, |cluster| async move {
+        self.spawn_periodic(INTERVAL_MS, |cluster| async move { cluster.maintain_participants() });
+        self.spawn_periodic(INTERVAL_MS, |cluster| async move { cluster.check_stale_locks().await });
+        self.spawn_periodic(INTERVAL_MS, |cluster| async move {
+            _ = cluster.complete_orphaned_decisions().await
+        });
+        self.spawn_periodic(COMPACTION_CHECK_MS, |cluster| async move {
             cluster.allow_compaction().await
         });
     }
 
-    fn every<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, ms: u64, work: fn(Arc<Self>) -> F) {
+    fn spawn_periodic<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, ms: u64, work: fn(Arc<Self>) -> F) {
         let (cluster, network) = (Arc::downgrade(self), self.network.clone());
         self.network.spawn(Box::pin(async move {
             while let Some(cluster) = cluster.upgrade() {
@@ -38,7 +40,7 @@ impl Cluster {
 
     /// All participants if two-phase commit is enabled, or else none.
     fn participants_in_use(&self) -> Vec<Arc<Participant>> {
-        match self.is_in_use() {
+        match self.is_two_phase_enabled() {
             true => self.participants.lock().values().cloned().collect(),
             false => Vec::new(),
         }
@@ -63,16 +65,16 @@ impl Cluster {
     async fn check_stale_locks(self: &Arc<Self>) {
         let (now_ms, mut checks) = (self.now_ms(), Vec::new());
         for participant in self.participants_in_use() {
-            for part in participant.prepared(|part| part.since_ms + STALE_LOCK_MS <= now_ms) {
-                checks.push(self.check_lock(participant.clone(), part));
+            for part in participant.find_prepared_parts(|part| part.since_ms + STALE_LOCK_MS <= now_ms) {
+                checks.push(self.release_lock_if_unneeded(participant.clone(), part));
             }
         }
         join_all(checks).await;
     }
 
-    async fn check_lock(self: &Arc<Self>, participant: Arc<Participant>, part: Arc<PreparedPart>) {
+    async fn release_lock_if_unneeded(self: &Arc<Self>, participant: Arc<Participant>, part: Arc<PreparedPart>) {
         let request = Request::IsNeeded(participant.partition.id.into(), part.txn_id);
-        match self.call_leader(DECISIONS, &request).await {
+        match self.call_leader(DECISION_LOG_PARTITION, &request).await {
             Ok(Response::Is(false)) => _ = participant.release(part.txn_id),
             response if part.since_ms + REQUEST_TIMEOUT_MS <= self.now_ms() => {
                 let why = response.err().map(|error| format!(": {error}")).unwrap_or_default();
@@ -99,7 +101,7 @@ impl Cluster {
         if lagging.is_empty() {
             return;
         }
-        let Ok(Response::Standing(pending)) = self.call_leader(DECISIONS, &Request::Standing).await else {
+        let Ok(Response::Standing(pending)) = self.call_leader(DECISION_LOG_PARTITION, &Request::Standing).await else {
             return;
         };
         let mut first: HashMap<GroupId, i64> = HashMap::new();

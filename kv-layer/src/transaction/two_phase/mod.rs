@@ -32,9 +32,9 @@ use node::Partition;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
-use crate::rpc::{PartResponse, Request, Response, Transaction, unexpected};
+use crate::rpc::{PartResponse, Request, Response, Transaction, unexpected_response};
 use crate::runtime::Task;
-use crate::table::{Cluster, DECISIONS, Participant};
+use crate::table::{Cluster, DECISION_LOG_PARTITION, Participant};
 use crate::write::PartitionGate;
 
 impl Cluster {
@@ -48,13 +48,22 @@ impl Cluster {
                 Request::IsNeeded(id, txn_id) => self.needs_locks(id.into(), txn_id).await.map(Response::Is),
                 Request::Standing => self.pending_offsets().await.map(Response::Standing),
                 Request::Vote(part, txn_id) => self.vote(&part, txn_id).await.map(Response::Vote),
-                Request::Finish(id, txn_id, from) => self.finish(id.into(), txn_id, from).await.map(Response::At),
+                Request::Finish(id, txn_id, from) => self
+                    .write_committed_rows(id.into(), txn_id, from)
+                    .await
+                    .map(Response::At),
                 Request::LetGo(id, txn_id) => Ok(Response::Is(self.participant(id.into())?.release(txn_id))),
                 Request::Released(id, key) => self.await_locks(id.into(), key.as_deref()).await.map(Response::Epoch),
                 Request::EndRows(id, key) => self.expire_rows(id.into(), key.as_deref()).await,
                 Request::Get(id, key) => self.handle_get(id.into(), &key).await.map(Response::Row),
-                Request::Values(id, query) => self.handle_values(id.into(), &query).await.map(Response::Values),
-                Request::Earlier(id, writes) => self.handle_earlier(id.into(), writes).await.map(Response::Earlier),
+                Request::Values(id, query) => self
+                    .handle_unique_value_query(id.into(), &query)
+                    .await
+                    .map(Response::Values),
+                Request::Earlier(id, writes) => self
+                    .handle_earlier_attempts(id.into(), writes)
+                    .await
+                    .map(Response::Earlier),
                 Request::Survey(id, index, step) => {
                     let table = self.table(&self.partition(id.into())?).await?;
                     table.handle_scan_step(&index, step).await.map(Response::Survey)
@@ -64,7 +73,7 @@ impl Cluster {
     }
 
     pub(crate) fn participant_of(self: &Arc<Self>, partition: &Arc<Partition>) -> Arc<Participant> {
-        self.is_in_use();
+        self.is_two_phase_enabled();
         let mut participants = self.participants.lock();
         let participant = participants.entry((partition.id, Arc::as_ptr(partition).addr()));
         let participant = participant.or_insert_with(|| {
@@ -84,10 +93,13 @@ impl Cluster {
     pub(crate) async fn commit(self: &Arc<Self>, transaction: Transaction) -> Result<Vec<PartResponse>> {
         self.ensure_decision_log().await?;
         let (count, request) = (transaction.shares.len(), Request::Commit(transaction));
-        match self.retry(|| self.call_leader(DECISIONS, &request)).await? {
+        match self
+            .retry(|| self.call_leader(DECISION_LOG_PARTITION, &request))
+            .await?
+        {
             Response::Done(done) if done.len() == count => Ok(done),
             Response::Done(_) => Err(Error::Elsewhere("a table was just created: retry".to_owned())),
-            _ => Err(unexpected()),
+            _ => Err(unexpected_response()),
         }
     }
 }

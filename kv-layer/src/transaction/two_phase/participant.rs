@@ -8,9 +8,9 @@ use storage::journal::GroupId;
 
 use super::maintenance::STALE_LOCK_MS;
 use crate::planted::PlantedBug;
-use crate::rpc::{FoundRow, PartRequest, PartResponse, Request, Response, Vote, retriable};
+use crate::rpc::{FoundRow, PartRequest, PartResponse, Request, Response, Vote, into_retriable};
 use crate::store::{Blob, Blocked, EarlierAttempt, Lock, Outcome, ValueQuery, ValueStatus, Write, WriteId};
-use crate::table::{Cluster, DECISIONS, Participant, PreparedPart, Table, Term, TxnId};
+use crate::table::{Cluster, DECISION_LOG_PARTITION, Participant, PreparedPart, Table, Term, TxnId};
 use crate::transaction::TxnPart;
 use crate::transaction::part::{build_batch, find_txn_ids};
 
@@ -28,12 +28,12 @@ impl Cluster {
         let table = &part.table;
         table.load_ledger(&part.ids).await?;
         let (mut vote, end) = loop {
-            table.precheck(&part.writes).await?;
+            table.precheck_writes(&part.writes).await?;
             // After a long wait the transaction may be aborted, and its locks would delay others needlessly.
             if checked_ms + STALE_LOCK_MS <= self.now_ms() {
                 let request = Request::IsNeeded(participant.partition.id.into(), txn_id);
-                let Response::Is(true) = self.call_leader(DECISIONS, &request).await? else {
-                    return Err(self.leaderless(DECISIONS));
+                let Response::Is(true) = self.call_leader(DECISION_LOG_PARTITION, &request).await? else {
+                    return Err(self.no_leader_error(DECISION_LOG_PARTITION));
                 };
                 checked_ms = self.now_ms();
             }
@@ -51,7 +51,7 @@ impl Cluster {
             vote.done.found.push(row);
         }
         table.confirm_leadership(term.epoch.into()).await?;
-        participant.check(term).map(|()| vote)
+        participant.check_term(term).map(|()| vote)
     }
 
     /// Validates and locks in memory. Also returns the log end on which the vote depends.
@@ -63,14 +63,14 @@ impl Cluster {
         txn_id: TxnId,
     ) -> Result<(Vote, BatchEnd), Blocked> {
         let table = &part.table;
-        let unique = table.uniques.encode(Write::values(&part.writes));
+        let unique = table.uniques.extract_unique_keys(Write::values(&part.writes));
         let _gate = table.gate.lock();
         table.check_leader_ready()?;
-        participant.check(term).map_err(Blocked::Failed)?;
+        participant.check_term(term).map_err(Blocked::Failed)?;
         if !table.serves() {
-            return Err(Blocked::Failed(retriable(table.out_of_service())));
+            return Err(Blocked::Failed(into_retriable(table.out_of_service_error())));
         }
-        let unique = table.uniques.refresh(&unique, Write::values(&part.writes));
+        let unique = table.uniques.refresh_unique_keys(&unique, Write::values(&part.writes));
         let taken = table.check_txn_values(query, &unique, &part.writes)?;
         let (is_refused, result) = part.validate(&unique)?;
         let rows = build_batch(part, &result.outcomes, txn_id).map_err(Blocked::Failed)?;
@@ -105,11 +105,18 @@ impl Cluster {
     }
 
     /// Writes a committed transaction's rows, if missing. Returns the first offset after they are durable.
-    pub(super) async fn finish(self: &Arc<Self>, id: GroupId, txn_id: TxnId, from: i64) -> Result<Option<i64>> {
+    pub(super) async fn write_committed_rows(
+        self: &Arc<Self>,
+        id: GroupId,
+        txn_id: TxnId,
+        from: i64,
+    ) -> Result<Option<i64>> {
         let participant = self.participant(id)?;
         let term = participant.await_term().await?;
         let table = self.table(&participant.partition).await?;
-        let prepared = participant.prepared(|prepared| prepared.txn_id == txn_id).pop();
+        let prepared = participant
+            .find_prepared_parts(|prepared| prepared.txn_id == txn_id)
+            .pop();
         let Some((prepared, rows)) = prepared
             .as_ref()
             .and_then(|prepared| Some((prepared, prepared.rows.as_ref()?)))
@@ -118,15 +125,17 @@ impl Cluster {
             let end = table.partition.end();
             self.make_durable(&table, term, end).await?;
             table.confirm_leadership(term.epoch.into()).await?;
-            participant.check(term)?;
+            participant.check_term(term)?;
             return Ok(find_txn_ids(&table, from, end.offset)?.remove(&txn_id));
         };
         let mut appended = prepared.appended.lock().await;
         let decided = match appended.clone() {
             Some(decided) => decided,
             None => {
-                let is_in_term = || participant.check(term).is_ok();
-                let decided = table.append_locked_in(rows, Some(term.epoch), is_in_term).await?;
+                let is_in_term = || participant.check_term(term).is_ok();
+                let decided = table
+                    .append_locked_rows_in_epoch(rows, Some(term.epoch), is_in_term)
+                    .await?;
                 appended.insert(decided).clone()
             }
         };
@@ -145,7 +154,7 @@ impl Cluster {
             table
                 .await_commit(end)
                 .await
-                .map_err(|_| self.leaderless(partition.id))?;
+                .map_err(|_| self.no_leader_error(partition.id))?;
         }
         loop {
             // Subscribe only if necessary, because a waiter stays registered until the next flush.
@@ -153,7 +162,7 @@ impl Cluster {
             let is_synced = partition.is_synced_to(end.offset);
             // While this node leads in the same epoch, the records cannot have been overwritten.
             if partition.leader_epoch() != Some(term.epoch) {
-                return Err(self.leaderless(partition.id));
+                return Err(self.no_leader_error(partition.id));
             }
             if is_synced {
                 return table.apply_to(end.offset);
@@ -166,13 +175,13 @@ impl Cluster {
     }
 
     /// Looks up unique values for another partition. It waits for no other writer.
-    pub(super) async fn handle_values(&self, id: GroupId, query: &ValueQuery) -> Result<ValueStatus> {
-        let table = self.table(&self.partition(id)?).await.map_err(retriable)?;
-        let (status, _) = table.lookup_values(query).await.map_err(retriable)?;
+    pub(super) async fn handle_unique_value_query(&self, id: GroupId, query: &ValueQuery) -> Result<ValueStatus> {
+        let table = self.table(&self.partition(id)?).await.map_err(into_retriable)?;
+        let (status, _) = table.lookup_values(query).await.map_err(into_retriable)?;
         Ok(status)
     }
 
-    pub(super) async fn handle_earlier(
+    pub(super) async fn handle_earlier_attempts(
         &self,
         id: GroupId,
         writes: Vec<(Blob, WriteId)>,
@@ -202,8 +211,12 @@ fn to_txn_part(request: &PartRequest, table: Arc<Table>) -> Result<TxnPart> {
     part.reads
         .extend(request.reads.iter().map(|(key, only_if)| (key.0.clone(), *only_if)));
     for search in &request.searches {
-        part.searches
-            .add(&search.read(partition)?, table.layout.values, &table, partition)?;
+        part.searches.add(
+            &search.to_predicate_read(partition)?,
+            table.layout.values,
+            &table,
+            partition,
+        )?;
     }
     part.ids.clone_from(&request.ids);
     for written in &request.writes {

@@ -10,7 +10,7 @@ use model::Result;
 use storage::journal::GroupId;
 
 use crate::planted::PlantedBug;
-use crate::rpc::{FoundRow, Request, Response, retriable, unexpected};
+use crate::rpc::{FoundRow, Request, Response, into_retriable, unexpected_response};
 use crate::store::Blob;
 use crate::table::{Cluster, MAX_CLOCK_SKEW_MS, Table};
 
@@ -21,7 +21,7 @@ impl Table {
     /// Waits until this replica can serve a linearizable read of one key, or of all keys.
     pub(crate) async fn read_barrier(&self, key: Option<&[u8]>) -> Result<()> {
         match &self.participant {
-            None => self.read_index().await,
+            None => self.await_read_index().await,
             // Boxed, to keep the futures of single-node reads small.
             Some(participant) => Box::pin(participant.cluster()?.read_barrier(self, key)).await,
         }
@@ -30,22 +30,22 @@ impl Table {
 
 impl Cluster {
     async fn read_barrier(self: Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
-        match self.is_in_use() && !PlantedBug::FollowerReadsLockedRow.is_planted() {
+        match self.is_two_phase_enabled() && !PlantedBug::FollowerReadsLockedRow.is_planted() {
             true => {
                 // Retrying does not help a replica that was removed: its error ends the loop.
                 let attempt = || async {
                     match table.serves() {
                         true => self.catch_up(table, key).await.map(Ok),
-                        false => Ok(Err(table.cannot_serve())),
+                        false => Ok(Err(table.cannot_serve_error())),
                     }
                 };
                 self.retry(attempt).await??
             }
-            false => table.read_index().await?,
+            false => table.await_read_index().await?,
         }
         // The local clock only decides whether to ask the leader.
-        let is_overdue = table.is_replicated() && table.is_overdue(key)?;
-        if is_overdue && self.request_expiry(table, key).await? && table.shows_expired(key) {
+        let is_overdue = table.is_replicated() && table.is_due_for_expiry(key)?;
+        if is_overdue && self.request_expiry(table, key).await? && table.has_visible_expired_row(key) {
             self.network.pause(MAX_CLOCK_SKEW_MS.unsigned_abs()).await;
             self.request_expiry(table, key).await?;
         }
@@ -59,7 +59,7 @@ impl Cluster {
         let response = self
             .call_leader(id, &Request::EndRows(id.into(), key.map(Blob::of)))
             .await;
-        table.read_index().await?;
+        table.await_read_index().await?;
         let Ok(Response::At(Some(until_ms))) = response else {
             return Ok(false);
         };
@@ -76,13 +76,13 @@ impl Cluster {
                 .await?
             {
                 Response::Epoch(epoch) => epoch,
-                _ => return Err(unexpected()),
+                _ => return Err(unexpected_response()),
             },
         };
-        table.read_index().await?;
+        table.await_read_index().await?;
         match !table.is_replicated() || table.partition.known_leader().is_some_and(|(_, now)| now == epoch) {
             true => Ok(()),
-            false => Err(self.leaderless(id)),
+            false => Err(self.no_leader_error(id)),
         }
     }
 
@@ -90,7 +90,7 @@ impl Cluster {
     pub(super) async fn await_locks(self: &Arc<Self>, id: GroupId, key: Option<&[u8]>) -> Result<i32> {
         let participant = self.participant(id)?;
         let term = participant.await_term().await?;
-        let writing = participant.prepared(|part| part.rows.is_some());
+        let writing = participant.find_prepared_parts(|part| part.rows.is_some());
         match (key, writing.first().and_then(|part| part.table.upgrade())) {
             (Some(key), Some(table)) => table.released(key).await?,
             _ => {
@@ -99,7 +99,7 @@ impl Cluster {
                 }
             }
         }
-        participant.check(term).map(|()| term.epoch)
+        participant.check_term(term).map(|()| term.epoch)
     }
 
     /// On the leader: deletes one row, or all rows, if expired by this node's clock. Returns whether none is left, or
@@ -108,10 +108,10 @@ impl Cluster {
         let table = self.table(&self.partition(id)?).await?;
         table.await_leadership().await?;
         for _ in 0..MAX_EXPIRY_ROUNDS {
-            if !table.is_overdue(key)? {
+            if !table.is_due_for_expiry(key)? {
                 return Ok(Response::Is(true));
             }
-            if let Some(until_ms) = table.undeletable_until_ms() {
+            if let Some(until_ms) = table.blocked_expiry_cutoff_ms() {
                 return Ok(Response::At(Some(until_ms)));
             }
             match key {
@@ -128,13 +128,13 @@ impl Cluster {
         let request = Request::Get(id.into(), Blob::of(key));
         match self.retry(|| self.call_leader(id, &request)).await? {
             Response::Row(row) => Ok(row),
-            _ => Err(unexpected()),
+            _ => Err(unexpected_response()),
         }
     }
 
     pub(super) async fn handle_get(&self, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
         let table = self.table(&self.partition(id)?).await?;
-        table.read_barrier(Some(key)).await.map_err(retriable)?;
+        table.read_barrier(Some(key)).await.map_err(into_retriable)?;
         Ok(table.get(key)?.map(FoundRow::of))
     }
 }

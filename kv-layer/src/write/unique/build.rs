@@ -15,7 +15,7 @@ use crate::table::{Table, catch_all_range, value_range};
 const LOG_TARGET: &str = "tables::unique::establish";
 
 /// The maximum number of duplicates in an error message.
-pub(super) const MAX_REPORTED: usize = 5;
+pub(super) const MAX_REPORTED_DUPLICATES: usize = 5;
 /// The delay before a build is retried after an error.
 pub(super) const RETRY_MS: u64 = 5_000;
 /// The delay before a retry that must scan all rows.
@@ -29,8 +29,8 @@ pub(super) struct Duplicates {
 }
 
 impl Table {
-    /// Sets the table's unique constraints from these indexes. [`Table::maintain_unique`] activates them.
-    pub(crate) fn set_unique(&self, indexes: &[Index]) {
+    /// Sets the table's unique constraints from these indexes. [`Table::maintain_unique_indexes`] activates them.
+    pub(crate) fn set_unique_constraints(&self, indexes: &[Index]) {
         let _gate = self.gate.lock();
         let known = self.uniques.0.load_full();
         let constraint = |index: &Index| {
@@ -60,7 +60,7 @@ impl Table {
         self.uniques.0.store(Arc::new(constraints));
     }
 
-    /// Whether [`Table::maintain_unique`] has work to do. Marks retriable failed constraints as building.
+    /// Whether [`Table::maintain_unique_indexes`] has work to do. Marks retriable failed constraints as building.
     pub(crate) fn needs_maintenance(&self) -> bool {
         let mut is_needed = false;
         for constraint in self
@@ -79,7 +79,7 @@ impl Table {
     }
 
     /// Waits for a constraint's state. Fails if the leadership is lost, because only the leader advances it.
-    pub(super) async fn wait_as_leader(
+    pub(super) async fn await_constraint_state(
         &self,
         constraint: &Constraint,
         is_reached: impl Fn(&UniqueState) -> bool,
@@ -92,7 +92,7 @@ impl Table {
         }
     }
 
-    /// Makes [`Table::wait_as_leader`] notice a lost leadership. Call it periodically.
+    /// Makes [`Table::await_constraint_state`] notice a lost leadership. Call it periodically.
     pub(crate) fn wake_waiters_if_follower(&self) {
         if self.is_follower() {
             for constraint in self.uniques.0.load().iter() {
@@ -121,12 +121,12 @@ impl Table {
     }
 
     /// Activates the unique constraints that are pending or can be retried.
-    pub(crate) async fn maintain_unique(self: &Arc<Self>) {
+    pub(crate) async fn maintain_unique_indexes(self: &Arc<Self>) {
         for constraint in self.uniques.0.load_full().iter() {
             if !self.is_build_due(constraint) || std::mem::replace(&mut constraint.build.lock().is_busy, true) {
                 continue;
             }
-            let done = self.activate(constraint).await;
+            let done = self.activate_constraint(constraint).await;
             let mut build = constraint.build.lock();
             build.is_busy = false;
             match done {
@@ -153,10 +153,13 @@ impl Table {
     }
 
     /// Waits until these unique indexes are ready or have failed, or the leadership is lost.
-    pub(crate) async fn await_unique(&self, indexes: &[Index]) {
+    pub(crate) async fn await_unique_indexes(&self, indexes: &[Index]) {
         for constraint in self.uniques.0.load_full().iter() {
             if indexes.contains(&constraint.index)
-                && self.wait_as_leader(constraint, UniqueState::is_finished).await.is_ok()
+                && self
+                    .await_constraint_state(constraint, UniqueState::is_finished)
+                    .await
+                    .is_ok()
             {
                 self.await_duplicate_scan(constraint).await;
             }
@@ -164,11 +167,11 @@ impl Table {
     }
 
     /// Builds the index and starts enforcing the constraint. Returns the duplicate values found.
-    async fn activate(self: &Arc<Self>, constraint: &Constraint) -> Result<Vec<Vec<u8>>> {
+    async fn activate_constraint(self: &Arc<Self>, constraint: &Constraint) -> Result<Vec<Vec<u8>>> {
         let write_epoch = self.write_epoch();
         self.build_index(&constraint.kind).await?;
         if !constraint.state.borrow().blocks_writes() {
-            self.build_in_siblings(constraint).await;
+            self.build_index_in_siblings(constraint).await;
         }
         // Records from before the constraint have no claims, so they must be in the index.
         self.index_all_appended().await?;
@@ -193,7 +196,7 @@ impl Table {
         };
         let _gate = self.gate.lock();
         if write_epoch != self.write_epoch() {
-            return Err(self.leader_changed());
+            return Err(self.leader_changed_error());
         }
         constraint.state.send_replace(match duplicates.messages.is_empty() {
             true => UniqueState::Ready,
@@ -230,13 +233,13 @@ impl Table {
     pub(super) async fn report_unindexable(&self, constraint: &Constraint, duplicates: &mut Duplicates) -> Result<()> {
         let mut rest = Some(catch_all_range());
         while rest.is_some() {
-            for (hash, _) in self.look_up(&constraint.kind, &mut rest, false)? {
-                if let Some(row) = self.latest(hash)?
-                    && constraint.values(&row.value).is_none()
+            for (hash, _) in self.read_index_entries(&constraint.kind, &mut rest, false)? {
+                if let Some(row) = self.latest_row(hash)?
+                    && constraint.extract_unique_values(&row.value).is_none()
                 {
                     duplicates
                         .messages
-                        .push(constraint.too_many_error(&row.key).to_string());
+                        .push(constraint.too_many_values_error(&row.key).to_string());
                 }
             }
             yield_now().await;
@@ -250,18 +253,18 @@ impl Table {
         self.report_unindexable(constraint, &mut duplicates).await?;
         let mut rest = Some(value_range().start);
         while let Some(from) = rest.take()
-            && duplicates.messages.len() < MAX_REPORTED
+            && duplicates.messages.len() < MAX_REPORTED_DUPLICATES
         {
             let (found, next) = self.next_duplicate(&constraint.kind, &from);
             rest = next;
             if let Some(found) = found {
                 let [(one, offset), (other, _)] = found.rows;
                 let after = encode::beginning_with(found.value.clone()).end;
-                rest = match (self.latest(one)?, self.stored(other)?) {
+                rest = match (self.latest_row(one)?, self.stored_row(other)?) {
                     (Some(row), Some(other)) if row.offset == offset => {
                         // Entries for a missing field are not duplicates.
                         if constraint
-                            .values(&row.value)
+                            .extract_unique_values(&row.value)
                             .is_some_and(|values| values.contains(&found.value))
                         {
                             let (key, other, both) = (

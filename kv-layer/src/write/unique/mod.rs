@@ -18,7 +18,7 @@ use crate::store::{Blocked, Constraint, KeyHash, Lock, OnlyIf, UniqueKeys, Viola
 use crate::table::Table;
 
 /// A row that has a given unique value.
-pub(super) struct Owner {
+pub(super) struct ValueOwner {
     pub(super) hash: KeyHash,
     pub(crate) offset: i64,
     /// Known only for pending records.
@@ -58,7 +58,7 @@ impl Table {
                     if !wanted.insert(value) || encoded.is_taken_elsewhere(constraint, value) {
                         return Err(violation());
                     }
-                    let others = self.owners(constraint, value).into_iter();
+                    let others = self.value_owners(constraint, value).into_iter();
                     for owner in others.filter(|owner| !rows.contains_key(&owner.hash)) {
                         let deletion = self.tombstone_if_expired(&owner, now_ms).ok_or_else(violation)?;
                         expired.insert(owner.offset, deletion);
@@ -83,42 +83,42 @@ impl Table {
             let values = encoded.rows.iter().filter_map(|row| row.get(position)).flatten();
             values.into_iter().find_map(|value| {
                 let locked = constraint.claims.lock().lock_of(value).cloned();
-                let owners = || self.owners(constraint, value).into_iter().map(|owner| owner.hash);
+                let owners = || self.value_owners(constraint, value).into_iter().map(|owner| owner.hash);
                 locked.or_else(|| self.locks.find_lock(owners()))
             })
         })
     }
 
     /// The rows that currently have a value, including uncommitted ones.
-    pub(super) fn owners(&self, constraint: &Constraint, value: &[u8]) -> Vec<Owner> {
+    pub(super) fn value_owners(&self, constraint: &Constraint, value: &[u8]) -> Vec<ValueOwner> {
         let mut owners = Vec::new();
         if !is_planted(Bug::UniqueWithoutWindow) {
             let claims = constraint.claims.lock();
-            owners.extend(claims.get(value).iter().map(|claim| Owner {
+            owners.extend(claims.get(value).iter().map(|claim| ValueOwner {
                 hash: claim.hash,
                 offset: claim.offset,
                 key: Some(claim.key.clone()),
             }));
         }
         let entries = self.entries_of(&constraint.kind, value).into_iter();
-        owners.extend(entries.map(|(hash, offset)| Owner {
+        owners.extend(entries.map(|(hash, offset)| ValueOwner {
             hash,
             offset,
             key: None,
         }));
-        let is_newest = |owner: &Owner| self.newest_record(owner.hash).is_some_and(|(at, _)| at == owner.offset);
+        let is_newest = |owner: &ValueOwner| self.newest_record(owner.hash).is_some_and(|(at, _)| at == owner.offset);
         owners.retain(is_newest);
         owners
     }
 
     /// The tombstone for a row, if it has expired.
-    pub(super) fn tombstone_if_expired(&self, owner: &Owner, now_ms: i64) -> Option<Write> {
+    pub(super) fn tombstone_if_expired(&self, owner: &ValueOwner, now_ms: i64) -> Option<Write> {
         let (_, expiry_ms) = self.newest_record(owner.hash)?;
         expiry_ms.filter(|expiry_ms| *expiry_ms <= now_ms)?;
         let key = match &owner.key {
             Some(key) => key.clone(),
             // If the read fails, the row keeps its value for now.
-            None => self.stored(owner.hash).ok()??.key,
+            None => self.stored_row(owner.hash).ok()??.key,
         };
         Some(Write::new(key, None, OnlyIf::Ended(owner.offset)))
     }
@@ -161,9 +161,9 @@ impl Table {
             if let Some(constraint) = encoded
                 .constraints
                 .iter()
-                .find(|constraint| constraint.has_too_many(value))
+                .find(|constraint| constraint.has_too_many_values(value))
             {
-                return Err(refused(position, constraint.too_many_error(key).to_string()));
+                return Err(refused(position, constraint.too_many_values_error(key).to_string()));
             }
         }
         if let Some(lock) = self.find_value_lock(encoded) {
@@ -194,7 +194,7 @@ impl Table {
     }
 
     /// Waits for leadership and unique indexes. Rejects rows that violate their schema or have too many values.
-    pub(crate) async fn precheck(&self, writes: &[Write]) -> Result<()> {
+    pub(crate) async fn precheck_writes(&self, writes: &[Write]) -> Result<()> {
         self.await_leadership().await?;
         if writes.iter().all(|write| write.value.is_none()) {
             return Ok(());
@@ -202,7 +202,7 @@ impl Table {
         self.check_values(writes).await?;
         let constraints = self.uniques.0.load_full();
         for constraint in constraints.iter() {
-            self.wait_as_leader(constraint, |state| !state.blocks_writes() || state.is_finished())
+            self.await_constraint_state(constraint, |state| !state.blocks_writes() || state.is_finished())
                 .await?;
             let state = constraint.state.borrow().clone();
             if state.blocks_writes() {
@@ -213,10 +213,14 @@ impl Table {
                 };
                 return Err(Error::Unavailable(format!("unique index {}: {state}", constraint.name)));
             }
-            let has_too_many =
-                |write: &&Write| write.value.as_ref().is_some_and(|value| constraint.has_too_many(value));
+            let has_too_many = |write: &&Write| {
+                write
+                    .value
+                    .as_ref()
+                    .is_some_and(|value| constraint.has_too_many_values(value))
+            };
             if let Some(write) = writes.iter().find(has_too_many) {
-                return Err(constraint.too_many_error(&write.key));
+                return Err(constraint.too_many_values_error(&write.key));
             }
         }
         Ok(())

@@ -10,9 +10,9 @@ use model::json;
 /// Fits PostgreSQL's largest `numeric`. The conversion takes quadratic time.
 const MAX_BYTES: usize = 64 * 1024;
 /// A number that needs more padding is written with an exponent, so a few bytes cannot expand to gigabytes.
-const MAX_ZEROS: usize = 64;
+const MAX_PADDING_ZEROS: usize = 64;
 /// The base of the intermediate digits: nine decimal digits each.
-const LIMB: u64 = 1_000_000_000;
+const LIMB_BASE: u64 = 1_000_000_000;
 
 /// On failure, returns a description of the expected encoding.
 pub(super) fn decode(value: &str, scale: i32) -> Result<Cow<'_, str>, &'static str> {
@@ -29,7 +29,10 @@ pub(super) fn decode(value: &str, scale: i32) -> Result<Cow<'_, str>, &'static s
         negate(&mut bytes);
     }
     let sign = if is_negative { "-" } else { "" };
-    Ok(Cow::Owned(format!("{sign}{}", scaled(&digits(&bytes), scale))))
+    Ok(Cow::Owned(format!(
+        "{sign}{}",
+        apply_scale(&to_decimal_digits(&bytes), scale)
+    )))
 }
 
 fn negate(bytes: &mut [u8]) {
@@ -40,18 +43,18 @@ fn negate(bytes: &mut [u8]) {
 }
 
 /// The decimal digits of an unsigned big-endian integer.
-fn digits(bytes: &[u8]) -> String {
+fn to_decimal_digits(bytes: &[u8]) -> String {
     // Least significant first.
     let mut limbs = vec![0];
     for chunk in bytes.chunks(4) {
         let mut carry = chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
         for limb in &mut limbs {
             let sum = (*limb << (8 * chunk.len())) + carry;
-            (*limb, carry) = (sum % LIMB, sum / LIMB);
+            (*limb, carry) = (sum % LIMB_BASE, sum / LIMB_BASE);
         }
         while carry > 0 {
-            limbs.push(carry % LIMB);
-            carry /= LIMB;
+            limbs.push(carry % LIMB_BASE);
+            carry /= LIMB_BASE;
         }
     }
     let mut text = String::with_capacity(9 * limbs.len());
@@ -63,16 +66,16 @@ fn digits(bytes: &[u8]) -> String {
 }
 
 /// `digits` × 10^−`scale`.
-fn scaled(digits: &str, scale: i32) -> String {
+fn apply_scale(digits: &str, scale: i32) -> String {
     let places = scale.unsigned_abs() as usize;
     match scale {
         ..=0 if digits == "0" => digits.to_owned(),
-        ..=0 if places <= MAX_ZEROS => format!("{digits}{}", "0".repeat(places)),
+        ..=0 if places <= MAX_PADDING_ZEROS => format!("{digits}{}", "0".repeat(places)),
         1.. if places < digits.len() => {
             let (whole, fraction) = digits.split_at(digits.len() - places);
             format!("{whole}.{fraction}")
         }
-        1.. if places - digits.len() <= MAX_ZEROS => format!("0.{}{digits}", "0".repeat(places - digits.len())),
+        1.. if places - digits.len() <= MAX_PADDING_ZEROS => format!("0.{}{digits}", "0".repeat(places - digits.len())),
         _ => format!("{digits}e{}", -i64::from(scale)),
     }
 }

@@ -13,8 +13,8 @@ pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
     };
     let decoded = decode(schema, payload)?;
     let fields = match json::members(&decoded) {
-        Some(fields) => fields.into_iter().map(|(_, value)| text(value)).collect(),
-        None => text(&decoded).map(|text| vec![text]),
+        Some(fields) => fields.into_iter().map(|(_, value)| key_part_text(value)).collect(),
+        None => key_part_text(&decoded).map(|text| vec![text]),
     }?;
     let flat = match &fields[..] {
         [] => return Err(UnwrapError::NullKey),
@@ -29,7 +29,7 @@ pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
 }
 
 /// A string's contents, or the JSON text of another value. Null is refused, because it would collide with the string `null`.
-fn text(value: &str) -> Result<Cow<'_, str>, UnwrapError> {
+fn key_part_text(value: &str) -> Result<Cow<'_, str>, UnwrapError> {
     match value {
         "null" => Err(UnwrapError::NullKey),
         _ => Ok(json::string_lossy(value).unwrap_or(Cow::Borrowed(value))),

@@ -6,12 +6,12 @@ use std::borrow::Cow;
 
 use model::json;
 
-use super::time::{self, MICROS, MILLIS, NANOS};
-use super::{UnwrapError, decimal, get};
+use super::time::{self, MICROSECOND_DIGITS, MILLISECOND_DIGITS, NANOSECOND_DIGITS};
+use super::{UnwrapError, decimal, find_field};
 
 /// The `u32` payloads are the unit's number of fractional digits, such as 3 for milliseconds.
 #[derive(Clone, Copy)]
-pub(super) enum Logical {
+pub(super) enum LogicalType {
     Decimal {
         scale: i32,
     },
@@ -25,24 +25,24 @@ pub(super) enum Logical {
     Json,
 }
 
-impl Logical {
+impl LogicalType {
     pub(super) fn from_name(name: &str, parameters: Option<&str>) -> Result<Option<Self>, UnwrapError> {
         Ok(Some(match name {
-            "org.apache.kafka.connect.data.Decimal" => Logical::Decimal {
+            "org.apache.kafka.connect.data.Decimal" => LogicalType::Decimal {
                 scale: parameters
-                    .and_then(|parameters| scale(&json::members(parameters)?))
+                    .and_then(|parameters| parse_decimal_scale(&json::members(parameters)?))
                     .ok_or(UnwrapError::Schema("a Decimal has no integer `scale`"))?,
             },
-            "io.debezium.data.VariableScaleDecimal" => Logical::VariableScaleDecimal,
-            "org.apache.kafka.connect.data.Date" | "io.debezium.time.Date" => Logical::Date,
-            "org.apache.kafka.connect.data.Time" | "io.debezium.time.Time" => Logical::Time(MILLIS),
-            "io.debezium.time.MicroTime" => Logical::Time(MICROS),
-            "io.debezium.time.NanoTime" => Logical::Time(NANOS),
-            "org.apache.kafka.connect.data.Timestamp" => Logical::Instant,
-            "io.debezium.time.Timestamp" => Logical::Timestamp(MILLIS),
-            "io.debezium.time.MicroTimestamp" => Logical::Timestamp(MICROS),
-            "io.debezium.time.NanoTimestamp" => Logical::Timestamp(NANOS),
-            "io.debezium.data.Json" => Logical::Json,
+            "io.debezium.data.VariableScaleDecimal" => LogicalType::VariableScaleDecimal,
+            "org.apache.kafka.connect.data.Date" | "io.debezium.time.Date" => LogicalType::Date,
+            "org.apache.kafka.connect.data.Time" | "io.debezium.time.Time" => LogicalType::Time(MILLISECOND_DIGITS),
+            "io.debezium.time.MicroTime" => LogicalType::Time(MICROSECOND_DIGITS),
+            "io.debezium.time.NanoTime" => LogicalType::Time(NANOSECOND_DIGITS),
+            "org.apache.kafka.connect.data.Timestamp" => LogicalType::Instant,
+            "io.debezium.time.Timestamp" => LogicalType::Timestamp(MILLISECOND_DIGITS),
+            "io.debezium.time.MicroTimestamp" => LogicalType::Timestamp(MICROSECOND_DIGITS),
+            "io.debezium.time.NanoTimestamp" => LogicalType::Timestamp(NANOSECOND_DIGITS),
+            "io.debezium.data.Json" => LogicalType::Json,
             _ => return Ok(None),
         }))
     }
@@ -51,30 +51,30 @@ impl Logical {
     pub(super) fn decode(self, value: &str) -> Result<Cow<'_, str>, &'static str> {
         let integer = || value.parse::<i64>().map_err(|_| "a 64-bit integer");
         let text = match self {
-            Logical::Decimal { scale } => return decimal::decode(value, scale),
-            Logical::VariableScaleDecimal => {
+            LogicalType::Decimal { scale } => return decimal::decode(value, scale),
+            LogicalType::VariableScaleDecimal => {
                 let fields = json::members(value).unwrap_or_default();
-                let parts = get(&fields, "value").zip(scale(&fields));
+                let parts = find_field(&fields, "value").zip(parse_decimal_scale(&fields));
                 let (unscaled, scale) = parts.ok_or("an object with `scale` and `value`")?;
                 return decimal::decode(unscaled, scale);
             }
             // Text that is not JSON stays a string, so the rest of the row is not lost.
-            Logical::Json => {
+            LogicalType::Json => {
                 let document = json::string_lossy(value).filter(|text| json::is_value(text.as_bytes()));
                 // In valid JSON these can only be whitespace. Tools print a row on one line.
                 let one_line = document.map(|text| text.replace(['\n', '\r', '\t'], " "));
                 return Ok(one_line.map_or(Cow::Borrowed(value), Cow::Owned));
             }
-            Logical::Date => time::date(integer()?),
-            Logical::Time(digits) => time::time(integer()?, digits),
-            Logical::Timestamp(digits) => time::timestamp(integer()?, digits, ""),
-            Logical::Instant => time::timestamp(integer()?, MILLIS, "Z"),
+            LogicalType::Date => time::format_date(integer()?),
+            LogicalType::Time(digits) => time::format_time(integer()?, digits),
+            LogicalType::Timestamp(digits) => time::format_timestamp(integer()?, digits, ""),
+            LogicalType::Instant => time::format_timestamp(integer()?, MILLISECOND_DIGITS, "Z"),
         };
         Ok(Cow::Owned(format!("\"{text}\"")))
     }
 }
 
 /// The scale is a string in a schema's parameters, and a number in a value.
-fn scale(fields: &[(Cow<'_, str>, &str)]) -> Option<i32> {
-    get(fields, "scale")?.trim_matches('"').parse().ok()
+fn parse_decimal_scale(fields: &[(Cow<'_, str>, &str)]) -> Option<i32> {
+    find_field(fields, "scale")?.trim_matches('"').parse().ok()
 }

@@ -92,10 +92,10 @@ impl Unwrap {
         }
         match self {
             Unwrap::Connect => Ok(Event::Row {
-                json: row("the payload", schema, payload)?.into_bytes(),
+                json: decode_row("the payload", schema, payload)?.into_bytes(),
                 has_unavailable: false,
             }),
-            Unwrap::Debezium => change_event(schema, payload),
+            Unwrap::Debezium => parse_change_event(schema, payload),
         }
     }
 }
@@ -118,21 +118,27 @@ impl<'a> Envelope<'a> {
             return json::is_value(bytes).then_some(bare);
         };
         // As in `JsonConverter`, an envelope has no other fields. A row may have two columns with these names.
-        Some(match (fields.len(), get(&fields, "schema"), get(&fields, "payload")) {
-            (2, Some("null"), Some(payload)) => Envelope { schema: None, payload },
-            (2, schema @ Some(object), Some(payload)) if object.starts_with('{') => Envelope { schema, payload },
-            _ => bare,
-        })
+        Some(
+            match (
+                fields.len(),
+                find_field(&fields, "schema"),
+                find_field(&fields, "payload"),
+            ) {
+                (2, Some("null"), Some(payload)) => Envelope { schema: None, payload },
+                (2, schema @ Some(object), Some(payload)) if object.starts_with('{') => Envelope { schema, payload },
+                _ => bare,
+            },
+        )
     }
 }
 
-fn change_event(schema: Option<&str>, payload: &str) -> Result<Event, UnwrapError> {
+fn parse_change_event(schema: Option<&str>, payload: &str) -> Result<Event, UnwrapError> {
     let fields = json::members(payload).ok_or(UnwrapError::NotAnObject("the change event"))?;
-    let operation = get(&fields, "op").ok_or(UnwrapError::NotAChangeEvent)?;
+    let operation = find_field(&fields, "op").ok_or(UnwrapError::NotAChangeEvent)?;
     match json::string_lossy(operation).as_deref() {
         Some("c" | "r" | "u") => {
             let schema = schema.map(|schema| schema::field_schema(schema, "after")).transpose()?;
-            let row = row("`after`", schema, get(&fields, "after").unwrap_or("null"))?;
+            let row = decode_row("`after`", schema, find_field(&fields, "after").unwrap_or("null"))?;
             Ok(Event::Row {
                 has_unavailable: unavailable::has_placeholder(&row),
                 json: row.into_bytes(),
@@ -145,7 +151,7 @@ fn change_event(schema: Option<&str>, payload: &str) -> Result<Event, UnwrapErro
     }
 }
 
-fn row(what: &'static str, schema: Option<&str>, value: &str) -> Result<String, UnwrapError> {
+fn decode_row(what: &'static str, schema: Option<&str>, value: &str) -> Result<String, UnwrapError> {
     let row = decode(schema, value)?;
     match json::is_object(row.as_bytes()) {
         true => Ok(row),
@@ -162,12 +168,12 @@ fn decode(schema: Option<&str>, value: &str) -> Result<String, UnwrapError> {
 }
 
 /// The value of an object's field. If the name is repeated, the last one wins, as in tables.
-fn get<'a>(fields: &[(Cow<'_, str>, &'a str)], name: &str) -> Option<&'a str> {
+fn find_field<'a>(fields: &[(Cow<'_, str>, &'a str)], name: &str) -> Option<&'a str> {
     fields.iter().rfind(|(other, _)| other == name).map(|(_, value)| *value)
 }
 
 /// Appends an object's separator, if needed, and the name of its next field.
-fn push_name(object: &mut String, name: &str) {
+fn push_field_name(object: &mut String, name: &str) {
     if !object.ends_with('{') {
         object.push(',');
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use model::json;
 
-use super::logical::Logical;
-use super::{UnwrapError, get, push_name, unavailable};
+use super::logical::LogicalType;
+use super::{UnwrapError, find_field, push_field_name, unavailable};
 
 /// The deepest nesting of structs, arrays and maps. It bounds the recursion of parsing and decoding.
 const MAX_DEPTH: usize = 32;
@@ -14,7 +14,7 @@ const MAX_DEPTH: usize = 32;
 pub(super) enum Schema<'a> {
     /// Contains no logical type.
     Plain,
-    Logical(Logical),
+    Logical(LogicalType),
     /// Lists only the fields that contain a logical type.
     Struct(BTreeMap<Cow<'a, str>, Schema<'a>>),
     Array(Box<Schema<'a>>),
@@ -26,8 +26,8 @@ type Attributes<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
 /// The schema of one field of a struct.
 pub(super) fn field_schema<'a>(schema: &'a str, name: &str) -> Result<&'a str, UnwrapError> {
-    for field in fields(&attributes(schema)?)? {
-        if field_name(&attributes(field)?)? == name {
+    for field in struct_fields(&parse_attributes(schema)?)? {
+        if field_name(&parse_attributes(field)?)? == name {
             return Ok(field);
         }
     }
@@ -36,7 +36,7 @@ pub(super) fn field_schema<'a>(schema: &'a str, name: &str) -> Result<&'a str, U
 
 impl<'a> Schema<'a> {
     pub(super) fn parse(schema: &'a str) -> Result<Self, UnwrapError> {
-        Self::from_attributes(&attributes(schema)?, 0)
+        Self::from_attributes(&parse_attributes(schema)?, 0)
     }
 
     /// Appends `value`, which is valid JSON, with its logical types decoded. `field` is for errors.
@@ -53,7 +53,7 @@ impl<'a> Schema<'a> {
                 let fields = json::members(value).ok_or_else(|| mismatch("an object"))?;
                 out.push('{');
                 for (name, value) in fields {
-                    push_name(out, &name);
+                    push_field_name(out, &name);
                     let schema = schemas.get(&*name).unwrap_or(&Schema::Plain);
                     schema.decode(&name, value, out)?;
                 }
@@ -68,7 +68,7 @@ impl<'a> Schema<'a> {
                 Some(entries) => {
                     out.push('{');
                     for (name, value) in entries {
-                        push_name(out, &name);
+                        push_field_name(out, &name);
                         schemas[1].decode(field, value, out)?;
                     }
                     out.push('}');
@@ -90,52 +90,59 @@ impl<'a> Schema<'a> {
         if depth > MAX_DEPTH {
             return Err(UnwrapError::Schema("it is nested too deeply"));
         }
-        if let Some(name) = get(schema, "name").and_then(json::string_lossy)
-            && let Some(logical) = Logical::from_name(&name, get(schema, "parameters"))?
+        if let Some(name) = find_field(schema, "name").and_then(json::string_lossy)
+            && let Some(logical) = LogicalType::from_name(&name, find_field(schema, "parameters"))?
         {
             return Ok(Schema::Logical(logical));
         }
-        let inner = |name| Self::from_attributes(&attributes(get(schema, name).unwrap_or("null"))?, depth + 1);
-        Ok(match get(schema, "type").and_then(json::string_lossy).as_deref() {
-            Some("struct") => {
-                let mut schemas = BTreeMap::new();
-                for field in fields(schema)? {
-                    let field = attributes(field)?;
-                    let schema = Self::from_attributes(&field, depth + 1)?;
-                    if !matches!(schema, Schema::Plain) {
-                        schemas.insert(field_name(&field)?, schema);
+        let inner = |name| {
+            Self::from_attributes(
+                &parse_attributes(find_field(schema, name).unwrap_or("null"))?,
+                depth + 1,
+            )
+        };
+        Ok(
+            match find_field(schema, "type").and_then(json::string_lossy).as_deref() {
+                Some("struct") => {
+                    let mut schemas = BTreeMap::new();
+                    for field in struct_fields(schema)? {
+                        let field = parse_attributes(field)?;
+                        let schema = Self::from_attributes(&field, depth + 1)?;
+                        if !matches!(schema, Schema::Plain) {
+                            schemas.insert(field_name(&field)?, schema);
+                        }
+                    }
+                    match schemas.is_empty() {
+                        true => Schema::Plain,
+                        false => Schema::Struct(schemas),
                     }
                 }
-                match schemas.is_empty() {
-                    true => Schema::Plain,
-                    false => Schema::Struct(schemas),
-                }
-            }
-            Some("array") => match inner("items")? {
-                Schema::Plain => Schema::Plain,
-                items => Schema::Array(Box::new(items)),
+                Some("array") => match inner("items")? {
+                    Schema::Plain => Schema::Plain,
+                    items => Schema::Array(Box::new(items)),
+                },
+                Some("map") => match [inner("keys")?, inner("values")?] {
+                    [Schema::Plain, Schema::Plain] => Schema::Plain,
+                    both => Schema::Map(Box::new(both)),
+                },
+                Some(_) => Schema::Plain,
+                None => return Err(UnwrapError::Schema("`type` is missing")),
             },
-            Some("map") => match [inner("keys")?, inner("values")?] {
-                [Schema::Plain, Schema::Plain] => Schema::Plain,
-                both => Schema::Map(Box::new(both)),
-            },
-            Some(_) => Schema::Plain,
-            None => return Err(UnwrapError::Schema("`type` is missing")),
-        })
+        )
     }
 }
 
-fn attributes(schema: &str) -> Result<Attributes<'_>, UnwrapError> {
+fn parse_attributes(schema: &str) -> Result<Attributes<'_>, UnwrapError> {
     json::members(schema).ok_or(UnwrapError::Schema("each type must be an object"))
 }
 
-fn fields<'a>(schema: &Attributes<'a>) -> Result<Vec<&'a str>, UnwrapError> {
-    let fields = get(schema, "fields").and_then(json::elements);
+fn struct_fields<'a>(schema: &Attributes<'a>) -> Result<Vec<&'a str>, UnwrapError> {
+    let fields = find_field(schema, "fields").and_then(json::elements);
     fields.ok_or(UnwrapError::Schema("a struct has no `fields`"))
 }
 
 fn field_name<'a>(field: &Attributes<'a>) -> Result<Cow<'a, str>, UnwrapError> {
-    let name = get(field, "field").and_then(json::string_lossy);
+    let name = find_field(field, "field").and_then(json::string_lossy);
     name.ok_or(UnwrapError::Schema("a struct's field has no name"))
 }
 

@@ -4,14 +4,14 @@
 use jiff::ToSpan;
 use jiff::civil::Date;
 
-pub(super) const MILLIS: u32 = 3;
-pub(super) const MICROS: u32 = 6;
-pub(super) const NANOS: u32 = 9;
+pub(super) const MILLISECOND_DIGITS: u32 = 3;
+pub(super) const MICROSECOND_DIGITS: u32 = 6;
+pub(super) const NANOSECOND_DIGITS: u32 = 9;
 
 const EPOCH: Date = Date::constant(1970, 1, 1);
 const SECONDS_PER_DAY: i64 = 86_400;
 /// The Gregorian calendar repeats every 400 years.
-const DAYS_PER_CYCLE: i64 = 146_097;
+const DAYS_PER_400_YEARS: i64 = 146_097;
 
 /// PostgreSQL's `infinity` and `-infinity` as Debezium sends them. Timestamps beyond these values are infinite too.
 const INFINITE_TICKS: i64 = 9_223_372_036_825_200_000;
@@ -20,16 +20,16 @@ const INFINITE_DAYS: i64 = 2_146_033_979;
 const NEGATIVE_INFINITE_DAYS: i64 = -2_147_472_691;
 
 /// The date `days` after 1970-01-01.
-pub(super) fn date(days: i64) -> String {
+pub(super) fn format_date(days: i64) -> String {
     match days {
         INFINITE_DAYS => "infinity".to_owned(),
         NEGATIVE_INFINITE_DAYS => "-infinity".to_owned(),
-        _ => finite_date(days),
+        _ => format_finite_date(days),
     }
 }
 
 /// The time `ticks` after midnight. It does not wrap: PostgreSQL allows `24:00:00`, and MySQL `-838:59:59`.
-pub(super) fn time(ticks: i64, digits: u32) -> String {
+pub(super) fn format_time(ticks: i64, digits: u32) -> String {
     let sign = if ticks < 0 { "-" } else { "" };
     let (ticks, per_second, width) = (ticks.unsigned_abs(), 10_u64.pow(digits), digits as usize);
     let (seconds, fraction) = (ticks / per_second, ticks % per_second);
@@ -38,23 +38,23 @@ pub(super) fn time(ticks: i64, digits: u32) -> String {
 }
 
 /// The date and time `ticks` after 1970-01-01T00:00.
-pub(super) fn timestamp(ticks: i64, digits: u32, zone: &str) -> String {
+pub(super) fn format_timestamp(ticks: i64, digits: u32, zone: &str) -> String {
     match ticks {
         // In nanoseconds these are ordinary times, in 2262 and 1677.
-        INFINITE_TICKS.. if digits != NANOS => "infinity".to_owned(),
-        ..=NEGATIVE_INFINITE_TICKS if digits != NANOS => "-infinity".to_owned(),
+        INFINITE_TICKS.. if digits != NANOSECOND_DIGITS => "infinity".to_owned(),
+        ..=NEGATIVE_INFINITE_TICKS if digits != NANOSECOND_DIGITS => "-infinity".to_owned(),
         _ => {
             let per_day = SECONDS_PER_DAY * 10_i64.pow(digits);
             let (days, rest) = (ticks.div_euclid(per_day), ticks.rem_euclid(per_day));
-            format!("{}T{}{zone}", finite_date(days), time(rest, digits))
+            format!("{}T{}{zone}", format_finite_date(days), format_time(rest, digits))
         }
     }
 }
 
-fn finite_date(days: i64) -> String {
+fn format_finite_date(days: i64) -> String {
     // Databases have years beyond jiff's 9999.
-    let date = EPOCH + days.rem_euclid(DAYS_PER_CYCLE).days();
-    let year = i64::from(date.year()) + 400 * days.div_euclid(DAYS_PER_CYCLE);
+    let date = EPOCH + days.rem_euclid(DAYS_PER_400_YEARS).days();
+    let year = i64::from(date.year()) + 400 * days.div_euclid(DAYS_PER_400_YEARS);
     let (month, day) = (date.month(), date.day());
     match year {
         0..=9999 => format!("{year:04}-{month:02}-{day:02}"),

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use model::json;
 
-use super::push_name;
+use super::push_field_name;
 
-const TEXT: &str = "__debezium_unavailable_value";
+const PLACEHOLDER_TEXT: &str = "__debezium_unavailable_value";
 /// The placeholder in a string, in binary columns (base64 and hex), and in an array of UUIDs.
-const STRINGS: [&str; 4] = [
-    TEXT,
+const PLACEHOLDER_ENCODINGS: [&str; 4] = [
+    PLACEHOLDER_TEXT,
     "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
     "5f5f646562657a69756d5f756e617661696c61626c655f76616c7565",
     "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
 ];
 /// No form of the placeholder is longer, so large values are not parsed.
-const MAX_LENGTH: usize = 256;
+const MAX_PLACEHOLDER_LEN: usize = 256;
 
 /// Replaces each placeholder in the row `new` with the same field of `old`. Also returns how many placeholders remain, because
 /// there is no old row, it lacks the field, or it has a placeholder there too.
@@ -34,7 +34,7 @@ pub fn fill_unavailable(new: &[u8], old: Option<&[u8]>) -> (Vec<u8>, usize) {
                 None => missing += 1,
             }
         }
-        push_name(&mut row, &name);
+        push_field_name(&mut row, &name);
         row.push_str(value);
     }
     row.push('}');
@@ -50,21 +50,24 @@ pub(super) fn has_placeholder(row: &str) -> bool {
 
 /// Whether a column's JSON value is the placeholder, whose form depends on the column's type.
 pub(super) fn is_placeholder(value: &str) -> bool {
-    if !(TEXT.len()..=MAX_LENGTH).contains(&value.len()) {
+    if !(PLACEHOLDER_TEXT.len()..=MAX_PLACEHOLDER_LEN).contains(&value.len()) {
         return false;
     }
     if let Some(text) = json::string_lossy(value) {
-        return STRINGS.contains(&&*text) || is_hstore(&text);
+        return PLACEHOLDER_ENCODINGS.contains(&&*text) || is_hstore_placeholder(&text);
     }
     match json::elements(value).as_deref() {
         Some([only]) => is_placeholder(only),
         // An array of integers has one element per byte.
-        Some(numbers) => numbers.iter().map(|byte| byte.parse().ok()).eq(TEXT.bytes().map(Some)),
-        None => is_hstore(value),
+        Some(numbers) => numbers
+            .iter()
+            .map(|byte| byte.parse().ok())
+            .eq(PLACEHOLDER_TEXT.bytes().map(Some)),
+        None => is_hstore_placeholder(value),
     }
 }
 
 /// An `hstore` has the placeholder as its only key and value.
-fn is_hstore(object: &str) -> bool {
-    matches!(json::members(object).as_deref(), Some([(name, value)]) if name == TEXT && value.trim_matches('"') == TEXT)
+fn is_hstore_placeholder(object: &str) -> bool {
+    matches!(json::members(object).as_deref(), Some([(name, value)]) if name == PLACEHOLDER_TEXT && value.trim_matches('"') == PLACEHOLDER_TEXT)
 }

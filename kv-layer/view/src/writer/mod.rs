@@ -19,9 +19,9 @@ use crate::{
 use output::Output;
 
 /// How often a checkpoint is written if the positions advance but no rows change.
-const PROGRESS_INTERVAL_MS: i64 = 1_000;
+const PROGRESS_CHECKPOINT_INTERVAL_MS: i64 = 1_000;
 /// How often an idle view writes its caught-up time.
-const IDLE_INTERVAL_MS: i64 = 60_000;
+const IDLE_CHECKPOINT_INTERVAL_MS: i64 = 60_000;
 
 /// The state of a view partition's leader, including progress that is not yet in the log.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ pub struct FoldContext<'a> {
 }
 
 /// Receives the records to append as one batch. The last is the checkpoint.
-type Emit<'a> = &'a mut dyn FnMut(ViewRecord<'_>);
+type RecordSink<'a> = &'a mut dyn FnMut(ViewRecord<'_>);
 
 /// Describes the records that [`Writer::fold`] emitted.
 #[derive(Debug)]
@@ -128,14 +128,14 @@ impl Writer {
 
     /// Applies as much input as fits in one batch, and emits its records. Returns `None`, and emits nothing, if there
     /// is nothing to write yet.
-    pub fn fold(&mut self, context: FoldContext<'_>, emit: Emit<'_>) -> Result<Option<Batch>, Paused> {
+    pub fn fold(&mut self, context: FoldContext<'_>, emit: RecordSink<'_>) -> Result<Option<Batch>, Paused> {
         self.apply_metadata(context);
         let checkpoint_bytes = 1024 + 32 * self.draft.positions.len();
         let changes = Vec::from_iter(self.input.iter().map(|(share, _)| share.changes.clone()));
         let mut output = Output::new(context, context.max_bytes.saturating_sub(checkpoint_bytes));
         if self.draft.stop.is_none() {
             self.expire_windows(context, &mut output);
-            self.fold_input(context, &changes, &mut output)?;
+            self.apply_queued_changes(context, &changes, &mut output)?;
             self.update_caught_up();
         }
         if output.is_empty() && !self.is_checkpoint_due(context) {
@@ -180,11 +180,11 @@ impl Writer {
             .filter(|_| !PlantedBug::HorizonFromLeaderClock.is_planted());
         let horizon_ms = (context.now_ms - retain_ms).max(earlier.unwrap_or(i64::MIN));
         self.draft.horizon_ms = Some(horizon_ms);
-        output.expire(horizon_ms);
+        output.expire_windows(horizon_ms);
     }
 
     /// `changes` holds the encoded changes of each queued share, so that the output can borrow from them.
-    fn fold_input<'a>(
+    fn apply_queued_changes<'a>(
         &mut self,
         context: FoldContext<'_>,
         changes: &'a [Bytes],
@@ -193,13 +193,16 @@ impl Writer {
         for mut rest in changes.iter().map(|bytes| &bytes[..]) {
             let (mut share, requested_ms) = self.input.pop_front().expect("one share for each");
             let partition = share.partition as usize;
-            if let Some(reason) = self.loss_reason(context, &share).filter(|_| !self.draft.accepts_loss) {
+            if let Some(reason) = self
+                .data_loss_reason(context, &share)
+                .filter(|_| !self.draft.accepts_loss)
+            {
                 self.stop(reason, None);
                 return Ok(());
             }
             while !rest.is_empty() {
                 let folded = share.changes.len() - rest.len();
-                let change = &Change::decode(&mut rest).map_err(undecodable)?;
+                let change = &Change::decode(&mut rest).map_err(undecodable_change_error)?;
                 if !output.has_room(change) && !PlantedBug::CutOutput.is_planted() {
                     share.changes.advance(folded);
                     self.input.push_front((share, requested_ms));
@@ -212,7 +215,7 @@ impl Writer {
                     self.stop(reason, record);
                     return Ok(());
                 }
-                self.count_skip(share.partition, change);
+                self.count_skipped_record(share.partition, change);
                 if output.has_room(change) {
                     output.apply(share.partition, change, &mut self.draft)?;
                 }
@@ -225,12 +228,12 @@ impl Writer {
     }
 
     /// Describes the data loss that would make the view incorrect if it applied this share, if any.
-    fn loss_reason(&self, context: FoldContext<'_>, share: &Share) -> Option<String> {
+    fn data_loss_reason(&self, context: FoldContext<'_>, share: &Share) -> Option<String> {
         let definition = context.mapper.definition();
         let (source, partition, from) = (&definition.source, share.partition, share.from.next.max(0));
         let compacted = context.source_tombstone_ms.filter(|_| share.has_gaps);
         let compacted = compacted.filter(|_| !PlantedBug::CompactionGapSkipped.is_planted());
-        let lag_ms = context.now_ms - self.draft.complete_ms();
+        let lag_ms = context.now_ms - self.draft.complete_until_ms();
         let cause = match (share.loss, compacted) {
             (Some(Loss::Deleted), _) => {
                 format!(
@@ -259,7 +262,7 @@ impl Writer {
         self.input.clear();
     }
 
-    fn count_skip(&mut self, partition: i32, change: &Change<'_>) {
+    fn count_skipped_record(&mut self, partition: i32, change: &Change<'_>) {
         if !matches!(change.kind, ChangeKind::Invalid | ChangeKind::InvalidRow) {
             return;
         }
@@ -289,14 +292,15 @@ impl Writer {
         let state = |c: &Checkpoint| (c.is_built, c.stop.is_some(), c.resumed, c.accepts_loss);
         // The next leader compares the caught-up time with the source's `delete.retention.ms`.
         let idle_ms = context.source_tombstone_ms.map_or(i64::MAX, |ms| ms / 4);
-        let idle_ms = idle_ms.clamp(PROGRESS_INTERVAL_MS, IDLE_INTERVAL_MS);
+        let idle_ms = idle_ms.clamp(PROGRESS_CHECKPOINT_INTERVAL_MS, IDLE_CHECKPOINT_INTERVAL_MS);
         state(draft) != state(written)
-            || (draft.positions != written.positions && (context.is_awaited || age_ms >= PROGRESS_INTERVAL_MS))
+            || (draft.positions != written.positions
+                && (context.is_awaited || age_ms >= PROGRESS_CHECKPOINT_INTERVAL_MS))
             || draft.caught_up_ms - written.caught_up_ms >= idle_ms
     }
 }
 
-fn undecodable(error: impl std::fmt::Display) -> Paused {
+fn undecodable_change_error(error: impl std::fmt::Display) -> Paused {
     Paused(format!("cannot decode a change from the source's leader: {error}"))
 }
 

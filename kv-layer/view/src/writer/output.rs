@@ -5,16 +5,16 @@ use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
-use super::{Batch, Emit, FoldContext, undecodable};
+use super::{Batch, FoldContext, RecordSink, undecodable_change_error};
 use crate::planted::PlantedBug;
 use crate::stamp::Stamp;
-use crate::tally::{Event, Tally};
+use crate::tally::{AggregateInput, Tally};
 use crate::unwrap::fill_unavailable;
 use crate::{Change, ChangeKind, Checkpoint, Paused, ViewRecord};
 
 /// Upper estimates of the overhead per record, and per aggregated field.
-const RECORD_BYTES: usize = 64;
-const MEASURE_BYTES: usize = 200;
+const RECORD_OVERHEAD_BYTES: usize = 64;
+const BYTES_PER_MEASURE: usize = 200;
 
 pub(super) struct Output<'a> {
     context: FoldContext<'a>,
@@ -50,13 +50,13 @@ impl<'a> Output<'a> {
     }
 
     pub(super) fn has_room(&self, change: &Change<'_>) -> bool {
-        self.fits(self.size(change.key, change.value.len()))
+        self.fits(self.estimate_record_size(change.key, change.value.len()))
     }
 
     /// Deletes as many expired windows as fit in the batch.
-    pub(super) fn expire(&mut self, horizon_ms: i64) {
-        for key in self.context.state.expired(horizon_ms) {
-            if !self.fits(self.size(key, 0)) {
+    pub(super) fn expire_windows(&mut self, horizon_ms: i64) {
+        for key in self.context.state.expired_window_keys(horizon_ms) {
+            if !self.fits(self.estimate_record_size(key, 0)) {
                 return;
             }
             self.put(key, Row::Expired);
@@ -67,12 +67,12 @@ impl<'a> Output<'a> {
     pub(super) fn apply(&mut self, partition: i32, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
         match change.kind {
             ChangeKind::Invalid | ChangeKind::Truncate => Ok(()),
-            ChangeKind::Add => self.add(change, draft),
-            _ => self.replace(partition, change, draft),
+            ChangeKind::Add => self.add_to_group(change, draft),
+            _ => self.replace_latest_value(partition, change, draft),
         }
     }
 
-    pub(super) fn finish(self, emit: Emit<'_>) -> Batch {
+    pub(super) fn finish(self, emit: RecordSink<'_>) -> Batch {
         let measures = &self.context.mapper.measures;
         for (key, row) in &self.rows {
             let mut emit = |value: Option<&[u8]>, header: Option<&[u8]>| emit(ViewRecord { key, value, header });
@@ -80,7 +80,7 @@ impl<'a> Output<'a> {
                 Row::Latest(stamp, value) => emit(value.as_deref(), Some(&stamp.encode())),
                 Row::Group(tally, group) => {
                     let header = serde_json::to_vec(tally).expect("a tally has only finite numbers");
-                    emit(Some(tally.row(group, measures).as_bytes()), Some(&header));
+                    emit(Some(tally.to_row_json(group, measures).as_bytes()), Some(&header));
                 }
                 Row::Expired => emit(None, None),
             }
@@ -88,7 +88,12 @@ impl<'a> Output<'a> {
         Batch { grows: self.grows }
     }
 
-    fn replace(&mut self, partition: i32, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+    fn replace_latest_value(
+        &mut self,
+        partition: i32,
+        change: &Change<'a>,
+        draft: &mut Checkpoint,
+    ) -> Result<(), Paused> {
         let current = match self.get(change.key) {
             Some(Row::Latest(stamp, _)) => Some(*stamp),
             _ => self.context.state.stamp(change.key),
@@ -118,7 +123,7 @@ impl<'a> Output<'a> {
         };
         let (row, unfilled) = fill_unavailable(change.value, old.as_deref());
         draft.unfilled += unfilled as u64;
-        match self.context.mapper.passes(&row) {
+        match self.context.mapper.passes_filter(&row) {
             Ok(passes) => Ok(passes.then_some(row)),
             Err(_) => {
                 draft.skipped += 1;
@@ -127,9 +132,9 @@ impl<'a> Output<'a> {
         }
     }
 
-    fn add(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+    fn add_to_group(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
         let measures = &self.context.mapper.measures;
-        let event = Event::decode(change.value, measures.len()).map_err(undecodable)?;
+        let event = AggregateInput::decode(change.value, measures.len()).map_err(undecodable_change_error)?;
         if event
             .window_end_ms
             .zip(draft.horizon_ms)
@@ -148,7 +153,7 @@ impl<'a> Output<'a> {
         self.grows |= stored.is_none();
         let mut tally = stored.unwrap_or_default();
         tally.add(&event, measures);
-        let group = str::from_utf8(event.group).map_err(undecodable)?;
+        let group = str::from_utf8(event.group).map_err(undecodable_change_error)?;
         self.put(change.key, Row::Group(tally, group));
         Ok(())
     }
@@ -163,17 +168,17 @@ impl<'a> Output<'a> {
             Row::Group(_, group) => group.len(),
             Row::Expired => 0,
         };
-        self.bytes += self.size(key, value_len(&row));
+        self.bytes += self.estimate_record_size(key, value_len(&row));
         let index = *self.positions.entry(key).or_insert(self.rows.len());
         if index == self.rows.len() {
             return self.rows.push((key, row));
         }
         let replaced = std::mem::replace(&mut self.rows[index].1, row);
-        self.bytes -= self.size(key, value_len(&replaced));
+        self.bytes -= self.estimate_record_size(key, value_len(&replaced));
     }
 
-    fn size(&self, key: &[u8], value_len: usize) -> usize {
-        key.len() + value_len + RECORD_BYTES + self.context.mapper.measures.len() * MEASURE_BYTES
+    fn estimate_record_size(&self, key: &[u8], value_len: usize) -> usize {
+        key.len() + value_len + RECORD_OVERHEAD_BYTES + self.context.mapper.measures.len() * BYTES_PER_MEASURE
     }
 
     fn fits(&self, bytes: usize) -> bool {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::query::Source;
-use super::row_decoding::as_stored;
+use super::row_decoding::untyped_shape;
 use super::selection::{Chosen, Plain, Selection};
 use super::{Answer, Field, Query, Row, version};
 
@@ -82,11 +82,11 @@ impl<T: Row> Query<T> {
         let run = async move {
             let find = self.find?;
             summary.skip_invalid = find.skip_invalid;
-            let versions = version::add_min_max::<T>(&mut summary);
+            let versions = version::add_version_min_max::<T>(&mut summary);
             let text = match &self.source {
-                Source::Table(table) => table.aggregate(&find, as_stored::<T>(), &summary).await?,
+                Source::Table(table) => table.aggregate(&find, untyped_shape::<T>(), &summary).await?,
                 Source::Transaction(within) => {
-                    let found = within.page(&find, as_stored::<T>()).await?.rows;
+                    let found = within.page(&find, untyped_shape::<T>()).await?.rows;
                     let mut groups = Groups::new(&summary);
                     found.iter().try_for_each(|row| groups.add(row))?;
                     groups.into_json()?
@@ -100,7 +100,7 @@ impl<T: Row> Query<T> {
                     return Err(malformed_groups());
                 }
                 for index in &versions {
-                    version::check_aggregated::<T>(group.remove(*index))?;
+                    version::check_aggregated_version::<T>(group.remove(*index))?;
                 }
                 texts.push(group);
             }

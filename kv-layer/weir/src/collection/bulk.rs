@@ -27,7 +27,7 @@ impl<T: Row> Collection<T> {
         change: impl FnMut(&mut T) + Send,
     ) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let matcher = &Matcher::new(&condition, TypedShape::<T>::converted(&condition));
+        let matcher = &Matcher::new(&condition, TypedShape::<T>::with_version_conversion(&condition));
         let change = Mutex::new(change);
         let change = |key: &[u8], value: &[u8]| {
             let mut change = lock(&change);
@@ -36,7 +36,8 @@ impl<T: Row> Collection<T> {
                 Ok(())
             })
         };
-        self.write_all(&condition, matcher, WRITE_CONCURRENCY, &change).await
+        self.update_matching_rows(&condition, matcher, WRITE_CONCURRENCY, &change)
+            .await
     }
 
     /// Deletes every row that matches the condition, and returns how many were deleted. The table may have any size.
@@ -45,8 +46,8 @@ impl<T: Row> Collection<T> {
     /// have been deleted; after [`Error::Decode`], all that could be evaluated.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let matcher = &Matcher::new(&condition, TypedShape::<T>::converted(&condition));
-        self.each_match(&condition, matcher, WRITE_CONCURRENCY, |key| async move {
+        let matcher = &Matcher::new(&condition, TypedShape::<T>::with_version_conversion(&condition));
+        self.write_each_match(&condition, matcher, WRITE_CONCURRENCY, |key| async move {
             while let Some(row) = self.kv.row(&key).await? {
                 if matcher.look(&key, &row.value)?.is_none() {
                     break;
@@ -68,8 +69,8 @@ impl<T: Row> Collection<T> {
     }
 
     /// Like `rewrite`, but only for rows of older schema versions.
-    pub(super) async fn rewrite_older(&self) -> Result<u64> {
-        match version::older::<T>() {
+    pub(super) async fn rewrite_older_versions(&self) -> Result<u64> {
+        match version::older_rows_condition::<T>() {
             Some(older) => self.rewrite_where(&older, UPGRADE_CONCURRENCY).await,
             None => Ok(0),
         }
@@ -82,18 +83,19 @@ impl<T: Row> Collection<T> {
             Err(Error::Invalid { reason, .. }) => Err(stored::decode_error(key, reason)),
             changed => changed,
         };
-        self.write_all(condition, matcher, concurrency, &change).await
+        self.update_matching_rows(condition, matcher, concurrency, &change)
+            .await
     }
 
     /// Replaces each matching row's value with `change(key, value)`.
-    async fn write_all(
+    async fn update_matching_rows(
         &self,
         condition: &Condition,
         matcher: &Matcher<TypedShape<T>>,
         concurrency: usize,
         change: &(impl Fn(&[u8], &[u8]) -> Result<Vec<u8>> + Sync),
     ) -> Result<u64> {
-        self.each_match(condition, matcher, concurrency, |key| async move {
+        self.write_each_match(condition, matcher, concurrency, |key| async move {
             let changed = self.kv.update(&key, |value| {
                 if matcher.look(&key, value)?.is_none() {
                     return Err(Error::NotFound { key: String::new() });
@@ -111,14 +113,14 @@ impl<T: Row> Collection<T> {
     }
 
     /// Calls `write` with each matching row's key, and counts the calls that return true.
-    async fn each_match<F: Future<Output = Result<bool>>>(
+    async fn write_each_match<F: Future<Output = Result<bool>>>(
         &self,
         condition: &Condition,
         matcher: &Matcher<TypedShape<T>>,
         concurrency: usize,
         write: impl Fn(Bytes) -> F,
     ) -> Result<u64> {
-        let stored = version::widen_if_needed(condition, self.all().scan().skip_invalid()).await?;
+        let stored = version::include_older_rows_if_any(condition, self.all().scan().skip_invalid()).await?;
         let find = Find {
             scan: true,
             skip_invalid: true,

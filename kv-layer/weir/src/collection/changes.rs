@@ -53,7 +53,7 @@ impl<T: Row> Collection<T> {
 }
 
 impl<T: Row> Changes<T> {
-    fn with(self, change: impl FnOnce(KvChanges) -> KvChanges) -> Self {
+    fn map_inner(self, change: impl FnOnce(KvChanges) -> KvChanges) -> Self {
         Changes {
             changes: change(self.changes),
             filter: None,
@@ -64,18 +64,18 @@ impl<T: Row> Changes<T> {
     /// Resumes after a cursor or a revision. If compaction may have removed deletions since then, the first change is [`Change::Restart`],
     /// followed by all current rows.
     pub fn from(self, position: impl Resume) -> Self {
-        self.with(|changes| changes.from(position))
+        self.map_inner(|changes| changes.from(position))
     }
 
     /// Yields all existing rows first, then the changes.
     pub fn with_current(self) -> Self {
-        self.with(KvChanges::with_current)
+        self.map_inner(KvChanges::with_current)
     }
 
     /// Resumes after the position last [confirmed](Self::confirm) under this group name, by any process. A group without a position starts
     /// as if there were no group. [`from`](Self::from) takes precedence.
     pub fn group(self, name: impl Into<String>) -> Self {
-        self.with(|changes| changes.group(name))
+        self.map_inner(|changes| changes.group(name))
     }
 
     /// Durably stores the current position for the [group](Self::group), which will resume after it. Fails if no group is set.
@@ -85,13 +85,13 @@ impl<T: Row> Changes<T> {
 
     /// Watches only this key.
     pub fn key(self, key: T::Key<'_>) -> Result<Self> {
-        let key = T::key_of(key).text()?;
-        Ok(self.with(|changes| changes.key(key)))
+        let key = T::key_of(key).into_key_bytes()?;
+        Ok(self.map_inner(|changes| changes.key(key)))
     }
 
     /// Watches only keys whose text starts with `prefix`.
     pub fn prefix(self, prefix: &str) -> Self {
-        self.with(|changes| changes.prefix(prefix))
+        self.map_inner(|changes| changes.prefix(prefix))
     }
 
     /// Watches only rows that match a condition. A written row that does not match arrives as [`Change::Delete`], so applying all changes
@@ -109,7 +109,7 @@ impl<T: Row> Changes<T> {
         if self.has_failed {
             return None;
         }
-        if let Err(error) = self.prepare() {
+        if let Err(error) = self.prepare_filter() {
             self.has_failed = true;
             return Some(Err(error));
         }
@@ -141,11 +141,11 @@ impl<T: Row> Changes<T> {
 
     /// Starts the watch, so that it sees every later write. Otherwise the first call of [`next`](Self::next) starts it.
     pub async fn begin(&mut self) -> Result<()> {
-        self.prepare()?;
+        self.prepare_filter()?;
         self.changes.begin().await
     }
 
-    fn prepare(&mut self) -> Result<()> {
+    fn prepare_filter(&mut self) -> Result<()> {
         let condition = self.condition.as_ref().map_err(Clone::clone)?;
         if self.filter.is_none() && *condition != Condition::All {
             // A watch that has already started, or belongs to a group, may already hold rows regardless of `from`.
@@ -153,8 +153,15 @@ impl<T: Row> Changes<T> {
                 true => &model::From::Now,
                 false => &self.changes.from,
             };
-            self.filter = Some(WatchFilter::new(condition, TypedShape::converted(condition), from));
-            self.changes.filter = Some(Find::keyed(version::or_older::<T>(condition), key_fields::<T>()));
+            self.filter = Some(WatchFilter::new(
+                condition,
+                TypedShape::with_version_conversion(condition),
+                from,
+            ));
+            self.changes.filter = Some(Find::keyed(
+                version::include_older_rows::<T>(condition),
+                key_fields::<T>(),
+            ));
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ impl<R> Where<R> {
         self.condition
     }
 
-    fn join(self, other: Self, join: impl FnOnce(Condition, Condition) -> Condition) -> Self {
+    fn combine_with(self, other: Self, join: impl FnOnce(Condition, Condition) -> Condition) -> Self {
         Self::new(self.condition.and_then(|one| Ok(join(one, other.condition?))))
     }
 }
@@ -36,7 +36,7 @@ impl<R, W: Into<Where<R>>> BitAnd<W> for Where<R> {
     type Output = Self;
 
     fn bitand(self, other: W) -> Self {
-        self.join(other.into(), BitAnd::bitand)
+        self.combine_with(other.into(), BitAnd::bitand)
     }
 }
 
@@ -45,7 +45,7 @@ impl<R, W: Into<Where<R>>> BitOr<W> for Where<R> {
     type Output = Self;
 
     fn bitor(self, other: W) -> Self {
-        self.join(other.into(), BitOr::bitor)
+        self.combine_with(other.into(), BitOr::bitor)
     }
 }
 

@@ -71,12 +71,12 @@ impl FieldLocation {
         names.fold(outermost, FieldPath::child)
     }
 
-    fn test<R>(self, test: Result<Test>) -> Where<R> {
+    fn build_condition<R>(self, test: Result<Test>) -> Where<R> {
         Where::new(test.map(|test| Condition::test(self.path(), test)))
     }
 
     /// Converts an operand for comparison with this field.
-    fn value<V: Operand + ?Sized>(self, value: V::Arg<'_>) -> Result<Value> {
+    fn convert_operand<V: Operand + ?Sized>(self, value: V::Arg<'_>) -> Result<Value> {
         let invalid = |reason: String| Error::Invalid {
             field: Some(self.path().to_string()),
             reason,
@@ -131,9 +131,9 @@ impl<R, V: ?Sized> Field<R, V> {
         }
     }
 
-    fn test(self, test: Result<Test>) -> Where<R> {
+    fn build_condition(self, test: Result<Test>) -> Where<R> {
         let condition = test.and_then(|test| match self.missing {
-            Some(missing) => with_default(self.path(), test, &missing()?),
+            Some(missing) => condition_with_default(self.path(), test, &missing()?),
             None => Ok(Condition::test(self.path(), test)),
         });
         Where::new(condition)
@@ -153,13 +153,13 @@ impl<R, V: ?Sized> Field<R, V> {
 
     /// Matches if the field is missing or `null`.
     pub fn is_none(self) -> Where<R> {
-        self.location.test(Ok(Test::IsNull))
+        self.location.build_condition(Ok(Test::IsNull))
     }
 }
 
 impl<R, V: Operand + ?Sized> Field<R, V> {
     fn compare(self, value: V::Arg<'_>, test: fn(Value) -> Test) -> Where<R> {
-        self.test(self.location.value::<V>(value).map(test))
+        self.build_condition(self.location.convert_operand::<V>(value).map(test))
     }
 
     /// Matches if the field equals `value`.
@@ -201,45 +201,45 @@ impl<R, V: Operand + ?Sized> Field<R, V> {
     pub fn one_of<'a>(self, values: impl IntoIterator<Item = V::Arg<'a>>) -> Where<R> {
         let values = values
             .into_iter()
-            .map(|value| self.location.value::<V>(value))
+            .map(|value| self.location.convert_operand::<V>(value))
             .collect::<Result<_>>();
-        self.test(values.map(Test::OneOf))
+        self.build_condition(values.map(Test::OneOf))
     }
 }
 
 impl<R> Field<R, str> {
     /// Matches if the text starts with `beginning`.
     pub fn starts_with(self, beginning: &str) -> Where<R> {
-        self.test(Ok(Test::StartsWith(beginning.to_owned())))
+        self.build_condition(Ok(Test::StartsWith(beginning.to_owned())))
     }
 
     /// Matches if the text contains the substring `part`.
     pub fn contains(self, part: &str) -> Where<R> {
-        self.test(Ok(Test::Contains(part.to_owned())))
+        self.build_condition(Ok(Test::Contains(part.to_owned())))
     }
 
     /// Matches if the whole text matches `pattern`, as in SQL: `%` matches any characters, `_` matches one, and a backslash escapes the
     /// next character.
     pub fn like(self, pattern: &str) -> Where<R> {
-        self.test(Pattern::new(pattern).map(|pattern| ExtendedTest::Like(pattern).into()))
+        self.build_condition(Pattern::new(pattern).map(|pattern| ExtendedTest::Like(pattern).into()))
     }
 
     /// Full-text search: matches if the text has all words of `words`, in any order and case. There is no query syntax, so any input is
     /// valid. Without `order_by`, rows are sorted by relevance.
     pub fn matches(self, words: &str) -> Where<R> {
-        self.test(Ok(Test::Matches(Words::new(words))))
+        self.build_condition(Ok(Test::Matches(Words::new(words))))
     }
 }
 
 impl<R> List<R, str> {
     /// Like [`Field::matches`], on all elements of the list together.
     pub fn matches(self, words: &str) -> Where<R> {
-        self.location.test(Ok(Test::Matches(Words::new(words))))
+        self.location.build_condition(Ok(Test::Matches(Words::new(words))))
     }
 }
 
 /// Builds a condition that treats an absent field as having the value `missing`.
-fn with_default(field: FieldPath, test: Test, missing: &Value) -> Result<Condition> {
+fn condition_with_default(field: FieldPath, test: Test, missing: &Value) -> Result<Condition> {
     let probe = FieldPath::named("it");
     let row = serde_json::json!({ "it": serde_json::Value::from(missing) }).to_string();
     let passes = Condition::test(probe, test.clone()).holds(row.as_bytes())?;
@@ -302,14 +302,15 @@ impl<R, V: ?Sized> List<R, V> {
 
     /// Matches if the list is missing or `null`. An empty list does not match.
     pub fn is_none(self) -> Where<R> {
-        self.location.test(Ok(Test::IsNull))
+        self.location.build_condition(Ok(Test::IsNull))
     }
 }
 
 impl<R, V: Operand + ?Sized> List<R, V> {
     /// Matches if the list has an element equal to `value`.
     pub fn contains(self, value: V::Arg<'_>) -> Where<R> {
-        self.location.test(self.location.value::<V>(value).map(Test::Has))
+        self.location
+            .build_condition(self.location.convert_operand::<V>(value).map(Test::Has))
     }
 }
 

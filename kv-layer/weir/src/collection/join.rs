@@ -49,8 +49,10 @@ impl<T: Row> Query<T> {
             }),
             run: Box::new(move |is_page| {
                 Box::pin(async move {
-                    let page = self.rows(is_page).await?;
-                    let many = others.fetch_by_values(&column, &keys(&page.rows)?).await?;
+                    let page = self.fetch_rows(is_page).await?;
+                    let many = others
+                        .fetch_by_values(&column, &primary_key_values(&page.rows)?)
+                        .await?;
                     Ok(Page::new(page.rows.into_iter().zip(many).collect(), page.next))
                 })
             }),
@@ -85,7 +87,7 @@ impl<T: Row> Query<T> {
                         );
                         return Err(Error::invalid(reason));
                     }
-                    let page = self.rows(is_page).await?;
+                    let page = self.fetch_rows(is_page).await?;
                     let keys = page.rows.iter().map(|row| foreign_key(row, &columns));
                     let keys = keys.collect::<Result<Vec<_>>>()?;
                     let ones = others.fetch_by_keys(keys).await?;
@@ -100,7 +102,7 @@ impl<T: Row> Query<T> {
         if values.contains(&column.missing) {
             values.push(Value::Null);
         }
-        self.clone().with(|find| {
+        self.clone().modify_find(|find| {
             let named = Condition::test(column.field.clone(), Test::OneOf(values));
             find.condition = find.condition.clone() & named;
             find.limit = None;
@@ -118,7 +120,10 @@ impl<T: Row> Query<T> {
             if last + 1 < texts.len() && last + 1 - begin < BATCH_KEYS && bytes < BATCH_BYTES {
                 continue;
             }
-            let page = self.where_in(column, values[begin..=last].to_vec()).rows(true).await?;
+            let page = self
+                .where_in(column, values[begin..=last].to_vec())
+                .fetch_rows(true)
+                .await?;
             for row in page.rows {
                 let value = value_at(&stored::to_json(&row)?, &column.field)?;
                 let value = canonical_json(value.as_ref().unwrap_or(&column.missing));
@@ -144,7 +149,10 @@ impl<T: Row> Query<T> {
             }
             Source::Transaction(within) => within.get_many(&unique).await?,
         };
-        let matcher = Matcher::new(&find.condition, TypedShape::<T>::converted(&find.condition));
+        let matcher = Matcher::new(
+            &find.condition,
+            TypedShape::<T>::with_version_conversion(&find.condition),
+        );
         let row = |key: &Option<Vec<u8>>| {
             let index = key.as_ref().and_then(|key| unique.binary_search(key).ok());
             match index.and_then(|index| Some((&unique[index], values[index].as_ref()?))) {
@@ -170,14 +178,15 @@ fn decode_if_match<T: Row>(
 }
 
 /// The rows' keys as foreign key values.
-fn keys<T: Row>(rows: &[T]) -> Result<Vec<Value>> {
+fn primary_key_values<T: Row>(rows: &[T]) -> Result<Vec<Value>> {
     let [key] = T::KEY else {
         return Err(Error::invalid(format!(
             "with_many does not support {}, whose key has several fields: query the other rows and use with_one",
             T::TOPIC
         )));
     };
-    let value = |row: &T| Value::try_from(&key.value_of(String::from_utf8_lossy(&row.key().text()?).into_owned()));
+    let value =
+        |row: &T| Value::try_from(&key.value_of(String::from_utf8_lossy(&row.key().into_key_bytes()?).into_owned()));
     rows.iter().map(value).collect()
 }
 
@@ -192,7 +201,7 @@ fn foreign_key<T: Row>(row: &T, columns: &[Column]) -> Result<Option<Vec<u8>>> {
             (None, missing) => key.and(serde_json::Value::from(missing)),
         };
     }
-    let key = key.text()?;
+    let key = key.into_key_bytes()?;
     Ok((!key.is_empty() && key.len() <= model::KEY_LIMIT).then_some(key))
 }
 

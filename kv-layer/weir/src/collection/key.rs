@@ -127,13 +127,13 @@ impl KeyText {
     }
 
     /// Returns the key: a single field unchanged, or several joined by `/`.
-    pub(crate) fn text(self) -> Result<Vec<u8>> {
+    pub(crate) fn into_key_bytes(self) -> Result<Vec<u8>> {
         let mut fields = self.0.into_iter().collect::<Result<Vec<_>>>()?;
         match fields.as_mut_slice() {
             [one] => Ok(std::mem::take(one).into_bytes()),
             several => {
                 let several: Vec<_> = several.iter().map(String::as_str).collect();
-                string_format(several.len())?.join(&several)
+                string_key_format(several.len())?.join(&several)
             }
         }
     }
@@ -154,10 +154,10 @@ pub(super) fn field_text(field: &impl Serialize) -> Result<String> {
 
 /// Splits a key into its fields.
 pub(super) fn split(key: &[u8], fields: usize) -> Result<Vec<String>> {
-    string_format(fields)?.split(key)
+    string_key_format(fields)?.split(key)
 }
 
 /// A key format of only strings. The Rust types interpret the contents.
-fn string_format(fields: usize) -> Result<KeyFormat> {
+fn string_key_format(fields: usize) -> Result<KeyFormat> {
     vec!["string"; fields].join("/").parse()
 }

@@ -46,7 +46,7 @@ pub use upgrade::Upgrade;
 
 /// The key of a row as text.
 pub(crate) fn key_text<T: Row>(key: T::Key<'_>) -> model::Result<Vec<u8>> {
-    T::key_of(key).text()
+    T::key_of(key).into_key_bytes()
 }
 
 /// Derives the row type of a collection.

@@ -53,7 +53,7 @@ impl<T: Row> Query<T> {
         }
     }
 
-    pub(super) fn with(mut self, change: impl FnOnce(&mut Find)) -> Self {
+    pub(super) fn modify_find(mut self, change: impl FnOnce(&mut Find)) -> Self {
         let _ = self.find.as_mut().map(change);
         self
     }
@@ -61,33 +61,33 @@ impl<T: Row> Query<T> {
     /// Sorts by a field: `order_by(|u| u.age.desc())`. Further calls break ties, and the key breaks the remaining ones.
     pub fn order_by<O: Into<OrderBy<T>>>(self, order: impl FnOnce(&T::Handles<T>) -> O) -> Self {
         let order = order(&T::handles(&[])).into().into_order();
-        self.with(|find| find.order.push(order))
+        self.modify_find(|find| find.order.push(order))
     }
 
     /// Keeps only rows whose key, as text, starts with `prefix`. For a composite key, give its first fields, each followed by `/`.
     pub fn prefix(self, prefix: &str) -> Self {
-        self.with(|find| prefix.as_bytes().clone_into(&mut find.prefix))
+        self.modify_find(|find| prefix.as_bytes().clone_into(&mut find.prefix))
     }
 
     /// Returns at most this many rows.
     pub fn limit(self, rows: usize) -> Self {
-        self.with(|find| find.limit = Some(rows))
+        self.modify_find(|find| find.limit = Some(rows))
     }
 
     /// Continues after a [`page`](Self::page), given its `next` cursor. The condition and the order must be the same.
     pub fn after(self, cursor: Cursor) -> Self {
-        self.with(|find| find.after = Some(cursor))
+        self.modify_find(|find| find.after = Some(cursor))
     }
 
     /// Allows a full scan of a table with more than 100,000 rows. Otherwise such a query fails with
     /// [`Error::NeedsIndex`](crate::Error::NeedsIndex).
     pub fn scan(self) -> Self {
-        self.with(|find| find.scan = true)
+        self.modify_find(|find| find.scan = true)
     }
 
     /// Skips rows that cannot be decoded as `T`, instead of failing with [`Error::Decode`](crate::Error::Decode).
     pub fn skip_invalid(self) -> Self {
-        self.with(|find| find.skip_invalid = true)
+        self.modify_find(|find| find.skip_invalid = true)
     }
 
     /// Returns the rows as a stream. Without `order_by` they come in key order and are fetched in chunks, so the table may have any size.
@@ -98,18 +98,18 @@ impl<T: Row> Query<T> {
     /// Runs the query and returns its first row, if any.
     pub async fn first(self) -> Result<Option<T>> {
         let rows = self
-            .with(|find| find.limit = Some(find.limit.map_or(1, |limit| limit.min(1))))
+            .modify_find(|find| find.limit = Some(find.limit.map_or(1, |limit| limit.min(1))))
             .await?;
         Ok(rows.into_iter().next())
     }
 
     /// Runs the query and returns the rows with a cursor for [`after`](Self::after). Without `order_by` they are in key order.
     pub async fn page(self) -> Result<Page<T>> {
-        self.rows(true).await
+        self.fetch_rows(true).await
     }
 
     /// Runs the query. If `is_page`, the rows are sorted and come with a cursor.
-    pub(super) fn rows(self, is_page: bool) -> QueryFuture<Page<T>> {
+    pub(super) fn fetch_rows(self, is_page: bool) -> QueryFuture<Page<T>> {
         Box::pin(async move {
             let find = self.find.as_ref().map_err(Clone::clone)?;
             let shape = TypedShape::<T>::new(&find.condition, &find.order);
@@ -129,7 +129,7 @@ impl<T: Row> Query<T> {
 
     /// The plan of a query whose row order does not matter, followed by `step`.
     pub(super) fn explain_unordered(&self, step: String) -> QueryFuture<String> {
-        let query = self.clone().with(|find| *find = find.as_set());
+        let query = self.clone().modify_find(|find| *find = find.as_set());
         let step = match self.source {
             Source::Table(_) => step,
             Source::Transaction(_) => step.replace("where the rows are", "in the transaction, which reads the rows"),
@@ -170,6 +170,6 @@ impl<T: Row> IntoFuture for Query<T> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Ok(self.rows(false).await?.rows) })
+        Box::pin(async move { Ok(self.fetch_rows(false).await?.rows) })
     }
 }

@@ -8,7 +8,7 @@ use model::{AsStored, Condition, KeyFields, KvRow, Order, Picker, Result, Shape,
 use super::{Row, key_fields, stored, version};
 
 /// The untyped shape of `T`'s rows, as a broker sees them.
-pub(super) fn as_stored<T: Row>() -> AsStored {
+pub(super) fn untyped_shape<T: Row>() -> AsStored {
     AsStored::new(Values::Json, key_fields::<T>())
 }
 
@@ -37,7 +37,7 @@ impl<T: Row> TypedShape<T> {
     }
 
     /// Evaluates the condition after version conversion. The caller must receive rows of older versions unfiltered.
-    pub(super) fn converted(condition: &Condition) -> Self {
+    pub(super) fn with_version_conversion(condition: &Condition) -> Self {
         TypedShape {
             converts: T::FROM_OLDER.is_some(),
             ..Self::new(condition, &[])
@@ -51,7 +51,7 @@ impl<T: Row> Shape for TypedShape<T> {
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
         if self.converts && !version::is_current::<T>(value) {
             let row: T = stored::decode(key, value)?;
-            return Ok(Some(version::stamp::<T>(stored::to_json(&row)?).into()));
+            return Ok(Some(version::append_version_field::<T>(stored::to_json(&row)?).into()));
         }
         let has_key = match &self.key {
             Some((fields, picker)) => {

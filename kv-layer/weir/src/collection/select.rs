@@ -8,7 +8,7 @@ use model::{AsStored, KvRow, Order, RawFields, Result, Sample, Select, Shape};
 use serde::de::DeserializeOwned;
 
 use super::query::Source;
-use super::row_decoding::as_stored;
+use super::row_decoding::untyped_shape;
 use super::selection::{Chosen, Selection};
 use super::{Answer, Answers, Query, Row, stored, version};
 
@@ -23,11 +23,11 @@ impl<T: Row> Query<T> {
         let selection = fields(&T::handles(&[])).chosen();
         // A transaction needs whole rows, so the projection is pushed down only outside of one.
         let paths = selection.columns.iter().map(|column| column.field.clone());
-        let paths = paths.chain(version::column::<T>().map(|column| column.field));
+        let paths = paths.chain(version::version_column::<T>().map(|column| column.field));
         let select = matches!(self.source, Source::Table(_)).then(|| Select(paths.collect()));
         let query = self.clone();
         let shape = Projection::<T, O> {
-            stored: as_stored::<T>(),
+            stored: untyped_shape::<T>(),
             selection,
             select: select.clone(),
             types: PhantomData,
@@ -49,9 +49,9 @@ impl<T: Row> Query<T> {
                 let find = self.find?;
                 let mut sample = Sample::new(rows, RandomState::new().hash_one(()))?;
                 let sampled = match &self.source {
-                    Source::Table(table) => table.sample(&find, as_stored::<T>(), rows).await?,
+                    Source::Table(table) => table.sample(&find, untyped_shape::<T>(), rows).await?,
                     Source::Transaction(tx) => {
-                        let found = tx.page(&find, as_stored::<T>()).await?.rows;
+                        let found = tx.page(&find, untyped_shape::<T>()).await?.rows;
                         found.iter().try_for_each(|row| sample.add(row))?;
                         sample.into_rows()
                     }

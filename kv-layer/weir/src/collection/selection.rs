@@ -40,7 +40,7 @@ pub struct Chosen {
 }
 
 impl Chosen {
-    fn one(column: Column, is_list: bool) -> Self {
+    fn single_column(column: Column, is_list: bool) -> Self {
         Chosen {
             columns: vec![column],
             are_lists: vec![is_list],
@@ -68,13 +68,13 @@ impl Chosen {
 
 impl<R, V: Plain + ?Sized> Selection<R> for Field<R, V> {
     fn chosen(self) -> Chosen {
-        Chosen::one(self.column(), false)
+        Chosen::single_column(self.column(), false)
     }
 }
 
 impl<R, V: Plain + ?Sized> Selection<R> for List<R, V> {
     fn chosen(self) -> Chosen {
-        Chosen::one(self.column(), true)
+        Chosen::single_column(self.column(), true)
     }
 }
 

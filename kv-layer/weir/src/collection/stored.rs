@@ -10,13 +10,13 @@ use super::{KeyField, Row, key, version};
 /// Runs the `before_write` hook, and returns the record's key and value.
 pub(crate) fn encode<T: Row>(row: &T) -> Result<(Vec<u8>, Vec<u8>)> {
     let (mut value, mut copy) = round_trip(row)?;
-    let key = row.key().text()?;
+    let key = row.key().into_key_bytes()?;
     if let Some(hook) = T::BEFORE_WRITE {
         hook(&mut copy)?;
         check_key_unchanged(&copy, &key)?;
         value = round_trip(&copy)?.0;
     }
-    Ok((key, version::stamp::<T>(value)))
+    Ok((key, version::append_version_field::<T>(value)))
 }
 
 pub(crate) fn to_json<T: Row>(row: &T) -> Result<Vec<u8>> {
@@ -52,15 +52,15 @@ pub(super) fn decode_results<T: Row>(find: &Find, rows: Vec<KvRow>) -> Result<Ve
 
 /// Decodes a row without version conversion. The record's key overrides the key fields in the value, which a producer
 /// may omit.
-pub(super) fn decode_exact<T: Row>(key: &[u8], value: &[u8]) -> Result<T> {
+pub(super) fn decode_without_conversion<T: Row>(key: &[u8], value: &[u8]) -> Result<T> {
     if let Ok(row) = serde_json::from_slice::<T>(value)
-        && row.key().text().is_ok_and(|own| own == key)
+        && row.key().into_key_bytes().is_ok_and(|own| own == key)
     {
         return Ok(row);
     }
     let row =
         T::deserialize(Value::Object(parse_with_key::<T>(key, value)?)).map_err(|error| decode_error(key, error))?;
-    let own = row.key().text()?;
+    let own = row.key().into_key_bytes()?;
     if own != key {
         return Err(decode_error(
             key,
@@ -79,7 +79,7 @@ pub(crate) fn modify<T: Row>(key: &[u8], value: &[u8], change: impl FnOnce(&mut 
     if let Some(hook) = T::BEFORE_WRITE {
         hook(&mut row)?;
     }
-    let new = version::stamp::<T>(round_trip(&row)?.0);
+    let new = version::append_version_field::<T>(round_trip(&row)?.0);
     check_key_unchanged(&row, key)?;
     // Check that the result decodes: serde rejects a field that appears under both its name and an alias.
     let whole = model::with_unknown(&new, &known, value, |whole| decode::<T>(key, whole).is_ok())?;
@@ -87,7 +87,7 @@ pub(crate) fn modify<T: Row>(key: &[u8], value: &[u8], change: impl FnOnce(&mut 
 }
 
 fn check_key_unchanged<T: Row>(row: &T, key: &[u8]) -> Result<()> {
-    if row.key().text()? == key {
+    if row.key().into_key_bytes()? == key {
         return Ok(());
     }
     let names: Vec<_> = T::KEY.iter().map(KeyField::name).collect();

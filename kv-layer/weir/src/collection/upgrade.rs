@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use model::{Error, Result};
 
 use super::{Collection, Row};
-use crate::background::{Background, lock};
+use crate::background::{BackgroundTask, lock};
 
 /// A running [`Collection::upgrade`]. Await it to get the number of upgraded rows. Dropping it stops the work; a later upgrade does the
 /// rest.
@@ -15,7 +15,7 @@ use crate::background::{Background, lock};
 #[derive(Debug)]
 pub struct Upgrade {
     outcome: Arc<Mutex<Outcome>>,
-    _work: Option<Background>,
+    _work: Option<BackgroundTask>,
 }
 
 #[derive(Debug, Default)]
@@ -41,10 +41,9 @@ impl<T: Row> Collection<T> {
             outcome: outcome.clone(),
             result: None,
         };
-        let work = Background::start(
-            "weir-upgrade",
-            async move { guard.complete(rows.rewrite_older().await) },
-        );
+        let work = BackgroundTask::start("weir-upgrade", async move {
+            guard.complete(rows.rewrite_older_versions().await)
+        });
         if let Err(error) = &work {
             lock(&outcome).result = Some(Err(error.clone()));
         }

@@ -30,7 +30,7 @@ pub fn convert<Old: Row, T: TryFrom<Old, Error: Display>>(key: &[u8], value: &[u
 /// Decodes a row of `T`'s version or older. For a converted row, also returns [`Converted::known`].
 pub(super) fn decode<T: Row>(key: &[u8], value: &[u8]) -> Result<(T, Option<Vec<u8>>)> {
     let Some(convert) = T::FROM_OLDER else {
-        return Ok((stored::decode_exact(key, value)?, None));
+        return Ok((stored::decode_without_conversion(key, value)?, None));
     };
     let mut fields: BTreeMap<String, &RawValue> =
         serde_json::from_slice(value).map_err(|error| stored::decode_error(key, error))?;
@@ -41,10 +41,10 @@ pub(super) fn decode<T: Row>(key: &[u8], value: &[u8]) -> Result<(T, Option<Vec<
     }
     if version == T::STORED_VERSION {
         let value = serde_json::to_vec(&fields).map_err(|error| stored::decode_error(key, error))?;
-        return Ok((stored::decode_exact(key, &value)?, None));
+        return Ok((stored::decode_without_conversion(key, &value)?, None));
     }
     let Converted { row, known } = convert(key, value)?;
-    match row.key().text()? == key {
+    match row.key().into_key_bytes()? == key {
         true => Ok((row, Some(known))),
         false => Err(stored::decode_error(key, "its conversion changes the key")),
     }
@@ -67,7 +67,7 @@ fn mismatch_reason<T: Row>(version: u32) -> String {
 }
 
 /// Appends the version field to a row's JSON object, if the type is versioned.
-pub(super) fn stamp<T: Row>(mut json: Vec<u8>) -> Vec<u8> {
+pub(super) fn append_version_field<T: Row>(mut json: Vec<u8>) -> Vec<u8> {
     if T::FROM_OLDER.is_some() && json.pop_if(|last| *last == b'}').is_some() {
         let comma = if json.len() > 1 { "," } else { "" };
         json.extend_from_slice(format!("{comma}\"{VERSION_FIELD}\":{}}}", T::STORED_VERSION).as_bytes());
@@ -76,7 +76,7 @@ pub(super) fn stamp<T: Row>(mut json: Vec<u8>) -> Vec<u8> {
 }
 
 /// The version column, if the type is versioned.
-pub(super) fn column<T: Row>() -> Option<Column> {
+pub(super) fn version_column<T: Row>() -> Option<Column> {
     T::FROM_OLDER.map(|_| Column {
         field: FieldPath::named(VERSION_FIELD),
         missing: Value::from(1_u64),
@@ -84,14 +84,14 @@ pub(super) fn column<T: Row>() -> Option<Column> {
 }
 
 /// A condition that matches rows of older versions, if the type is versioned.
-pub(super) fn older<T: Row>() -> Option<Condition> {
+pub(super) fn older_rows_condition<T: Row>() -> Option<Condition> {
     let is_current = Test::Gte(u64::from(T::STORED_VERSION).into());
-    column::<T>().map(|column| !Condition::test(column.field, is_current))
+    version_column::<T>().map(|column| !Condition::test(column.field, is_current))
 }
 
 /// Widens a condition to all older rows, because they may match after conversion.
-pub(crate) fn or_older<T: Row>(condition: &Condition) -> Condition {
-    match older::<T>() {
+pub(crate) fn include_older_rows<T: Row>(condition: &Condition) -> Condition {
+    match older_rows_condition::<T>() {
         Some(older) => condition.clone() | older,
         None => condition.clone(),
     }
@@ -100,21 +100,21 @@ pub(crate) fn or_older<T: Row>(condition: &Condition) -> Condition {
 /// The type's indexes. A versioned type also indexes the version field, to detect remaining older rows.
 pub(crate) fn indexes<T: Row>() -> Vec<Index> {
     let mut indexes = T::indexes();
-    indexes.extend(column::<T>().map(|column| Index::over([column.field])));
+    indexes.extend(version_column::<T>().map(|column| Index::over([column.field])));
     indexes
 }
 
-/// Applies [`or_older`] only if older rows exist, so that an index can serve the condition otherwise.
-pub(crate) async fn widen_if_needed<T: Row>(condition: &Condition, rows: Query<T>) -> Result<Condition> {
-    let Some(Column { field, .. }) = column::<T>() else {
+/// Applies [`include_older_rows`] only if older rows exist, so that an index can serve the condition otherwise.
+pub(crate) async fn include_older_rows_if_any<T: Row>(condition: &Condition, rows: Query<T>) -> Result<Condition> {
+    let Some(Column { field, .. }) = version_column::<T>() else {
         return Ok(condition.clone());
     };
     for test in [Test::IsNull, Test::Lt(u64::from(T::STORED_VERSION).into())] {
         let older = rows
             .clone()
-            .with(|find| find.condition = Condition::test(field.clone(), test));
+            .modify_find(|find| find.condition = Condition::test(field.clone(), test));
         if older.limit(1).count().await? > 0 {
-            return Ok(or_older::<T>(condition));
+            return Ok(include_older_rows::<T>(condition));
         }
     }
     Ok(condition.clone())
@@ -127,7 +127,9 @@ pub(super) fn is_current<T: Row>(value: &[u8]) -> bool {
 
 /// Rejects reading individual fields from a row of another version, in which they may have a different meaning.
 pub(super) fn check_current<T: Row>(key: &[u8], fields: &RawFields<'_>) -> Result<()> {
-    let Some(column) = column::<T>() else { return Ok(()) };
+    let Some(column) = version_column::<T>() else {
+        return Ok(());
+    };
     match parse_version(key, fields.at(&column.field))? {
         version if version == T::STORED_VERSION => Ok(()),
         // Not a `Decode` error, because `skip_invalid` must not silently drop valid rows.
@@ -140,16 +142,18 @@ pub(super) fn check_current<T: Row>(key: &[u8], fields: &RawFields<'_>) -> Resul
 }
 
 /// Adds each group's minimum and maximum version to an aggregation. Returns their column indexes in descending order.
-pub(super) fn add_min_max<T: Row>(summary: &mut Summary) -> Vec<usize> {
-    let Some(column) = column::<T>() else { return Vec::new() };
+pub(super) fn add_version_min_max<T: Row>(summary: &mut Summary) -> Vec<usize> {
+    let Some(column) = version_column::<T>() else {
+        return Vec::new();
+    };
     summary.measured_mut(Measure::Min).push(column.clone());
     summary.measured_mut(Measure::Max).push(column);
     let last = summary.columns().len() - 1;
     vec![last, last - summary.measured(Measure::Max).len()]
 }
 
-/// Like [`check_current`], for a column added by [`add_min_max`].
-pub(super) fn check_aggregated<T: Row>(version: &str) -> Result<()> {
+/// Like [`check_current`], for a column added by [`add_version_min_max`].
+pub(super) fn check_aggregated_version<T: Row>(version: &str) -> Result<()> {
     let reason = match version.parse() {
         Ok(version) if version == T::STORED_VERSION => return Ok(()),
         Ok(version) => mismatch_reason::<T>(version),

@@ -23,9 +23,9 @@ use crate::declared_indexes::DeclaredIndexes;
 /// The id of a new node, the same as a broker's default.
 const NODE_ID: i32 = 1;
 /// Disk space reserved so that deletes still succeed on a full disk.
-const RESERVE_BYTES: u64 = 64 << 20;
+const DISK_RESERVE_BYTES: u64 = 64 << 20;
 /// Size of the write-ahead ring. A program's data directory is often small, so it is less than a broker's.
-const RING_BYTES: u64 = 16 << 20;
+const WAL_RING_BYTES: u64 = 16 << 20;
 /// Assumed if the system reports no limit on open files.
 const DEFAULT_FILE_LIMIT: usize = 1024;
 
@@ -34,7 +34,7 @@ pub(crate) struct Database {
     tables: Arc<Tables>,
     node: Arc<Node>,
     declared_indexes: DeclaredIndexes<tables::DeclaredIndexes>,
-    shutdown: Option<Shutdown>,
+    shutdown: Option<ShutdownGuard>,
 }
 
 impl Database {
@@ -55,7 +55,7 @@ impl Database {
     }
 
     /// Creates a database on a simulated in-memory disk, for tests.
-    pub(crate) fn memory() -> Result<Arc<Self>> {
+    pub(crate) fn open_in_memory() -> Result<Arc<Self>> {
         Self::start(Arc::new(SimulatedDisk::new(0)), Path::new("/data"), None)
     }
 
@@ -70,16 +70,16 @@ impl Database {
             new_cluster_id: topic_id::encode(Uuid::new_v4()),
             settings: Arc::new(EmbeddedSettings(ConfiguredTopics::new(config.clone()))),
             metadata_settings: metadata_partition(),
-            reserve_bytes: if lock.is_some() { RESERVE_BYTES } else { 0 },
+            reserve_bytes: if lock.is_some() { DISK_RESERVE_BYTES } else { 0 },
             retention_interval_ms: config.log.retention_check_interval_ms as i64,
             max_cached_bytes: config.log.write_caching_flush_bytes,
         };
         let node = open.run().map_err(|error: StartError| unavailable(error))?;
         node.check_alone().map_err(unavailable)?;
         if lock.is_some() {
-            node.use_rings(RingSettings::on_demand(RING_BYTES));
+            node.use_rings(RingSettings::on_demand(WAL_RING_BYTES));
         }
-        let mut shutdown = Shutdown {
+        let mut shutdown = ShutdownGuard {
             tables: None,
             maintenance: None,
             threads: None,
@@ -155,7 +155,7 @@ impl Drop for Database {
 }
 
 /// Shuts the database down when it is dropped.
-struct Shutdown {
+struct ShutdownGuard {
     tables: Option<Arc<Tables>>,
     maintenance: Option<Maintenance>,
     threads: Option<NodeThreads>,
@@ -164,7 +164,7 @@ struct Shutdown {
     lock: Option<DirLock>,
 }
 
-impl Drop for Shutdown {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         // Finish pending housekeeping, so that none is left for the next start.
         if let Some(tables) = &self.tables {

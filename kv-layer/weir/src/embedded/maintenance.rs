@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the cleaner checks for logs to compact.
 const CLEANER_INTERVAL: Duration = Duration::from_secs(15);
 /// Bytes that the cleaner processes between checks for shutdown.
-const STEP_BYTES: u64 = 16 << 20;
+const CLEANER_STEP_BYTES: u64 = 16 << 20;
 
 /// The maintenance threads. Dropping this stops them.
 pub(crate) struct Maintenance {
@@ -75,7 +75,7 @@ impl Maintenance {
             }
         })?;
         maintenance.spawn_periodic(CLEANER_INTERVAL, "weir-clean", node, move |node, stop| {
-            clean(node, &cleaner, stop)
+            compact_due_logs(node, &cleaner, stop)
         })?;
         Ok(maintenance)
     }
@@ -111,14 +111,14 @@ impl Drop for Maintenance {
 }
 
 /// Compacts all logs that are due.
-fn clean(node: &Node, settings: &CleanerSettings, stop: &StopSignal) {
+fn compact_due_logs(node: &Node, settings: &CleanerSettings, stop: &StopSignal) {
     while let Some(mut round) = node.cleaner().begin(settings) {
         loop {
             if stop.is_set() {
                 node.cleaner().abandon(round);
                 return;
             }
-            match node.cleaner().step(round, STEP_BYTES).0 {
+            match node.cleaner().step(round, CLEANER_STEP_BYTES).0 {
                 Some(more) => round = more,
                 None => break,
             }

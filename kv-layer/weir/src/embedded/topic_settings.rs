@@ -13,7 +13,7 @@ use node::{PartitionSettings, TopicSettings};
 use storage::log::LogConfig;
 
 /// Long enough that producer state never expires.
-const NEVER_MS: i64 = i64::MAX / 4;
+const NEVER_EXPIRE_MS: i64 = i64::MAX / 4;
 
 /// Topic settings in which only tables are cleaned.
 pub(crate) struct EmbeddedSettings(pub(super) ConfiguredTopics);
@@ -27,7 +27,7 @@ impl TopicSettings for EmbeddedSettings {
         let log = LogConfig {
             delete: false,
             compact: false,
-            producer_expiration_ms: NEVER_MS,
+            producer_expiration_ms: NEVER_EXPIRE_MS,
             ..LogConfig::clone(&settings.log)
         };
         Arc::new(PartitionSettings {

@@ -12,7 +12,7 @@ const DEFAULT_PORT: u16 = 9092;
 const HTTPS: &str = "https://";
 
 /// The security settings for these addresses. An `https://` on any of them enables TLS for all.
-pub(super) fn settings(addresses: &str, mut properties: Properties) -> Result<Settings> {
+pub(super) fn security_settings(addresses: &str, mut properties: Properties) -> Result<Settings> {
     let is_https = addresses.contains(HTTPS);
     if is_https && properties.get(PROTOCOL).is_none() {
         let has_sasl = properties.iter().any(|(name, _)| name.starts_with("sasl."));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Table;
 use super::json::{self, parse};
-use super::search::{limit_param, params};
+use super::search::{limit_param, query_params};
 
 #[derive(Deserialize)]
 struct SummaryResponse<'a> {
@@ -17,7 +17,7 @@ struct SummaryResponse<'a> {
 
 /// Turns an unknown-parameter error into advice to upgrade the broker, because the client generated the parameter, not
 /// the user.
-pub(super) fn hint_upgrade(error: Error) -> Error {
+pub(super) fn add_upgrade_hint(error: Error) -> Error {
     // Older brokers (up to 7690576f) use the second wording.
     let is_unknown = |reason: &str| {
         reason.starts_with("unknown parameter '") || reason.starts_with('\'') && reason.contains("' means nothing ")
@@ -31,7 +31,7 @@ pub(super) fn hint_upgrade(error: Error) -> Error {
 }
 
 /// The query's `limit` and `after` parameters.
-fn range_params(find: &Find) -> Vec<(&'static str, Value)> {
+fn pagination_params(find: &Find) -> Vec<(&'static str, Value)> {
     let after = find.after.as_ref().map(|after| ("after", json!(after.to_string())));
     limit_param(find).into_iter().chain(after).collect()
 }
@@ -41,12 +41,12 @@ impl Table {
         let measured = Measure::ALL.map(|measure| (measure.word(), summary.measured(measure)));
         let lists = measured.into_iter().chain([("group", &summary.group[..])]);
         let lists = lists.filter(|(_, columns)| !columns.is_empty());
-        let mut extra = range_params(find);
+        let mut extra = pagination_params(find);
         extra.extend(lists.map(|(name, columns)| (name, json!(Column::text(columns)))));
         extra.extend(summary.skip_invalid.then_some(("skip_invalid", json!(true))));
         let text = match find.limit {
             Some(0) => None,
-            _ => self.search(params(find, &extra)?).await?,
+            _ => self.search(query_params(find, &extra)?).await?,
         };
         match text {
             Some(text) => Ok(parse::<SummaryResponse<'_>>(&text)?.groups.get().to_owned()),
@@ -58,9 +58,9 @@ impl Table {
         if find.limit == Some(0) {
             return Ok(Vec::new());
         }
-        let mut extra = range_params(find);
+        let mut extra = pagination_params(find);
         extra.push(("sample", json!(size)));
-        let Some(text) = self.search(params(find, &extra)?).await? else {
+        let Some(text) = self.search(query_params(find, &extra)?).await? else {
             return Ok(Vec::new());
         };
         parse::<json::Page<'_>>(&text)?.rows.iter().map(JsonRow::row).collect()

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::address::{self, Address};
-use super::pool::{HttpRequest, IndexedTopic, Pool};
+use super::pool::{HttpRequest, IndexedTopicId, Pool};
 use crate::background::lock;
 use crate::declared_indexes::DeclaredIndexes;
 
@@ -30,7 +30,7 @@ pub(crate) struct Client {
     thread: Handle,
     /// Caches the value formats of tables written in transactions.
     formats: Mutex<HashMap<Arc<str>, Values>>,
-    pub(super) declared_indexes: DeclaredIndexes<IndexedTopic>,
+    pub(super) declared_indexes: DeclaredIndexes<IndexedTopicId>,
     /// Dropping this stops the network thread.
     _shutdown: oneshot::Sender<()>,
 }
@@ -40,7 +40,7 @@ impl Client {
     pub(crate) async fn connect(addresses: &str, properties: Properties) -> Result<Arc<Self>> {
         let client = Self::start(Pool::new(
             Address::parse_list(addresses)?,
-            address::settings(addresses, properties)?,
+            address::security_settings(addresses, properties)?,
         ))?;
         let pool = client.pool.clone();
         client.run(Box::pin(async move { pool.probe().await })).await?;

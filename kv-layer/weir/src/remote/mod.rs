@@ -25,7 +25,7 @@ use json::{
     BatchResponse, CommitBody, CreateResponse, DropIndexResponse, GetResponse, Read, TableBody, Write, WriteResult,
     bad_response, parse,
 };
-use pool::{HttpRequest, IndexedTopic};
+use pool::{HttpRequest, IndexedTopicId};
 pub(crate) use rows::Rows;
 pub(crate) use search::Matches;
 pub(crate) use watch::Watch;
@@ -43,7 +43,7 @@ pub(crate) struct Table {
     keys: Arc<str>,
     indexes: Arc<str>,
     /// The topic on which this client has already created `indexes`.
-    indexed_topic: Arc<IndexedTopic>,
+    indexed_topic: Arc<IndexedTopicId>,
     read_mode: model::Reading,
 }
 
@@ -316,7 +316,7 @@ impl Table {
                 revision: revision.map(|revision| revision.to_string()),
             }));
             for query in &commit.searches {
-                tx.searches.push(search::predicate_read(topic, query)?);
+                tx.searches.push(search::encode_predicate_read(topic, query)?);
             }
             // Create any missing table first, so that it gets the right value format.
             let values = match commit.writes.iter().any(|write| write.value.is_some()) {

@@ -49,7 +49,7 @@ pub(super) struct HttpRequest {
     /// Read-only requests are safe to resend.
     pub(super) read_only: bool,
     /// Records the topic on which this request created the declared indexes.
-    pub(super) indexed_topic: Option<Arc<IndexedTopic>>,
+    pub(super) indexed_topic: Option<Arc<IndexedTopicId>>,
     /// The idempotency key, by which the broker detects retries.
     pub(super) attempt: Option<Attempt>,
 }
@@ -69,9 +69,9 @@ impl HttpRequest {
 
 /// The id of the topic on which this client has created its declared indexes.
 #[derive(Debug, Default)]
-pub(super) struct IndexedTopic(Mutex<Option<String>>);
+pub(super) struct IndexedTopicId(Mutex<Option<String>>);
 
-impl IndexedTopic {
+impl IndexedTopicId {
     pub(super) fn id(&self) -> Option<String> {
         lock(&self.0).clone()
     }
@@ -196,7 +196,9 @@ impl Pool {
                     return Ok((status, body.to_bytes()));
                 }
                 Err(_) if request.read_only && started.elapsed() < RECONNECT_TIMEOUT => sleep(MIN_BACKOFF).await,
-                Err(error) => return Err(self.no_response(request, &format!("the response was interrupted: {error}"))),
+                Err(error) => {
+                    return Err(self.no_response_error(request, &format!("the response was interrupted: {error}")));
+                }
             }
         }
     }
@@ -218,7 +220,7 @@ impl Pool {
                     return Ok(pending);
                 }
                 Err(failure) if failure.was_sent && !request.read_only => {
-                    return Err(self.no_response(request, &failure.reason));
+                    return Err(self.no_response_error(request, &failure.reason));
                 }
                 Err(failure) if started.elapsed() >= RECONNECT_TIMEOUT => {
                     return Err(Error::Unavailable(failure.reason));
@@ -341,7 +343,7 @@ impl Pool {
         lock(&self.idle).push(IdleConnection { connection, since });
     }
 
-    fn no_response(&self, request: &HttpRequest, reason: &str) -> Error {
+    fn no_response_error(&self, request: &HttpRequest, reason: &str) -> Error {
         Error::Unavailable(match request.read_only {
             true => reason.to_owned(),
             false => format!("{reason}: the write may have been done; check before you retry"),

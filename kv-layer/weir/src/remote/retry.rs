@@ -22,7 +22,7 @@ use crate::background::lock;
 /// Retries stop this long after the first attempt.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(25);
 /// Phrases in error messages which mean that the write may have been applied.
-const UNKNOWN_OUTCOME: [&str; 2] = ["may have been done", "has happened"];
+const UNKNOWN_OUTCOME_PHRASES: [&str; 2] = ["may have been done", "has happened"];
 
 /// A client's pool of keys.
 #[derive(Debug)]
@@ -96,17 +96,17 @@ impl Pool {
             let response = self.call(&request).await;
             let is_retry = next.age_ms > 0;
             let (reason, is_reached) = match response {
-                Ok((status, body)) if is_final(status, &body, is_retry) => return Ok((status, body)),
+                Ok((status, body)) if is_outcome_final(status, &body, is_retry) => return Ok((status, body)),
                 Ok((status, body)) => (error_reason(status, body), true),
-                Err(Error::Unavailable(reason)) if is_retry || is_ambiguous(reason.as_bytes()) => {
+                Err(Error::Unavailable(reason)) if is_retry || reports_unknown_outcome(reason.as_bytes()) => {
                     // Otherwise no broker was reachable, and the pool has already retried connecting.
-                    let is_reached = is_ambiguous(reason.as_bytes());
+                    let is_reached = reports_unknown_outcome(reason.as_bytes());
                     (reason, is_reached)
                 }
                 Err(error) => return Err(error),
             };
             if !is_reached || started.elapsed() + backoff > RETRY_TIMEOUT {
-                return Err(Error::Unavailable(match is_ambiguous(reason.as_bytes()) {
+                return Err(Error::Unavailable(match reports_unknown_outcome(reason.as_bytes()) {
                     true => reason,
                     false => {
                         format!("{reason}; an earlier attempt of the write may have been done; check before you retry")
@@ -121,7 +121,7 @@ impl Pool {
 }
 
 /// Whether a response determines the write's outcome. A rejected retry says nothing about earlier attempts.
-fn is_final(status: StatusCode, body: &[u8], is_retry: bool) -> bool {
+fn is_outcome_final(status: StatusCode, body: &[u8], is_retry: bool) -> bool {
     let is_unserved = match status.as_u16() {
         // A batch of independent writes reports per-row errors in the body.
         200 => contains(body, r#""error":"unavailable""#),
@@ -130,7 +130,7 @@ fn is_final(status: StatusCode, body: &[u8], is_retry: bool) -> bool {
         502 | 504 => return false,
         _ => false,
     };
-    !(is_unserved && (is_retry || is_ambiguous(body)))
+    !(is_unserved && (is_retry || reports_unknown_outcome(body)))
 }
 
 fn error_reason(status: StatusCode, body: Bytes) -> String {
@@ -141,8 +141,8 @@ fn error_reason(status: StatusCode, body: Bytes) -> String {
     }
 }
 
-fn is_ambiguous(text: &[u8]) -> bool {
-    UNKNOWN_OUTCOME.iter().any(|phrase| contains(text, phrase))
+fn reports_unknown_outcome(text: &[u8]) -> bool {
+    UNKNOWN_OUTCOME_PHRASES.iter().any(|phrase| contains(text, phrase))
 }
 
 fn contains(text: &[u8], phrase: &str) -> bool {
@@ -156,7 +156,8 @@ mod tests {
     #[test]
     fn ambiguous_responses_and_rejected_retries_are_not_final() {
         let settled = |status: u16, body: &str| {
-            [false, true].map(|is_retry| is_final(StatusCode::from_u16(status).unwrap(), body.as_bytes(), is_retry))
+            [false, true]
+                .map(|is_retry| is_outcome_final(StatusCode::from_u16(status).unwrap(), body.as_bytes(), is_retry))
         };
         assert_eq!(settled(200, r#"{"results":[{"revision":"0:1"}]}"#), [true, true]);
         assert_eq!(

@@ -66,7 +66,7 @@ impl Rows {
     }
 
     /// Waits for the first batch, so that a failed request returns its error here.
-    pub(super) async fn begin(mut self) -> Result<Self> {
+    pub(super) async fn await_first_batch(mut self) -> Result<Self> {
         if let Some(rows) = self.receiver.recv().await {
             self.batch = rows?.into_iter();
         }
@@ -100,12 +100,12 @@ pub(super) async fn stream_lines(pool: Arc<Pool>, request: HttpRequest, sender: 
     let response = pool.stream(&request).await?;
     let (status, mut body) = (response.status(), response.into_body());
     if !status.is_success() {
-        let error = body.collect().await.map_err(interrupted)?;
+        let error = body.collect().await.map_err(interrupted_error)?;
         return check_response(status, error.to_bytes()).map(drop);
     }
     let mut text = BytesMut::new();
     while let Some(frame) = timeout(READ_TIMEOUT, body.frame()).await.map_err(|_| Error::Timeout)? {
-        let chunk = frame.map_err(interrupted)?.into_data().unwrap_or_default();
+        let chunk = frame.map_err(interrupted_error)?.into_data().unwrap_or_default();
         // The buffered text has no newline, so search only the new chunk.
         let end = chunk.iter().rposition(|byte| *byte == b'\n');
         let end = end.map(|end| text.len() + end + 1);
@@ -132,7 +132,7 @@ fn read_lines(lines: &Bytes) -> Result<Vec<KvRow>> {
     read.collect()
 }
 
-fn interrupted(error: hyper::Error) -> Error {
+fn interrupted_error(error: hyper::Error) -> Error {
     bad_response(format!("it was interrupted: {error}"))
 }
 

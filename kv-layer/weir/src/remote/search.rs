@@ -5,7 +5,7 @@ use model::{Cursor, Error, Find, Index, KvRow, Order, Page, PredicateRead, Query
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::aggregate::hint_upgrade;
+use super::aggregate::add_upgrade_hint;
 use super::json::{self, TableBody, bad_response, parse};
 use super::pool::HttpRequest;
 use super::rows::{self, Rows};
@@ -29,7 +29,7 @@ struct StatsResponse {
 }
 
 /// The request parameters of a query, plus `extra`.
-pub(super) fn params(find: &Find, extra: &[(&str, Value)]) -> Result<Map<String, Value>> {
+pub(super) fn query_params(find: &Find, extra: &[(&str, Value)]) -> Result<Map<String, Value>> {
     let (condition, arguments) = find.condition.with_arguments();
     let prefix = serde_json::to_value(Key::from(&find.prefix[..])).map_err(bad_response)?;
     let base = [
@@ -47,7 +47,7 @@ pub(super) fn params(find: &Find, extra: &[(&str, Value)]) -> Result<Map<String,
 }
 
 /// Encodes a transaction's predicate read for validation at commit.
-pub(super) fn predicate_read(topic: &str, query: &PredicateRead) -> Result<Map<String, Value>> {
+pub(super) fn encode_predicate_read(topic: &str, query: &PredicateRead) -> Result<Map<String, Value>> {
     let revisions = |revisions: &[Revision]| revisions.iter().map(Revision::to_string).collect::<Vec<_>>();
     let mut extra = vec![("topic", json!(topic)), ("seen", json!(revisions(&query.ends)))];
     let cursors = [("after", &query.find.after), ("until", &query.until)];
@@ -56,7 +56,7 @@ pub(super) fn predicate_read(topic: &str, query: &PredicateRead) -> Result<Map<S
         .filter_map(|(name, cursor)| Some((name, cursor.as_ref()?)));
     extra.extend(cursors.map(|(name, cursor)| (name, json!(cursor.to_string()))));
     extra.extend((!query.found.is_empty()).then(|| ("found", json!(revisions(&query.found)))));
-    params(&query.find, &extra)
+    query_params(&query.find, &extra)
 }
 
 pub(super) fn limit_param(find: &Find) -> Option<(&'static str, Value)> {
@@ -70,7 +70,7 @@ fn select_param(shape: &impl Shape) -> Option<(&'static str, Value)> {
 impl Table {
     pub(super) async fn search(&self, query: Map<String, Value>) -> Result<Option<Bytes>> {
         let request = self.search_request(query)?;
-        self.client.post(request).await.map_err(hint_upgrade)
+        self.client.post(request).await.map_err(add_upgrade_hint)
     }
 
     fn search_request(&self, query: Map<String, Value>) -> Result<HttpRequest> {
@@ -83,11 +83,11 @@ impl Table {
     /// Streams all matching rows.
     async fn stream_all(&self, find: &Find, mut extra: Vec<(&str, Value)>) -> Result<Rows> {
         extra.push(("all", json!(true)));
-        let request = self.search_request(params(find, &extra)?)?;
+        let request = self.search_request(query_params(find, &extra)?)?;
         Rows::spawn(&self.client, |pool, sender| rows::stream_lines(pool, request, sender))
-            .begin()
+            .await_first_batch()
             .await
-            .map_err(hint_upgrade)
+            .map_err(add_upgrade_hint)
     }
 
     pub(crate) async fn rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
@@ -142,7 +142,7 @@ impl Table {
             extra.extend(after.map(|after| ("after", json!(after.to_string()))));
             extra.extend(select_param(&shape));
             extra.extend((with_snapshot && snapshot.is_none()).then_some(("seen", json!(true))));
-            let Some(text) = self.search(params(find, &extra)?).await? else {
+            let Some(text) = self.search(query_params(find, &extra)?).await? else {
                 return Ok((Page::new(found, None), snapshot));
             };
             let page: json::Page<'_> = parse(&text)?;
@@ -169,7 +169,7 @@ impl Table {
             order: Vec::new(),
             ..find.clone()
         };
-        match self.search(params(&unsorted, &extra)?).await? {
+        match self.search(query_params(&unsorted, &extra)?).await? {
             Some(text) => Ok(parse::<CountResponse>(&text)?.count),
             None => Ok(0),
         }
@@ -180,7 +180,7 @@ impl Table {
     }
 
     pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
-        let query = params(&Find::all(model::Condition::All), &[("stats", json!(true))])?;
+        let query = query_params(&Find::all(model::Condition::All), &[("stats", json!(true))])?;
         match self.search(query).await? {
             Some(text) => Index::list(&parse::<StatsResponse>(&text)?.indexes.join(" ")),
             None => Ok(Vec::new()),
@@ -193,7 +193,7 @@ impl Table {
         let is_page = is_page && find.limit.is_some_and(|limit| limit <= MAX_PAGE_ROWS);
         let extra = [("explain", json!(true)), ("all", json!(!is_page))];
         let extra: Vec<_> = extra.into_iter().chain(limit_param(find)).collect();
-        let text = self.search(params(find, &extra)?).await?;
+        let text = self.search(query_params(find, &extra)?).await?;
         let text = text.ok_or_else(|| self.table_not_found())?;
         Ok(parse::<ExplainResponse>(&text)?.explain)
     }
@@ -211,7 +211,7 @@ impl Table {
             loop {
                 let mut extra = vec![("limit", json!(super::MAX_ROWS))];
                 extra.extend(after.take().map(|after| ("after", json!(after))));
-                let request = table.search_request(params(&find, &extra)?)?;
+                let request = table.search_request(query_params(&find, &extra)?)?;
                 let Some(text) = rows::fetch_body(&pool, &request).await? else {
                     return Ok(());
                 };
@@ -223,7 +223,7 @@ impl Table {
                 }
             }
         };
-        Rows::spawn(&self.client, read_pages).begin().await
+        Rows::spawn(&self.client, read_pages).await_first_batch().await
     }
 
     pub(crate) async fn matches<M>(&self, find: &Find, matcher: M) -> Result<Matches<M>> {

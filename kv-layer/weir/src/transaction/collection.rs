@@ -43,7 +43,7 @@ impl<T: Row> CollectionIn<T> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
         let rows = self.matching_rows(condition).await?;
         for row in &rows {
-            self.change(&row.key().text()?, &mut change).await?;
+            self.modify_row(&row.key().into_key_bytes()?, &mut change).await?;
         }
         Ok(rows.len() as u64)
     }
@@ -53,14 +53,14 @@ impl<T: Row> CollectionIn<T> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
         let rows = self.matching_rows(condition).await?;
         for row in &rows {
-            self.rows.delete(row.key().text()?).await?;
+            self.rows.delete(row.key().into_key_bytes()?).await?;
         }
         Ok(rows.len() as u64)
     }
 
     /// The rows that match a condition. Rows of older versions are tested after conversion.
     async fn matching_rows(&self, condition: Condition) -> Result<Vec<T>> {
-        let stored = version::widen_if_needed(&condition, self.all()).await?;
+        let stored = version::include_older_rows_if_any(&condition, self.all()).await?;
         let rows = Query::<T>::new(Source::Transaction(self.rows.clone()), Ok(stored)).await?;
         if T::FROM_OLDER.is_none() {
             return Ok(rows);
@@ -155,30 +155,30 @@ impl<T: Row> CollectionIn<T> {
     pub async fn rewrite(&self) -> Result<u64> {
         let rows = self.all().await?;
         for row in &rows {
-            self.change(&row.key().text()?, |_| ()).await?;
+            self.modify_row(&row.key().into_key_bytes()?, |_| ()).await?;
         }
         Ok(rows.len() as u64)
     }
 
     /// Modifies a row and returns the result. Fails with [`Error::NotFound`](crate::Error::NotFound) if there is no such row.
     pub async fn update(&self, key: T::Key<'_>, change: impl FnOnce(&mut T)) -> Result<T> {
-        self.change(&key_text::<T>(key)?, change).await
+        self.modify_row(&key_text::<T>(key)?, change).await
     }
 
     /// Like [`update`](Self::update), but `change` can fail. Its error is returned, and the row is unchanged.
     pub async fn try_update(&self, key: T::Key<'_>, change: impl FnOnce(&mut T) -> Result<()>) -> Result<T> {
-        self.try_change(&key_text::<T>(key)?, change).await
+        self.try_modify_row(&key_text::<T>(key)?, change).await
     }
 
-    async fn change(&self, key: &[u8], change: impl FnOnce(&mut T)) -> Result<T> {
+    async fn modify_row(&self, key: &[u8], change: impl FnOnce(&mut T)) -> Result<T> {
         let change = |row: &mut T| {
             change(row);
             Ok(())
         };
-        self.try_change(key, change).await
+        self.try_modify_row(key, change).await
     }
 
-    async fn try_change(&self, key: &[u8], change: impl FnOnce(&mut T) -> Result<()>) -> Result<T> {
+    async fn try_modify_row(&self, key: &[u8], change: impl FnOnce(&mut T) -> Result<()>) -> Result<T> {
         let value = self
             .rows
             .update(key, |value| stored::modify(key, value, change))

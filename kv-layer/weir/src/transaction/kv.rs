@@ -20,7 +20,7 @@ pub struct KvIn {
 
 impl KvIn {
     /// Runs `f` on the transaction's state for this table.
-    pub(super) fn with<R>(&self, f: impl FnOnce(&mut TableState) -> R) -> R {
+    pub(super) fn with_table_state<R>(&self, f: impl FnOnce(&mut TableState) -> R) -> R {
         let mut parts = self.transaction.state();
         if !parts.contains_key(self.kv.topic()) {
             let part = TableState {
@@ -40,7 +40,7 @@ impl KvIn {
 
     /// The row as the transaction sees it, including its own writes.
     async fn current_row(&self, key: &[u8]) -> Result<Option<BufferedWrite>> {
-        let cached = self.with(|part| match part.writes.get(key) {
+        let cached = self.with_table_state(|part| match part.writes.get(key) {
             Some(write) => Some(write.clone()),
             None => part.reads.get(key).map(|row| row.clone().map(BufferedWrite::from)),
         });
@@ -54,12 +54,12 @@ impl KvIn {
     async fn read(&self, key: &[u8]) -> Result<Option<ReadRow>> {
         let row = self.kv.row(key).await?.map(ReadRow::from);
         // If the row was read twice concurrently, keep the first result.
-        Ok(self.with(|part| part.reads.entry(Bytes::copy_from_slice(key)).or_insert(row).clone()))
+        Ok(self.with_table_state(|part| part.reads.entry(Bytes::copy_from_slice(key)).or_insert(row).clone()))
     }
 
     fn buffer_write(&self, key: &[u8], write: Option<BufferedWrite>) {
         let key = Bytes::copy_from_slice(key);
-        self.with(|part| {
+        self.with_table_state(|part| {
             let before = part.writes.insert(key.clone(), write);
             lock(&self.transaction.undo).record(self.kv.topic(), key, before);
         });
@@ -77,9 +77,9 @@ impl KvIn {
             .map(|key| Bytes::copy_from_slice(key.as_ref()))
             .collect();
         let is_new = |part: &TableState, key: &Bytes| !part.writes.contains_key(key) && !part.reads.contains_key(key);
-        let new: Vec<_> = self.with(|part| keys.iter().filter(|key| is_new(part, key)).cloned().collect());
+        let new: Vec<_> = self.with_table_state(|part| keys.iter().filter(|key| is_new(part, key)).cloned().collect());
         let read = self.kv.table().get_many(&new).await?;
-        self.with(|part| {
+        self.with_table_state(|part| {
             for (key, row) in new.into_iter().zip(read) {
                 part.reads.entry(key).or_insert(row.map(ReadRow::from));
             }
@@ -136,7 +136,7 @@ impl KvIn {
     /// The row's revision in the read set, ignoring the transaction's own writes.
     async fn read_revision(&self, key: &[u8]) -> Result<Option<Revision>> {
         let read = |part: &mut TableState| part.reads.get(key).map(|row| row.as_ref().map(|row| row.revision));
-        if let Some(revision) = self.with(read) {
+        if let Some(revision) = self.with_table_state(read) {
             return Ok(revision);
         }
         Ok(self.read(key).await?.map(|row| row.revision))

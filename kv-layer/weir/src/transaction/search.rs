@@ -9,19 +9,19 @@ use super::{BufferedWrite, KvIn, ReadRow};
 /// Maximum rows per query, which is also the limit of a transaction's read set.
 const MAX_ROWS: usize = 10_000;
 /// The placeholder revision of a buffered write.
-const UNWRITTEN: Revision = Revision {
+const BUFFERED_WRITE_REVISION: Revision = Revision {
     partition: 0,
     offset: i64::MAX,
 };
 
 /// Filters and sorts like the inner shape, but returns undecoded rows.
-struct Undecoded<'s, S> {
+struct UndecodedShape<'s, S> {
     shape: &'s S,
     /// Skip rows that the inner shape cannot decode.
     skip_invalid: bool,
 }
 
-impl<S: Shape> Shape for Undecoded<'_, S> {
+impl<S: Shape> Shape for UndecodedShape<'_, S> {
     type Row = KvRow;
 
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
@@ -41,7 +41,7 @@ impl<S: Shape> Shape for Undecoded<'_, S> {
 }
 
 /// Whether a revision may have been written after the query began.
-fn is_after(at: &Revision, snapshot: &model::QuerySnapshot) -> bool {
+fn is_after_snapshot(at: &Revision, snapshot: &model::QuerySnapshot) -> bool {
     let end = snapshot.ends.iter().find(|end| end.partition == at.partition);
     end.is_none_or(|end| at.offset >= end.offset)
 }
@@ -73,13 +73,13 @@ impl KvIn {
         if limit == 0 {
             return Ok(Page::new(Vec::new(), None));
         }
-        let buffered = self.with(|part| part.writes.clone());
+        let buffered = self.with_table_state(|part| part.writes.clone());
         // Fetch extra rows, because each buffered write may hide a stored row.
         let find = &Find {
             limit: Some(limit.saturating_add(buffered.len()).min(MAX_ROWS + 1)),
             ..find.clone()
         };
-        let shape = Undecoded {
+        let shape = UndecodedShape {
             shape: matcher.shape(),
             skip_invalid: find.skip_invalid,
         };
@@ -94,7 +94,7 @@ impl KvIn {
         let mut predicate = PredicateRead {
             find: find.clone(),
             until: found.next.clone(),
-            found: revisions.filter(|at| is_after(at, &snapshot)).collect(),
+            found: revisions.filter(|at| is_after_snapshot(at, &snapshot)).collect(),
             ends: snapshot.ends,
         };
         let ranking = Ranking::of(find, order, snapshot.keys)?;
@@ -115,7 +115,7 @@ impl KvIn {
                 let row = KvRow {
                     value: value.into_owned().into(),
                     key,
-                    revision: UNWRITTEN,
+                    revision: BUFFERED_WRITE_REVISION,
                     expires: None,
                 };
                 rows.push((rank, row));
@@ -137,9 +137,9 @@ impl KvIn {
 
     /// Adds the rows to the read set, and records the query so that the commit detects phantoms.
     fn record_reads(&self, predicate: PredicateRead, rows: &[KvRow]) {
-        self.with(|part| {
+        self.with_table_state(|part| {
             part.predicates.push(predicate);
-            for row in rows.iter().filter(|row| row.revision != UNWRITTEN) {
+            for row in rows.iter().filter(|row| row.revision != BUFFERED_WRITE_REVISION) {
                 // Keep the first read. If the row has changed since, the commit fails with a conflict.
                 let read = part.reads.entry(row.key.clone());
                 read.or_insert_with(|| Some(ReadRow::from(row.clone())));

@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use super::file::EncryptedFile;
 use super::{
-    EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TMP_SUFFIX, is_encrypted_name, is_plain,
+    EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TMP_SUFFIX, is_encrypted_name,
+    skips_file_encryption,
 };
 use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, remove_if_there, replace_file, write_all_at};
 use crate::planted::{Bug, is_planted};
-use crate::ring::{RingName, recode};
+use crate::ring::{RingName, reencrypt_ring};
 
 const COPY_CHUNK_BYTES: u64 = 1 << 20;
 /// The keyring is kept under this name after decryption, because a partition on an unmounted disk may still need it.
@@ -60,8 +61,8 @@ impl Conversion<'_> {
         let found = self.keyring()?;
         let has_plain = !self.is_marked || found.as_ref().is_some_and(|ring| ring.is_converting);
         let ring = self.persist_keyring(found, has_plain)?;
-        self.set_mark(true)?;
-        let converted = self.walk(&ring, true, has_plain)?;
+        self.set_encrypted_marker(true)?;
+        let converted = self.convert_all_files(&ring, true, has_plain)?;
         self.persist_keyring(Some(ring), false)?;
         Ok(converted)
     }
@@ -70,8 +71,8 @@ impl Conversion<'_> {
     pub fn decrypt(&self) -> Result<Converted, EncryptionError> {
         let mut converted = Converted::default();
         if let Some(found) = self.keyring()? {
-            converted = self.walk(&self.persist_keyring(Some(found), true)?, false, true)?;
-            self.set_mark(false)?;
+            converted = self.convert_all_files(&self.persist_keyring(Some(found), true)?, false, true)?;
+            self.set_encrypted_marker(false)?;
             let path = self.dir.join(KEYRING);
             let renamed = self.disk.rename(&path, &self.dir.join(FORMER_KEYRING));
             renamed.map_err(EncryptionError::io("rename", &path))?;
@@ -92,12 +93,12 @@ impl Conversion<'_> {
         Keyring::persist(found, &*self.disk, self.dir, self.masters, is_converting, &self.entropy)
     }
 
-    fn set_mark(&self, is_encrypted: bool) -> Result<(), EncryptionError> {
+    fn set_encrypted_marker(&self, is_encrypted: bool) -> Result<(), EncryptionError> {
         (self.mark)(is_encrypted).map_err(EncryptionError::io("mark", self.dir))
     }
 
-    fn walk(&self, ring: &Keyring, encrypts: bool, has_plain: bool) -> Result<Converted, EncryptionError> {
-        let mut walk = Walk {
+    fn convert_all_files(&self, ring: &Keyring, encrypts: bool, has_plain: bool) -> Result<Converted, EncryptionError> {
+        let mut walk = ConversionPass {
             disk: EncryptedDisk::new(self.disk.clone(), ring.clone(), self.entropy.clone()),
             encrypts,
             has_plain,
@@ -110,7 +111,7 @@ impl Conversion<'_> {
 }
 
 /// One pass over all files.
-struct Walk {
+struct ConversionPass {
     disk: EncryptedDisk,
     encrypts: bool,
     /// Whether a file without a header is treated as plaintext rather than as corrupt.
@@ -118,7 +119,7 @@ struct Walk {
     converted: Converted,
 }
 
-impl Walk {
+impl ConversionPass {
     /// Converts a log directory (`is_top`) or one of its subdirectories. Weir has no deeper levels.
     fn convert_dir(&mut self, dir: &Path, is_top: bool) -> Result<(), EncryptionError> {
         for entry in self.disk.list(dir).map_err(EncryptionError::io("list", dir))? {
@@ -128,7 +129,7 @@ impl Walk {
                     .map_err(EncryptionError::io("convert", &path))?;
                 continue;
             }
-            if is_plain(name) || [LOCK_FILE, FORMER_KEYRING, LOST_AND_FOUND].contains(&name) {
+            if skips_file_encryption(name) || [LOCK_FILE, FORMER_KEYRING, LOST_AND_FOUND].contains(&name) {
                 continue;
             }
             if entry.is_dir && is_top {
@@ -153,7 +154,7 @@ impl Walk {
     /// Converts a write-ahead ring left by a crash. Idempotent, because each frame names its key.
     fn convert_ring(&mut self, dir: &Path, name: RingName) -> io::Result<()> {
         let inner = &*self.disk.inner;
-        let content = recode(&self.disk, if self.encrypts { &self.disk } else { inner }, dir, name)?;
+        let content = reencrypt_ring(&self.disk, if self.encrypts { &self.disk } else { inner }, dir, name)?;
         replace_file(inner, &name.path(dir), &content)?;
         self.converted.files += 1;
         self.converted.bytes += content.len() as u64;
@@ -199,7 +200,7 @@ impl Walk {
         let file = EncryptedFile::new(stored.clone(), self.disk.keys.clone());
         // Fail on unreadable files: if skipped, they would look corrupt at the next startup.
         match file.header()? {
-            Some(header) if self.encrypts && header.key == ring.newest() => Ok(None),
+            Some(header) if self.encrypts && header.key == ring.newest_key_id() => Ok(None),
             Some(header) if ring.find(header.key).is_some() => Ok(Some(Arc::new(file))),
             Some(_) => Err(io::Error::other(format!(
                 "it is encrypted with a key that is not in {KEYRING}: restore the newest keyring, or move the file elsewhere"

@@ -23,8 +23,8 @@ const MAX_WRITE: usize = 1 << 20;
 
 /// A cached or uncached read of the underlying file.
 type ReadFn = fn(&dyn DiskFile, &mut [u8], u64) -> io::Result<usize>;
-const CACHED: ReadFn = |file, buf, position| file.read_at(buf, position);
-const UNCACHED: ReadFn = |file, buf, position| file.read_uncached_at(buf, position);
+const READ_CACHED: ReadFn = |file, buf, position| file.read_at(buf, position);
+const READ_UNCACHED: ReadFn = |file, buf, position| file.read_uncached_at(buf, position);
 
 #[derive(Debug)]
 pub(super) struct EncryptedFile {
@@ -57,7 +57,7 @@ impl ChainPrefix {
     }
 
     /// Allocates a chain buffer for the prefix and `len` bytes of data.
-    fn chain(&self, cipher: &Cipher, len: usize) -> Vec<u8> {
+    fn new_chain_buffer(&self, cipher: &Cipher, len: usize) -> Vec<u8> {
         let mut chain = vec![0; self.prefix_len + len];
         chain[..self.iv_len].copy_from_slice(&cipher.iv[..self.iv_len]);
         chain
@@ -77,7 +77,7 @@ impl EncryptedFile {
     pub(super) fn header(&self) -> io::Result<Option<Header>> {
         match self.cached.get() {
             Some(cached) => Ok(Some(cached.0)),
-            None => self.read_header(CACHED),
+            None => self.read_header(READ_CACHED),
         }
     }
 
@@ -127,7 +127,7 @@ impl EncryptedFile {
             return Ok(0);
         }
         let span = ChainPrefix::before(position);
-        let mut chain = span.chain(cipher, buf.len().min(MAX_READ));
+        let mut chain = span.new_chain_buffer(cipher, buf.len().min(MAX_READ));
         let min_len = span.prefix_len - span.iv_len + 1;
         let end = span.iv_len + self.read_at_least(read, &mut chain[span.iv_len..], span.from, min_len)?;
         let n = end.saturating_sub(span.prefix_len);
@@ -145,12 +145,12 @@ impl EncryptedFile {
 
     /// Writes the header, existing or new, followed by data at position 0.
     fn write_with_header(&self, parts: &[IoSlice<'_>], total: usize) -> io::Result<usize> {
-        self.check_reaches_end(total as u64)?;
+        self.reject_mid_file_write(total as u64)?;
         let found = self.header()?.filter(|h| self.keys.keyring.find(h.key).is_some());
         let header = match found {
             Some(header) => header,
             None => {
-                let (key, mut salt) = (self.keys.keyring.newest(), [0; 16]);
+                let (key, mut salt) = (self.keys.keyring.newest_key_id(), [0; 16]);
                 self.keys.entropy.fill(&mut salt)?;
                 Header { key, salt }
             }
@@ -158,7 +158,7 @@ impl EncryptedFile {
         let data_key = self.keys.keyring.find(header.key).expect("the keyring has it");
         let cipher = Cipher::for_file(data_key, &header.salt)?;
         let span = ChainPrefix::before(0);
-        let mut chain = span.chain(&cipher, total.min(MAX_WRITE));
+        let mut chain = span.new_chain_buffer(&cipher, total.min(MAX_WRITE));
         gather(parts, &mut chain[span.prefix_len..]);
         cipher.encrypt(&mut chain, span.prefix_len)?;
         let header_bytes = header.encode();
@@ -190,15 +190,20 @@ impl EncryptedFile {
             };
         };
         let span = ChainPrefix::before(position);
-        let mut chain = span.chain(cipher, total.min(MAX_WRITE));
+        let mut chain = span.new_chain_buffer(cipher, total.min(MAX_WRITE));
         // Reading one extra byte detects an overwrite without another system call.
         let needed = span.prefix_len - span.iv_len;
-        let found = self.read_at_least(CACHED, &mut chain[span.iv_len..=span.prefix_len], span.from, needed)?;
+        let found = self.read_at_least(
+            READ_CACHED,
+            &mut chain[span.iv_len..=span.prefix_len],
+            span.from,
+            needed,
+        )?;
         if found < needed {
             return Ok(None);
         }
         if found > needed {
-            self.check_reaches_end(position.saturating_add(total as u64))?;
+            self.reject_mid_file_write(position.saturating_add(total as u64))?;
         }
         gather(parts, &mut chain[span.prefix_len..]);
         cipher.encrypt(&mut chain, span.prefix_len)?;
@@ -207,7 +212,7 @@ impl EncryptedFile {
     }
 
     /// Rejects writes that end mid-file, because decrypting the following bytes depends on the overwritten ciphertext.
-    fn check_reaches_end(&self, end: u64) -> io::Result<()> {
+    fn reject_mid_file_write(&self, end: u64) -> io::Result<()> {
         match end >= self.len()? {
             true => Ok(()),
             false => Err(io::Error::new(
@@ -234,7 +239,7 @@ impl DiskFile for EncryptedFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.read(CACHED, buf, position)
+        self.read(READ_CACHED, buf, position)
     }
 
     fn copy_resident(&self, buf: &mut [u8], position: u64) -> bool {
@@ -242,7 +247,7 @@ impl DiskFile for EncryptedFile {
             return false;
         };
         let span = ChainPrefix::before(position);
-        let mut chain = span.chain(cipher, buf.len());
+        let mut chain = span.new_chain_buffer(cipher, buf.len());
         self.inner.copy_resident(&mut chain[span.iv_len..], span.from) && cipher.decrypt(&chain, buf).is_ok()
     }
 
@@ -256,10 +261,13 @@ impl DiskFile for EncryptedFile {
     }
 
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        if position == 0 && !is_planted(Bug::HeaderOfTheCacheTrusted) && self.read_header(UNCACHED)? != self.header()? {
+        if position == 0
+            && !is_planted(Bug::HeaderOfTheCacheTrusted)
+            && self.read_header(READ_UNCACHED)? != self.header()?
+        {
             return self.read_zeroes(buf, position);
         }
-        self.read(UNCACHED, buf, position)
+        self.read(READ_UNCACHED, buf, position)
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {

@@ -11,10 +11,10 @@ use crc32c::crc32c;
 use super::keyring::KeyId;
 
 /// Size of an encrypted file's header. An empty file may have no header.
-pub const HEADER_LEN: u64 = 2 * COPY_LEN as u64;
+pub const HEADER_LEN: u64 = 2 * HEADER_COPY_LEN as u64;
 
 const MAGIC: &[u8; 4] = b"WEF\x01";
-const COPY_LEN: usize = 32;
+const HEADER_COPY_LEN: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
@@ -31,7 +31,7 @@ impl Header {
 
     /// Decodes the start of a file. Returns `None` if neither copy is valid.
     pub(super) fn decode(bytes: &[u8]) -> Option<Header> {
-        bytes.as_chunks::<COPY_LEN>().0.iter().take(2).find_map(|copy| {
+        bytes.as_chunks::<HEADER_COPY_LEN>().0.iter().take(2).find_map(|copy| {
             let (fields, crc) = copy.split_last_chunk::<4>()?;
             let (key, salt) = fields.strip_prefix(MAGIC)?.split_first_chunk()?;
             let salt = salt.try_into().ok()?;

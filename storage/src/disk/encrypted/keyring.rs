@@ -39,7 +39,7 @@ const TAG_LEN: usize = 16;
 const MAX_DATA_KEYS: usize = 10_000;
 const MAX_FILE_LEN: u64 = 1 << 20;
 /// Padding that puts the two copies of the record in different disk blocks.
-pub(super) const GAP: usize = 4096;
+pub(super) const PADDING_BETWEEN_COPIES: usize = 4096;
 
 /// Identifies a data key. Random, so that files from another data directory are detected.
 pub(super) type KeyId = [u8; 8];
@@ -149,7 +149,7 @@ impl Keyring {
         self.entries.as_chunks().0
     }
 
-    pub(super) fn newest(&self) -> KeyId {
+    pub(super) fn newest_key_id(&self) -> KeyId {
         let newest = self.keys().last().and_then(|entry| entry.first_chunk());
         *newest.expect("a keyring has a key")
     }
@@ -169,11 +169,14 @@ impl Keyring {
     pub(super) fn read(disk: &dyn Disk, dir: &Path, masters: &[MasterKey]) -> Result<Option<Keyring>, EncryptionError> {
         let path = dir.join(KEYRING);
         let (file, len) = match disk.open(&path).and_then(|file| Ok((file.len()?, file))) {
-            Ok((len, file)) => (file, len.min(MAX_FILE_LEN).saturating_sub(GAP as u64) / 2),
+            Ok((len, file)) => (
+                file,
+                len.min(MAX_FILE_LEN).saturating_sub(PADDING_BETWEEN_COPIES as u64) / 2,
+            ),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(EncryptionError::io("read", &path)(error)),
         };
-        let records = [0, len + GAP as u64].map(|position| {
+        let records = [0, len + PADDING_BETWEEN_COPIES as u64].map(|position| {
             let mut bytes = vec![0; len as usize];
             read_exact_at(&*file, &mut bytes, position).map_err(EncryptionError::io("read", &path))?;
             Self::decode(&bytes, dir, masters)
@@ -240,7 +243,7 @@ impl Keyring {
             .map_err(cipher_error)?;
         let mut bytes = [&head[..], &nonce, &sealed].concat();
         bytes.extend(crc32c(&bytes).to_be_bytes());
-        Ok([&bytes[..], &[0; GAP], &bytes].concat())
+        Ok([&bytes[..], &[0; PADDING_BETWEEN_COPIES], &bytes].concat())
     }
 
     /// Durably stores the `found` keyring, or a new one, sealed with `masters[0]`.

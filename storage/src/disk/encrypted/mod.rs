@@ -1,4 +1,4 @@
-//! A [`Disk`] wrapper that encrypts files. See `docs/security/encryption-at-rest.md` for the format and threat model.
+//! A [`Disk`] wrapper that encrypts files. See `docs/internals/encryption.md` for the format.
 //!
 //! Invariant: byte `n` of a file is written straight through to byte `n + 64` of the underlying file. Writes,
 //! truncations and syncs therefore keep their semantics, and a write never modifies earlier content.
@@ -103,7 +103,11 @@ impl EncryptedDisk {
     }
 
     fn wrap(&self, path: &Path, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        match path.file_name().and_then(|name| name.to_str()).is_some_and(is_plain) {
+        match path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .is_some_and(skips_file_encryption)
+        {
             true => file,
             false => Arc::new(EncryptedFile::new(file, self.keys.clone())),
         }
@@ -113,7 +117,7 @@ impl EncryptedDisk {
 /// Whether Weir encrypts files of this name. False for its plaintext files and for foreign files.
 pub fn is_encrypted_name(name: &str) -> bool {
     let own = name.strip_suffix(TMP_SUFFIX).unwrap_or(name);
-    !is_plain(name) && (crate::log::is_weir_file(name) || ["journal.end", "tables.secret"].contains(&own))
+    !skips_file_encryption(name) && (crate::log::is_weir_file(name) || ["journal.end", "tables.secret"].contains(&own))
 }
 
 /// Whether these are the first bytes of an encrypted file.
@@ -122,7 +126,7 @@ pub fn has_header(bytes: &[u8]) -> bool {
 }
 
 /// A write-ahead ring encrypts its frames itself.
-fn is_plain(name: &str) -> bool {
+fn skips_file_encryption(name: &str) -> bool {
     let name = name.strip_suffix(TMP_SUFFIX).unwrap_or(name);
     PLAINTEXT_FILES.contains(&name) || RingName::parse(name).is_some()
 }
@@ -185,7 +189,7 @@ impl Disk for EncryptedDisk {
     }
 
     fn stream_cipher(&self, key_id: Option<[u8; 8]>, salt: &[u8]) -> io::Result<Option<Box<dyn StreamCipher>>> {
-        let key_id = key_id.unwrap_or_else(|| self.keys.keyring.newest());
+        let key_id = key_id.unwrap_or_else(|| self.keys.keyring.newest_key_id());
         let data_key = self.keys.keyring.find(key_id);
         let data_key =
             data_key.ok_or_else(|| io::Error::other(format!("it is encrypted with a key that is not in {KEYRING}")))?;

@@ -99,7 +99,7 @@ fn no_op_sync_still_makes_descriptor_evictable() {
 #[test]
 fn sync_does_not_cover_concurrent_write() {
     let slot = Slot::new(1, 0);
-    let descriptors = Descriptors::new(1);
+    let descriptors = DescriptorCache::new(1);
     let slot = Arc::new(slot);
     let open = || Ok(OwnedFd::from(std::fs::File::open("/dev/null")?));
     slot.begin_write();
@@ -107,19 +107,23 @@ fn sync_does_not_cover_concurrent_write() {
     let covered = slot.begin_sync();
     slot.end_write();
     slot.mark_synced(covered);
-    assert_eq!(descriptors.dirty_on(0).len(), 1);
-    slot.filesystem_sync_failed();
-    slot.synced_with_filesystem(slot.begin_sync());
+    assert_eq!(descriptors.dirty_slots_on(0).len(), 1);
+    slot.mark_syncfs_failed();
+    slot.mark_synced_by_syncfs(slot.begin_sync());
     assert_eq!(
-        descriptors.dirty_on(0).len(),
+        descriptors.dirty_slots_on(0).len(),
         1,
         "after a failed sync of the filesystem the file's own sync decides"
     );
     slot.mark_synced(slot.begin_sync());
-    assert_eq!(descriptors.dirty_on(0).len(), 0);
-    slot.sync_failed();
+    assert_eq!(descriptors.dirty_slots_on(0).len(), 0);
+    slot.mark_sync_failed();
     slot.mark_synced(slot.begin_sync());
-    assert_eq!(descriptors.dirty_on(0).len(), 1, "a failed sync is never forgotten");
+    assert_eq!(
+        descriptors.dirty_slots_on(0).len(),
+        1,
+        "a failed sync is never forgotten"
+    );
 }
 
 #[test]

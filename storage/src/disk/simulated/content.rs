@@ -165,7 +165,7 @@ impl Content {
     }
 
     /// Flips one bit on the device. Returns `false` if `position` is beyond the durable length.
-    pub(super) fn flip(&mut self, position: u64, bit: u8) -> bool {
+    pub(super) fn flip_bit(&mut self, position: u64, bit: u8) -> bool {
         match usize::try_from(position)
             .ok()
             .and_then(|position| self.durable.get_mut(position))
@@ -201,13 +201,13 @@ impl Content {
         let mut min_len = self.durable.len();
         for change in &pending {
             if !random.chance(survival) {
-                faults.count(Fault::LostWrite);
+                faults.count_injection(Fault::LostWrite);
                 continue;
             }
             match change {
                 Change::Write { position, bytes } if keep == Keep::Random && random.chance(250_000) => {
-                    if tear(&mut self.durable, *position, bytes, random) {
-                        faults.count(Fault::TornWrite);
+                    if apply_torn_write(&mut self.durable, *position, bytes, random) {
+                        faults.count_injection(Fault::TornWrite);
                     }
                 }
                 _ => change.apply(&mut self.durable),
@@ -227,11 +227,11 @@ impl Content {
         if len > min_len && random.chance(250_000) {
             self.durable
                 .truncate(min_len + random.below((len - min_len) as u64) as usize);
-            faults.count(Fault::LostLength);
+            faults.count_injection(Fault::LostLength);
         } else if self.cached.len() > len && random.chance(250_000) {
             let more = 1 + random.below((self.cached.len() - len) as u64) as usize;
             self.durable.resize(len + more, 0);
-            faults.count(Fault::ZeroTail);
+            faults.count_injection(Fault::ZeroTail);
         }
     }
 }
@@ -242,13 +242,13 @@ impl Change {
             Change::Write {
                 position,
                 bytes: written,
-            } => put(bytes, *position, written),
+            } => write_extending(bytes, *position, written),
             Change::SetLen(len) => bytes.resize(*len as usize, 0),
         }
     }
 }
 
-fn put(into: &mut Vec<u8>, position: u64, bytes: &[u8]) {
+fn write_extending(into: &mut Vec<u8>, position: u64, bytes: &[u8]) {
     let start = position as usize;
     if into.len() < start + bytes.len() {
         into.resize(start + bytes.len(), 0);
@@ -257,14 +257,14 @@ fn put(into: &mut Vec<u8>, position: u64, bytes: &[u8]) {
 }
 
 /// Writes a random subset of the sectors. Returns whether any was skipped.
-fn tear(into: &mut Vec<u8>, position: u64, bytes: &[u8], random: &mut Random) -> bool {
+fn apply_torn_write(into: &mut Vec<u8>, position: u64, bytes: &[u8], random: &mut Random) -> bool {
     let mut torn = false;
     let mut done = 0;
     while done < bytes.len() {
         let at = position + done as u64;
         let n = ((SECTOR - at % SECTOR) as usize).min(bytes.len() - done);
         if random.chance(500_000) {
-            put(into, at, &bytes[done..done + n]);
+            write_extending(into, at, &bytes[done..done + n]);
         } else {
             torn = true;
         }

@@ -70,7 +70,7 @@ impl Faults {
         self.chances.insert(fault, per_million);
     }
 
-    pub(super) fn plan(&mut self, fault: Fault, under: &Path, times: u32) {
+    pub(super) fn schedule_fault(&mut self, fault: Fault, under: &Path, times: u32) {
         self.planned.push(ScheduledFault {
             fault,
             under: under.to_path_buf(),
@@ -83,7 +83,7 @@ impl Faults {
         self.planned.clear();
     }
 
-    pub(super) fn count(&mut self, fault: Fault) {
+    pub(super) fn count_injection(&mut self, fault: Fault) {
         *self.counts.entry(fault).or_default() += 1;
     }
 
@@ -106,7 +106,7 @@ impl Faults {
         };
         self.planned.retain(|planned| planned.left > 0);
         if should_inject {
-            self.count(fault);
+            self.count_injection(fault);
         }
         should_inject
     }

@@ -40,7 +40,7 @@ impl SimulatedFile {
     }
 
     /// Injects read faults, and returns how many of the `wanted` bytes the read gets.
-    fn read_len(&self, state: &mut State, wanted: usize) -> io::Result<usize> {
+    fn inject_read_faults(&self, state: &mut State, wanted: usize) -> io::Result<usize> {
         state.check_descriptors(&self.path)?;
         if state.should_inject(Fault::ReadError, &self.path) {
             return Err(Errno::IO.into());
@@ -61,7 +61,7 @@ impl DiskFile for SimulatedFile {
         let len = buf.len();
         self.run_operation(Operation::Read { position, len }, |state| {
             let present = state.names.content(self.node)?.read(position).len().min(buf.len());
-            let n = self.read_len(state, present)?;
+            let n = self.inject_read_faults(state, present)?;
             buf[..n].copy_from_slice(&state.names.content(self.node)?.read(position)[..n]);
             Ok(n)
         })
@@ -88,7 +88,7 @@ impl DiskFile for SimulatedFile {
         let len = buf.len();
         self.run_operation(Operation::ReadUncached { position, len }, |state| {
             let bytes = state.names.content(self.node)?.read_device(position, buf.len());
-            let n = self.read_len(state, bytes.len())?;
+            let n = self.inject_read_faults(state, bytes.len())?;
             buf[..n].copy_from_slice(&bytes[..n]);
             Ok(n)
         })
@@ -105,7 +105,7 @@ impl DiskFile for SimulatedFile {
             // A halt during this write leaves a partial write.
             let mut state = self.disk.state.lock();
             if state.halt_at == Some(state.operations + 1) && state.generation == self.generation {
-                state.write_part(
+                state.write_random_prefix(
                     self.node,
                     bytes.clone(),
                     position.min(MAX_FILE_LEN.saturating_sub(bytes.len() as u64)),
@@ -130,7 +130,7 @@ impl DiskFile for SimulatedFile {
                 return Err(Errno::FBIG.into());
             }
             let now = state.names.content(self.node)?.len();
-            if state.capacity.is_some() && len.saturating_sub(now) > state.free() {
+            if state.capacity.is_some() && len.saturating_sub(now) > state.free_bytes() {
                 return Err(Errno::NOSPC.into());
             }
             state.names.content(self.node)?.set_len(len);
@@ -173,7 +173,7 @@ impl Drop for SimulatedFile {
     fn drop(&mut self) {
         let mut state = self.disk.state.lock();
         if state.generation == self.generation {
-            state.names.closed(self.node);
+            state.names.release_handle(self.node);
         }
     }
 }

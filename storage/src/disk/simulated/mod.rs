@@ -104,7 +104,7 @@ impl SimulatedDisk {
     /// [`SimulatedDisk::clear_faults`]). An open file matches by the path it was opened with.
     pub fn fail_next(&self, fault: Fault, under: &Path, times: u32) {
         if times > 0 {
-            self.state.lock().faults.plan(fault, under, times);
+            self.state.lock().faults.schedule_fault(fault, under, times);
         }
     }
 
@@ -154,7 +154,7 @@ impl SimulatedDisk {
             && let Ok(content) = state.names.content(*node)
         {
             content.truncate_last_write(last, state.random.below(last.len() as u64 + 1) as usize);
-            state.faults.count(Fault::CutWrite);
+            state.faults.count_injection(Fault::CutWrite);
         }
         state.names.close_all();
         state.end_process();
@@ -169,11 +169,11 @@ impl SimulatedDisk {
     /// Flips a bit on the device but not in the page cache. Fails with `InvalidInput` beyond the durable length.
     pub fn flip_bit(&self, path: &Path, position: u64, bit: u8) -> io::Result<()> {
         let mut state = self.state.lock();
-        let node = state.names.file(path)?;
-        if !state.names.content(node)?.flip(position, bit) {
+        let node = state.names.find_file(path)?;
+        if !state.names.content(node)?.flip_bit(position, bit) {
             return Err(Errno::INVAL.into());
         }
-        state.faults.count(Fault::FlippedBit);
+        state.faults.count_injection(Fault::FlippedBit);
         Ok(())
     }
 
@@ -187,21 +187,21 @@ impl SimulatedDisk {
     /// Returns a file's page cache content, without counting as an operation or injecting faults.
     pub fn look_at_cached(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
-        let node = state.names.file(path)?;
+        let node = state.names.find_file(path)?;
         Ok(state.names.content(node)?.read(0).to_vec())
     }
 
     /// Returns a file's durable content, without counting as an operation or injecting faults.
     pub fn look_at_device(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
-        let node = state.names.file(path)?;
+        let node = state.names.find_file(path)?;
         Ok(state.names.content(node)?.durable().to_vec())
     }
 
     /// Flips a random bit on the device and returns its byte position, or `None` if the file has no durable data.
     pub fn flip_any_bit(&self, path: &Path) -> io::Result<Option<u64>> {
         let mut state = self.state.lock();
-        let node = state.names.file(path)?;
+        let node = state.names.find_file(path)?;
         let len = state.names.content(node)?.durable_len();
         let (position, bit) = (state.random.below(len), state.random.below(8) as u8);
         drop(state);
@@ -219,15 +219,15 @@ impl SimulatedDisk {
     ) -> io::Result<T> {
         let mut state = self.state.lock();
         state.last_write = None;
-        let result = state.begin().and_then(|()| run(&mut state));
+        let result = state.begin_operation().and_then(|()| run(&mut state));
         if let Some(trace) = &mut state.trace {
-            trace.operation(operation, path, result.as_ref().err());
+            trace.record_operation(operation, path, result.as_ref().err());
         }
         result
     }
 
-    fn handle(&self, state: &mut State, node: NodeId, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        state.names.opened(node);
+    fn open_handle(&self, state: &mut State, node: NodeId, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        state.names.add_handle(node);
         let errors_seen = state.names.content(node)?.errors_seen_at_open();
         Ok(Arc::new(SimulatedFile {
             disk: self.clone(),
@@ -245,15 +245,15 @@ impl Disk for SimulatedDisk {
             state.check_descriptors(path)?;
             state.check_space_for_entry(path)?;
             let node = state.names.create_file(path)?;
-            self.handle(state, node, path)
+            self.open_handle(state, node, path)
         })
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.run_operation(Operation::Open, path, |state| {
             state.check_descriptors(path)?;
-            let node = state.names.file(path)?;
-            self.handle(state, node, path)
+            let node = state.names.find_file(path)?;
+            self.open_handle(state, node, path)
         })
     }
 
@@ -275,7 +275,7 @@ impl Disk for SimulatedDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let result = self.run_operation(Operation::Rename, from, |state| state.names.rename(from, to));
         if let Some(trace) = &mut self.state.lock().trace {
-            trace.path(to);
+            trace.record_path(to);
         }
         result
     }
@@ -310,10 +310,10 @@ impl Disk for SimulatedDisk {
     }
 
     fn free_bytes(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.state.lock().free())
+        Ok(self.state.lock().free_bytes())
     }
 
     fn total_bytes(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.state.lock().total())
+        Ok(self.state.lock().total_bytes())
     }
 }

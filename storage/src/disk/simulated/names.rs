@@ -51,7 +51,7 @@ enum Change {
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingChange {
     change: Change,
     /// Later syncs skip this change, unless they persist a later change to the same name.
     sync_failed: bool,
@@ -61,7 +61,7 @@ struct Pending {
 #[derive(Debug)]
 pub(super) struct Namespace {
     nodes: BTreeMap<NodeId, Node>,
-    pending: Vec<Pending>,
+    pending: Vec<PendingChange>,
     next: NodeId,
     removed: usize,
 }
@@ -78,7 +78,7 @@ impl Namespace {
     }
 
     pub(super) fn create_file(&mut self, path: &Path) -> io::Result<NodeId> {
-        let key = self.key(path)?;
+        let key = self.entry_key(path)?;
         if self.dir(key.0)?.live.contains_key(&key.1) {
             return Err(Errno::EXIST.into());
         }
@@ -92,7 +92,7 @@ impl Namespace {
 
     pub(super) fn create_dir_all(&mut self, path: &Path) -> io::Result<()> {
         let mut dir = ROOT;
-        for name in parts(path) {
+        for name in path_components(path) {
             let name = name?;
             dir = match self.dir(dir)?.live.get(name) {
                 Some(next) => *next,
@@ -102,7 +102,7 @@ impl Namespace {
         self.dir(dir).map(drop)
     }
 
-    pub(super) fn file(&self, path: &Path) -> io::Result<NodeId> {
+    pub(super) fn find_file(&self, path: &Path) -> io::Result<NodeId> {
         let id = self.find(path)?;
         match self.nodes.get(&id) {
             Some(Node::File { .. }) => Ok(id),
@@ -130,7 +130,7 @@ impl Namespace {
     }
 
     /// Total size of all linked files.
-    pub(super) fn used(&self) -> u64 {
+    pub(super) fn used_bytes(&self) -> u64 {
         let len = |node: &Node| match node {
             Node::File {
                 content,
@@ -142,13 +142,13 @@ impl Namespace {
         self.nodes.values().map(len).sum()
     }
 
-    pub(super) fn opened(&mut self, id: NodeId) {
+    pub(super) fn add_handle(&mut self, id: NodeId) {
         if let Some(Node::File { handles, .. }) = self.nodes.get_mut(&id) {
             *handles += 1;
         }
     }
 
-    pub(super) fn closed(&mut self, id: NodeId) {
+    pub(super) fn release_handle(&mut self, id: NodeId) {
         if let Some(Node::File { handles, .. }) = self.nodes.get_mut(&id) {
             *handles = handles.saturating_sub(1);
         }
@@ -163,8 +163,8 @@ impl Namespace {
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let is_below = is_within(to, from)?;
-        let from = self.key(from)?;
-        let to = self.key(to)?;
+        let from = self.entry_key(from)?;
+        let to = self.entry_key(to)?;
         let node = *self.dir(from.0)?.live.get(&from.1).ok_or(Errno::NOENT)?;
         if from == to {
             return Ok(());
@@ -182,13 +182,13 @@ impl Namespace {
         }
         self.dir_mut(from.0)?.live.remove(&from.1);
         self.dir_mut(to.0)?.live.insert(to.1.clone(), node);
-        self.push(Change::Move { from, to, node });
+        self.push_pending(Change::Move { from, to, node });
         Ok(())
     }
 
     pub(super) fn remove_file(&mut self, path: &Path) -> io::Result<()> {
-        let node = self.file(path)?;
-        let key = self.key(path)?;
+        let node = self.find_file(path)?;
+        let key = self.entry_key(path)?;
         self.unlink(key, node)
     }
 
@@ -197,7 +197,7 @@ impl Namespace {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other?,
         };
-        let key = self.key(path)?;
+        let key = self.entry_key(path)?;
         self.dir(node)?;
         self.remove_tree(key, node)
     }
@@ -206,7 +206,7 @@ impl Namespace {
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
-        self.commit(|pending| !pending.sync_failed && pending.change.is_in(id))?;
+        self.persist_changes(|pending| !pending.sync_failed && pending.change.touches_dir(id))?;
         Ok(())
     }
 
@@ -214,14 +214,14 @@ impl Namespace {
     pub(super) fn fail_sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
-        for pending in self.pending.iter_mut().filter(|pending| pending.change.is_in(id)) {
+        for pending in self.pending.iter_mut().filter(|pending| pending.change.touches_dir(id)) {
             pending.sync_failed = true;
         }
         Ok(())
     }
 
     pub(super) fn sync_all(&mut self) -> io::Result<()> {
-        self.commit(|pending| !pending.sync_failed).map(drop)
+        self.persist_changes(|pending| !pending.sync_failed).map(drop)
     }
 
     pub(super) fn fail_sync_all(&mut self) {
@@ -244,7 +244,7 @@ impl Namespace {
             .chance(500_000)
             .then(|| random.below(self.pending.len() as u64 + 1));
         let mut index = 0;
-        let lost = self.commit(|_| {
+        let lost = self.persist_changes(|_| {
             index += 1;
             match (names, prefix) {
                 (Keep::Nothing, _) => false,
@@ -255,7 +255,7 @@ impl Namespace {
         })?;
         self.pending.clear();
         for _ in 0..lost {
-            faults.count(Fault::LostName);
+            faults.count_injection(Fault::LostName);
         }
         for node in self.nodes.values_mut() {
             match node {
@@ -285,7 +285,7 @@ impl Namespace {
     }
 
     /// Makes the chosen changes, and earlier changes to the same names, durable. Returns how many remain pending.
-    fn commit(&mut self, mut chosen: impl FnMut(&Pending) -> bool) -> io::Result<usize> {
+    fn persist_changes(&mut self, mut chosen: impl FnMut(&PendingChange) -> bool) -> io::Result<usize> {
         let mut commits: Vec<bool> = self.pending.iter().map(&mut chosen).collect();
         let mut needed: BTreeSet<&EntryKey> = BTreeSet::new();
         for (commit, pending) in commits.iter_mut().zip(&self.pending).rev() {
@@ -358,14 +358,14 @@ impl Namespace {
         self.dir_mut(key.0)?.live.insert(key.1.clone(), id);
         self.next += 1;
         self.nodes.insert(id, node);
-        self.push(Change::Link { key, node: id });
+        self.push_pending(Change::Link { key, node: id });
         Ok(id)
     }
 
     fn unlink(&mut self, key: EntryKey, node: NodeId) -> io::Result<()> {
         self.dir_mut(key.0)?.live.remove(&key.1);
         self.mark_unlinked(node);
-        self.push(Change::Unlink { key });
+        self.push_pending(Change::Unlink { key });
         Ok(())
     }
 
@@ -376,8 +376,8 @@ impl Namespace {
         }
     }
 
-    fn push(&mut self, change: Change) {
-        self.pending.push(Pending {
+    fn push_pending(&mut self, change: Change) {
+        self.pending.push(PendingChange {
             change,
             sync_failed: false,
         });
@@ -385,15 +385,15 @@ impl Namespace {
 
     fn find(&self, path: &Path) -> io::Result<NodeId> {
         let mut id = ROOT;
-        for name in parts(path) {
+        for name in path_components(path) {
             id = *self.dir(id)?.live.get(name?).ok_or(Errno::NOENT)?;
         }
         Ok(id)
     }
 
     /// Resolves `path` to its parent directory, which must exist, and its last component.
-    fn key(&self, path: &Path) -> io::Result<EntryKey> {
-        let name = parts(path).last().ok_or(Errno::INVAL)??.to_owned();
+    fn entry_key(&self, path: &Path) -> io::Result<EntryKey> {
+        let name = path_components(path).last().ok_or(Errno::INVAL)??.to_owned();
         let dir = self.find(path.parent().unwrap_or(Path::new("")))?;
         self.dir(dir)?;
         Ok((dir, name))
@@ -424,13 +424,13 @@ impl Change {
         }
     }
 
-    fn is_in(&self, dir: NodeId) -> bool {
+    fn touches_dir(&self, dir: NodeId) -> bool {
         self.keys().iter().flatten().any(|key| key.0 == dir)
     }
 }
 
 /// The components of a path. Relative paths also start at the root.
-fn parts(path: &Path) -> impl Iterator<Item = io::Result<&str>> {
+fn path_components(path: &Path) -> impl Iterator<Item = io::Result<&str>> {
     path.components().filter_map(|component| match component {
         Component::Normal(name) => Some(name.to_str().ok_or(Errno::ILSEQ.into())),
         Component::RootDir | Component::CurDir => None,
@@ -440,7 +440,7 @@ fn parts(path: &Path) -> impl Iterator<Item = io::Result<&str>> {
 
 /// Whether `path` is `ancestor` or lies inside it.
 fn is_within(path: &Path, ancestor: &Path) -> io::Result<bool> {
-    let path: Vec<&str> = parts(path).collect::<io::Result<_>>()?;
-    let ancestor: Vec<&str> = parts(ancestor).collect::<io::Result<_>>()?;
+    let path: Vec<&str> = path_components(path).collect::<io::Result<_>>()?;
+    let ancestor: Vec<&str> = path_components(ancestor).collect::<io::Result<_>>()?;
     Ok(path.starts_with(&ancestor))
 }

@@ -1,6 +1,6 @@
 //! Shared state of the simulated disk: files, fault injection and halting.
 //!
-//! Invariant: every operation begins with [`State::begin`], so that none happens on a stopped machine and all are counted.
+//! Invariant: every operation begins with [`State::begin_operation`], so that none happens on a stopped machine and all are counted.
 
 use std::io;
 use std::path::Path;
@@ -51,11 +51,11 @@ impl State {
         }
     }
 
-    pub(super) fn begin(&mut self) -> io::Result<()> {
+    pub(super) fn begin_operation(&mut self) -> io::Result<()> {
         self.operations += 1;
         if self.halt_at.is_some_and(|at| self.operations >= at) {
             if self.halt_at == Some(self.operations) {
-                self.faults.count(Fault::Halt);
+                self.faults.count_injection(Fault::Halt);
             }
             return Err(io::Error::other("the machine was stopped"));
         }
@@ -72,14 +72,14 @@ impl State {
         self.faults.should_inject(fault, path, &mut self.random)
     }
 
-    pub(super) fn free(&self) -> u64 {
+    pub(super) fn free_bytes(&self) -> u64 {
         match self.capacity {
-            Some(capacity) => capacity.saturating_sub(self.names.used()),
+            Some(capacity) => capacity.saturating_sub(self.names.used_bytes()),
             None => u64::MAX / 2,
         }
     }
 
-    pub(super) fn total(&self) -> u64 {
+    pub(super) fn total_bytes(&self) -> u64 {
         self.capacity.unwrap_or(u64::MAX / 2)
     }
 
@@ -91,7 +91,7 @@ impl State {
     }
 
     pub(super) fn check_space_for_entry(&mut self, path: &Path) -> io::Result<()> {
-        if self.should_inject(Fault::NoSpace, path) || (self.capacity.is_some() && self.free() == 0) {
+        if self.should_inject(Fault::NoSpace, path) || (self.capacity.is_some() && self.free_bytes() == 0) {
             return Err(Errno::NOSPC.into());
         }
         Ok(())
@@ -109,7 +109,7 @@ impl State {
             return Err(Errno::NOSPC.into());
         }
         if self.should_inject(Fault::WriteError, path) {
-            self.write_part(node, bytes, position)?;
+            self.write_random_prefix(node, bytes, position)?;
             return Err(Errno::IO.into());
         }
         if self.should_inject(Fault::ShortWrite, path) {
@@ -117,7 +117,7 @@ impl State {
         }
         let len = self.names.content(node)?.len();
         if self.capacity.is_some() && self.names.is_linked(node) {
-            let end = len.saturating_add(self.free());
+            let end = len.saturating_add(self.free_bytes());
             bytes.truncate(end.saturating_sub(position).min(bytes.len() as u64) as usize);
             if bytes.is_empty() {
                 return Err(Errno::NOSPC.into());
@@ -130,7 +130,7 @@ impl State {
     }
 
     /// Simulates an interrupted write: writes a random, possibly empty, prefix.
-    pub(super) fn write_part(&mut self, node: NodeId, mut bytes: Vec<u8>, position: u64) -> io::Result<()> {
+    pub(super) fn write_random_prefix(&mut self, node: NodeId, mut bytes: Vec<u8>, position: u64) -> io::Result<()> {
         bytes.truncate(self.random.below(bytes.len() as u64 + 1) as usize);
         if !bytes.is_empty() {
             self.names.content(node)?.write(position, bytes);

@@ -39,15 +39,15 @@ impl Trace {
         self.0.0
     }
 
-    pub(super) fn operation(&mut self, operation: Operation, path: &Path, error: Option<&io::Error>) {
+    pub(super) fn record_operation(&mut self, operation: Operation, path: &Path, error: Option<&io::Error>) {
         use std::hash::Hash;
         operation.hash(&mut self.0);
-        self.path(path);
+        self.record_path(path);
         let outcome = error.map_or(0, |error| error.raw_os_error().unwrap_or(-1));
         self.0.add(&outcome.to_le_bytes());
     }
 
-    pub(super) fn path(&mut self, path: &Path) {
+    pub(super) fn record_path(&mut self, path: &Path) {
         self.0.add(path.as_os_str().as_encoded_bytes());
     }
 }

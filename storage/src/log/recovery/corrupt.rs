@@ -7,10 +7,10 @@ use super::super::files::{DAMAGE, LOG, LogFiles};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
 use super::super::scrub::{Scrub, Scrubbed};
-use super::super::verify::{Expected, check, offsets_of};
+use super::super::verify::{ExpectedOffsets, file_offsets_with_suffix, verify_batch};
 use super::super::{Log, LogConfig, LogReader, Segment};
 use super::missing_segment::MissingFile;
-use super::{CorruptAt, Listing, Recovered, Recovery, StopKind};
+use super::{CorruptAt, LogDirListing, Recovered, Recovery, StopKind};
 use crate::disk::read_exact_at;
 use crate::journal::GroupState;
 use crate::leader_epochs::LeaderEpochs;
@@ -32,7 +32,7 @@ pub fn still_damaged(files: &LogFiles, group: &GroupState) -> Result<Option<Corr
         now_ms: 0,
         is_filesystem_synced: false,
     };
-    Ok((!recovery.is_valid_again(at)?).then_some(damage))
+    Ok((!recovery.is_corruption_resolved(at)?).then_some(damage))
 }
 
 impl Recovery<'_> {
@@ -91,13 +91,13 @@ impl Recovery<'_> {
                 }
             };
             bytes.resize(header.size(), 0);
-            let expected = Expected {
+            let expected = ExpectedOffsets {
                 offset: end.offset,
                 gap_until: segment.cleaned().map(|cleaned| cleaned.end_offset),
             };
             let is_read =
                 read_exact_at(&**segment.file(), &mut bytes, position).map_or_else(fail_if_transient, |()| Ok(true))?;
-            let is_valid = is_read && check(&bytes, &header, expected, epoch).is_ok();
+            let is_valid = is_read && verify_batch(&bytes, &header, expected, epoch).is_ok();
             if !is_valid {
                 break;
             }
@@ -115,7 +115,7 @@ impl Recovery<'_> {
         let Some((damage, end)) = self.files.read_corruption_marker()? else {
             return Ok(None);
         };
-        if !self.is_valid_again(end)? {
+        if !self.is_corruption_resolved(end)? {
             return Ok(Some((damage, end)));
         }
         tracing::warn!(target: LOG_TARGET, %damage, "previously corrupt data now reads correctly");
@@ -124,12 +124,12 @@ impl Recovery<'_> {
     }
 
     /// Whether the batch at `at` is valid again, or the segment that was missing there has reappeared.
-    fn is_valid_again(&self, at: LogPosition) -> Result<bool, LogError> {
+    fn is_corruption_resolved(&self, at: LogPosition) -> Result<bool, LogError> {
         let entries = self.files.disk.list(&self.files.dir);
         let entries = entries.map_err(|error| LogError::io("list", &self.files.dir, error))?;
-        let listing = Listing {
-            segments: offsets_of(&entries, LOG),
-            ..Listing::default()
+        let listing = LogDirListing {
+            segments: file_offsets_with_suffix(&entries, LOG),
+            ..LogDirListing::default()
         };
         let is_gap = at.position == 0 && at.segment_base != at.offset;
         let Some(&base) = listing.segments.iter().rfind(|&&base| base <= at.offset) else {
@@ -149,7 +149,7 @@ impl Recovery<'_> {
             true => (LogPosition::segment_start(base), SCRUB_STEP_BYTES),
             false => (at, 1),
         };
-        let log = self.assemble(segments, limit)?;
+        let log = self.assemble_log(segments, limit)?;
         let mut scrub = Scrub::from(from);
         loop {
             match scrub.step(log.reader(), limit, budget) {
@@ -164,7 +164,7 @@ impl Recovery<'_> {
     /// Quarantines a log in which corruption was found before replay. It stays readable up to `at`.
     pub(super) fn open_quarantined(
         &self,
-        listing: &Listing,
+        listing: &LogDirListing,
         damage: Corruption,
         at: LogPosition,
     ) -> Result<Recovered, LogError> {
@@ -173,14 +173,14 @@ impl Recovery<'_> {
         if segments.is_empty() {
             segments.push(Arc::new(Segment::active(damage.offset, Arc::new(MissingFile), 0)));
         }
-        let mut log = self.assemble(segments, at)?;
+        let mut log = self.assemble_log(segments, at)?;
         log.snapshots.clone_from(&listing.snapshots);
         log.quarantine(damage.clone(), at);
         Ok(self.finish_read_only(log, damage))
     }
 
     fn finish_read_only(&self, mut log: Log, damage: Corruption) -> Recovered {
-        log.restore_below_corruption(damage.offset, self.now_ms);
+        log.restore_txns_below_corruption(damage.offset, self.now_ms);
         self.restore_start(&mut log, damage.offset);
         Recovered {
             log,

@@ -7,7 +7,7 @@
 
 use super::super::error::LogError;
 use super::super::files::FAILED_SYNC;
-use super::super::segment::create_or_empty;
+use super::super::segment::create_or_truncate;
 use super::Recovery;
 use crate::planted::Defect;
 
@@ -15,19 +15,19 @@ impl Recovery<'_> {
     /// Call before truncating the lost batches.
     pub(super) fn mark_failed_sync(&self) -> Result<(), LogError> {
         let Some(term) = self
-            .caching_term()
+            .write_caching_term()
             .filter(|_| !Defect::FailedSyncCutUnmarked.is_planted())
         else {
             return Ok(());
         };
         let path = self.files.path(term, FAILED_SYNC);
-        let created = create_or_empty(&*self.files.disk, &path);
+        let created = create_or_truncate(&*self.files.disk, &path);
         created.map(drop).map_err(|error| LogError::io("create", path, error))
     }
 
     /// Returns whether the marker for `term` is still valid, and removes it if not.
     pub(super) fn check_failed_sync(&self, term: i64) -> Result<bool, LogError> {
-        if self.caching_term() == Some(term) {
+        if self.write_caching_term() == Some(term) {
             return Ok(true);
         }
         self.files.remove(&self.files.path(term, FAILED_SYNC))?;
@@ -35,7 +35,7 @@ impl Recovery<'_> {
     }
 
     /// The journal's term, if this replica may have acknowledged batches before their sync.
-    fn caching_term(&self) -> Option<i64> {
+    fn write_caching_term(&self) -> Option<i64> {
         let is_caching = self.group.caching.is_some_and(|caching| caching.is_on);
         is_caching.then_some(self.group.hard_state.term.cast_signed())
     }

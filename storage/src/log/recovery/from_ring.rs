@@ -28,7 +28,7 @@ impl Recovery<'_> {
         let mut end = from;
         let mut stale = ring.iter().filter(|_| Defect::RingReplayIgnoresLogEnd.is_planted());
         loop {
-            terms.consume_at(end.offset);
+            terms.consume_entries_before(end.offset);
             let next = ring.get(terms.index + 1, terms.term);
             let next = next.filter(|(header, _)| header.base_offset == end.offset);
             let Some((header, bytes)) = next.or_else(|| stale.next().map(|(.., header, bytes)| (header, bytes))) else {

@@ -27,7 +27,7 @@ use super::files::{
     TMP_SUFFIX, TXN_INDEX, parse_name,
 };
 use super::reader::LogPosition;
-use super::replace_segments::SWAP_ORDER;
+use super::replace_segments::RENAME_ORDER;
 use super::{Log, LogConfig, Segment};
 use crate::journal::{GroupState, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
@@ -36,7 +36,7 @@ use crate::record_batch::BatchHeader;
 use crate::ring::RingBatches;
 pub use corrupt::still_damaged;
 pub(super) use tail::{BatchFault, read_batch};
-pub(super) use terms::{TermCursor, has_synced, is_trimmed, log_start, raft_start, synced_mark, term_at};
+pub(super) use terms::{TermCursor, has_synced_data, is_raft_log_trimmed, log_start, raft_start, synced_mark, term_at};
 
 /// How the broker stopped before this start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,14 +140,14 @@ impl Recovery<'_> {
     /// Opens the log and appends the missing batches from the write-ahead ring. Afterwards the ring is no longer
     /// needed, unless the log is corrupt.
     pub fn run_with(self, ring: &RingBatches) -> Result<Recovered, LogError> {
-        let listing = self.list()?;
+        let listing = self.list_log_files()?;
         let has_failed_sync = listing.has_failed_sync;
         let mut recovered = self.open_listed(listing, ring)?;
         recovered.has_failed_sync |= has_failed_sync;
         Ok(recovered)
     }
 
-    fn open_listed(self, mut listing: Listing, ring: &RingBatches) -> Result<Recovered, LogError> {
+    fn open_listed(self, mut listing: LogDirListing, ring: &RingBatches) -> Result<Recovered, LogError> {
         if let Some(damage) = self.find_missing_segment(&listing) {
             let end = LogPosition::segment_start(damage.offset);
             return self.open_quarantined(&listing, damage, end);
@@ -156,33 +156,33 @@ impl Recovery<'_> {
             return self.open_quarantined(&listing, damage, end);
         }
         let start = log_start(self.group);
-        if !has_synced(self.group) && listing.segments.first() != Some(&start) {
+        if !has_synced_data(self.group) && listing.segments.first() != Some(&start) {
             self.remove_unsynced_segments(&mut listing)?;
         }
         let Some(&first) = listing.segments.first() else {
             // The log was never synced and did not survive the power loss, so recreate it.
             let log = Log::create(self.files.clone(), self.config.clone(), start, self.now_ms)?;
-            let mark = self.mark_or_start(start);
+            let mark = self.synced_mark_or_start(start);
             return self.finish(log, Vec::new(), TermCursor::new(self.group, &mark), 0);
         };
         self.drop_old_snapshots(&mut listing, first)?;
-        let mark = self.mark_or_start(first);
+        let mark = self.synced_mark_or_start(first);
         let end = LogPosition::from(mark);
         let segments = self.open_segments(&listing)?;
         if let Some((damage, end)) = self.check_cleaned_sizes(&segments) {
             return self.open_quarantined(&listing, damage, end);
         }
-        let mut log = self.assemble(segments, end)?;
+        let mut log = self.assemble_log(segments, end)?;
         log.snapshots = listing.snapshots;
-        if let Some(at) = self.read_below_mark(&mut log, &mark)? {
+        if let Some(at) = self.replay_synced_prefix(&mut log, &mark)? {
             return self.quarantine_at(log, at);
         }
-        self.read_above_mark(log, &mark, ring)
+        self.recover_unsynced_tail(log, &mark, ring)
     }
 
-    fn list(&self) -> Result<Listing, LogError> {
+    fn list_log_files(&self) -> Result<LogDirListing, LogError> {
         let dir = &self.files.dir;
-        let mut listing = Listing::default();
+        let mut listing = LogDirListing::default();
         let entries = match self.files.disk.list(dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(listing),
@@ -209,7 +209,7 @@ impl Recovery<'_> {
                 _ => {}
             }
         }
-        self.finish_replacement(&mut listing, &cleaned)?;
+        self.finish_segment_swap(&mut listing, &cleaned)?;
         listing.segments.sort_unstable();
         listing.snapshots.sort_unstable();
         listing.txn_indexes.sort_unstable();
@@ -223,7 +223,7 @@ impl Recovery<'_> {
     }
 
     /// Completes the segment swap that the journal has committed, and removes all other cleaner output. Idempotent.
-    fn finish_replacement(&self, listing: &mut Listing, found: &[(i64, String)]) -> Result<(), LogError> {
+    fn finish_segment_swap(&self, listing: &mut LogDirListing, found: &[(i64, String)]) -> Result<(), LogError> {
         let replacing = self.group.replacing.and_then(|base| self.group.cleaned.get(&base));
         for (base, suffix) in found {
             if replacing.is_none_or(|cleaned| cleaned.base_offset != *base) {
@@ -237,7 +237,7 @@ impl Recovery<'_> {
         if listing.txn_indexes.contains(&base) {
             self.files.remove(&self.files.path(base, TXN_INDEX))?;
         }
-        for suffix in SWAP_ORDER {
+        for suffix in RENAME_ORDER {
             let staged = format!("{suffix}.{CLEANED}");
             if !found.iter().any(|(of, found)| *of == base && *found == staged) {
                 continue;
@@ -264,8 +264,8 @@ impl Recovery<'_> {
     }
 
     /// Finishes an interrupted retention run, which may have left any of the expired segments.
-    fn finish_retention(&self, listing: &mut Listing) -> Result<(), LogError> {
-        if !is_trimmed(self.group) {
+    fn finish_retention(&self, listing: &mut LogDirListing) -> Result<(), LogError> {
+        if !is_raft_log_trimmed(self.group) {
             return Ok(());
         }
         let Ok(first) = listing.segments.binary_search(&log_start(self.group)) else {
@@ -281,7 +281,7 @@ impl Recovery<'_> {
     /// Removes producer snapshots below the log start or within the compacted range, from which replay would miss
     /// removed batches. The oldest remaining one is below the synced mark, and is the fallback if all newer ones are
     /// above it.
-    fn drop_old_snapshots(&self, listing: &mut Listing, first: i64) -> Result<(), LogError> {
+    fn drop_old_snapshots(&self, listing: &mut LogDirListing, first: i64) -> Result<(), LogError> {
         let first = match self.group.cleaned.is_empty() {
             true => first,
             false => first.max(raft_start(self.group)),
@@ -294,7 +294,7 @@ impl Recovery<'_> {
     }
 
     /// Removes all segments after a power loss dropped the first one. None of them was ever synced.
-    fn remove_unsynced_segments(&self, listing: &mut Listing) -> Result<(), LogError> {
+    fn remove_unsynced_segments(&self, listing: &mut LogDirListing) -> Result<(), LogError> {
         for base in listing.segments.drain(..).rev() {
             tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that was never synced");
             if listing.txn_indexes.contains(&base) {
@@ -308,7 +308,7 @@ impl Recovery<'_> {
     }
 
     /// The synced mark, or where the log begins if there is none yet.
-    fn mark_or_start(&self, first: i64) -> SyncedMark {
+    fn synced_mark_or_start(&self, first: i64) -> SyncedMark {
         let index = self.group.anchors.get(&first).map_or(0, |anchor| anchor.index);
         let at_start = LogPosition::segment_start(first).synced_mark(index);
         synced_mark(self.group).unwrap_or(at_start)
@@ -331,7 +331,7 @@ impl Recovery<'_> {
     }
 
     /// Checks that the segments before the start of the Raft log are exactly the compacted ones in the journal.
-    fn check_cleaned_segments(&self, listing: &Listing) -> Option<Corruption> {
+    fn check_cleaned_segments(&self, listing: &LogDirListing) -> Option<Corruption> {
         let (from, until) = (log_start(self.group), raft_start(self.group));
         let present = listing.segments.iter().filter(|&&base| from <= base && base < until);
         let lost = self.group.cleaned.keys().find(|base| !listing.segments.contains(base));
@@ -354,12 +354,12 @@ impl Recovery<'_> {
 
     /// Reports a missing segment. The one with the synced mark must exist, and unsynced ones can vanish only in a power
     /// loss.
-    fn find_missing_segment(&self, listing: &Listing) -> Option<Corruption> {
+    fn find_missing_segment(&self, listing: &LogDirListing) -> Option<Corruption> {
         if let Some(damage) = self.check_cleaned_segments(listing) {
             return Some(damage);
         }
         let mark = synced_mark(self.group);
-        let (base, reason) = match mark.filter(|_| has_synced(self.group)) {
+        let (base, reason) = match mark.filter(|_| has_synced_data(self.group)) {
             Some(mark) => (
                 mark.segment_base,
                 "the segment is missing, but the journal records that it was synced",
@@ -376,7 +376,7 @@ impl Recovery<'_> {
     }
 
     /// Opens all segments, the last as the active segment.
-    fn open_segments(&self, listing: &Listing) -> Result<Vec<Arc<Segment>>, LogError> {
+    fn open_segments(&self, listing: &LogDirListing) -> Result<Vec<Arc<Segment>>, LogError> {
         let last = listing.segments.last();
         let mut segments = Vec::with_capacity(listing.segments.len());
         for base in &listing.segments {
@@ -396,7 +396,7 @@ impl Recovery<'_> {
         Ok(segments)
     }
 
-    fn assemble(&self, segments: Vec<Arc<Segment>>, end: LogPosition) -> Result<Log, LogError> {
+    fn assemble_log(&self, segments: Vec<Arc<Segment>>, end: LogPosition) -> Result<Log, LogError> {
         let start = segments[0].base_offset();
         let (files, config) = (self.files.clone(), self.config.clone());
         let epochs = self.leader_epochs()?;
@@ -405,7 +405,9 @@ impl Recovery<'_> {
 
     /// Loads older leader epochs from `leader-epoch-checkpoint`, and the rest from the journal.
     fn leader_epochs(&self) -> Result<LeaderEpochs, LogError> {
-        let content = self.files.read_derived(&self.files.dir.join(LEADER_EPOCH_CHECKPOINT))?;
+        let content = self
+            .files
+            .read_rebuildable_file(&self.files.dir.join(LEADER_EPOCH_CHECKPOINT))?;
         let epochs = content.and_then(|content| LeaderEpochs::decode(&content).ok());
         Ok(self.merge_journal_epochs(epochs.unwrap_or_default()))
     }
@@ -424,7 +426,7 @@ impl Recovery<'_> {
         // Retention dropped the earlier Raft entries, so the first anchor supplies the term at the log start.
         if let Some((&base, anchor)) = self.group.anchors.first_key_value()
             && epochs.latest().map_or(0, |latest| latest.epoch) < anchor.term_before as i32
-            && is_trimmed(self.group)
+            && is_raft_log_trimmed(self.group)
         {
             epochs.assign(anchor.term_before as i32, base);
         }
@@ -443,7 +445,7 @@ impl Recovery<'_> {
         cut_bytes: u64,
     ) -> Result<Recovered, LogError> {
         let end = log.end().offset;
-        terms.consume_at(end);
+        terms.consume_entries_before(end);
         if log.snapshots.last().is_some_and(|&newest| newest > end) {
             log.drop_snapshots_above(end)?;
             self.files.sync_dirs()?;
@@ -457,22 +459,22 @@ impl Recovery<'_> {
             log.producers = self.config.empty_producers();
         }
         if self.stop != StopKind::Clean {
-            self.flush_length(&mut log)?;
+            self.schedule_length_sync(&mut log)?;
         }
         if let Err(error) = log.repair_index() {
             tracing::warn!(%error, "cannot write a rebuilt index yet");
         }
         if log.reader.has_aborts() {
-            log.save_aborts();
+            log.save_txn_indexes();
         }
         self.restore_start(&mut log, end);
-        self.trim_epochs(&log, &terms);
+        self.drop_epochs_past_end(&log, &terms);
         log.epochs_changed = true;
         log.active.first_timestamp = log.first_timestamp()?;
         log.active.is_new = log.active.segment.size() == 0 && log.reader.segments().len() > 1;
         // Anchors beyond the last index are dropped with the entries.
         let has_more = self.group.anchors.values().any(|anchor| anchor.index > terms.index);
-        let drop_entries_from = (has_more || terms.next().is_some()).then_some(terms.index + 1);
+        let drop_entries_from = (has_more || terms.next_entry_index().is_some()).then_some(terms.index + 1);
         Ok(Recovered {
             log,
             tail,
@@ -494,7 +496,7 @@ impl Recovery<'_> {
 
     /// Makes the next flush persist the active segment's length before the mark advances. If the previous process
     /// truncated the file without a successful sync, it may be longer on the device.
-    fn flush_length(&self, log: &mut Log) -> Result<(), LogError> {
+    fn schedule_length_sync(&self, log: &mut Log) -> Result<(), LogError> {
         let segment = log.active.segment.clone();
         let path = self.files.path(segment.base_offset(), LOG);
         let cut = segment.file().set_len(segment.size());
@@ -504,7 +506,7 @@ impl Recovery<'_> {
     }
 
     /// Drops epochs that start after the log end, but keeps the current one, which may have no batch yet.
-    fn trim_epochs(&self, log: &Log, terms: &TermCursor<'_>) {
+    fn drop_epochs_past_end(&self, log: &Log, terms: &TermCursor<'_>) {
         let end = log.end().offset;
         let mut epochs = log.reader.epochs.write();
         epochs.truncate_from_end(end);
@@ -517,7 +519,7 @@ impl Recovery<'_> {
 }
 
 #[derive(Debug, Default)]
-struct Listing {
+struct LogDirListing {
     segments: Vec<i64>,
     snapshots: Vec<i64>,
     /// The segments that have a `.txnindex`.

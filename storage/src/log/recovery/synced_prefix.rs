@@ -19,14 +19,14 @@ const LOG_TARGET: &str = "storage::log::recovery::below_mark";
 
 /// The offset and minimum epoch of the next batch. There are no gaps, because compaction stays below the newest
 /// checkpoint and the start of the Raft log.
-struct Expected {
+struct ExpectedBatch {
     offset: Option<i64>,
     epoch: i32,
 }
 
 impl Recovery<'_> {
     /// Replays headers from the newest checkpoint to the synced mark. Returns the location of any corruption.
-    pub(super) fn read_below_mark(&self, log: &mut Log, mark: &SyncedMark) -> Result<Option<CorruptAt>, LogError> {
+    pub(super) fn replay_synced_prefix(&self, log: &mut Log, mark: &SyncedMark) -> Result<Option<CorruptAt>, LogError> {
         let segments = log.reader.segments();
         // A file that ends below the synced mark has lost durable data.
         let marked = segments.partition_point(|segment| segment.base_offset() < mark.segment_base);
@@ -54,7 +54,7 @@ impl Recovery<'_> {
         // Compacted segments were synced together with their indexes.
         let uncleaned = segments.partition_point(|segment| segment.cleaned().is_some());
         let first = first.max(uncleaned).min(marked);
-        let mut expected = Expected {
+        let mut expected = ExpectedBatch {
             offset: None,
             epoch: -1,
         };
@@ -72,7 +72,7 @@ impl Recovery<'_> {
             if start == 0 {
                 expected.offset = Some(segment.base_offset());
             }
-            if let Some((position, reason)) = self.walk_headers(log, segment, start..end, from, &mut expected)? {
+            if let Some((position, reason)) = self.replay_headers(log, segment, start..end, from, &mut expected)? {
                 return Ok(Some(corrupt_at(i, position, reason)));
             }
             if let Some(found) = expected.offset.filter(|&found| found != next) {
@@ -84,13 +84,13 @@ impl Recovery<'_> {
     }
 
     /// Replays the headers of one segment. Returns the position and cause of any corruption.
-    fn walk_headers(
+    fn replay_headers(
         &self,
         log: &mut Log,
         segment: &Arc<Segment>,
         range: std::ops::Range<u64>,
         from: i64,
-        expected: &mut Expected,
+        expected: &mut ExpectedBatch,
     ) -> Result<Option<(u64, String)>, LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
         let mut walk = HeaderWalk::new(segment.file().clone(), range.start, range.end);
@@ -123,7 +123,7 @@ impl Recovery<'_> {
                     Err(reason) => return Ok(Some((position, reason))),
                 }
             } else {
-                segment.with_live(|index| index.add_batch(&header, position, self.config.index_interval_bytes));
+                segment.with_live_index(|index| index.add_batch(&header, position, self.config.index_interval_bytes));
             }
         }
     }
@@ -142,7 +142,7 @@ impl Recovery<'_> {
                 LiveIndex::new(base)
             }
         };
-        let start = index.resume_at();
+        let start = index.replay_position();
         log.active.indexed = (index.offsets.len(), index.times.len());
         segment.unseal(index);
         Ok(start)

@@ -21,7 +21,7 @@ use crate::ring::RingBatches;
 const SEARCH_CHUNK_BYTES: usize = 1 << 20;
 
 /// The result of verifying one tail segment.
-enum Verdict {
+enum TailStatus {
     Valid,
     Torn {
         reason: String,
@@ -46,7 +46,7 @@ pub(in crate::log) enum BatchFault {
 
 impl Recovery<'_> {
     /// Verifies the tail, truncates torn data, and appends the batches that only the write-ahead ring has.
-    pub(super) fn read_above_mark(
+    pub(super) fn recover_unsynced_tail(
         &self,
         mut log: Log,
         mark: &SyncedMark,
@@ -62,7 +62,7 @@ impl Recovery<'_> {
         let is_unread = is_cut || segments[marked].size() > mark.position || segments.len() > marked + 1;
         // Without a mark, even the directory entries may be unsynced.
         if !self.is_filesystem_synced && (is_unread || self.group.synced_mark.is_none() || log.dirty.directory) {
-            self.sync_from(&segments[marked..])?;
+            self.sync_segments(&segments[marked..])?;
             log.dirty.directory = false;
         }
         let (mut cut_bytes, mut has_failed_sync) = (0, false);
@@ -81,14 +81,14 @@ impl Recovery<'_> {
                 end = segment.position_at(end.offset, 0);
             }
             let is_last = i + 1 == segments.len();
-            let reason = match self.verify(&mut log, segment, is_last, &mut end, &mut terms, &mut tail)? {
-                Verdict::Valid => continue,
-                Verdict::Corrupt { position, reason } if ring.get(terms.index + 1, terms.term).is_none() => {
+            let reason = match self.verify_tail_segment(&mut log, segment, is_last, &mut end, &mut terms, &mut tail)? {
+                TailStatus::Valid => continue,
+                TailStatus::Corrupt { position, reason } if ring.get(terms.index + 1, terms.term).is_none() => {
                     return self.quarantine_at(log, corrupt_at(i, position, reason));
                 }
-                Verdict::Torn { reason } => reason,
+                TailStatus::Torn { reason } => reason,
                 // The ring still has the batch: its sync has failed, and the page cache has dropped it since.
-                Verdict::Lost { reason } | Verdict::Corrupt { reason, .. } => {
+                TailStatus::Lost { reason } | TailStatus::Corrupt { reason, .. } => {
                     self.mark_failed_sync()?;
                     has_failed_sync = true;
                     reason
@@ -105,7 +105,7 @@ impl Recovery<'_> {
         })
     }
 
-    fn sync_from(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+    fn sync_segments(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         for segment in segments {
             let path = self.files.path(segment.base_offset(), LOG);
             // Set the length again: after a failed sync, the file may be longer on the device.
@@ -123,7 +123,7 @@ impl Recovery<'_> {
     }
 
     /// Verifies one segment from `end` on, moving `end` past every good batch.
-    fn verify(
+    fn verify_tail_segment(
         &self,
         log: &mut Log,
         segment: &Arc<Segment>,
@@ -131,20 +131,20 @@ impl Recovery<'_> {
         end: &mut LogPosition,
         terms: &mut TermCursor<'_>,
         tail: &mut Vec<TailBatch>,
-    ) -> Result<Verdict, LogError> {
+    ) -> Result<TailStatus, LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
         while end.position < segment.size() {
             let position = end.position;
-            terms.consume_at(end.offset);
+            terms.consume_entries_before(end.offset);
             let found = read_batch(segment, position, true).map_err(|error| LogError::io("read", &path, error))?;
-            let header = match found.and_then(|header| check_stamp(header, end.offset, terms.term)) {
+            let header = match found.and_then(|header| check_offset_and_term(header, end.offset, terms.term)) {
                 Ok(header) => header,
                 Err(fault) => return self.classify_fault(segment, is_last, *end, terms.term, fault),
             };
             let marker =
                 match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
                     Ok(marker) => marker,
-                    Err(reason) => return Ok(Verdict::Corrupt { position, reason }),
+                    Err(reason) => return Ok(TailStatus::Corrupt { position, reason }),
                 };
             end.offset = header.next_offset();
             end.position += header.size() as u64;
@@ -156,7 +156,7 @@ impl Recovery<'_> {
             });
             log.track_batch(segment, (&header, marker), position, self.now_ms);
         }
-        Ok(Verdict::Valid)
+        Ok(TailStatus::Valid)
     }
 
     /// Classifies an invalid batch above the mark as torn, lost to a failed sync, or corrupt.
@@ -167,26 +167,26 @@ impl Recovery<'_> {
         at: LogPosition,
         term: u64,
         fault: BatchFault,
-    ) -> Result<Verdict, LogError> {
+    ) -> Result<TailStatus, LogError> {
         let position = at.position;
         let reason = match fault {
             BatchFault::Torn(reason) => reason,
             BatchFault::Misplaced(reason) if self.stop != StopKind::Rebooted => {
-                return Ok(Verdict::Corrupt { position, reason });
+                return Ok(TailStatus::Corrupt { position, reason });
             }
             BatchFault::Misplaced(reason) => reason,
         };
         if self.stop == StopKind::Rebooted {
-            return Ok(Verdict::Torn { reason });
+            return Ok(TailStatus::Torn { reason });
         }
         let path = self.files.path(segment.base_offset(), LOG);
         let io = |error| LogError::io("read", &path, error);
         Ok(match read_batch(segment, position, false).map_err(io)? {
             // The batch is valid in the page cache but not on the device.
-            Ok(header) if check_stamp(header, at.offset, term).is_ok() => Verdict::Lost { reason },
+            Ok(header) if check_offset_and_term(header, at.offset, term).is_ok() => TailStatus::Lost { reason },
             // The kill interrupted the last write.
-            Err(_) if is_last && self.is_partial_write(segment, position).map_err(io)? => Verdict::Torn { reason },
-            _ => Verdict::Corrupt { position, reason },
+            Err(_) if is_last && self.is_partial_write(segment, position).map_err(io)? => TailStatus::Torn { reason },
+            _ => TailStatus::Corrupt { position, reason },
         })
     }
 
@@ -201,7 +201,7 @@ impl Recovery<'_> {
         read_exact_at(&**segment.file(), &mut head, position)?;
         match BatchHeader::parse(&head) {
             Ok(header) if header.size() as u64 > left => {
-                Ok(!batch_follows(segment, position + 1, header.next_offset())?)
+                Ok(!has_valid_batch_from(segment, position + 1, header.next_offset())?)
             }
             _ => Ok(false),
         }
@@ -292,7 +292,7 @@ fn read_exact_uncached(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io
 }
 
 /// Searches the cached file from `position` on for a valid batch with this base offset.
-fn batch_follows(segment: &Segment, mut position: u64, base_offset: i64) -> io::Result<bool> {
+fn has_valid_batch_from(segment: &Segment, mut position: u64, base_offset: i64) -> io::Result<bool> {
     let wanted = base_offset.to_be_bytes();
     while position + HEADER_LEN as u64 <= segment.size() {
         let mut chunk = vec![0; (segment.size() - position).min(SEARCH_CHUNK_BYTES as u64) as usize];
@@ -309,7 +309,7 @@ fn batch_follows(segment: &Segment, mut position: u64, base_offset: i64) -> io::
 }
 
 /// Checks that an intact batch has the expected offset and the journal's term.
-fn check_stamp(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, BatchFault> {
+fn check_offset_and_term(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, BatchFault> {
     if header.base_offset != offset {
         let reason = format!("found offset {}, expected {offset}", header.base_offset);
         return Err(BatchFault::Misplaced(reason));

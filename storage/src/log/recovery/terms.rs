@@ -4,7 +4,7 @@ use crate::journal::{GroupState, RaftEntry, SyncedMark};
 
 /// Whether the Raft log before the first anchor has been removed. An untrimmed log still has entry 1, which starts its
 /// first term.
-pub(in crate::log) fn is_trimmed(group: &GroupState) -> bool {
+pub(in crate::log) fn is_raft_log_trimmed(group: &GroupState) -> bool {
     let has_first = group.entries.first().is_some_and(|entry| entry.index == 1);
     !has_first && !group.anchors.is_empty()
 }
@@ -18,7 +18,11 @@ pub(in crate::log) fn log_start(group: &GroupState) -> i64 {
 /// The offset at which the Raft log starts, according to the journal.
 pub(in crate::log) fn raft_start(group: &GroupState) -> i64 {
     let anchors = group.anchors.keys();
-    anchors.copied().next().filter(|_| is_trimmed(group)).unwrap_or(0)
+    anchors
+        .copied()
+        .next()
+        .filter(|_| is_raft_log_trimmed(group))
+        .unwrap_or(0)
 }
 
 /// The synced mark, moved to the log start if it points to the end of a segment that retention removed.
@@ -36,7 +40,7 @@ pub(in crate::log) fn synced_mark(group: &GroupState) -> Option<SyncedMark> {
 }
 
 /// Whether any batch, or any segment after the first, is known to be synced.
-pub(in crate::log) fn has_synced(group: &GroupState) -> bool {
+pub(in crate::log) fn has_synced_data(group: &GroupState) -> bool {
     !group.cleaned.is_empty()
         || synced_mark(group).is_some_and(|mark| mark.position > 0 || mark.next_offset != raft_start(group))
 }
@@ -52,7 +56,7 @@ pub(in crate::log) fn term_at(group: &GroupState, offset: i64) -> Option<u64> {
     if let Some(last) = begun.checked_sub(1).filter(|_| offset < base) {
         return Some(group.epochs[last].term);
     }
-    (is_trimmed(group) && base <= offset).then_some(anchor.term_before)
+    (is_raft_log_trimmed(group) && base <= offset).then_some(anchor.term_before)
 }
 
 /// Tracks the Raft index and term while batches and journal entries are consumed in log order.
@@ -89,7 +93,7 @@ impl<'a> TermCursor<'a> {
     }
 
     /// Consumes the journal entries that precede the batch at `offset`.
-    pub(in crate::log) fn consume_at(&mut self, offset: i64) {
+    pub(in crate::log) fn consume_entries_before(&mut self, offset: i64) {
         while let Some((next, rest)) = self.entries.split_first() {
             if next.index != self.index + 1 || next.next_offset != offset {
                 return;
@@ -107,7 +111,7 @@ impl<'a> TermCursor<'a> {
     }
 
     /// Index of the first unconsumed journal entry.
-    pub(in crate::log) fn next(&self) -> Option<u64> {
+    pub(in crate::log) fn next_entry_index(&self) -> Option<u64> {
         self.entries.first().map(|entry| entry.index)
     }
 }

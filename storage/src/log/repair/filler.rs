@@ -39,7 +39,12 @@ pub(super) fn open_transactions(
 /// Builds an empty batch followed by abort markers to cover `from..until`, and returns the new log end. The markers use
 /// the last lost offsets, and new ones only if too few were lost. A segment spans at most 2³¹ offsets; lost offsets
 /// beyond that are reused.
-pub(super) fn fill(from: LogPosition, until: i64, term: u64, open: &[BatchHeader]) -> (LogPosition, Vec<Bytes>) {
+pub(super) fn build_filler_batches(
+    from: LogPosition,
+    until: i64,
+    term: u64,
+    open: &[BatchHeader],
+) -> (LogPosition, Vec<Bytes>) {
     let until = until.min(from.segment_base + i64::from(i32::MAX));
     let first_marker = from.offset.max(until - open.len() as i64);
     let empty = (first_marker > from.offset).then(|| without_records(from.offset, first_marker, term as i32));

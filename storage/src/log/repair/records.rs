@@ -70,7 +70,7 @@ pub(super) fn reset_records(
 }
 
 /// Records that truncate the Raft log after `last`. `end_index` is the Raft index at the new log end, `end`.
-pub(super) fn records(group: &GroupState, last: LastEntry, end: LogPosition, end_index: u64) -> Vec<Record> {
+pub(super) fn truncation_records(group: &GroupState, last: LastEntry, end: LogPosition, end_index: u64) -> Vec<Record> {
     let index = last.index;
     let mut records = vec![Record::Cut { from_index: index + 1 }];
     for anchor in group
@@ -97,7 +97,7 @@ pub(super) fn records(group: &GroupState, last: LastEntry, end: LogPosition, end
 }
 
 /// The last entry before `end`, counted from the last anchor before it.
-pub(super) fn last_before(
+pub(super) fn last_entry_before(
     files: &LogFiles,
     segments: &[(i64, u64)],
     group: &GroupState,
@@ -120,11 +120,11 @@ pub(super) fn last_before(
         let until = if base == end.segment_base { end.position } else { size };
         let mut walk = HeaderWalk::new(files.disk.open(&path).map_err(io)?, 0, until);
         while let Step::Batch { header, .. } = walk.step().map_err(io)? {
-            terms.consume_at(header.base_offset);
+            terms.consume_entries_before(header.base_offset);
             terms.consume_batch();
         }
     }
-    terms.consume_at(end.offset);
+    terms.consume_entries_before(end.offset);
     Ok(LastEntry {
         index: terms.index,
         term: terms.term,

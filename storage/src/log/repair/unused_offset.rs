@@ -1,7 +1,7 @@
 //! The first offset that was never assigned to a record, as far as the journal and the data after a corruption show it.
 
 use super::super::error::LogError;
-use super::super::files::{LOG, LogFiles, REPAIR};
+use super::super::files::{LOG, LogFiles, REPAIR_FILE};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
 use crate::disk::read_exact_at;
@@ -18,14 +18,14 @@ pub(super) struct UnusedOffset {
 
 /// Saves the result, because an interrupted repair may already have removed the data it came from.
 pub(super) fn save(files: &LogFiles, next_offset: i64, is_certain: bool) -> Result<(), LogError> {
-    let path = files.dir.join(REPAIR);
+    let path = files.dir.join(REPAIR_FILE);
     let content = format!("offset={next_offset}\ncertain={is_certain}\n");
     let written = files.put_in_place(&path, content.as_bytes());
     written.map_err(|error| LogError::io("write", path, error))
 }
 
 pub(super) fn load_saved(files: &LogFiles) -> Result<Option<UnusedOffset>, LogError> {
-    let Some(content) = files.read_derived(&files.dir.join(REPAIR))? else {
+    let Some(content) = files.read_rebuildable_file(&files.dir.join(REPAIR_FILE))? else {
         return Ok(None);
     };
     let text = String::from_utf8_lossy(&content);

@@ -21,7 +21,7 @@ pub(super) struct TxnIndexChecker {
 
 impl TxnIndexChecker {
     /// Loads the next segment's index. A missing file is not reported, since it is rebuilt on demand.
-    pub(super) fn begin(&mut self, files: &LogFiles, base: i64, trusted_end: i64, staged: &str) {
+    pub(super) fn begin_segment(&mut self, files: &LogFiles, base: i64, trusted_end: i64, staged: &str) {
         let path = files.path(base, &format!("{TXN_INDEX}{staged}"));
         self.trusted_end = trusted_end;
         self.file = read_file(&*files.disk, &path).ok().map(|bytes| {
@@ -48,7 +48,7 @@ impl TxnIndexChecker {
     }
 
     /// Reports any unmatched entry at the end of the segment.
-    pub(super) fn end(&mut self, report: &mut Verified) {
+    pub(super) fn finish_segment(&mut self, report: &mut Verified) {
         if let Some((path, entries)) = self.file.take()
             && let Some(offset) = entries.keys().next()
         {

@@ -93,7 +93,7 @@ impl IndexChecker {
     }
 
     /// Reports unmatched entries, and checks that a sealed segment's time index ends with its largest timestamp.
-    pub(super) fn end(self, files: &LogFiles, base: i64, is_sealed: bool, report: &mut Verified) {
+    pub(super) fn finish_segment(self, files: &LogFiles, base: i64, is_sealed: bool, report: &mut Verified) {
         if let Some(entry) = self.offsets.last() {
             let reason = format!("offset {} is not in the segment", entry.offset);
             report.add_finding(&files.path(base, INDEX), reason);

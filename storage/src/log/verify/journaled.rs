@@ -1,19 +1,21 @@
 //! Checks a log against the journal: its start, its synced mark, and the term of each batch.
 
 use super::super::files::{CLEANED, LOG, parse_name};
-use super::super::recovery::{StopKind, has_synced, is_trimmed, log_start, raft_start, synced_mark, term_at};
+use super::super::recovery::{
+    StopKind, has_synced_data, is_raft_log_trimmed, log_start, raft_start, synced_mark, term_at,
+};
 use crate::disk::Entry;
 use crate::journal::{GroupState, SyncedMark};
 use crate::record_batch::BatchHeader;
 
 /// A log's journal state, and how the broker stopped.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Journaled<'a> {
+pub(super) struct JournaledState<'a> {
     pub(super) group: &'a GroupState,
     pub(super) stop: StopKind,
 }
 
-impl Journaled<'_> {
+impl JournaledState<'_> {
     /// Applies a committed but unfinished segment swap to `bases`, as recovery would. Returns the new segment's base
     /// offset if it still has its `.cleaned` name.
     pub(super) fn apply_pending_swap(&self, entries: &[Entry], bases: &mut Vec<i64>) -> Option<i64> {
@@ -32,25 +34,25 @@ impl Journaled<'_> {
     }
 
     /// Drops the segments that an interrupted retention run left behind, as recovery would.
-    pub(super) fn drop_expired(&self, bases: &mut Vec<i64>) {
+    pub(super) fn drop_expired_segments(&self, bases: &mut Vec<i64>) {
         let start = log_start(self.group);
-        if is_trimmed(self.group) && bases.contains(&start) {
+        if is_raft_log_trimmed(self.group) && bases.contains(&start) {
             bases.retain(|&base| base >= start);
         }
     }
 
     /// The expected log start, or `None` if nothing was ever synced.
-    pub(super) fn start(&self) -> Option<i64> {
-        has_synced(self.group).then(|| log_start(self.group))
+    pub(super) fn expected_log_start(&self) -> Option<i64> {
+        has_synced_data(self.group).then(|| log_start(self.group))
     }
 
     /// The synced mark, if it covers any data.
-    pub(super) fn mark(&self) -> Option<SyncedMark> {
-        synced_mark(self.group).filter(|_| has_synced(self.group))
+    pub(super) fn nonempty_synced_mark(&self) -> Option<SyncedMark> {
+        synced_mark(self.group).filter(|_| has_synced_data(self.group))
     }
 
     /// Checks the batch at bytes `begin..end` of segment `base` against the journal's term and synced mark.
-    pub(super) fn check(&self, header: &BatchHeader, base: i64, begin: u64, end: u64) -> Result<(), String> {
+    pub(super) fn check_batch(&self, header: &BatchHeader, base: i64, begin: u64, end: u64) -> Result<(), String> {
         if let Some(term) = term_at(self.group, header.base_offset)
             && i64::from(header.leader_epoch) != term as i64
         {
@@ -59,13 +61,13 @@ impl Journaled<'_> {
                 header.leader_epoch
             ));
         }
-        self.mark()
-            .map_or(Ok(()), |mark| check_mark(&mark, header, base, begin, end))
+        self.nonempty_synced_mark()
+            .map_or(Ok(()), |mark| check_synced_mark(&mark, header, base, begin, end))
     }
 
     /// Describes the synced data that is missing, if any, from a log that ends at `end`.
     pub(super) fn missing_data(&self, bases: &[i64], end: i64) -> Option<String> {
-        let mark = self.mark()?;
+        let mark = self.nonempty_synced_mark()?;
         if end < mark.next_offset {
             return Some(format!(
                 "the journal records it as synced up to offset {}",
@@ -79,7 +81,9 @@ impl Journaled<'_> {
     /// Whether invalid data at `offset` is a torn tail: any unsynced data after a power loss, or a partial last write
     /// after a kill.
     pub(super) fn is_torn_tail(&self, offset: i64, ends_mid_batch: bool) -> bool {
-        let synced = self.mark().map_or(raft_start(self.group), |mark| mark.next_offset);
+        let synced = self
+            .nonempty_synced_mark()
+            .map_or(raft_start(self.group), |mark| mark.next_offset);
         offset >= synced
             && match self.stop {
                 StopKind::Clean => false,
@@ -90,7 +94,7 @@ impl Journaled<'_> {
 }
 
 /// If `mark` falls in the batch at bytes `begin..end` of segment `base`, checks that it is exactly at the batch's end.
-pub(in crate::log) fn check_mark(
+pub(in crate::log) fn check_synced_mark(
     mark: &SyncedMark,
     header: &BatchHeader,
     base: i64,

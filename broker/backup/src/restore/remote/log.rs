@@ -18,12 +18,12 @@ use storage::record_batch::{BatchHeader, Marker};
 use uuid::Uuid;
 
 use super::RemoteRestoreError;
-use super::salvage::{Filler, store_repair};
+use super::salvage::{GapFiller, upload_repair};
 use super::survey::{RemoteLog, segments};
 use crate::batches::{Batch, split};
-use crate::restore::log::{WriteResult, blocking};
+use crate::restore::log::{WriteResult, run_blocking};
 use crate::restore::offsets::{self, LogEnds};
-use crate::restore::origin::Origin;
+use crate::restore::origin::RestoreSource;
 use crate::restore::plan::Plan;
 use crate::restore::range::RestoreRange;
 use crate::tiered::{GroupOffset, SavedState};
@@ -33,7 +33,7 @@ use crate::{Progress, REGISTRY_TOPIC};
 pub(super) struct RemoteOrigin<'a> {
     bucket: &'a Bucket,
     logs: HashMap<GroupId, RemoteLog>,
-    topics: HashMap<Uuid, (String, LocalCopy)>,
+    topics: HashMap<Uuid, (String, LocalRestoreScope)>,
     /// The groups of each partition of `__consumer_offsets`.
     groups: BTreeMap<i32, Vec<(&'a str, &'a [GroupOffset])>>,
     schemas: &'a Bytes,
@@ -42,7 +42,7 @@ pub(super) struct RemoteOrigin<'a> {
 
 /// How much of a topic's remote log is restored locally.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LocalCopy {
+enum LocalRestoreScope {
     /// No records: the local log starts at the remote log's end.
     Tail,
     /// All records.
@@ -59,8 +59,8 @@ impl<'a> RemoteOrigin<'a> {
     ) -> Self {
         let topics = plan.topics.iter().map(|topic| {
             let kind = match is_read_only || says_table(&topic.settings) {
-                true => LocalCopy::Whole,
-                false => LocalCopy::Tail,
+                true => LocalRestoreScope::Whole,
+                false => LocalRestoreScope::Tail,
             };
             (topic.id, (topic.name.clone(), kind))
         });
@@ -94,7 +94,7 @@ impl<'a> RemoteOrigin<'a> {
         &self,
         range: &RestoreRange,
         remote: &RemoteLog,
-    ) -> Result<(Manifest, Vec<Filler>), RemoteRestoreError> {
+    ) -> Result<(Manifest, Vec<GapFiller>), RemoteRestoreError> {
         let (bucket, group, mut manifest) = (self.bucket, range.group, remote.manifest.clone());
         let is_new = |id: &ObjectId| {
             if remote.damage.is_some() {
@@ -109,9 +109,9 @@ impl<'a> RemoteOrigin<'a> {
         let mut fillers = Vec::new();
         if let Some(damage) = &remote.damage {
             manifest.topic.clone_from(&range.topic);
-            fillers = damage.fillers(bucket, group, &mut manifest).await?;
+            fillers = damage.build_gap_fillers(bucket, group, &mut manifest).await?;
             if !self.is_read_only {
-                store_repair(
+                upload_repair(
                     (bucket, group),
                     remote.round,
                     &mut manifest,
@@ -127,7 +127,7 @@ impl<'a> RemoteOrigin<'a> {
     async fn download(
         &self,
         (group, manifest): (GroupId, &Manifest),
-        fillers: Vec<Filler>,
+        fillers: Vec<GapFiller>,
         mut log: SeedLog,
         progress: Progress<'_>,
         should_stop: impl Fn() -> bool,
@@ -156,7 +156,7 @@ impl<'a> RemoteOrigin<'a> {
     }
 }
 
-impl Origin for RemoteOrigin<'_> {
+impl RestoreSource for RemoteOrigin<'_> {
     type Error = RemoteRestoreError;
 
     async fn write_log(
@@ -171,15 +171,15 @@ impl Origin for RemoteOrigin<'_> {
         let epoch = recovery_epoch(known as u64, Timestamp::now().as_millisecond()) as i32;
         let (kind, mut written) = (self.topics[&group.topic_id].1, WriteResult::default());
         let start = remote.map_or(range.start, |remote| match kind {
-            LocalCopy::Whole => remote.manifest.log_start,
-            LocalCopy::Tail => remote.manifest.end,
+            LocalRestoreScope::Whole => remote.manifest.log_start,
+            LocalRestoreScope::Tail => remote.manifest.end,
         });
         let mut log = seed.log(&range.topic, group, start);
         let mut open = Vec::new();
         if let Some(remote) = remote {
             let (manifest, fillers) = self.prepare_manifest(range, remote).await?;
             let pointer = manifest.pointer();
-            if kind == LocalCopy::Whole {
+            if kind == LocalRestoreScope::Whole {
                 let Some(downloaded) = self
                     .download((group, &manifest), fillers, log, progress, should_stop)
                     .await?
@@ -210,7 +210,7 @@ impl Origin for RemoteOrigin<'_> {
             log.append(&header, &batch.bytes)?;
             written.aborted += usize::from(!marker.commits);
         }
-        blocking(move || log.finish(epoch)).await?;
+        run_blocking(move || log.finish(epoch)).await?;
         Ok(Some(written))
     }
 
@@ -266,7 +266,7 @@ fn parse_batches(bytes: Bytes, name: &str) -> Result<Vec<Batch>, RemoteError> {
 
 /// Appends batches, skipping those that lie entirely below `from` or the log end offset.
 async fn append(mut log: SeedLog, batches: Vec<Batch>, from: i64) -> Result<SeedLog, SeedError> {
-    blocking(move || {
+    run_blocking(move || {
         let from = from.max(log.end());
         let mut new = batches.iter().filter(|it| it.header.next_offset() > from);
         new.try_for_each(|it| log.append(&it.header, &it.bytes)).map(|()| log)

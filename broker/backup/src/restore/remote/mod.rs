@@ -21,7 +21,9 @@ use node::{NewDir, NewDirError, SeedError};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{Restore, Restored, begin_seed, check_target, compute_layout, user_records, write};
+use super::{
+    Restore, Restored, check_restore_target, compute_layout, init_data_dir, user_records, write_logs_and_metadata,
+};
 use crate::Error;
 use crate::tiered::{SavedState, probe};
 use log::RemoteOrigin;
@@ -149,7 +151,7 @@ pub async fn restore_from_remote_with(
     restore: Restore<'_>,
     options: RemoteOptions,
 ) -> Result<RestoredFromRemote, RemoteRestoreError> {
-    check_target(&restore)?;
+    check_restore_target(&restore)?;
     let found = match bucket.get_owner().await {
         Err(error @ RemoteError::Corrupt { .. }) => return Err(RemoteRestoreError::CorruptOwner(error)),
         found => found?.ok_or(RemoteRestoreError::NoOwner)?,
@@ -172,7 +174,7 @@ pub async fn restore_from_remote_with(
         return Err(Error::Users(problem.to_owned()).into());
     }
     let mut records = user_records(&mut plan, &restore)?;
-    records.extend(plain_users(id, &state)?);
+    records.extend(decode_unencrypted_users(id, &state)?);
     plan.notes.splice(
         ..0,
         WARNINGS.map(str::to_owned).into_iter().skip(options.read_only.into()),
@@ -192,12 +194,12 @@ pub async fn restore_from_remote_with(
         };
         let takes_over = owner != found && !options.read_only;
         if let Some(interval_ms) = state.probe_interval_ms.filter(|_| takes_over && !options.force)
-            && probe::is_running(&bucket, found.store_id, interval_ms).await?
+            && probe::is_cluster_running(&bucket, found.store_id, interval_ms).await?
         {
             return Err(RemoteRestoreError::Running);
         }
         let directory = NewDir::begin(restore.data_dir)?;
-        let seed = begin_seed(&directory, &restore)?;
+        let seed = init_data_dir(&directory, &restore)?;
         seed.upgrade()?;
         if takes_over {
             // The other nodes derive the new store id from the state's name.
@@ -209,7 +211,7 @@ pub async fn restore_from_remote_with(
         if !options.read_only {
             records.extend(owner_records(&owner, true));
         }
-        let restored = write(&origin, seed, plan, records, &restore).await?;
+        let restored = write_logs_and_metadata(&origin, seed, plan, records, &restore).await?;
         directory.finish()?;
         restored
     };
@@ -273,7 +275,7 @@ fn next_store_id(store_id: Uuid) -> Uuid {
     Uuid::from_u128(store_id.as_u128().wrapping_add(1))
 }
 
-fn plain_users(id: StateId, state: &SavedState) -> Result<Vec<Record>, RemoteError> {
+fn decode_unencrypted_users(id: StateId, state: &SavedState) -> Result<Vec<Record>, RemoteError> {
     let decode = |bytes: &Vec<u8>| match Record::decode(bytes) {
         Ok(record @ Record::UserScramCredential(_)) => Ok(record),
         _ => Err(RemoteError::Corrupt {

@@ -10,12 +10,12 @@ use node::tiering::remote::{Bucket, Manifest, RemoteError, StateId, topic_prefix
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::survey::{RemoteLog, RemoteLogs, survey};
+use super::survey::{RemoteLog, RemoteLogs, inspect_topic};
 use super::{RemoteOptions, RemoteRestoreError, TopicEnd};
 use crate::manifest::{self, PartitionBackup};
 use crate::restore::plan::{Plan, Topic, UNTIERED_NOTE};
 use crate::tiered::SavedState;
-use crate::{CONCURRENCY, REGISTRY_TOPIC, TIERING_SETTING, Wanted, abbreviate};
+use crate::{MAX_CONCURRENT_PARTITIONS, REGISTRY_TOPIC, TIERING_SETTING, Wanted, abbreviate_list};
 
 const DELETED_NOTE: &str = "not restored, because it was deleted";
 const NO_OBJECTS_NOTE: &str =
@@ -44,7 +44,7 @@ pub(super) struct RemotePlan {
 
 /// The topics found in the store, by name, and warnings with the topics they apply to.
 #[derive(Default)]
-struct Inventory {
+struct RemoteTopicInventory {
     topics: BTreeMap<String, (manifest::Topic, RemoteLogs)>,
     notes: BTreeMap<String, Vec<String>>,
 }
@@ -64,7 +64,7 @@ impl RemotePlan {
                 || is_internal_topic(name)
                 || name == REGISTRY_TOPIC
         };
-        let mut found = Inventory::scan(bucket, state, is_wanted, options, wanted.accepts_loss).await?;
+        let mut found = RemoteTopicInventory::scan(bucket, state, is_wanted, options, wanted.accepts_loss).await?;
         if let Some(name) = requested.iter().find(|name| !found.topics.contains_key(*name)) {
             return Err(RemoteRestoreError::NoSuchTopic(name.clone()));
         }
@@ -83,7 +83,7 @@ impl RemotePlan {
         };
         for (topic, mut logs) in std::mem::take(&mut found.topics).into_values() {
             remote.add_damage(&topic, &mut logs, &mut found);
-            remote.add(topic, logs, state, &mut found);
+            remote.add_topic(topic, logs, state, &mut found);
         }
         if !remote.damage.is_empty() && !wanted.accepts_loss {
             let lines = remote.damage.iter().map(|it| format!("cannot restore {it}"));
@@ -91,19 +91,19 @@ impl RemotePlan {
         }
         for topic in remote.plan.topics.iter_mut().filter(|_| options.read_only) {
             if topic.turn_tiering_off() {
-                found.note(UNTIERED_NOTE, &topic.name);
+                found.add_note(UNTIERED_NOTE, &topic.name);
             }
         }
         let notes = found
             .notes
             .iter()
-            .map(|(message, it)| format!("{}: {message}", abbreviate(it)));
+            .map(|(message, it)| format!("{}: {message}", abbreviate_list(it)));
         remote.plan.notes = notes.collect();
         remote.plan.state.left_out.extend(state.notes.iter().cloned());
         Ok(remote)
     }
 
-    fn add_damage(&mut self, topic: &manifest::Topic, logs: &mut RemoteLogs, found: &mut Inventory) {
+    fn add_damage(&mut self, topic: &manifest::Topic, logs: &mut RemoteLogs, found: &mut RemoteTopicInventory) {
         let policy = topic
             .settings
             .get("cleanup.policy")
@@ -120,13 +120,13 @@ impl RemotePlan {
         {
             let name = format!("{}-{partition}", topic.name);
             if *has_later_segments {
-                found.note(LATER_SEGMENTS_NOTE, &name);
+                found.add_note(LATER_SEGMENTS_NOTE, &name);
             }
             let Some(damage) = damage else { continue };
             let mut line = format!("{name}: {damage}");
             if !damage.lost.is_empty() && topic.settings.contains_key(tables::VIEW_SETTING) {
                 *manifest = Manifest::empty(manifest.id, &topic.name, manifest.end);
-                found.note(DAMAGED_VIEW_NOTE, &name);
+                found.add_note(DAMAGED_VIEW_NOTE, &name);
             } else if !damage.lost.is_empty() && policy.is_some_and(|it| it.contains("compact")) {
                 line += &format!("; {STALE_KEYS_NOTE}");
             }
@@ -134,7 +134,13 @@ impl RemotePlan {
         }
     }
 
-    fn add(&mut self, mut topic: manifest::Topic, logs: RemoteLogs, state: &SavedState, found: &mut Inventory) {
+    fn add_topic(
+        &mut self,
+        mut topic: manifest::Topic,
+        logs: RemoteLogs,
+        state: &SavedState,
+        found: &mut RemoteTopicInventory,
+    ) {
         let (name, count) = (topic.name.clone(), logs.keys().next_back().map_or(0, |last| last + 1));
         let count = topic.partitions.len().max(count as usize);
         topic.partitions.resize_with(count, PartitionBackup::default);
@@ -145,7 +151,7 @@ impl RemotePlan {
         }
         let is_view = topic.settings.contains_key(tables::VIEW_SETTING);
         if is_view {
-            found.note(if has_remote_log { TIERED_VIEW_NOTE } else { VIEW_NOTE }, &name);
+            found.add_note(if has_remote_log { TIERED_VIEW_NOTE } else { VIEW_NOTE }, &name);
         }
         if has_remote_log {
             self.tiered_topics
@@ -155,18 +161,21 @@ impl RemotePlan {
         }
         if node::config::says_tiered(&topic.settings) && !is_view {
             let lacking = (0..count as i32).filter(|partition| !logs.contains_key(partition));
-            lacking.for_each(|partition| found.note(NO_OBJECTS_NOTE, &format!("{name}-{partition}")));
+            lacking.for_each(|partition| found.add_note(NO_OBJECTS_NOTE, &format!("{name}-{partition}")));
         }
         let logs = logs.into_iter();
         self.logs
             .extend(logs.map(|(partition, log)| (GroupId::new(topic.id, partition), log)));
         let topic = Topic::from_backup(&topic);
-        topic.notes.iter().for_each(|(message, name)| found.note(message, name));
+        topic
+            .notes
+            .iter()
+            .for_each(|(message, name)| found.add_note(message, name));
         self.plan.topics.push(topic);
     }
 }
 
-impl Inventory {
+impl RemoteTopicInventory {
     async fn scan(
         bucket: &Bucket,
         state: &SavedState,
@@ -182,10 +191,10 @@ impl Inventory {
             // Check contents now, because downloads only happen after the store has been taken over.
             let is_table = known.get(&id).is_some_and(|it| says_table(&it.settings));
             let is_deep = options.deep || if options.read_only { accepts_loss } else { is_table };
-            async move { (id, survey(bucket, id, is_deep, accepts_loss).await) }
+            async move { (id, inspect_topic(bucket, id, is_deep, accepts_loss).await) }
         });
-        let mut surveys: BTreeMap<Uuid, _> = surveys.buffered(CONCURRENCY).collect().await;
-        let mut found = Inventory::default();
+        let mut surveys: BTreeMap<Uuid, _> = surveys.buffered(MAX_CONCURRENT_PARTITIONS).collect().await;
+        let mut found = RemoteTopicInventory::default();
         for topic in topics().filter(|it| is_wanted(&it.name)) {
             // A newer topic has taken the name of an omitted one, whose objects are reported below.
             if found.topics.contains_key(&topic.name) {
@@ -193,14 +202,14 @@ impl Inventory {
             }
             match surveys.remove(&topic.id).unwrap_or(Ok(Some(RemoteLogs::new()))) {
                 Ok(Some(logs)) => _ = found.topics.insert(topic.name.clone(), (topic.clone(), logs)),
-                Ok(None) => found.note(DELETED_NOTE, &topic.name),
+                Ok(None) => found.add_note(DELETED_NOTE, &topic.name),
                 Err(error @ RemoteError::Unavailable { .. }) => return Err(error.into()),
                 Err(error) => return Err(RemoteRestoreError::Topic(topic.name.clone(), error)),
             }
         }
         for topic in &state.omitted {
             if found.topics.get(&topic.name).is_some_and(|(it, _)| it.id == topic.id) {
-                found.note(OMITTED_NOTE, &topic.name);
+                found.add_note(OMITTED_NOTE, &topic.name);
             }
         }
         let mut unknown = BTreeMap::<String, Vec<(Uuid, RemoteLogs)>>::new();
@@ -213,34 +222,36 @@ impl Inventory {
                         .map(|log| &log.manifest)
                         .find(|it| it.is_enabled && !it.topic.is_empty());
                     match (named, logs.values().find_map(|log| log.damage.as_ref())) {
-                        (_, Some(damage)) if !accepts_loss || named.is_none() => found.skip(id, &damage.to_string()),
+                        (_, Some(damage)) if !accepts_loss || named.is_none() => {
+                            found.skip_topic(id, &damage.to_string())
+                        }
                         (Some(named), _) if known.contains_key(&id) => {
-                            found.skip(id, &format!("a newer topic is named {}", named.topic))
+                            found.skip_topic(id, &format!("a newer topic is named {}", named.topic))
                         }
                         (Some(named), _) => unknown.entry(named.topic.clone()).or_default().push((id, logs)),
-                        (None, _) => found.skip(id, "it has no remote log"),
+                        (None, _) => found.skip_topic(id, "it has no remote log"),
                     }
                 }
                 Err(error @ RemoteError::Unavailable { .. }) => return Err(error.into()),
-                Err(error) => found.skip(id, &error.to_string()),
+                Err(error) => found.skip_topic(id, &error.to_string()),
             }
         }
         for (name, topics) in unknown.into_iter().filter(|(name, _)| is_wanted(name)) {
-            found.add_unknown(name, topics);
+            found.add_unknown_topic(name, topics);
         }
         Ok(found)
     }
 
     /// Adds a topic that has manifests but is not in the saved state. Skips it if its name is ambiguous, invalid or
     /// taken.
-    fn add_unknown(&mut self, name: String, mut topics: Vec<(Uuid, RemoteLogs)>) {
+    fn add_unknown_topic(&mut self, name: String, mut topics: Vec<(Uuid, RemoteLogs)>) {
         // A tiered topic without objects was purged, and this one has taken its name.
         let is_free = (self.topics.get(&name))
             .is_none_or(|(known, logs)| node::config::says_tiered(&known.settings) && logs.is_empty());
         let is_valid = validate_topic_name(&name).is_ok() && !is_internal_topic(&name);
         if !is_free || !is_valid || topics.len() > 1 {
             let reason = format!("its name {name:?} is not available");
-            return topics.iter().for_each(|(id, _)| self.skip(*id, &reason));
+            return topics.iter().for_each(|(id, _)| self.skip_topic(*id, &reason));
         }
         let (id, logs) = topics.remove(0);
         let topic = manifest::Topic {
@@ -258,16 +269,16 @@ impl Inventory {
             inherited: BTreeMap::new(),
             partitions: Vec::new(),
         };
-        self.note(UNKNOWN_TOPIC_NOTE, &name);
+        self.add_note(UNKNOWN_TOPIC_NOTE, &name);
         self.topics.insert(name, (topic, logs));
     }
 
-    fn skip(&mut self, id: Uuid, reason: &str) {
+    fn skip_topic(&mut self, id: Uuid, reason: &str) {
         let message = format!("not in the saved state and not restored, because {reason}; its objects are kept");
-        self.note(&message, &format!("{}/", topic_prefix(id)));
+        self.add_note(&message, &format!("{}/", topic_prefix(id)));
     }
 
-    fn note(&mut self, message: &str, name: &str) {
+    fn add_note(&mut self, message: &str, name: &str) {
         self.notes.entry(message.to_owned()).or_default().push(name.to_owned());
     }
 }

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::lost_markers::LostMarkers;
 use super::survey::{RemoteLog, has_later_segments};
-use crate::abbreviate;
+use crate::abbreviate_list;
 use crate::batches::Batch;
 
 /// What is wrong with a remote log.
@@ -33,7 +33,7 @@ pub(super) struct Damage {
 }
 
 /// A gap, and the batches that replace it.
-pub(super) struct Filler {
+pub(super) struct GapFiller {
     pub(super) offsets: Range<i64>,
     pub(super) batches: Vec<Batch>,
 }
@@ -99,12 +99,12 @@ pub(super) async fn salvage(
 
 impl Damage {
     /// Reads the intact segments to build the fillers, and to recover the epochs and open transactions of a lost manifest.
-    pub(super) async fn fillers(
+    pub(super) async fn build_gap_fillers(
         &self,
         bucket: &Bucket,
         group: GroupId,
         manifest: &mut Manifest,
-    ) -> Result<Vec<Filler>, RemoteError> {
+    ) -> Result<Vec<GapFiller>, RemoteError> {
         let lost = gaps(&manifest.tail, manifest.log_start..manifest.end);
         if lost.is_empty() && !self.is_manifest_lost {
             return Ok(Vec::new());
@@ -140,13 +140,13 @@ impl Damage {
             }
         };
         let fillers = lost.into_iter().map(|offsets| {
-            let (time_ms, last) = (time_before(manifest, offsets.start), offsets.end - 1);
+            let (time_ms, last) = (previous_segment_timestamp(manifest, offsets.start), offsets.end - 1);
             let batches = markers
                 .range(offsets.clone())
                 .map(|(offset, it)| placed(it.batch(time_ms).bytes, *offset));
             // Consumers need a batch at the last offset to reach the end of the log.
             let empty = (!markers.contains_key(&last)).then(|| placed(without_records(0, 1, 0), last));
-            Filler {
+            GapFiller {
                 batches: batches.chain(empty).collect(),
                 offsets,
             }
@@ -159,7 +159,7 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.faults.is_empty() {
             true => f.write_str("its newest segments have no manifest")?,
-            false => f.write_str(&abbreviate(&self.faults))?,
+            false => f.write_str(&abbreviate_list(&self.faults))?,
         }
         if self.is_manifest_lost {
             f.write_str("; without the manifest of the partition, its start and end come from its segments, so deleted records may return")?;
@@ -167,17 +167,17 @@ impl fmt::Display for Damage {
         let ranges = Vec::from_iter(self.lost.iter().map(|it| format!("{} to {}", it.start, it.end - 1)));
         match ranges.is_empty() {
             true => f.write_str("; the intact segments have no gap"),
-            false => write!(f, "; offsets {} are lost", abbreviate(&ranges)),
+            false => write!(f, "; offsets {} are lost", abbreviate_list(&ranges)),
         }
     }
 }
 
 /// Uploads the fillers, and then the manifest with them, in the round that follows `after`.
-pub(super) async fn store_repair(
+pub(super) async fn upload_repair(
     (bucket, group): (&Bucket, GroupId),
     after: Round,
     manifest: &mut Manifest,
-    fillers: Vec<Filler>,
+    fillers: Vec<GapFiller>,
 ) -> Result<(), RemoteError> {
     let writer = Writer {
         bucket: bucket.clone(),
@@ -192,10 +192,15 @@ pub(super) async fn store_repair(
         block_bytes: Writer::BLOCK_BYTES,
         page_segments: Writer::PAGE_SEGMENTS,
     };
-    for Filler { offsets, batches } in fillers {
+    for GapFiller { offsets, batches } in fillers {
         let mut builder = SegmentBuilder::new(&writer, offsets.start, 0);
         batches.iter().for_each(|it| builder.push(&it.header, &it.bytes));
-        let (segment, object) = builder.finish(offsets.end, Vec::new(), false, time_before(manifest, offsets.start));
+        let (segment, object) = builder.finish(
+            offsets.end,
+            Vec::new(),
+            false,
+            previous_segment_timestamp(manifest, offsets.start),
+        );
         bucket.put(&segment.id.name(group), object).await?;
         let index = manifest.tail.partition_point(|it| it.extent.end <= offsets.start);
         manifest.tail.insert(index, segment);
@@ -206,7 +211,7 @@ pub(super) async fn store_repair(
 }
 
 /// A filler expires with the segment before it.
-fn time_before(manifest: &Manifest, offset: i64) -> i64 {
+fn previous_segment_timestamp(manifest: &Manifest, offset: i64) -> i64 {
     let before = manifest.tail.iter().rfind(|it| it.extent.end <= offset);
     before.map_or(0, |it| it.extent.newest_ms.max(0))
 }

@@ -10,7 +10,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::salvage::{Damage, salvage};
-use crate::CONCURRENCY;
+use crate::MAX_CONCURRENT_PARTITIONS;
 
 /// Directories with higher numbers are ignored.
 const MAX_PARTITIONS: i32 = 1_000_000;
@@ -31,7 +31,7 @@ pub(super) struct RemoteLog {
 pub(super) type RemoteLogs = BTreeMap<i32, RemoteLog>;
 
 /// `None` if the topic was deleted. With `is_deep` the contents of all segments are checked; otherwise their sizes.
-pub(super) async fn survey(
+pub(super) async fn inspect_topic(
     bucket: &Bucket,
     topic_id: Uuid,
     is_deep: bool,
@@ -55,10 +55,14 @@ pub(super) async fn survey(
         Ok::<_, RemoteError>((partition, log))
     });
     // A deep check holds a segment in memory, and topics are surveyed in parallel too.
-    logs.buffered(if is_deep || accepts_loss { 2 } else { CONCURRENCY })
-        .try_collect()
-        .await
-        .map(Some)
+    logs.buffered(if is_deep || accepts_loss {
+        2
+    } else {
+        MAX_CONCURRENT_PARTITIONS
+    })
+    .try_collect()
+    .await
+    .map(Some)
 }
 
 /// All segments of a manifest, in order.
@@ -68,7 +72,7 @@ pub(super) async fn segments(
     manifest: &Manifest,
 ) -> Result<Vec<Segment>, RemoteError> {
     let pages = stream::iter(&manifest.pages).map(|page| bucket.get_page(group, page));
-    let mut segments: Vec<Segment> = pages.buffered(CONCURRENCY).try_concat().await?;
+    let mut segments: Vec<Segment> = pages.buffered(MAX_CONCURRENT_PARTITIONS).try_concat().await?;
     segments.extend(&manifest.tail);
     Ok(segments)
 }

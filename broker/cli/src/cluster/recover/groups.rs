@@ -8,7 +8,7 @@ use client::{ClientError, Cluster};
 use model::WatchPlace;
 
 /// Resets those groups to the recovered `ends`. Returns one message per affected group and partition.
-pub(super) async fn rewind(
+pub(super) async fn rewind_offsets(
     cluster: &Cluster,
     ends: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Vec<String>, ClientError> {

@@ -6,7 +6,7 @@ use node::RecoverMetadata;
 use serde::Serialize;
 
 use crate::error::ToolError;
-use crate::log::{KeyArgs, Target, fix_ownership};
+use crate::log::{KeyArgs, LockedDataDir, fix_ownership};
 use crate::output::{Cell, Page, Report};
 
 /// How much of the metadata log a node has.
@@ -38,7 +38,7 @@ impl Report for MetadataReport {
 }
 
 pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<MetadataReport, ToolError> {
-    let target = Target::open_to_repair(dir, key).map_err(ToolError::Failed)?;
+    let target = LockedDataDir::open_to_repair(dir, key).map_err(ToolError::Failed)?;
     let dir = target.data_dir.display();
     if target.meta.place.is_none() {
         return Err(ToolError::Failed(format!(

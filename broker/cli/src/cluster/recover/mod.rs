@@ -67,7 +67,7 @@ impl PartitionRecovery {
         format!("{}-{}", self.topic, self.partition)
     }
 
-    fn remark(&self) -> String {
+    fn advice_text(&self) -> String {
         match (self.survivor, self.silent.first()) {
             (Some(it), _) if it.damaged => {
                 "corrupt: afterwards, stop that node and run `weir log repair --accept-loss`".to_owned()
@@ -94,7 +94,7 @@ impl Report for RecoveryPlan {
             .column("partition", |step| Cell::strong(step.name()))
             .column(">surviving node", |step| Cell::or_dash(step.survivor.map(|it| it.node)))
             .column(">end offset", |step| Cell::or_dash(step.survivor.map(|it| it.end)))
-            .column("", |step| Cell::plain(step.remark()))
+            .column("", |step| Cell::plain(step.advice_text()))
             .draw(page);
         page.line(Cell::plain(match self.done {
             true => "these partitions have one replica until the lost nodes are replaced (`weir cluster replace`)",
@@ -107,13 +107,13 @@ fn matches_name(partition: &DegradedPartition, name: &str) -> bool {
     partition.topic == name || partition.name() == name
 }
 
-fn leaderless(status: &Status) -> impl Iterator<Item = &DegradedPartition> {
+fn leaderless_partitions(status: &Status) -> impl Iterator<Item = &DegradedPartition> {
     status.lacking.iter().filter(|it| it.leader.is_none())
 }
 
 /// Chooses each partition's surviving replica. Chooses none until all live replicas have reported, because one may have
 /// more records.
-fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRecovery> {
+fn plan_recovery(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRecovery> {
     let is_selected = |it: &&DegradedPartition| names.is_empty() || names.iter().any(|name| matches_name(it, name));
     let is_allowed = |id: i32| node.is_none_or(|node| node == id);
     let step = |it: &DegradedPartition| {
@@ -130,7 +130,7 @@ fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRe
             silent,
         }
     };
-    leaderless(status).filter(is_selected).map(step).collect()
+    leaderless_partitions(status).filter(is_selected).map(step).collect()
 }
 
 /// Polls the cluster status until `is_done` or the timeout, and returns the last status.
@@ -146,7 +146,7 @@ async fn poll_status(cluster: &ClusterArgs, is_done: impl Fn(&Status) -> bool) -
 }
 
 /// Recovers the partitions, and returns those that still have no leader.
-async fn execute(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
+async fn recover_partitions(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
     let mut requests: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
     for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
         requests
@@ -161,7 +161,7 @@ async fn execute(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Resu
         }
     }
     let left = |status: &Status| {
-        let without: BTreeSet<String> = leaderless(status).map(DegradedPartition::name).collect();
+        let without: BTreeSet<String> = leaderless_partitions(status).map(DegradedPartition::name).collect();
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
     let is_done = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
@@ -177,7 +177,7 @@ async fn execute(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Resu
     });
     let ends: BTreeMap<_, _> = ends.collect();
     if !ends.is_empty() {
-        match groups::rewind(&brokers, &ends).await {
+        match groups::rewind_offsets(&brokers, &ends).await {
             Ok(lines) => lines.iter().for_each(|line| eprintln!("weir: {line}")),
             Err(error) => eprintln!(
                 "weir: cannot check consumer groups ({error}): a group that has committed a later offset than shown will skip records; \
@@ -223,7 +223,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         return args.output.show(&metadata::recover(dir, &args.key, args.accept_loss)?);
     }
     block_on(async {
-        let steps = |status: &Status| plan(status, &args.names, args.node);
+        let steps = |status: &Status| plan_recovery(status, &args.names, args.node);
         let all_reported = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
         let status = poll_status(&args.cluster, all_reported).await?;
         if status.controller.is_none() {
@@ -235,7 +235,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         if let Some(name) = args
             .names
             .iter()
-            .find(|name| !leaderless(&status).any(|it| matches_name(it, name)))
+            .find(|name| !leaderless_partitions(&status).any(|it| matches_name(it, name)))
         {
             return Err(ToolError::Failed(format!(
                 "{name} matches no partition without a leader; `weir cluster status` lists those"
@@ -243,7 +243,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         }
         let mut partitions = steps(&status);
         let left = match args.accept_loss {
-            true => execute(&args.cluster, &mut partitions).await?,
+            true => recover_partitions(&args.cluster, &mut partitions).await?,
             false => Vec::new(),
         };
         args.output.show(&RecoveryPlan {

@@ -100,7 +100,7 @@ impl KeyCounts {
             has_open_transactions: !undecided.is_empty(),
             ..KeyCounts::default()
         };
-        let progress = Progress::records(Some(total), total >= MIN_RECORDS_FOR_PROGRESS);
+        let progress = Progress::for_records(Some(total), total >= MIN_RECORDS_FOR_PROGRESS);
         let (hasher, mut latest) = (RandomState::new(), HashMap::<u64, LatestRecord>::new());
         let (mut records, mut bytes) = (0, 0);
         for (spans, committed) in [(decided, true), (undecided, false)] {
@@ -130,9 +130,9 @@ impl KeyCounts {
                     match record.value.as_deref() {
                         Some(value) => {
                             bytes += value.len() as u64;
-                            let checked = rules.check(partition, key, value, record);
+                            let checked = rules.classify_record(partition, key, value, record);
                             match latest.get_mut(&hash) {
-                                Some(earlier) if !committed => earlier.add(&checked),
+                                Some(earlier) if !committed => earlier.merge_problems(&checked),
                                 _ => _ = latest.insert(hash, checked),
                             }
                         }
@@ -146,11 +146,11 @@ impl KeyCounts {
             }
         }
         progress.finish();
-        latest.values().for_each(|latest| scan.count(latest));
+        latest.values().for_each(|latest| scan.count_key(latest));
         Ok(scan)
     }
 
-    fn count(&mut self, latest: &LatestRecord) {
+    fn count_key(&mut self, latest: &LatestRecord) {
         self.keys += 1;
         for (count, is_misplaced) in self.misplaced.iter_mut().zip(latest.misplaced) {
             *count += u64::from(is_misplaced);
@@ -166,7 +166,7 @@ impl KeyCounts {
 
 impl LatestRecord {
     /// Adds the problems of another record with the same key and partition.
-    fn add(&mut self, other: &LatestRecord) {
+    fn merge_problems(&mut self, other: &LatestRecord) {
         self.invalid_value |= other.invalid_value;
         self.expired = self.expired.max(other.expired);
         self.invalid_expires |= other.invalid_expires;
@@ -175,7 +175,7 @@ impl LatestRecord {
 }
 
 impl TableRules {
-    fn check(&self, partition: i32, key: &[u8], value: &[u8], record: &Record) -> LatestRecord {
+    fn classify_record(&self, partition: i32, key: &[u8], value: &[u8], record: &Record) -> LatestRecord {
         let header = record.headers.iter().rfind(|header| header.key == "expires");
         let header = header.map(|header| header.value.as_deref().unwrap_or_default());
         let expiry = header.and_then(expiry_of_header);

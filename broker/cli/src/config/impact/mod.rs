@@ -50,11 +50,11 @@ pub(super) struct Impact {
 
 /// Whether a change could delete or hide records.
 pub(super) fn is_risky(resource: &Resource, change: &ConfigChange) -> bool {
-    topic_setting(resource, change).is_some()
+    affected_risky_setting(resource, change).is_some()
 }
 
 /// Returns the risky topic setting that a change affects, directly or through a broker default.
-fn topic_setting(resource: &Resource, change: &ConfigChange) -> Option<&'static str> {
+fn affected_risky_setting(resource: &Resource, change: &ConfigChange) -> Option<&'static str> {
     RISKY_SETTINGS.into_iter().find(|name| match resource.kind {
         ResourceKind::Topic => *name == change.name(),
         ResourceKind::Broker => synonyms_of(name).iter().any(|synonym| synonym.name == change.name()),
@@ -139,7 +139,7 @@ async fn as_topic_changes(
 ) -> Result<Vec<ConfigChange>, ToolError> {
     let mut resolved = Vec::new();
     for change in changes {
-        let Some(name) = topic_setting(resource, change) else {
+        let Some(name) = affected_risky_setting(resource, change) else {
             continue;
         };
         let (owned, value) = (name.to_owned(), change.value().to_owned());
@@ -184,29 +184,29 @@ fn apply(change: &ConfigChange, settings: &mut Settings) {
     *value = match change {
         ConfigChange::Append(_, added) => format!("{value},{added}"),
         ConfigChange::Subtract(_, removed) => {
-            let kept = items(value).filter(|item| items(removed).all(|removed| removed != *item));
+            let kept = split_list(value).filter(|item| split_list(removed).all(|removed| removed != *item));
             kept.collect::<Vec<_>>().join(",")
         }
         _ => change.value().trim().to_owned(),
     };
 }
 
-fn items(list: &str) -> impl Iterator<Item = &str> {
+fn split_list(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim)
 }
 
 /// Whether a setting is this word, or is a list that contains it.
 fn has_value(settings: &Settings, name: &str, word: &str) -> bool {
     let value = settings.get(name);
-    value.is_some_and(|value| items(value).any(|item| item.eq_ignore_ascii_case(word)))
+    value.is_some_and(|value| split_list(value).any(|item| item.eq_ignore_ascii_case(word)))
 }
 
 /// The value of a limit; `None` if it is negative, which means unlimited.
-fn limit(settings: &Settings, name: &str) -> Option<i64> {
+fn limit_setting(settings: &Settings, name: &str) -> Option<i64> {
     settings.get(name)?.parse().ok().filter(|limit| *limit >= 0)
 }
 
 /// The new limit, if it is lower than the old one.
-fn lowered(before: Option<i64>, after: Option<i64>) -> Option<i64> {
+fn lowered_limit(before: Option<i64>, after: Option<i64>) -> Option<i64> {
     after.filter(|after| before.is_none_or(|before| *after < before))
 }

@@ -4,13 +4,13 @@ use client::Cluster;
 use client::admin::{OffsetSpec, Topic};
 use files::Settings;
 
-use super::{has_value, limit, lowered, tiers};
+use super::{has_value, limit_setting, lowered_limit, tiers};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::human_bytes;
 use crate::time::format_time;
 
-const POLICY: &str = "cleanup.policy";
+const CLEANUP_POLICY: &str = "cleanup.policy";
 
 pub(super) async fn assess(
     cluster: &Cluster,
@@ -21,8 +21,8 @@ pub(super) async fn assess(
     warnings: &mut Vec<String>,
 ) -> Result<(), ToolError> {
     let lowered_under = |policy: &str, name: &str| {
-        let in_force = |settings| limit(settings, name).filter(|_| has_value(settings, POLICY, policy));
-        lowered(in_force(before), in_force(after))
+        let in_force = |settings| limit_setting(settings, name).filter(|_| has_value(settings, CLEANUP_POLICY, policy));
+        lowered_limit(in_force(before), in_force(after))
     };
     let retention_ms = lowered_under("delete", "retention.ms");
     let retention_bytes = lowered_under("delete", "retention.bytes");
@@ -35,7 +35,7 @@ pub(super) async fn assess(
         return Ok(());
     }
     match lag_ms {
-        Some(_) if !has_value(before, POLICY, "compact") => warnings.push(format!(
+        Some(_) if !has_value(before, CLEANUP_POLICY, "compact") => warnings.push(format!(
             "compaction will delete all but the latest record of each key in {name}, and all records without a key; the topic has up \
              to {records} records"
         )),
@@ -46,13 +46,13 @@ pub(super) async fn assess(
     }
     if let Some(ms) = retention_ms {
         let cutoff = jiff::Timestamp::now().as_millisecond().saturating_sub(ms);
-        let older = count_before(cluster, topic, OffsetSpec::Time(cutoff)).await?;
+        let older = record_count_before(cluster, topic, OffsetSpec::Time(cutoff)).await?;
         if older > 0 {
             warnings.push(format!(
                 "retention.ms={ms} will delete up to {older} of the {records} records of {name}: those written before {}",
                 format_time(cutoff)
             ));
-        } else if !has_value(before, POLICY, "delete") {
+        } else if !has_value(before, CLEANUP_POLICY, "delete") {
             warnings.push(format!(
                 "retention.ms={ms} will apply to {name}: each of its {records} records is deleted at that age, even the latest of a key"
             ));
@@ -88,10 +88,10 @@ async fn local_sizes(cluster: &Cluster, name: &str) -> Result<Vec<u64>, ToolErro
 
 /// An upper bound on a topic's records: offsets of compacted records and transaction markers count too.
 pub(crate) async fn record_count(cluster: &Cluster, topic: &Topic) -> Result<u64, ToolError> {
-    count_before(cluster, topic, OffsetSpec::Latest).await
+    record_count_before(cluster, topic, OffsetSpec::Latest).await
 }
 
-async fn count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec) -> Result<u64, ToolError> {
+async fn record_count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec) -> Result<u64, ToolError> {
     // No retries: an offline partition must not delay the change that frees its disk.
     let offsets = async |spec| -> Result<Vec<Option<i64>>, ToolError> {
         let partitions = topic.partitions.iter();

@@ -8,7 +8,7 @@ use files::Settings;
 use model::KeyPartitioner;
 
 use super::key_scan::KeyCounts;
-use super::{Impact, PARTITIONER, has_value, limit, lowered};
+use super::{Impact, PARTITIONER, has_value, limit_setting, lowered_limit};
 use crate::error::ToolError;
 
 /// Producers are assumed to have used a partitioner if it misplaces at most one key in this many.
@@ -24,8 +24,8 @@ pub(super) async fn assess(
     impact: &mut Impact,
 ) -> Result<(), ToolError> {
     let is_table = |settings| has_value(settings, "kv.enable", "true");
-    let ttl_ms = |settings| limit(settings, "kv.ttl.ms").filter(|ms| *ms > 0 && is_table(settings));
-    let lowered_ttl_ms = lowered(ttl_ms(before), ttl_ms(after));
+    let ttl_ms = |settings| limit_setting(settings, "kv.ttl.ms").filter(|ms| *ms > 0 && is_table(settings));
+    let lowered_ttl_ms = lowered_limit(ttl_ms(before), ttl_ms(after));
     let is_enabled = is_table(after) && !is_table(before);
     let is_repartitioned = before.get(PARTITIONER) != after.get(PARTITIONER) && topic.partitions.len() > 1;
     if !is_enabled && !is_repartitioned && lowered_ttl_ms.is_none() {
@@ -56,16 +56,18 @@ pub(super) async fn assess(
     if is_enabled {
         impact.partitioner = better_partitioner(&scan, partitioner).filter(|_| may_choose);
         partitioner = impact.partitioner.unwrap_or(partitioner);
-        let misplaced = misplaced_keys(name, &scan, partitioner);
-        impact.blockers.extend(misplaced.map(|text| text + &listing_hint(name)));
+        let misplaced = misplaced_keys_warning(name, &scan, partitioner);
+        impact
+            .blockers
+            .extend(misplaced.map(|text| text + &list_skipped_hint(name)));
         check_records(name, &scan, after, impact);
     } else if is_repartitioned {
-        impact.warnings.extend(misplaced_keys(name, &scan, partitioner));
+        impact.warnings.extend(misplaced_keys_warning(name, &scan, partitioner));
     }
     Ok(())
 }
 
-fn misplaced_by(scan: &KeyCounts, partitioner: KeyPartitioner) -> u64 {
+fn misplaced_key_count(scan: &KeyCounts, partitioner: KeyPartitioner) -> u64 {
     let mut counts = KeyPartitioner::ALL.iter().zip(scan.misplaced);
     counts.find(|(it, _)| **it == partitioner).map_or(0, |(_, keys)| keys)
 }
@@ -74,11 +76,11 @@ fn misplaced_by(scan: &KeyCounts, partitioner: KeyPartitioner) -> u64 {
 fn better_partitioner(scan: &KeyCounts, current: KeyPartitioner) -> Option<KeyPartitioner> {
     let all = KeyPartitioner::ALL.iter().copied();
     let (best, misplaced) = all.zip(scan.misplaced).min_by_key(|(_, misplaced)| *misplaced)?;
-    (misplaced < misplaced_by(scan, current) && misplaced * MIN_KEYS_PER_MISPLACED <= scan.keys).then_some(best)
+    (misplaced < misplaced_key_count(scan, current) && misplaced * MIN_KEYS_PER_MISPLACED <= scan.keys).then_some(best)
 }
 
-fn misplaced_keys(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> Option<String> {
-    let misplaced = Some(misplaced_by(scan, partitioner)).filter(|keys| *keys > 0)?;
+fn misplaced_keys_warning(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> Option<String> {
+    let misplaced = Some(misplaced_key_count(scan, partitioner)).filter(|keys| *keys > 0)?;
     let fix = match better_partitioner(scan, partitioner) {
         Some(better) => format!(
             "they were partitioned the way {} do it: set {PARTITIONER}={better}",
@@ -95,7 +97,7 @@ fn misplaced_keys(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> 
     ))
 }
 
-fn listing_hint(name: &str) -> String {
+fn list_skipped_hint(name: &str) -> String {
     format!("\n  after the change, `weir kv skipped {name}` lists them")
 }
 
@@ -113,13 +115,13 @@ fn check_records(name: &str, scan: &KeyCounts, settings: &Settings, impact: &mut
     let invalid_key = format!(
         "have no key, or one that does not match {}, and a table hides them\n  set kv.key to match, or kv.invalid=skip to accept that",
         setting("kv.key")
-    ) + &listing_hint(name);
+    ) + &list_skipped_hint(name);
     add(scan.invalid_keys, !skips, &invalid_key);
     let invalid_value = format!(
         "have a value that does not match {}, and a table hides them\n  set kv.value to json (objects), schema or bytes, or \
          kv.invalid=skip to accept that",
         setting("kv.value")
-    ) + &listing_hint(name);
+    ) + &list_skipped_hint(name);
     add(scan.invalid_values, !skips, &invalid_value);
     let expired = "have an `expires` header that is in the past, and a table deletes them at once";
     add(scan.expired, true, expired);

@@ -123,7 +123,7 @@ pub(super) fn check_brokers(brokers: &[Broker], count: Option<usize>, out: &mut 
 
 /// Checks one broker's settings. `count` is the cluster size, if known.
 pub(super) fn check_settings(broker: &Broker, count: Option<usize>, out: &mut Findings) {
-    let number = |name: &str| broker.value::<i64>(name);
+    let number = |name: &str| broker.parse_setting::<i64>(name);
     if let Some((wanted, brokers)) = number("default.replication.factor").zip(count)
         && wanted > brokers as i64
     {

@@ -21,7 +21,7 @@ const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 /// How far in the future a file's modification time may be, since a filesystem can have its own clock.
 const MAX_MTIME_SKEW_MS: i64 = 60_000;
 /// Not reported, because idle clients reach this limit in normal operation.
-const IDLE_LIMIT: &str = "connections.max.idle.ms";
+const IDLE_TIMEOUT_SETTING: &str = "connections.max.idle.ms";
 
 /// `broker` is the data directory's broker, if it responded.
 pub(super) fn check(host: &Host, broker: Option<&Broker>, now_ms: i64, out: &mut Findings) {
@@ -53,7 +53,7 @@ fn check_limits(host: &Host, broker: Option<&Broker>, out: &mut Findings) {
             out.add(Advice, "open_files", detail, step);
         }
     }
-    let segment = broker.and_then(|it| it.value("log.segment.bytes"));
+    let segment = broker.and_then(|it| it.parse_setting("log.segment.bytes"));
     let segment = segment.unwrap_or(DEFAULT_SEGMENT_BYTES);
     if let Some(limit) = host.limits.file_bytes.filter(|limit| *limit < segment) {
         let (limit, segment) = (human_bytes(limit), human_bytes(segment));
@@ -80,7 +80,7 @@ fn check_memory(host: &Host, broker: Option<&Broker>, out: &mut Findings) {
         let step = "add memory to the host or container";
         out.add(Warning, "page_cache_small", detail, step);
     }
-    let tables = broker.and_then(|it| it.value::<u64>("weir.tables.memory.bytes"));
+    let tables = broker.and_then(|it| it.parse_setting::<u64>("weir.tables.memory.bytes"));
     if let Some(tables) = tables.filter(|tables| *tables >= memory.bytes) {
         let (tables, all) = (human_bytes(tables), human_bytes(memory.bytes));
         let detail = format!(
@@ -135,7 +135,7 @@ fn check_counters(metrics: &str, out: &mut Findings) {
         let limit = series.strip_prefix("weir_limit_reached_total{limit=\"");
         if let Some(limit) = limit
             .and_then(|it| it.strip_suffix("\"}"))
-            .filter(|it| *it != IDLE_LIMIT)
+            .filter(|it| *it != IDLE_TIMEOUT_SETTING)
         {
             let detail = format!("the limit {limit} was reached {count} times since startup");
             let step = "see docs/operating/configuration.md for the effect on clients";

@@ -24,7 +24,7 @@ pub(super) async fn fetch(
 ) {
     let metrics = match get(address, "/metrics").await {
         Err(problem) if problem.kind() == io::ErrorKind::PermissionDenied => {
-            get_secured(args, advertised, "/metrics").await.ok_or(problem)
+            get_with_credentials(args, advertised, "/metrics").await.ok_or(problem)
         }
         metrics => metrics,
     };
@@ -47,8 +47,8 @@ pub(super) fn certificate_expiries(metrics: &str) -> impl Iterator<Item = (&str,
 }
 
 /// Sends a GET with the cluster's TLS settings and credentials.
-async fn get_secured(args: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
-    let response = HttpClient::new(args).ok()?.at(address).get(path).await.ok()?;
+async fn get_with_credentials(args: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
+    let response = HttpClient::new(args).ok()?.for_broker(address).get(path).await.ok()?;
     Some(String::from_utf8_lossy(&response.body).into_owned())
 }
 

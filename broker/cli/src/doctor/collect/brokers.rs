@@ -140,7 +140,7 @@ fn listener_address(listener: &Listener, known: &HostPort) -> HostPort {
 
 /// Estimates the skew in seconds from the HTTP `Date` header. A date within the round trip counts as no skew.
 async fn clock_skew(args: &ClusterArgs, address: &HostPort) -> Option<i64> {
-    let http = HttpClient::new(args).ok()?.at(address.clone());
+    let http = HttpClient::new(args).ok()?.for_broker(address.clone());
     let before = Timestamp::now().as_second();
     let response = http.get("/cluster").await.ok()?;
     let after = Timestamp::now().as_second().max(before);

@@ -16,7 +16,7 @@ const MAX_SYNC_SAMPLES: usize = 32;
 const MAX_SAMPLING_TIME: Duration = Duration::from_secs(2);
 
 /// Reads the cluster id and node id from `weir.meta`, regardless of the data format version.
-pub(super) fn read_ids(dir: &Path) -> Option<(String, i32)> {
+pub(super) fn read_cluster_and_node_id(dir: &Path) -> Option<(String, i32)> {
     let meta = fs::read_to_string(dir.join("weir.meta")).ok()?;
     let value = |name: &str| meta.lines().find_map(|line| line.strip_prefix(name));
     Some((value("cluster.id=")?.to_owned(), value("node.id=")?.parse().ok()?))
@@ -41,7 +41,7 @@ pub(super) fn other_log_dirs(first: &Path, skipped: &mut Vec<String>) -> Vec<Pat
 }
 
 /// Whether `dir` is one of a node's log directories other than the first.
-pub(super) fn is_secondary(dir: &Path) -> bool {
+pub(super) fn is_secondary_log_dir(dir: &Path) -> bool {
     first_of(&RealDisk::to_read(1), dir).is_some()
 }
 
@@ -54,7 +54,7 @@ pub(super) fn journal_mtime_ms(dir: &Path) -> Option<i64> {
 }
 
 /// Times appends with fsync, as a produce does them. The file is unlinked before the first write.
-pub(super) fn time_syncs(dir: &Path) -> io::Result<SyncLatency> {
+pub(super) fn measure_fsync_latency(dir: &Path) -> io::Result<SyncLatency> {
     let path = dir.join(format!(".doctor-{:016x}", rand::random::<u64>()));
     let mut file = File::create_new(&path)?;
     fs::remove_file(&path)?;

@@ -36,7 +36,7 @@ pub(crate) async fn gather_facts(target: &TargetArgs) -> Result<(Facts, Option<A
         },
     };
     let owner = |dir: &Path| {
-        let (cluster_id, node_id) = disk::read_ids(dir)?;
+        let (cluster_id, node_id) = disk::read_cluster_and_node_id(dir)?;
         (Some(&cluster_id) == queried.as_ref()?.id.as_ref()).then_some(node_id)
     };
     let dirs: Vec<(PathBuf, Option<i32>)> = match named {
@@ -53,7 +53,7 @@ pub(crate) async fn gather_facts(target: &TargetArgs) -> Result<(Facts, Option<A
     };
     for (dir, broker) in dirs {
         let mut host = host::inspect(dir, &mut facts.skipped);
-        host.is_further = !facts.hosts.is_empty() && disk::is_secondary(&host.data_dir);
+        host.is_further = !facts.hosts.is_empty() && disk::is_secondary_log_dir(&host.data_dir);
         host.broker = broker.filter(|id| facts.brokers.iter().any(|it| it.id == *id));
         if host.is_further {
             facts.hosts.push(host);
@@ -104,7 +104,7 @@ fn readable_dir(dir: &Path) -> Result<PathBuf, ToolError> {
 /// Returns a local broker's admin address: the one to connect to, and the same port on its advertised host name.
 fn admin_addr(host: &Host, facts: &Facts) -> Option<(HostPort, HostPort)> {
     let broker = facts.brokers.iter().find(|it| Some(it.id) == host.broker)?;
-    let mut address: HostPort = broker.value("weir.admin.listen")?;
+    let mut address: HostPort = broker.parse_setting("weir.admin.listen")?;
     let advertised = HostPort {
         host: broker.host.clone(),
         port: address.port,

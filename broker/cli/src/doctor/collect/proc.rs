@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::doctor::facts::{Limits, Mount};
 
 /// Returns the number after `name` at the start of a line, as in `meminfo`. Converts kB to bytes.
-pub(super) fn number(text: &str, name: &str) -> Option<u64> {
+pub(super) fn parse_numeric_field(text: &str, name: &str) -> Option<u64> {
     let mut words = text
         .lines()
         .map(str::split_whitespace)
@@ -15,7 +15,7 @@ pub(super) fn number(text: &str, name: &str) -> Option<u64> {
 }
 
 /// Parses the soft limits in `/proc/PID/limits`.
-pub(super) fn limits(text: &str) -> Limits {
+pub(super) fn parse_limits(text: &str) -> Limits {
     let soft = |name: &str| {
         let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
         rest.split_whitespace().next()?.parse().ok()

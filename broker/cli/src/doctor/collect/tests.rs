@@ -28,9 +28,10 @@ broken";
 #[test]
 fn parses_proc_numbers_and_soft_limits() {
     let text = "anon_thp 9\nanon 5\nMemTotal:       2 kB\nUid:\t0\t0\t0\t0";
-    let read = ["anon", "MemTotal:", "Uid:", "VmSwap:"].map(|name| proc::number(text, name));
+    let read = ["anon", "MemTotal:", "Uid:", "VmSwap:"].map(|name| proc::parse_numeric_field(text, name));
     assert_eq!(read, [Some(5), Some(2048), Some(0), None]);
-    let limits = proc::limits("Max file size    unlimited   unlimited  bytes\nMax open files   1024   4096   files");
+    let limits =
+        proc::parse_limits("Max file size    unlimited   unlimited  bytes\nMax open files   1024   4096   files");
     assert_eq!((limits.open_files, limits.file_bytes), (Some(1024), None));
 }
 

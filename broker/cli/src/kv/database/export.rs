@@ -9,7 +9,7 @@ use model::SkipReason;
 
 use super::follow::Follower;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HEADING};
+use super::{DatabaseTableArgs, GivenOptions, HELP_HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::kv::export::{self, TableCopy};
@@ -19,21 +19,21 @@ use crate::output::print_stderr;
 
 /// What an export to a database takes.
 #[derive(Debug, Args)]
-pub(in crate::kv) struct ToDatabase {
+pub(in crate::kv) struct DatabaseExportArgs {
     #[command(flatten)]
     which: DatabaseTableArgs,
     /// Comma-separated database columns that receive the key [default: the primary key; _key in a new table]
-    #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HEADING)]
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HELP_HEADING)]
     key: Vec<String>,
     /// Delete the database table's existing rows in the same transaction; with --follow, only if the export cannot resume
-    #[arg(long, help_heading = HEADING)]
+    #[arg(long, help_heading = HELP_HEADING)]
     pub(super) replace: bool,
     /// Replicate changes exactly once until stopped; the offsets are stored in the database table weir_offsets
-    #[arg(long, help_heading = HEADING)]
+    #[arg(long, help_heading = HELP_HEADING)]
     follow: bool,
 }
 
-impl ToDatabase {
+impl DatabaseExportArgs {
     /// Returns the target table, or `None` if `url` is not a database URL.
     pub(in crate::kv) fn database_table(
         &self,
@@ -66,8 +66,8 @@ impl ToDatabase {
             }
             let snapshot = read_rows(&log, cluster).await?;
             // `--replace` with an incomplete export could delete rows that only the database has.
-            export::check_complete(&log, allow_skipped || !self.replace)?;
-            self.load(&mut sink, db_table, &log, snapshot, before).await?;
+            export::check_no_skipped_rows(&log, allow_skipped || !self.replace)?;
+            self.write_snapshot(&mut sink, db_table, &log, snapshot, before).await?;
             Ok(log)
         };
         let log = once.await.map_err(|error| {
@@ -79,12 +79,12 @@ impl ToDatabase {
             };
             with_hint(error.into_tool_error(db_table), outcome)
         })?;
-        export::check_complete(&log, allow_skipped)
+        export::check_no_skipped_rows(&log, allow_skipped)
     }
 
     /// Writes all rows, and the log position if the table tracks one. `before`, the stored position, must have been
     /// read before the rows.
-    pub(super) async fn load(
+    pub(super) async fn write_snapshot(
         &self,
         sink: &mut Sink,
         db_table: &TableAddress,

@@ -13,7 +13,7 @@ use databases::{Extent, Position, Sink, TableAddress};
 use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
-use super::export::{ToDatabase, read_rows};
+use super::export::{DatabaseExportArgs, read_rows};
 use super::retry::{AttemptError, Retryable};
 use crate::cluster_args::ClusterArgs;
 use crate::kv::export;
@@ -28,10 +28,10 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a new leader may report an end offset below one that was already read.
 const STALE_END_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limits the set of printed notes, which suppresses duplicates.
-const MAX_NOTES: usize = 10_000;
+const MAX_REMEMBERED_NOTES: usize = 10_000;
 
 pub(super) struct Follower<'f> {
-    args: &'f ToDatabase,
+    args: &'f DatabaseExportArgs,
     cluster: &'f ClusterArgs,
     name: &'f str,
     target: &'f TableAddress,
@@ -56,14 +56,14 @@ impl Retryable for Follower<'_> {
         let mut sink = Sink::open(self.target).await?;
         let mut position = self.start_position(&log, &mut sink).await?;
         loop {
-            position = match self.export(&log, &mut sink, &position).await? {
+            position = match self.export_changes(&log, &mut sink, &position).await? {
                 RoundResult::Advanced(position) => position,
                 RoundResult::CannotResume(why) if self.args.replace => {
                     print_stderr(format_args!("weir: {}: {why}; reloading it", self.target));
                     let snapshot = read_rows(&log, self.cluster).await?;
                     require_position(
                         self.args
-                            .load(&mut sink, self.target, &log, snapshot, Some(position))
+                            .write_snapshot(&mut sink, self.target, &log, snapshot, Some(position))
                             .await?,
                     )?
                 }
@@ -90,7 +90,12 @@ impl Retryable for Follower<'_> {
 }
 
 impl<'f> Follower<'f> {
-    pub(super) fn new(args: &'f ToDatabase, cluster: &'f ClusterArgs, name: &'f str, target: &'f TableAddress) -> Self {
+    pub(super) fn new(
+        args: &'f DatabaseExportArgs,
+        cluster: &'f ClusterArgs,
+        name: &'f str,
+        target: &'f TableAddress,
+    ) -> Self {
         Follower {
             args,
             cluster,
@@ -116,7 +121,11 @@ impl<'f> Follower<'f> {
             }
             let snapshot = read_rows(log, self.cluster).await?;
             if has_rows.is_some() || snapshot.0.count() > 0 {
-                return require_position(self.args.load(sink, self.target, log, snapshot, stored).await?);
+                return require_position(
+                    self.args
+                        .write_snapshot(sink, self.target, log, snapshot, stored)
+                        .await?,
+                );
             }
             self.print_once(format!(
                 "the table will be created when {} has a row to derive the columns from",
@@ -126,7 +135,12 @@ impl<'f> Follower<'f> {
         }
     }
 
-    async fn export(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<RoundResult, AttemptError> {
+    async fn export_changes(
+        &mut self,
+        log: &Log,
+        sink: &mut Sink,
+        before: &Position,
+    ) -> Result<RoundResult, AttemptError> {
         if let Some(why) = self.resume_blocker(log, before).await? {
             return Ok(RoundResult::CannotResume(why));
         }
@@ -189,7 +203,7 @@ impl<'f> Follower<'f> {
     }
 
     fn print_once(&mut self, note: String) {
-        if self.printed.len() >= MAX_NOTES {
+        if self.printed.len() >= MAX_REMEMBERED_NOTES {
             self.printed.clear();
         }
         if !self.printed.contains(&note) {

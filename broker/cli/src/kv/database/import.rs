@@ -10,7 +10,7 @@ use files::{Destination, ImportOptions, Rows, Settings, has_schemas};
 
 use super::poll::Poller;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HEADING};
+use super::{DatabaseTableArgs, GivenOptions, HELP_HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
@@ -20,25 +20,25 @@ use crate::output::print_stderr;
 use crate::time::parse_seconds;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
-const DEFAULT_OVERLAP: Duration = Duration::from_secs(60);
+const DEFAULT_POLL_OVERLAP: Duration = Duration::from_secs(60);
 const MAX_PERIOD: Duration = Duration::from_secs(86_400);
 
 /// What an import from a database takes.
 #[derive(Debug, Args)]
-pub(in crate::kv) struct FromDatabase {
+pub(in crate::kv) struct DatabaseImportArgs {
     #[command(flatten)]
     which: DatabaseTableArgs,
     /// Keep importing changed rows until stopped; deletions are not detected
-    #[arg(long, requires = "changed", conflicts_with = "dry_run", help_heading = HEADING)]
+    #[arg(long, requires = "changed", conflicts_with = "dry_run", help_heading = HELP_HEADING)]
     follow: bool,
     /// Timestamp or counter column that increases on every write of a row
-    #[arg(long, value_name = "COLUMN", requires = "follow", help_heading = HEADING)]
+    #[arg(long, value_name = "COLUMN", requires = "follow", help_heading = HELP_HEADING)]
     changed: Option<String>,
     /// Poll interval: seconds, or 500ms, 5m [default: 5]
-    #[arg(long, value_name = "TIME", value_parser = parse_period, requires = "follow", help_heading = HEADING)]
+    #[arg(long, value_name = "TIME", value_parser = parse_period, requires = "follow", help_heading = HELP_HEADING)]
     every: Option<Duration>,
     /// Longest transaction in the database; rows committed later than this can be missed [default: 1m]
-    #[arg(long, value_name = "TIME", value_parser = parse_period, requires = "follow", help_heading = HEADING)]
+    #[arg(long, value_name = "TIME", value_parser = parse_period, requires = "follow", help_heading = HELP_HEADING)]
     overlap: Option<Duration>,
 }
 
@@ -56,7 +56,7 @@ pub(in crate::kv) struct Import<'i> {
 /// Builds the import options from the destination table, if it exists.
 type OptionsFn<'r> = dyn Fn(Option<&Log>) -> Result<ImportOptions, ToolError> + 'r;
 
-impl FromDatabase {
+impl DatabaseImportArgs {
     /// Returns the source table, or `None` if `url` is not a database URL.
     pub(in crate::kv) fn database_table(
         &self,
@@ -79,7 +79,7 @@ impl FromDatabase {
             import,
             column,
             self.every.unwrap_or(DEFAULT_INTERVAL),
-            self.overlap.unwrap_or(DEFAULT_OVERLAP),
+            self.overlap.unwrap_or(DEFAULT_POLL_OVERLAP),
         );
         retry::until_stopped(&mut poller, import.db_table).await
     }

@@ -15,16 +15,16 @@ use crate::error::ToolError;
 
 /// Supplies the password if the database URL has none.
 const PASSWORD_VAR: &str = "WEIR_DATABASE_PASSWORD";
-const HEADING: &str = "Database";
+const HELP_HEADING: &str = "Database";
 
 /// Selects a table in the database.
 #[derive(Debug, Args)]
 struct DatabaseTableArgs {
     /// Table name in the database [default: TABLE]
-    #[arg(long = "table", value_name = "NAME", help_heading = HEADING)]
+    #[arg(long = "table", value_name = "NAME", help_heading = HELP_HEADING)]
     their_table: Option<String>,
     /// PostgreSQL schema of that table [default: from search_path]
-    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    #[arg(long, value_name = "NAME", help_heading = HELP_HEADING)]
     schema: Option<String>,
 }
 

@@ -14,8 +14,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// How long and how often a unique index violation is retried. Swapping two values takes two writes, and a round may
 /// see only the first.
-const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(30);
-const DUPLICATE_BACKOFF: Duration = Duration::from_secs(1);
+const UNIQUE_VIOLATION_TIMEOUT: Duration = Duration::from_secs(30);
+const UNIQUE_VIOLATION_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
@@ -48,13 +48,13 @@ pub(super) async fn until_stopped(work: &mut impl Retryable, db_table: &TableAdd
             }
             let problem = match error {
                 AttemptError::Database(problem) if problem.is_duplicate() => {
-                    let seconds = DUPLICATE_TIMEOUT.as_secs();
+                    let seconds = UNIQUE_VIOLATION_TIMEOUT.as_secs();
                     let waiting =
                         format!("{db_table}: {problem}\n  waiting up to {seconds} s for a write that resolves it");
-                    if waiting == last_error && error_since.elapsed() >= DUPLICATE_TIMEOUT {
+                    if waiting == last_error && error_since.elapsed() >= UNIQUE_VIOLATION_TIMEOUT {
                         return AttemptError::Database(problem).into_tool_error(db_table);
                     }
-                    backoff = backoff.min(DUPLICATE_BACKOFF);
+                    backoff = backoff.min(UNIQUE_VIOLATION_BACKOFF);
                     waiting
                 }
                 AttemptError::Database(problem @ databases::Error::Overtaken) => {

@@ -12,7 +12,7 @@ const SAMPLE_ROWS: u64 = 1_000;
 
 /// A line of a scan: a row, or the error that ended the scan.
 #[derive(Deserialize)]
-struct Line<'l> {
+struct ScanResponseLine<'l> {
     #[serde(borrow)]
     value: Option<&'l RawValue>,
     message: Option<String>,
@@ -25,7 +25,7 @@ pub(in crate::kv) async fn scan(http: &HttpClient, table: &str, columns: Vec<Str
     while (rows < SAMPLE_ROWS || !types.is_complete())
         && let Some(text) = lines.next_line().await?
     {
-        let line: Line<'_> = serde_json::from_str(&text).map_err(ToolError::undecodable)?;
+        let line: ScanResponseLine<'_> = serde_json::from_str(&text).map_err(ToolError::undecodable)?;
         match (line.value, line.message) {
             (Some(value), _) => types.note(value.get().as_bytes()),
             (None, Some(message)) => return Err(ToolError::Failed(message)),

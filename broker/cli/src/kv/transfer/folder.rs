@@ -15,7 +15,7 @@ use super::{file_error, plural, run_blocking, source};
 use crate::error::ToolError;
 
 /// Folders that mark a table format with a transaction log. Reading all of its files would resurrect deleted rows.
-const TABLE_LOGS: [(&str, &str); 2] = [("_delta_log", "Delta Lake"), (".hoodie", "Hudi")];
+const TABLE_FORMAT_LOG_DIRS: [(&str, &str); 2] = [("_delta_log", "Delta Lake"), (".hoodie", "Hudi")];
 
 /// A folder with at least one data file.
 pub(in crate::kv) struct Folder {
@@ -26,12 +26,12 @@ pub(in crate::kv) struct Folder {
 }
 
 /// The sizes of files by relative path. An ignored local directory is listed instead of its content.
-type Listing = BTreeMap<String, u64>;
+type FileSizes = BTreeMap<String, u64>;
 
 impl Folder {
     /// Returns `None` if the location is not a folder.
     pub(in crate::kv) async fn list(location: &Location) -> Result<Option<Self>, ToolError> {
-        let mut listing = Listing::new();
+        let mut listing = FileSizes::new();
         match &location.local {
             Some(root) if root.is_dir() => list_directory(root, "", &mut listing)?,
             Some(_) => return Ok(None),
@@ -45,7 +45,7 @@ impl Folder {
             }
         }
         let has_part = |wanted: &str| listing.keys().any(|path| path.split('/').any(|part| part == wanted));
-        if let Some((log, format)) = TABLE_LOGS.iter().find(|(log, _)| has_part(log)) {
+        if let Some((log, format)) = TABLE_FORMAT_LOG_DIRS.iter().find(|(log, _)| has_part(log)) {
             let problem = format!(
                 "{log} marks a {format} table, whose files include deleted rows; write its rows as plain Parquet first"
             );
@@ -102,7 +102,7 @@ fn is_ignored(name: &str) -> bool {
 }
 
 /// Follows symbolic links. A cycle ends with the system's error for too many links.
-fn list_directory(directory: &std::path::Path, prefix: &str, listing: &mut Listing) -> Result<(), ToolError> {
+fn list_directory(directory: &std::path::Path, prefix: &str, listing: &mut FileSizes) -> Result<(), ToolError> {
     let read_error = |problem: io::Error| file_error("read", directory.display(), problem);
     for entry in fs::read_dir(directory).map_err(read_error)? {
         let entry = entry.map_err(read_error)?;
@@ -127,8 +127,8 @@ fn list_directory(directory: &std::path::Path, prefix: &str, listing: &mut Listi
 
 /// Returns an empty listing if the location is a single object, so importing one needs no permission to list the
 /// bucket.
-async fn list_objects(location: &Location) -> object_store::Result<Listing> {
-    let mut listing = Listing::new();
+async fn list_objects(location: &Location) -> object_store::Result<FileSizes> {
+    let mut listing = FileSizes::new();
     if !location.path.as_ref().is_empty() && !location.to_string().ends_with('/') {
         match location.store.head(&location.path).await {
             Err(object_store::Error::NotFound { .. }) => {}

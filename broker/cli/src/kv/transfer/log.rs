@@ -11,7 +11,7 @@ use model::{SkipReason, expiry_of_header};
 use parking_lot::Mutex;
 use storage::record_batch::Record;
 
-use super::skipped::Skipped;
+use super::skipped::SkippedKeys;
 use super::{now_ms, plural};
 use crate::error::ToolError;
 use crate::progress::Progress;
@@ -19,7 +19,7 @@ use crate::progress::Progress;
 /// The record header that holds a row's expiry time.
 pub(super) const EXPIRES_HEADER: &str = "expires";
 /// If this many catch-up rounds all have gaps, compaction is assumed to outpace the reader.
-const MAX_ROUNDS: usize = 20;
+const MAX_CATCH_UP_ROUNDS: usize = 20;
 
 /// The topic of a table.
 pub(in crate::kv) struct Log {
@@ -32,7 +32,7 @@ pub(in crate::kv) struct Log {
     pub(in crate::kv) is_view: bool,
     delete_retention_ms: i64,
     /// Keys skipped by all reads so far.
-    skipped: Mutex<Skipped>,
+    skipped: Mutex<SkippedKeys>,
 }
 
 /// How far a log was read.
@@ -144,7 +144,7 @@ impl Log {
         if !reached.has_gaps {
             return Ok(reached);
         }
-        for _ in 0..MAX_ROUNDS {
+        for _ in 0..MAX_CATCH_UP_ROUNDS {
             let more = self.read(reached.offsets, OffsetSpec::Latest, spool).await?;
             let is_complete = !more.has_gaps;
             reached = ReadProgress {
@@ -177,7 +177,7 @@ impl Log {
         let expected: u64 = spans().map(|(next, end)| end.abs_diff(next)).sum();
         let mut consumer = self.consume(spans());
         let layout = Layout::of(&self.settings, self.topic.partitions.len() as i32)?;
-        let progress = Progress::records(Some(expected), expected >= super::PROGRESS_THRESHOLD);
+        let progress = Progress::for_records(Some(expected), expected >= super::MIN_ROWS_FOR_PROGRESS);
         let (mut records, mut bytes, mut key_buf) = (0, 0, Vec::new());
         while let Some(chunk) = consumer.next().await? {
             for (record, _) in &chunk.decoded.records {
@@ -206,7 +206,7 @@ impl Log {
         }
         progress.finish();
         self.skipped.lock().warn(name, layout.partitioner);
-        spool.set_missing(self.missing().values().sum());
+        spool.set_missing(self.missing_key_counts().values().sum());
         self.check_same_topic().await?;
         Ok(ReadProgress {
             offsets,
@@ -237,7 +237,7 @@ impl Log {
 
     /// The skipped keys that make an export incomplete. `kv.invalid=skip` declares invalid keys and values expected, but a key in the
     /// wrong partition is a valid row that is missing.
-    fn missing(&self) -> BTreeMap<SkipReason, u64> {
+    fn missing_key_counts(&self) -> BTreeMap<SkipReason, u64> {
         let mut counts = self.skipped.lock().counts();
         let skips = self.settings.get("kv.invalid").is_some_and(|value| value == "skip");
         counts.retain(|reason, _| !skips || *reason == SkipReason::WrongPartition);
@@ -245,8 +245,8 @@ impl Log {
     }
 
     /// Returns an error message if skipped keys make the export incomplete.
-    pub(in crate::kv) fn incomplete(&self) -> Option<String> {
-        let counts = self.missing();
+    pub(in crate::kv) fn incomplete_export_error(&self) -> Option<String> {
+        let counts = self.missing_key_counts();
         (!counts.is_empty()).then(|| {
             let reasons = counts
                 .iter()
@@ -279,12 +279,12 @@ fn expiry_of(record: &Record) -> Option<i64> {
 
 /// Formats offsets like revisions: `0:41 1:7`.
 pub(in crate::kv) fn format_offsets(offsets: &[i64]) -> String {
-    const MAX_SHOWN: usize = 8;
+    const MAX_OFFSETS_SHOWN: usize = 8;
     let shown = offsets
         .iter()
-        .take(MAX_SHOWN)
+        .take(MAX_OFFSETS_SHOWN)
         .enumerate()
         .map(|(partition, offset)| format!("{partition}:{offset}"));
-    let more = (offsets.len() > MAX_SHOWN).then(|| "…".to_owned());
+    let more = (offsets.len() > MAX_OFFSETS_SHOWN).then(|| "…".to_owned());
     shown.chain(more).collect::<Vec<_>>().join(" ")
 }

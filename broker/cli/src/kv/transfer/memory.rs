@@ -19,13 +19,13 @@ use crate::http_client::{HttpClient, table_query};
 
 const LIMIT_SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
-const ROW_BYTES: u64 = 50;
+const MIN_BYTES_PER_ROW: u64 = 50;
 /// A broker admits a whole batch, and reopens tables, only up to an eighth above the limit. A tiny row takes
 /// five times its size in memory, so a batch of a fortieth of the limit stays within that margin.
-const BATCHES_PER_LIMIT: u64 = 40;
+const MEMORY_TO_BATCH_RATIO: u64 = 40;
 /// An unreachable broker delays an import by no more than this.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
-const ADVICE: &str = "raise weir.tables.memory.bytes and restart the brokers, or import fewer rows";
+const OUT_OF_MEMORY_ADVICE: &str = "raise weir.tables.memory.bytes and restart the brokers, or import fewer rows";
 
 #[derive(Deserialize)]
 struct Stats {
@@ -34,11 +34,15 @@ struct Stats {
 }
 
 /// Rejects rows that cannot fit even if no other table uses memory. Returns the limit, if it is known.
-pub(in crate::kv) async fn check(cluster: &Cluster, rows: u64, partitions: usize) -> Result<Option<u64>, ToolError> {
-    let needed = rows.saturating_mul(ROW_BYTES);
-    match limit(cluster, partitions).await {
+pub(in crate::kv) async fn check_rows_fit(
+    cluster: &Cluster,
+    rows: u64,
+    partitions: usize,
+) -> Result<Option<u64>, ToolError> {
+    let needed = rows.saturating_mul(MIN_BYTES_PER_ROW);
+    match table_memory_limit(cluster, partitions).await {
         Some(limit) if needed > limit => Err(ToolError::Failed(format!(
-            "the keys of {} need at least {needed} bytes of memory, but {LIMIT_SETTING} allows {limit}\n  {ADVICE}\n  no row was written",
+            "the keys of {} need at least {needed} bytes of memory, but {LIMIT_SETTING} allows {limit}\n  {OUT_OF_MEMORY_ADVICE}\n  no row was written",
             plural(rows, "row")
         ))),
         limit => Ok(limit),
@@ -54,24 +58,24 @@ pub(in crate::kv) async fn write_rows(
     rows: Rows,
 ) -> Result<u64, ToolError> {
     let (http, name) = (HttpClient::new(args)?, &topic.name);
-    let limit = check(&cluster, rows.count(), topic.partitions.len()).await?;
+    let limit = check_rows_fit(&cluster, rows.count(), topic.partitions.len()).await?;
     let before = memory_used(&http, name).await;
     if let Err(problem) = &before
         && is_memory_error(problem)
     {
         return before.map_err(|problem| with_hint(problem, "no row was written"));
     }
-    let batches = BATCHES_PER_LIMIT * topic.partitions.len().max(1) as u64;
+    let batches = MEMORY_TO_BATCH_RATIO * topic.partitions.len().max(1) as u64;
     let max_batch_bytes = limit.map_or(usize::MAX, |limit| (limit / batches).max(1) as usize);
     let written = table_writer::write_rows(cluster, topic, settings, rows, max_batch_bytes).await;
     let written = written.map_err(|problem| {
         if is_memory_error(&problem) {
-            with_hint(problem, ADVICE)
+            with_hint(problem, OUT_OF_MEMORY_ADVICE)
         } else {
             problem
         }
     })?;
-    let all_written = format!("all rows were written to the topic, but the table does not fit: {ADVICE}");
+    let all_written = format!("all rows were written to the topic, but the table does not fit: {OUT_OF_MEMORY_ADVICE}");
     match (memory_used(&http, name).await, limit) {
         // The broker admits whole batches, so the last one can exceed the limit.
         (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(ToolError::Failed(format!(
@@ -80,8 +84,8 @@ pub(in crate::kv) async fn write_rows(
         (Err(problem), _) if is_memory_error(&problem) => Err(with_hint(problem, all_written)),
         // Writing needs neither the Read permission nor HTTP. An import that polls warns only once.
         (Err(ToolError::Failed(problem)), _) => {
-            static WARNING: Once = Once::new();
-            WARNING.call_once(|| eprintln!("weir: cannot verify that {name} fits in the brokers' memory: {problem}"));
+            static WARN_ONCE: Once = Once::new();
+            WARN_ONCE.call_once(|| eprintln!("weir: cannot verify that {name} fits in the brokers' memory: {problem}"));
             Ok(written)
         }
         _ => Ok(written),
@@ -90,7 +94,7 @@ pub(in crate::kv) async fn write_rows(
 
 /// The maximum memory for a table with this many partitions. `None` if a broker uses the default, or does not report
 /// its settings.
-async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
+async fn table_memory_limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
     let of_broker = async |id: i32| {
         let entries = cluster.configs(&Resource::broker(id), false).await.ok()?;
         entries

@@ -28,7 +28,7 @@ pub(super) use crate::time::now_ms;
 /// The file name that means standard input or output.
 pub(super) const STDIO_NAME: &str = "-";
 /// Smaller transfers show no progress bar.
-pub(super) const PROGRESS_THRESHOLD: u64 = 100_000;
+pub(super) const MIN_ROWS_FOR_PROGRESS: u64 = 100_000;
 
 /// The warning for a file that lacks keys of the table it was exported from.
 pub(super) fn incomplete_warning(file: impl std::fmt::Display, missing: u64) -> Option<String> {

@@ -21,7 +21,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// One row of a streamed scan response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Line<'l> {
+struct ScannedRow<'l> {
     #[serde(borrow)]
     key: Cow<'l, str>,
     key_bytes: Option<String>,
@@ -39,7 +39,7 @@ struct WriteResponse {
 pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
     let mut lines = http.stream(&table_query(table, "all&scan")).await?;
     while let Some(text) = lines.next_line().await? {
-        let Ok(line) = serde_json::from_str::<Line<'_>>(&text) else {
+        let Ok(line) = serde_json::from_str::<ScannedRow<'_>>(&text) else {
             let error = serde_json::from_str(&text).ok().as_ref().and_then(error_of);
             return Err(error.unwrap_or_else(|| ToolError::undecodable(&text)));
         };

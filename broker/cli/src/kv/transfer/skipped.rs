@@ -9,7 +9,7 @@ use storage::record_batch::Record;
 use super::plural;
 
 #[derive(Default)]
-pub(super) struct Skipped {
+pub(super) struct SkippedKeys {
     /// Keyed by a hash of partition and key, so that a later record of the key replaces or deletes the entry.
     keys: HashMap<u64, SkipReason>,
     /// Counts that were determined elsewhere: by the broker, or while writing the rows.
@@ -18,7 +18,7 @@ pub(super) struct Skipped {
     warned: u64,
 }
 
-impl Skipped {
+impl SkippedKeys {
     /// Adds a record whose key is missing, invalid or in the wrong partition.
     pub(super) fn add(&mut self, partition: i32, record: &Record, reason: SkipReason) {
         let hash = match record.key.as_deref() {

@@ -14,7 +14,7 @@ use super::file_error;
 use crate::error::ToolError;
 
 /// Copies standard input to a temporary file.
-pub(in crate::kv) fn standard_input(import: &FileImport) -> Result<File, ToolError> {
+pub(in crate::kv) fn spool_stdin(import: &FileImport) -> Result<File, ToolError> {
     copy_to_temp(io::stdin().lock(), "standard input", import)
 }
 

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::log::EXPIRES_HEADER;
 use super::redis_order::OrderedRows;
-use super::{PROGRESS_THRESHOLD, now_ms, plural, run_blocking, with_hint};
+use super::{MIN_ROWS_FOR_PROGRESS, now_ms, plural, run_blocking, with_hint};
 use crate::error::ToolError;
 use crate::progress::Progress;
 
@@ -81,7 +81,7 @@ pub(in crate::kv) async fn write_rows(
     let producer = Producer::new(cluster, topic, options).await;
     let mut producer = producer.map_err(|problem| with_hint(problem.into(), "no row was written"))?;
     let (sender, mut records) = mpsc::channel(MAX_QUEUED_CHUNKS);
-    let progress = Progress::records(Some(total), total >= PROGRESS_THRESHOLD);
+    let progress = Progress::for_records(Some(total), total >= MIN_ROWS_FOR_PROGRESS);
     let send = async {
         let sent = producer
             .run(&mut records, |sent| {

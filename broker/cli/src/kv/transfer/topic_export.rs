@@ -5,14 +5,14 @@ use files::{Format, RecordSpool, TopicRecord};
 
 use super::log::{self, Log};
 use super::target::Target;
-use super::{PROGRESS_THRESHOLD, plural};
+use super::{MIN_ROWS_FOR_PROGRESS, plural};
 use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::output::human_bytes;
 use crate::progress::Progress;
 
 /// The offsets in the exported range that had no record, except for transaction markers and aborted records.
-struct Gaps {
+struct OffsetGaps {
     offsets: u64,
     /// A log start offset has passed a gap, so retention or DeleteRecords may have caused it during the export.
     maybe_deleted: bool,
@@ -36,7 +36,7 @@ pub(in crate::kv) async fn run(
     let ends = log.offsets(OffsetSpec::Latest).await?;
 
     let mut spool = RecordSpool::new(&target.spool_dir())?;
-    let gaps = read(log, &starts, &ends, &mut spool).await?;
+    let gaps = spool_records(log, &starts, &ends, &mut spool).await?;
     let (records, bytes) = target.write_with(move |out| spool.write(format, out)).await?;
     let (records, size, offsets) = (
         plural(records, "record"),
@@ -69,11 +69,16 @@ pub(in crate::kv) async fn run(
     Ok(())
 }
 
-async fn read(log: &Log, starts: &[i64], ends: &[i64], spool: &mut RecordSpool) -> Result<Gaps, ToolError> {
+async fn spool_records(
+    log: &Log,
+    starts: &[i64],
+    ends: &[i64],
+    spool: &mut RecordSpool,
+) -> Result<OffsetGaps, ToolError> {
     let ranges = || starts.iter().copied().zip(ends.iter().copied());
     let expected: u64 = ranges().map(|(start, end)| (end - start).max(0) as u64).sum();
     let mut consumer = log.consume(ranges());
-    let progress = Progress::records(Some(expected), expected >= PROGRESS_THRESHOLD);
+    let progress = Progress::for_records(Some(expected), expected >= MIN_ROWS_FOR_PROGRESS);
     let (mut records, mut bytes, mut first_gaps) = (0, 0, starts.to_vec());
     while let Some(chunk) = consumer.next().await? {
         let partition = chunk.partition.1;
@@ -99,7 +104,7 @@ async fn read(log: &Log, starts: &[i64], ends: &[i64], spool: &mut RecordSpool) 
     log.check_same_topic().await?;
     let new_starts = log.offsets(OffsetSpec::Earliest).await?;
     let mut partitions = first_gaps.iter().zip(ends).zip(&new_starts);
-    Ok(Gaps {
+    Ok(OffsetGaps {
         offsets: expected.saturating_sub(records + consumer.unseen()),
         maybe_deleted: partitions.any(|((gap, end), start)| gap < end.min(start)),
     })

@@ -115,11 +115,11 @@ pub(super) struct Record {
 
 impl Item {
     /// Formats the item for `--output text`.
-    pub(super) fn line(&self) -> String {
+    pub(super) fn to_text_line(&self) -> String {
         match self {
             Item::File { path, kind, bytes } => format!("{path}: {kind}, {bytes} bytes"),
-            Item::Batch(it) => it.line(),
-            Item::Record(it) => it.line(),
+            Item::Batch(it) => it.to_text_line(),
+            Item::Record(it) => it.to_text_line(),
             Item::OldMessage {
                 position,
                 offset,
@@ -199,7 +199,7 @@ impl Item {
 }
 
 impl Batch {
-    fn line(&self) -> String {
+    fn to_text_line(&self) -> String {
         let Batch {
             base_offset,
             last_offset,
@@ -234,7 +234,7 @@ impl Batch {
 }
 
 impl Record {
-    fn line(&self) -> String {
+    fn to_text_line(&self) -> String {
         let text = |text: &Option<Text>| match text {
             None => "null".to_owned(),
             Some(Text::Plain(text)) => format!("{text:?}"),

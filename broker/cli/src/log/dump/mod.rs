@@ -34,7 +34,7 @@ use crate::log::file_name;
 use crate::record_json::{Header, Text};
 use client::MAX_DECOMPRESSED_BYTES;
 use consensus::node_of;
-use decode::Schema;
+use decode::InternalTopicFormat;
 use item::{Batch, Item, Record};
 use weir_config::encryption;
 
@@ -89,7 +89,7 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
         dump.dump_path(path)?;
     }
     dump.output.flush().map_err(ToolError::from_output)?;
-    ToolError::reported_if(dump.has_problem)
+    ToolError::fail_silently_if(dump.has_problem)
 }
 
 struct Dump<'a, W: Write> {
@@ -153,8 +153,8 @@ impl<W: Write> Dump<'_, W> {
         self.print_header(path, kind)?;
 
         let schema = match kind {
-            "log" => Schema::of(&file_name(path.parent().unwrap_or(Path::new("")))),
-            _ => Some(Schema::Metadata),
+            "log" => InternalTopicFormat::of(&file_name(path.parent().unwrap_or(Path::new("")))),
+            _ => Some(InternalTopicFormat::Metadata),
         };
         let schema = schema.filter(|_| self.args.decode);
         let read_error = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
@@ -188,7 +188,7 @@ impl<W: Write> Dump<'_, W> {
         position: u64,
         header: &BatchHeader,
         bytes: &bytes::Bytes,
-        schema: Option<Schema>,
+        schema: Option<InternalTopicFormat>,
     ) -> Result<(), ToolError> {
         let crc = verify_crc(bytes, header);
         let attributes = header.attributes;
@@ -234,7 +234,9 @@ impl<W: Write> Dump<'_, W> {
             let text = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| Text::of(bytes));
             let decoded = match schema.filter(|_| !attributes.is_control()) {
                 Some(schema) => Some(schema.decode(record.offset, record.key.as_ref(), record.value.as_ref())),
-                None => attributes.is_control().then(|| control_text(record.key.as_deref())),
+                None => attributes
+                    .is_control()
+                    .then(|| describe_control_record(record.key.as_deref())),
             };
             let redacted = secrets::redact_record(record.key.as_deref(), record.value.as_deref());
             let (value, decoded) = match redacted.filter(|_| !self.args.show_secrets) {
@@ -375,7 +377,7 @@ impl<W: Write> Dump<'_, W> {
         let topics = topic_names(&*disk, dir);
         for (group, batches) in &contents.batches {
             let topic = topics.get(&group.topic_id);
-            let schema = topic.and_then(|topic| Schema::of(&format!("{topic}-{}", group.partition)));
+            let schema = topic.and_then(|topic| InternalTopicFormat::of(&format!("{topic}-{}", group.partition)));
             let schema = schema.filter(|_| self.args.decode);
             self.print(&Item::RingPartition {
                 topic: topic.cloned(),
@@ -491,7 +493,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn print(&mut self, item: &Item) -> Result<(), ToolError> {
         let written = match self.args.output {
-            DumpFormat::Text => writeln!(self.output, "{}", item.line()),
+            DumpFormat::Text => writeln!(self.output, "{}", item.to_text_line()),
             DumpFormat::Json => {
                 let written = serde_json::to_writer(&mut self.output, item).map_err(io::Error::from);
                 written.and_then(|()| self.output.write_all(b"\n"))
@@ -523,7 +525,7 @@ fn is_metadata_snapshot(name: &str) -> bool {
     name == "bootstrap.checkpoint" || numbers.is_some_and(|(offset, epoch)| is_number(offset) && is_number(epoch))
 }
 
-fn control_text(key: Option<&[u8]>) -> String {
+fn describe_control_record(key: Option<&[u8]>) -> String {
     match key.and_then(|key| key.get(2..4)) {
         Some([0, 0]) => "abort marker".to_owned(),
         Some([0, 1]) => "commit marker".to_owned(),

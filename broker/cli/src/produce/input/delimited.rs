@@ -46,7 +46,7 @@ impl Splitter {
             self.buffer.advance(self.delimiter.0.len());
             self.searched = 0;
             self.count += 1;
-            records.push(self.trim(piece));
+            records.push(self.strip_carriage_return(piece));
         }
         // The buffer may end with a partial delimiter.
         self.searched = (self.buffer.len() + 1).saturating_sub(self.delimiter.0.len());
@@ -59,7 +59,7 @@ impl Splitter {
             return Ok(None);
         }
         let last = self.buffer.split().freeze();
-        let last = self.trim(last);
+        let last = self.strip_carriage_return(last);
         if self.is_text && self.count == 0 && last.contains(&b'\r') {
             return Err(
                 "standard input has carriage returns but no line feeds: split at them with -D '\\r', or keep them in one record with -D '\\n'"
@@ -69,7 +69,7 @@ impl Splitter {
         Ok(Some(last))
     }
 
-    fn trim(&self, piece: Bytes) -> Bytes {
+    fn strip_carriage_return(&self, piece: Bytes) -> Bytes {
         match piece.as_ref() {
             [line @ .., b'\r'] if self.is_text => piece.slice(..line.len()),
             _ => piece,

@@ -1,5 +1,5 @@
 use super::*;
-use crate::escapes::delimiter;
+use crate::escapes::parse_delimiter;
 
 fn options() -> InputOptions {
     InputOptions {
@@ -27,11 +27,11 @@ impl Read for OneByteReader<'_> {
     }
 }
 
-fn read(options: impl Fn() -> InputOptions, text: &str) -> (Vec<NewRecord>, Result<Notes, String>) {
+fn read(options: impl Fn() -> InputOptions, text: &str) -> (Vec<NewRecord>, Result<Warnings, String>) {
     read_bytes(options, text.as_bytes())
 }
 
-fn read_bytes(options: impl Fn() -> InputOptions, text: &[u8]) -> (Vec<NewRecord>, Result<Notes, String>) {
+fn read_bytes(options: impl Fn() -> InputOptions, text: &[u8]) -> (Vec<NewRecord>, Result<Warnings, String>) {
     let run = |source: &mut dyn Read| {
         let (sender, mut records) = mpsc::channel(1000);
         let outcome = Input::new(options(), RecordLimit::default()).read(source, &sender);
@@ -71,8 +71,8 @@ fn splits_lines_without_requiring_final_newline() {
 #[test]
 fn applies_key_delimiter_headers_and_null_option() {
     let with = || InputOptions {
-        delimiter: Some(delimiter("\\r\\n").unwrap()),
-        key_delimiter: Some(delimiter("::").unwrap()),
+        delimiter: Some(parse_delimiter("\\r\\n").unwrap()),
+        key_delimiter: Some(parse_delimiter("::").unwrap()),
         headers: vec![("h".to_owned(), None)],
         null: true,
         partition: Some(3),
@@ -112,7 +112,7 @@ fn parses_json_lines_until_invalid_record() {
 
 fn keyed() -> InputOptions {
     InputOptions {
-        key_delimiter: Some(delimiter(":").unwrap()),
+        key_delimiter: Some(parse_delimiter(":").unwrap()),
         ..options()
     }
 }
@@ -125,7 +125,7 @@ fn strips_crlf_unless_delimiter_is_given() {
         [(None, Some("a")), (None, Some(" b\r")), (None, Some("c"))]
     );
     let named = || InputOptions {
-        delimiter: Some(delimiter("\\n").unwrap()),
+        delimiter: Some(parse_delimiter("\\n").unwrap()),
         ..options()
     };
     let (records, _) = read(named, "\u{feff}a\r\nb");
@@ -196,7 +196,7 @@ fn parses_csv_rows_as_key_and_value() {
     ];
     assert_eq!((pairs(&records), outcome), (expected.to_vec(), Ok(Vec::new())));
     let semicolons = || InputOptions {
-        key_delimiter: Some(delimiter(";").unwrap()),
+        key_delimiter: Some(parse_delimiter(";").unwrap()),
         ..csv()
     };
     assert_eq!(pairs(&read(semicolons, "1,5;2,5\n").0), [(Some("1,5"), Some("2,5"))]);
@@ -212,7 +212,7 @@ fn rejects_csv_with_unclosed_quote_or_ambiguous_separator() {
         ..options()
     };
     let comma = || InputOptions {
-        key_delimiter: Some(delimiter(",").unwrap()),
+        key_delimiter: Some(parse_delimiter(",").unwrap()),
         ..csv()
     };
     for (text, reason) in [
@@ -267,7 +267,7 @@ fn oversized_record_fails_with_its_position() {
 fn rejects_tsv_cell_with_ambiguous_quote() {
     let tsv = || InputOptions {
         format: InputFormat::Csv,
-        key_delimiter: Some(delimiter("\\t").unwrap()),
+        key_delimiter: Some(parse_delimiter("\\t").unwrap()),
         ..options()
     };
     for text in ["a\t1\nb\t\"big\" pipe\n", "a\t1\nb\t\"big\nc\t6\"\n"] {

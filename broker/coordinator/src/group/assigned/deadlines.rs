@@ -57,7 +57,7 @@ impl Deadlines {
     }
 
     /// Like `set`, but keeps an existing deadline.
-    pub(crate) fn set_once(&mut self, kind: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
+    pub(crate) fn set_if_absent(&mut self, kind: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
         if self.due_ms[kind as usize].is_none() {
             self.set(kind, within_ms, runtime);
         }

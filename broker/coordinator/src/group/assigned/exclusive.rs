@@ -5,10 +5,12 @@ use super::State;
 use super::deadlines::DeadlineKind;
 use super::epochs::{JOINING_EPOCH, MemberState};
 use super::group::{AssignedGroup, GroupMember, GroupType};
-use crate::group::runtime::{Runtime, millis};
+use crate::group::runtime::{Runtime, non_negative_ms};
 
 /// A group type that assigns partitions or tasks exclusively.
-pub(crate) trait Exclusive: GroupType<Current = Ownership<<Self as Exclusive>::Owned>> {
+pub(crate) trait ExclusiveGroupType:
+    GroupType<Current = Ownership<<Self as ExclusiveGroupType>::Owned>>
+{
     /// Partitions or tasks, each with the member epoch in which it was assigned.
     type Owned: Clone + PartialEq;
 
@@ -46,7 +48,7 @@ impl<O: Default> Ownership<O> {
     }
 }
 
-impl<T: Exclusive> AssignedGroup<T> {
+impl<T: ExclusiveGroupType> AssignedGroup<T> {
     /// Linear in the number of members.
     pub(crate) fn reconciliation_state(&self) -> State {
         if self.size() == 0 {
@@ -95,7 +97,7 @@ impl<T: Exclusive> AssignedGroup<T> {
     }
 }
 
-impl<T: Exclusive> GroupMember<T> {
+impl<T: ExclusiveGroupType> GroupMember<T> {
     /// Whether the member has reached the target assignment of this epoch.
     pub(crate) fn is_reconciled(&self, target_epoch: i32) -> bool {
         self.current.state == MemberState::Stable && self.current.epoch == target_epoch
@@ -106,15 +108,15 @@ impl<T: Exclusive> GroupMember<T> {
     }
 
     /// Starts the member's missing deadlines after its group was rebuilt from its records.
-    pub(crate) fn resume(&mut self, session_timeout_ms: i32, runtime: &mut Runtime) {
+    pub(crate) fn resume_deadlines(&mut self, session_timeout_ms: i32, runtime: &mut Runtime) {
         self.deadlines
-            .set_once(DeadlineKind::Heartbeat, millis(session_timeout_ms), runtime);
+            .set_if_absent(DeadlineKind::Heartbeat, non_negative_ms(session_timeout_ms), runtime);
         self.update_revoke_deadline(runtime);
     }
 
     fn update_revoke_deadline(&mut self, runtime: &mut Runtime) {
-        match T::revoke_timeout_ms(self).map(millis) {
-            Some(timeout_ms) => self.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime),
+        match T::revoke_timeout_ms(self).map(non_negative_ms) {
+            Some(timeout_ms) => self.deadlines.set_if_absent(DeadlineKind::Revoke, timeout_ms, runtime),
             None => self.deadlines.clear(DeadlineKind::Revoke),
         }
     }

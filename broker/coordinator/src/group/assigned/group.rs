@@ -12,8 +12,8 @@ use bytes::Bytes;
 use super::deadlines::Deadlines;
 use super::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::group_error::GroupError;
-use crate::group::member_memory::{Charge, MemberMemory};
-use crate::group::records::Part;
+use crate::group::member_memory::{MemberMemory, MemoryCharge};
+use crate::group::records::GroupRecordKey;
 use crate::group::runtime::Runtime;
 
 /// What differs between the group types. The implementing type holds the state that only its groups have.
@@ -48,7 +48,7 @@ pub(crate) struct RecordKeys<K> {
     pub(crate) profile: fn(Arc<str>) -> K,
     pub(crate) target: fn(Arc<str>) -> K,
     pub(crate) current: fn(Arc<str>) -> K,
-    pub(crate) into_part: fn(K) -> Part,
+    pub(crate) into_part: fn(K) -> GroupRecordKey,
 }
 
 /// A group with server-side assignment. Each type's `group.rs` adds its own methods.
@@ -73,7 +73,7 @@ pub(crate) struct GroupMember<T: GroupType> {
     pub(crate) current: T::Current,
     pub(crate) transient: T::Transient,
     pub(crate) deadlines: Deadlines,
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 impl<T: GroupType> AssignedGroup<T> {
@@ -103,7 +103,7 @@ impl<T: GroupType> AssignedGroup<T> {
         self.targets.number
     }
 
-    pub(crate) fn targets(&self) -> TargetEpoch {
+    pub(crate) fn target_epoch_with_time(&self) -> TargetEpoch {
         self.targets
     }
 
@@ -156,7 +156,7 @@ impl<T: GroupType> AssignedGroup<T> {
         if let Some(member) = self.members.get_mut(member_id) {
             self.data.update_owners(member, &profile, &member.current);
             let before = mem::replace(&mut member.profile, profile);
-            member.update_charge(&self.id);
+            member.update_memory_charge(&self.id);
             self.changed.insert((T::KEYS.profile)(Arc::clone(&member.id)));
             return Some(before);
         }
@@ -167,9 +167,9 @@ impl<T: GroupType> AssignedGroup<T> {
             current: T::Current::default(),
             transient: T::Transient::default(),
             deadlines: Deadlines::new(&self.id, member_id),
-            charge: self.memory.charge(),
+            charge: self.memory.new_charge(),
         };
-        member.update_charge(&self.id);
+        member.update_memory_charge(&self.id);
         self.changed.extend(member.record_keys());
         self.members.insert(Arc::clone(member_id), member);
         None
@@ -178,7 +178,7 @@ impl<T: GroupType> AssignedGroup<T> {
     pub(crate) fn set_target(&mut self, member_id: &str, target: T::Target) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.target = target;
-            member.update_charge(&self.id);
+            member.update_memory_charge(&self.id);
             self.changed.insert((T::KEYS.target)(Arc::clone(&member.id)));
         }
     }
@@ -195,7 +195,7 @@ impl<T: GroupType> AssignedGroup<T> {
         if let Some(member) = self.members.get_mut(member_id) {
             self.data.update_owners(member, &member.profile, &current);
             member.current = current;
-            member.update_charge(&self.id);
+            member.update_memory_charge(&self.id);
             self.changed.insert((T::KEYS.current)(Arc::clone(&member.id)));
         }
     }
@@ -241,7 +241,10 @@ impl<T: GroupType> AssignedGroup<T> {
     }
 
     /// Returns the records changed since the last call, in `Part` order. `encode` returns `None` for a tombstone.
-    pub(crate) fn take_changes(&mut self, encode: fn(&Self, &T::Key) -> Option<Bytes>) -> Vec<(Part, Option<Bytes>)> {
+    pub(crate) fn take_changes(
+        &mut self,
+        encode: fn(&Self, &T::Key) -> Option<Bytes>,
+    ) -> Vec<(GroupRecordKey, Option<Bytes>)> {
         let changed = mem::take(&mut self.changed).into_iter();
         changed
             .map(|key| ((T::KEYS.into_part)(key.clone()), encode(self, &key)))
@@ -249,7 +252,10 @@ impl<T: GroupType> AssignedGroup<T> {
     }
 
     /// Returns `extra`, the keys of the epochs and members, and those whose tombstones are not written yet.
-    pub(crate) fn record_keys_with(&self, extra: impl IntoIterator<Item = T::Key>) -> impl Iterator<Item = Part> {
+    pub(crate) fn record_keys_with(
+        &self,
+        extra: impl IntoIterator<Item = T::Key>,
+    ) -> impl Iterator<Item = GroupRecordKey> {
         let members = self.members().flat_map(GroupMember::record_keys);
         let all = members.chain(extra).chain([T::KEYS.target_epoch, T::KEYS.epoch]);
         all.chain(self.changed.iter().cloned()).map(T::KEYS.into_part)
@@ -258,7 +264,7 @@ impl<T: GroupType> AssignedGroup<T> {
 
 impl<T: GroupType> GroupMember<T> {
     /// Recomputes the member's memory usage. Call after changing the member.
-    pub(crate) fn update_charge(&mut self, group_id: &str) {
+    pub(crate) fn update_memory_charge(&mut self, group_id: &str) {
         // The key of each of the member's three records contains the group id, in appends and checkpoints.
         self.charge.set(T::member_bytes(self) + 3 * group_id.len());
     }

@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
-use crate::group::records::Part;
+use crate::group::records::GroupRecordKey;
 use crate::group::runtime::{Response, Token};
 use crate::group::shard::Shard;
 
@@ -20,11 +20,11 @@ impl Shard {
     /// Inserts a newly built group and appends its records. A classic group with the same id is tombstoned in the same
     /// batch, and its waiting requests fail with `error`.
     pub(in crate::group) fn install_group(&mut self, group_id: &str, new_group: Kind, error: ResponseError) {
-        let tombstone = self.has_group(group_id).then_some((Part::Classic, None));
-        self.group_or_new(group_id);
+        let tombstone = self.has_group(group_id).then_some((GroupRecordKey::Classic, None));
+        self.get_or_create_group(group_id);
         let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
         group.replace_kind(new_group, error, &mut self.runtime);
-        group.write(tombstone.into_iter().collect(), &mut self.runtime);
+        group.append_changes(tombstone.into_iter().collect(), &mut self.runtime);
     }
 
     /// Appends a heartbeat's changes, and responds after all of the group's pending records are committed. An error
@@ -39,7 +39,7 @@ impl Shard {
         let runtime = &mut self.runtime;
         match (result, self.groups.get_mut(group_id)) {
             (Ok(response), Some(group)) => {
-                group.write(Vec::new(), runtime);
+                group.append_changes(Vec::new(), runtime);
                 group.respond_after_commit(token, as_response(response), runtime);
             }
             (result, _) => runtime.respond(token, as_response(result.unwrap_or_else(R::from))),

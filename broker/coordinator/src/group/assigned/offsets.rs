@@ -6,13 +6,13 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
-use super::exclusive::Exclusive;
+use super::exclusive::ExclusiveGroupType;
 use super::group::{AssignedGroup, GroupMember};
 
 /// The first OffsetCommit version that supports STALE_MEMBER_EPOCH.
 const MEMBER_EPOCH_VERSION: i16 = 9;
 
-impl<T: Exclusive> AssignedGroup<T> {
+impl<T: ExclusiveGroupType> AssignedGroup<T> {
     /// Accepts a commit with the member's epoch, or with an older epoch if the member has owned every partition since
     /// then (KIP-1251). A commit needs no membership if the group is empty, or if it is transactional and names no member.
     pub(crate) fn check_commit(
@@ -55,7 +55,7 @@ impl<T: Exclusive> AssignedGroup<T> {
     }
 }
 
-fn stale_epoch_error(member: &GroupMember<impl Exclusive>) -> ResponseError {
+fn stale_epoch_error(member: &GroupMember<impl ExclusiveGroupType>) -> ResponseError {
     match member.is_classic() {
         true => ResponseError::IllegalGeneration,
         false => ResponseError::StaleMemberEpoch,

@@ -54,7 +54,8 @@ impl Timing {
             Family::Share => "share.session.timeout.ms",
             Family::Streams => "streams.session.timeout.ms",
         };
-        self.session_timeout.resolve(group_override(image, group, name))
+        self.session_timeout
+            .clamp_or_default(group_override(image, group, name))
     }
 
     pub(crate) fn heartbeat_interval_ms(&self, group: &str, image: &Image) -> i32 {
@@ -63,7 +64,8 @@ impl Timing {
             Family::Share => "share.heartbeat.interval.ms",
             Family::Streams => "streams.heartbeat.interval.ms",
         };
-        self.heartbeat_interval.resolve(group_override(image, group, name))
+        self.heartbeat_interval
+            .clamp_or_default(group_override(image, group, name))
     }
 
     /// Precedence: the group's override, this broker's, then the cluster-wide default.
@@ -80,13 +82,13 @@ impl Timing {
         let set = group_override(image, group, name)
             .or_else(|| of_broker(&self.node_id))
             .or_else(|| of_broker(""));
-        self.assignment_interval.resolve(set)
+        self.assignment_interval.clamp_or_default(set)
     }
 }
 
 impl Bounded {
     /// Clamps an override, which may predate the current bounds. Returns the default if there is none.
-    fn resolve(self, set_ms: Option<i32>) -> i32 {
+    fn clamp_or_default(self, set_ms: Option<i32>) -> i32 {
         set_ms.map_or(self.default_ms, |set_ms| set_ms.max(self.min_ms).min(self.max_ms))
     }
 }

@@ -18,8 +18,8 @@ use kafka_protocol::ResponseError;
 
 use super::member::{Member, Protocol};
 use crate::group::appends::AppendId;
-use crate::group::consumer_protocol::{CONSUMER, add_subscribed_topics};
-use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::consumer_protocol::{CONSUMER_PROTOCOL_TYPE, add_subscribed_topics};
+use crate::group::member_memory::{MemberMemory, MemoryCharge};
 use crate::group::records::{GroupMetadata, MemberMetadata};
 use crate::group::ref_counts::{decrement, increment};
 use crate::group::runtime::Token;
@@ -86,12 +86,12 @@ pub(crate) struct ClassicGroup {
 pub(crate) struct PendingJoin {
     /// The session timer.
     pub(crate) timer: TimerKey,
-    _charge: Charge,
+    _charge: MemoryCharge,
 }
 
 impl PendingJoin {
     pub(crate) fn new(timer: TimerKey, id_bytes: usize, memory: &MemberMemory) -> Self {
-        let mut charge = memory.charge();
+        let mut charge = memory.new_charge();
         charge.set(size_of::<Self>() + id_bytes);
         Self { timer, _charge: charge }
     }
@@ -167,7 +167,7 @@ impl ClassicGroup {
         members.for_each(|member| group.add(member));
         group.state = State::Stable;
         group.generation = generation;
-        group.protocol_type = Some(CONSUMER.into());
+        group.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.into());
         group.protocol_name = Some(group.select_protocol()?);
         group.subscribed_topics = group.compute_subscribed_topics();
         Some(group)
@@ -268,7 +268,7 @@ impl ClassicGroup {
         self.static_members.get(instance_id)
     }
 
-    pub(crate) fn awaiting_join(&self) -> usize {
+    pub(crate) fn awaiting_join_count(&self) -> usize {
         self.awaiting_join
     }
 
@@ -303,7 +303,7 @@ impl ClassicGroup {
 
     /// Adds a validated member. The caller sets the group's protocol type before adding the first.
     pub(crate) fn add(&mut self, mut member: Member) {
-        member.update_charge();
+        member.update_memory_charge();
         if let Some(instance_id) = &member.instance_id {
             self.static_members
                 .insert(Arc::clone(instance_id), Arc::clone(&member.id));
@@ -368,13 +368,13 @@ impl ClassicGroup {
             return None;
         };
         let before = std::mem::replace(&mut member.protocols, protocols);
-        member.update_charge();
+        member.update_memory_charge();
         self.remove_protocol_support(&before);
         Some(before)
     }
 
     /// Whether a member with this protocol type and these protocols is compatible with the group.
-    pub(crate) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
+    pub(crate) fn supports_protocols(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
@@ -462,7 +462,7 @@ impl ClassicGroup {
     }
 
     pub(crate) fn is_consumer_group(&self) -> bool {
-        self.protocol_type.as_deref() == Some(CONSUMER)
+        self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
     pub(crate) fn knows_subscribed_topics(&self) -> bool {

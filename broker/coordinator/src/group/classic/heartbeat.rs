@@ -6,7 +6,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use super::{ClassicGroup, State, rebalance};
 use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
-use crate::group::runtime::{Now, Response, Runtime, Token, millis};
+use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms};
 use crate::group::shard::Shard;
 
 const LOG_TARGET: &str = "broker::group::classic::heartbeat";
@@ -47,7 +47,7 @@ impl Shard {
 
 pub(crate) fn renew_session(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
     if let Some(member) = group.member(member_id) {
-        let timeout_ms = millis(member.session_timeout_ms);
+        let timeout_ms = non_negative_ms(member.session_timeout_ms);
         rebalance::restart_session(group, runtime, member_id, timeout_ms);
     }
 }

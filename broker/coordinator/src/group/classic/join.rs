@@ -19,9 +19,9 @@ use super::member::{Member, Protocol, protocols_of};
 use super::{ClassicGroup, PendingJoin, State, rebalance, static_member};
 use crate::group::config::{MAX_NAME_BYTES, MAX_PENDING_JOINS, NEW_MEMBER_JOIN_TIMEOUT_MS};
 use crate::group::consumer::{classic_members, migration};
-use crate::group::group_entry::{Kind, names_bytes};
-use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
-use crate::group::shard::{Shard, are_storable};
+use crate::group::group_entry::{Kind, names_memory_bytes};
+use crate::group::runtime::{Client, Now, Response, Runtime, Token, non_negative_ms, str_bytes};
+use crate::group::shard::{Shard, names_fit_in_record};
 use crate::group::timers::Timer;
 
 /// The first version in which a dynamic member must join with a member id (KIP-394).
@@ -75,7 +75,7 @@ impl Shard {
             protocol_type: &request.protocol_type,
             protocols: protocols_of(&request.protocols),
         };
-        self.group_or_new(group_id);
+        self.get_or_create_group(group_id);
         let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
         if group.is_being_deleted(&self.runtime.appends) {
             return reject(
@@ -102,7 +102,7 @@ impl Shard {
             rebalance::remove_member(classic, runtime, join.member_id);
             reject(runtime, token, "", ResponseError::GroupMaxSizeReached);
             rebalance::maybe_complete_join(classic, runtime);
-        } else if !classic.supports(join.protocol_type, &join.protocols) {
+        } else if !classic.supports_protocols(join.protocol_type, &join.protocols) {
             reject(runtime, token, join.member_id, ResponseError::InconsistentGroupProtocol);
         } else if join.member_id.is_empty() {
             join_new_member(classic, runtime, join);
@@ -133,7 +133,7 @@ impl Shard {
         });
         let before = before.map_or(0, Member::protocol_bytes);
         let config = &self.runtime.config;
-        let names = names_bytes(&request.group_id, &request.protocol_type);
+        let names = names_memory_bytes(&request.group_id, &request.protocol_type);
         if !self.groups.contains_key(&*request.group_id.0) && !config.offset_memory.fits(names) {
             return Err(ResponseError::PolicyViolation);
         }
@@ -159,7 +159,7 @@ fn validate(runtime: &Runtime, client: Client<'_>, request: &JoinGroupRequest) -
         Some(ResponseError::InvalidGroupId)
     } else if !sessions.contains(&request.session_timeout_ms) {
         Some(ResponseError::InvalidSessionTimeout)
-    } else if !are_storable(
+    } else if !names_fit_in_record(
         names
             .into_iter()
             .chain(request.protocols.iter().map(|protocol| &*protocol.name)),
@@ -178,7 +178,7 @@ fn has_capacity(group: &ClassicGroup, runtime: &Runtime, member_id: &str) -> boo
     match group.state() {
         State::Empty => true,
         State::PreparingRebalance => {
-            group.awaiting_join() < max_size
+            group.awaiting_join_count() < max_size
                 || group
                     .member(member_id)
                     .is_some_and(|member| member.awaiting_join.is_some())
@@ -192,10 +192,10 @@ fn join_new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'
     if let Some(instance_id) = join.instance_id {
         match group.static_member_id(instance_id).cloned() {
             Some(current) => static_member::replace(group, runtime, join, &current, &member_id.into()),
-            None => add(group, runtime, join, member_id.into()),
+            None => add_member(group, runtime, join, member_id.into()),
         }
     } else if join.client.api_version < MEMBER_ID_REQUIRED_VERSION {
-        add(group, runtime, join, member_id.into());
+        add_member(group, runtime, join, member_id.into());
     } else if group.pending_joins.len() >= MAX_PENDING_JOINS {
         reject(runtime, join.token, "", ResponseError::GroupMaxSizeReached);
     } else if !runtime.config.member_memory.fits(member_id.len()) {
@@ -207,7 +207,7 @@ fn join_new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'
             group: Arc::clone(&group.id),
             member: Arc::clone(&member),
         };
-        let key = runtime.schedule(millis(join.session_timeout_ms), timer);
+        let key = runtime.schedule(non_negative_ms(join.session_timeout_ms), timer);
         let pending = PendingJoin::new(key, member.len(), &runtime.config.member_memory);
         group.pending_joins.insert(member, pending);
     }
@@ -220,7 +220,7 @@ fn join_existing_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: J
     }
     if let Some((member_id, pending)) = group.pending_joins.remove_entry(join.member_id) {
         runtime.timers.cancel(Some(pending.timer));
-        return add(group, runtime, join, member_id);
+        return add_member(group, runtime, join, member_id);
     }
     if let Err(error) = group.validate_member(join.member_id, join.instance_id) {
         return reject(runtime, join.token, join.member_id, error);
@@ -243,7 +243,7 @@ fn join_existing_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: J
 }
 
 /// Adds a new member, whose join waits for the next generation.
-fn add(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, member_id: Arc<str>) {
+fn add_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, member_id: Arc<str>) {
     if group.size() == 0 {
         group.protocol_type = Some(join.protocol_type.into());
     }
@@ -263,7 +263,7 @@ fn add(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, member_i
         awaiting_sync: None,
         is_new: true,
         session_timer: None,
-        charge: runtime.config.member_memory.charge(),
+        charge: runtime.config.member_memory.new_charge(),
     });
     // The member cannot heartbeat until it gets its response, but must still expire if the client has died.
     rebalance::restart_session(group, runtime, &member_id, NEW_MEMBER_JOIN_TIMEOUT_MS);
@@ -273,7 +273,7 @@ fn add(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, member_i
 /// Updates an existing member, whose join waits for the next generation.
 fn rejoin(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, reason: &str) {
     let member_id = join.member_id;
-    update(
+    update_member(
         group,
         runtime,
         member_id,
@@ -286,7 +286,7 @@ fn rejoin(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, reaso
 }
 
 /// Updates a member from its JoinGroup request.
-pub(crate) fn update(
+pub(crate) fn update_member(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
     member_id: &str,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::member_memory::{MemberMemory, MemoryCharge};
 use crate::group::records::MemberMetadata;
 use crate::group::runtime::{Token, str_bytes};
 use crate::group::timers::TimerKey;
@@ -37,8 +37,8 @@ pub(crate) struct Member {
     /// Has not been in a generation yet.
     pub(crate) is_new: bool,
     pub(crate) session_timer: Option<TimerKey>,
-    /// See [`Member::update_charge`].
-    pub(crate) charge: Charge,
+    /// See [`Member::update_memory_charge`].
+    pub(crate) charge: MemoryCharge,
 }
 
 impl Member {
@@ -60,12 +60,12 @@ impl Member {
             awaiting_sync: None,
             is_new: false,
             session_timer: None,
-            charge: memory.charge(),
+            charge: memory.new_charge(),
         }
     }
 
     /// Recomputes the member's memory usage. Call after changing the member.
-    pub(crate) fn update_charge(&mut self) {
+    pub(crate) fn update_memory_charge(&mut self) {
         let names = [&self.id, &self.client_id, &self.client_host];
         let names = names.into_iter().chain(&self.instance_id).map(|name| name.len());
         let bytes = size_of::<Self>() + names.sum::<usize>() + self.protocol_bytes() + self.assignment.len();

@@ -13,7 +13,7 @@ use super::member::Member;
 use super::{ClassicGroup, State, heartbeat, sync};
 use crate::group::appends::{AppendId, Change, Completion};
 use crate::group::config::MIN_REBALANCE_RETRY_MS;
-use crate::group::runtime::{Response, Runtime, millis};
+use crate::group::runtime::{Response, Runtime, non_negative_ms};
 use crate::group::timers::Timer;
 
 const LOG_TARGET: &str = "broker::group::classic::rebalance";
@@ -107,7 +107,12 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
         );
     }
     if group.state() == State::Empty {
-        return Some(store(group, runtime, &BTreeMap::new(), Completion::Nothing));
+        return Some(store_group_metadata(
+            group,
+            runtime,
+            &BTreeMap::new(),
+            Completion::Nothing,
+        ));
     }
     for member_id in group.member_ids() {
         let response = join_response(group, &member_id, group.is_leader(&member_id));
@@ -116,7 +121,7 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
         }
         if let Some(member) = group.member_mut(&member_id) {
             member.is_new = false;
-            let timeout_ms = millis(member.session_timeout_ms);
+            let timeout_ms = non_negative_ms(member.session_timeout_ms);
             restart_session(group, runtime, &member_id, timeout_ms);
         }
         group.pending_syncs.insert(member_id);
@@ -130,7 +135,7 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
 }
 
 /// Stores the group with this assignment.
-pub(crate) fn store(
+pub(crate) fn store_group_metadata(
     group: &ClassicGroup,
     runtime: &mut Runtime,
     assignment: &BTreeMap<Arc<str>, bytes::Bytes>,
@@ -190,7 +195,7 @@ pub(crate) fn remove_member(group: &mut ClassicGroup, runtime: &mut Runtime, mem
 }
 
 /// Starts all sessions of a loaded or downgraded group, and a rebalance if one is needed.
-pub(crate) fn resume(group: &mut ClassicGroup, runtime: &mut Runtime, reason: Option<&str>) {
+pub(crate) fn resume_group(group: &mut ClassicGroup, runtime: &mut Runtime, reason: Option<&str>) {
     for member_id in group.member_ids() {
         heartbeat::renew_session(group, runtime, &member_id);
     }

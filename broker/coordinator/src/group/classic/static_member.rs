@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use super::join::{self, Join, join_response};
 use super::{ClassicGroup, State, rebalance, sync};
 use crate::group::appends::{Completion, StaticMemberStored};
-use crate::group::runtime::{Response, Runtime, millis, str_bytes};
+use crate::group::runtime::{Response, Runtime, non_negative_ms, str_bytes};
 
 /// The first JoinGroup version with `SkipAssignment` (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
@@ -32,7 +32,7 @@ pub(crate) fn replace(
     };
     group.rename_member(old_id, new_id);
     let can_skip_assignment = join.client.api_version >= SKIP_ASSIGNMENT_VERSION;
-    join::update(
+    join::update_member(
         group,
         runtime,
         new_id,
@@ -41,7 +41,7 @@ pub(crate) fn replace(
         join.rebalance_timeout_ms,
         join.session_timeout_ms,
     );
-    rebalance::restart_session(group, runtime, new_id, millis(join.session_timeout_ms));
+    rebalance::restart_session(group, runtime, new_id, non_negative_ms(join.session_timeout_ms));
     match group.state() {
         State::Stable if group.protocol_name == group.select_protocol() => {
             let assignment = group
@@ -57,7 +57,7 @@ pub(crate) fn replace(
                 can_skip_assignment,
                 previous,
             }));
-            rebalance::store(group, runtime, &assignment, completion);
+            rebalance::store_group_metadata(group, runtime, &assignment, completion);
         }
         // CompletingRebalance too: the leader may have received the old id, and partitions assigned to that id would be
         // lost.

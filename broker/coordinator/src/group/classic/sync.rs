@@ -18,7 +18,7 @@ use super::{ClassicGroup, State, rebalance};
 use crate::group::appends::Completion;
 use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
-use crate::group::runtime::{Now, Response, Runtime, Token, millis, str_bytes};
+use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms, str_bytes};
 use crate::group::shard::Shard;
 
 impl Shard {
@@ -120,7 +120,7 @@ fn store_assignment(group: &mut ClassicGroup, runtime: &mut Runtime, given: &[Sy
         generation: group.generation,
         assignment: assignment.clone(),
     };
-    group.assignment_append = Some(rebalance::store(group, runtime, &assignment, completion));
+    group.assignment_append = Some(rebalance::store_group_metadata(group, runtime, &assignment, completion));
 }
 
 /// Handles the result of storing a generation's assignment. Ignored if another rebalance has started since.
@@ -145,7 +145,7 @@ pub(crate) fn assignment_stored(
             for member_id in group.member_ids() {
                 if let Some(member) = group.member_mut(&member_id) {
                     member.assignment = assignment.remove(&member_id).unwrap_or_default();
-                    member.update_charge();
+                    member.update_memory_charge();
                 }
                 let assigned = group.member(&member_id).map(|member| member.assignment.clone());
                 let response = sync_response(group, assigned.unwrap_or_default());
@@ -162,7 +162,7 @@ pub(crate) fn reset_assignment(group: &mut ClassicGroup, runtime: &mut Runtime, 
     for member_id in group.member_ids() {
         if let Some(member) = group.member_mut(&member_id) {
             member.assignment = Bytes::new();
-            member.update_charge();
+            member.update_memory_charge();
         }
         complete_sync(group, runtime, &member_id, error_response(error));
     }
@@ -177,7 +177,7 @@ fn complete_sync(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &st
     let Some(token) = member.awaiting_sync.take() else {
         return;
     };
-    let timeout_ms = millis(member.session_timeout_ms);
+    let timeout_ms = non_negative_ms(member.session_timeout_ms);
     runtime.respond(token, Response::SyncGroup(response));
     rebalance::restart_session(group, runtime, member_id, timeout_ms);
 }

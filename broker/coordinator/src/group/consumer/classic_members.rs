@@ -19,15 +19,15 @@ use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::MemberState;
 use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, reject};
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::consumer_protocol::{CONSUMER, encode_assignment, read_subscription};
+use crate::group::consumer_protocol::{CONSUMER_PROTOCOL_TYPE, encode_assignment, read_subscription};
 use crate::group::group_entry::{Group, Kind};
-use crate::group::runtime::{Response, Runtime, millis, str_bytes};
-use crate::group::topics::{by_id, by_name};
+use crate::group::runtime::{Response, Runtime, non_negative_ms, str_bytes};
+use crate::group::topics::{group_by_topic_with_names, resolve_topic_ids};
 
 /// Handles a JoinGroup.
 pub(crate) fn join(group: &mut Group, join: &Join<'_>, runtime: &mut Runtime) {
     let member_id = match join.member_id {
-        "" => runtime.new_plain_member_id(),
+        "" => runtime.new_base64_member_id(),
         own => own.into(),
     };
     match try_join(group, join, &member_id, runtime) {
@@ -83,22 +83,26 @@ fn try_join(
         rebalance::update_targets(consumer, &image, runtime);
     }
     if !is_last || consumer.epoch() == consumer.target_epoch() {
-        let owned = by_id(&subscription.owned, &image);
+        let owned = resolve_topic_ids(&subscription.owned, &image);
         rebalance::reconcile_member(consumer, member_id, Some(&owned), change, &image, runtime);
     }
     let member = consumer.member_mut(member_id).expect("it was there, or has entered");
     let deadlines = &mut member.deadlines;
     deadlines.clear(DeadlineKind::Join);
     deadlines.clear(DeadlineKind::Revoke);
-    deadlines.set(DeadlineKind::Heartbeat, millis(join.session_timeout_ms), runtime);
-    deadlines.set(DeadlineKind::Sync, millis(join.rebalance_timeout_ms), runtime);
+    deadlines.set(
+        DeadlineKind::Heartbeat,
+        non_negative_ms(join.session_timeout_ms),
+        runtime,
+    );
+    deadlines.set(DeadlineKind::Sync, non_negative_ms(join.rebalance_timeout_ms), runtime);
     let response = JoinGroupResponse::default()
         .with_member_id(str_bytes(member_id))
         .with_generation_id(member.current.epoch)
-        .with_protocol_type(Some(str_bytes(CONSUMER)))
+        .with_protocol_type(Some(str_bytes(CONSUMER_PROTOCOL_TYPE)))
         .with_protocol_name(Some(str_bytes(&protocol.name)));
     if !(is_last && migration::downgrade(group, false, &image, runtime)) {
-        group.write(Vec::new(), runtime);
+        group.append_changes(Vec::new(), runtime);
     }
     Ok(response)
 }
@@ -113,9 +117,9 @@ fn validate_join<'a>(
     if runtime.appends.len() >= MAX_PENDING_APPENDS {
         return Err(ResponseError::CoordinatorLoadInProgress);
     }
-    rebalance::check_size(group, member_id, join.instance_id, runtime)?;
+    rebalance::check_group_size(group, member_id, join.instance_id, runtime)?;
     let may_migrate = runtime.config.consumer.may_upgrade || runtime.config.consumer.may_downgrade;
-    if !may_migrate || join.protocol_type != CONSUMER || !group.supports(&join.protocols) {
+    if !may_migrate || join.protocol_type != CONSUMER_PROTOCOL_TYPE || !group.supports_protocols(&join.protocols) {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
     match (join.member_id, join.instance_id) {
@@ -136,7 +140,9 @@ pub(crate) fn sync(
     let (member, classic) = find_classic_member(group, &request.member_id, instance_id, request.generation_id)?;
     let differs = |sent: Option<&str>, own: &str| sent.is_some_and(|sent| sent != own);
     let own_protocol = classic.protocols.first().map_or("", |protocol| &protocol.name);
-    if differs(request.protocol_type.as_deref(), CONSUMER) || differs(request.protocol_name.as_deref(), own_protocol) {
+    if differs(request.protocol_type.as_deref(), CONSUMER_PROTOCOL_TYPE)
+        || differs(request.protocol_name.as_deref(), own_protocol)
+    {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
     // A revoking member needs the response to learn which partitions it keeps.
@@ -146,9 +152,9 @@ pub(crate) fn sync(
     let image = runtime.image();
     let assignment = encode_assignment(
         &classic.protocols,
-        by_name(member.current.assigned.partitions(), &image),
+        group_by_topic_with_names(member.current.assigned.partitions(), &image),
     );
-    let session_ms = millis(classic.session_timeout_ms);
+    let session_ms = non_negative_ms(classic.session_timeout_ms);
     if let Some(member) = group.member_mut(&request.member_id) {
         member.deadlines.clear(DeadlineKind::Sync);
         member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
@@ -174,8 +180,8 @@ pub(crate) fn heartbeat(
     };
     let (member_id, instance_id) = (request.member_id.as_str(), request.group_instance_id.as_deref());
     let (_, classic) = find_classic_member(consumer, member_id, instance_id, request.generation_id)?;
-    let session_ms = millis(classic.session_timeout_ms);
-    if consumer.classic_members() == consumer.size() {
+    let session_ms = non_negative_ms(classic.session_timeout_ms);
+    if consumer.classic_member_count() == consumer.size() {
         let image = runtime.image();
         rebalance::maybe_bump_epoch(consumer, false, &image, runtime);
         rebalance::update_targets(consumer, &image, runtime);
@@ -193,7 +199,7 @@ pub(crate) fn heartbeat(
         true => Err(request_rejoin(consumer, member_id, runtime)),
         false => Ok(()),
     };
-    group.write(Vec::new(), runtime);
+    group.append_changes(Vec::new(), runtime);
     result
 }
 
@@ -241,8 +247,8 @@ fn find_classic_member<'a>(
 /// Returns REBALANCE_IN_PROGRESS. The first call starts the member's rebalance timeout.
 fn request_rejoin(group: &mut ConsumerGroup, member_id: &str, runtime: &mut Runtime) -> ResponseError {
     if let Some(member) = group.member_mut(member_id) {
-        let timeout_ms = millis(member.profile.rebalance_timeout_ms);
-        member.deadlines.set_once(DeadlineKind::Join, timeout_ms, runtime);
+        let timeout_ms = non_negative_ms(member.profile.rebalance_timeout_ms);
+        member.deadlines.set_if_absent(DeadlineKind::Join, timeout_ms, runtime);
     }
     ResponseError::RebalanceInProgress
 }

@@ -11,7 +11,7 @@ use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
 use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
-use crate::group::topics::{TopicPartition, by_name};
+use crate::group::topics::{TopicPartition, group_by_topic_with_names};
 
 impl Shard {
     /// Describes one group for ConsumerGroupDescribe.
@@ -25,7 +25,7 @@ impl Shard {
             }
         };
         let image = self.runtime.image();
-        let assignor = assignors::preferred(group, &self.runtime.config.consumer);
+        let assignor = assignors::preferred_assignor(group, &self.runtime.config.consumer);
         described
             .with_group_state(str_bytes(group.state().name()))
             .with_group_epoch(group.epoch())
@@ -47,13 +47,13 @@ fn describe(member: &Member, image: &Image) -> wire::Member {
         .with_client_host(str_bytes(&profile.client_host))
         .with_subscribed_topic_names(topics.map(|topic| str_bytes(topic).into()).collect())
         .with_subscribed_topic_regex(Some(str_bytes(&profile.subscription.regex)))
-        .with_assignment(assignment(member.current.owned(), image))
-        .with_target_assignment(assignment(member.target.iter().copied(), image))
+        .with_assignment(to_wire_assignment(member.current.owned(), image))
+        .with_target_assignment(to_wire_assignment(member.target.iter().copied(), image))
         .with_member_type(i8::from(!member.is_classic()))
 }
 
-fn assignment(partitions: impl IntoIterator<Item = TopicPartition>, image: &Image) -> wire::Assignment {
-    let topics = by_name(partitions, image).map(|(id, name, partitions)| {
+fn to_wire_assignment(partitions: impl IntoIterator<Item = TopicPartition>, image: &Image) -> wire::Assignment {
+    let topics = group_by_topic_with_names(partitions, image).map(|(id, name, partitions)| {
         wire::TopicPartitions::default()
             .with_topic_id(id)
             .with_topic_name(str_bytes(name).into())

@@ -9,18 +9,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use super::member::{CurrentAssignment, Member, OwnedPartitions, PARTITION_BYTES, Profile, Transient};
-use super::regex::Lookups;
+use super::member::{CurrentAssignment, Member, OwnedPartitions, PARTITION_BYTES, Profile, TransientMemberState};
+use super::regex::RegexLookupState;
 use super::subscriptions::{ResolvedRegex, Subscriptions};
 use crate::group::assigned::State;
 use crate::group::assigned::epochs::MemberState;
-use crate::group::assigned::exclusive::Exclusive;
+use crate::group::assigned::exclusive::ExclusiveGroupType;
 use crate::group::assigned::group::{AssignedGroup, GroupType, RecordKeys};
 use crate::group::classic::member::Protocol;
 use crate::group::group_error::GroupError;
 use crate::group::member_memory::MemberMemory;
 use crate::group::persistence::StoredRecords;
-use crate::group::records::{self, ConsumerValue, Part};
+use crate::group::records::{self, ConsumerValue, GroupRecordKey};
 use crate::group::ref_counts::{decrement, increment};
 use crate::group::topics::TopicPartition;
 
@@ -36,7 +36,7 @@ pub(crate) struct ConsumerData {
     pub(super) subscriptions: Subscriptions,
     /// The metadata offset at which the subscribed topics were last hashed, and that hash.
     pub(super) cached_hash: Option<(i64, i64)>,
-    pub(super) lookups: Lookups,
+    pub(super) lookups: RegexLookupState,
 }
 
 impl GroupType for ConsumerData {
@@ -44,27 +44,27 @@ impl GroupType for ConsumerData {
     /// Sorted.
     type Target = Vec<TopicPartition>;
     type Current = CurrentAssignment;
-    type Transient = Transient;
-    type Key = Part;
+    type Transient = TransientMemberState;
+    type Key = GroupRecordKey;
 
-    const KEYS: RecordKeys<Part> = RecordKeys {
-        epoch: Part::Epoch,
-        target_epoch: Part::TargetEpoch,
-        profile: Part::Member,
-        target: Part::Target,
-        current: Part::Current,
+    const KEYS: RecordKeys<GroupRecordKey> = RecordKeys {
+        epoch: GroupRecordKey::Epoch,
+        target_epoch: GroupRecordKey::TargetEpoch,
+        profile: GroupRecordKey::Member,
+        target: GroupRecordKey::Target,
+        current: GroupRecordKey::Current,
         into_part: |part| part,
     };
 
     fn member_bytes(member: &Member) -> usize {
         let owned = member.current.assigned.entries().len() + member.current.revoking.entries().len();
         // Charge for the whole target up front, so that reconciliation never hits the memory limit.
-        member.profile.bytes(&member.id) + member.target.len().max(owned) * PARTITION_BYTES
+        member.profile.memory_bytes(&member.id) + member.target.len().max(owned) * PARTITION_BYTES
     }
 
     fn update_owners(&mut self, member: &Member, _: &Profile, current: &CurrentAssignment) {
         if (&current.assigned, &current.revoking) != (&member.current.assigned, &member.current.revoking) {
-            release(&mut self.owners, &member.current);
+            release_partitions(&mut self.owners, &member.current);
             for partition in current.assigned.partitions().chain(current.revoking.partitions()) {
                 *self.owners.entry(partition).or_default() += 1;
             }
@@ -72,7 +72,7 @@ impl GroupType for ConsumerData {
     }
 
     fn on_removed(group: &mut ConsumerGroup, member: &Member) {
-        release(&mut group.data.owners, &member.current);
+        release_partitions(&mut group.data.owners, &member.current);
         group.unindex_profile(&member.id, &member.profile);
         if group.size() == 0 {
             group.data.owners = HashMap::new();
@@ -80,7 +80,7 @@ impl GroupType for ConsumerData {
     }
 }
 
-impl Exclusive for ConsumerData {
+impl ExclusiveGroupType for ConsumerData {
     type Owned = OwnedPartitions;
 
     /// A classic member revokes by rejoining, which has its own deadline.
@@ -103,8 +103,12 @@ impl ConsumerGroup {
     /// Rebuilds a group from its records, ignoring assignments of unknown members.
     pub(crate) fn from_records(id: Arc<str>, stored: &StoredRecords, memory: &MemberMemory) -> Self {
         let mut group = Self::new(id, memory);
-        let members = stored.iter().filter(|(part, _)| matches!(part, Part::Member(_)));
-        let others = stored.iter().filter(|(part, _)| !matches!(part, Part::Member(_)));
+        let members = stored
+            .iter()
+            .filter(|(part, _)| matches!(part, GroupRecordKey::Member(_)));
+        let others = stored
+            .iter()
+            .filter(|(part, _)| !matches!(part, GroupRecordKey::Member(_)));
         for (part, value) in members.chain(others) {
             // Skip values that cannot be decoded.
             let Ok(Some(value)) = ConsumerValue::decode(part, value) else {
@@ -113,10 +117,12 @@ impl ConsumerGroup {
             match (part, value) {
                 (_, ConsumerValue::Epoch { epoch, metadata_hash }) => group.set_epoch(epoch, metadata_hash),
                 (_, ConsumerValue::TargetEpoch(targets)) => group.set_target_epoch(targets),
-                (Part::Member(id), ConsumerValue::Member(profile)) => group.set_profile(id, profile),
-                (Part::Target(id), ConsumerValue::Target(target)) => group.set_target(id, target),
-                (Part::Current(id), ConsumerValue::Current(current)) => group.set_current(id, current),
-                (Part::Regex(regex), ConsumerValue::Regex(resolved)) => group.set_resolved(regex, resolved),
+                (GroupRecordKey::Member(id), ConsumerValue::Member(profile)) => group.set_profile(id, profile),
+                (GroupRecordKey::Target(id), ConsumerValue::Target(target)) => group.set_target(id, target),
+                (GroupRecordKey::Current(id), ConsumerValue::Current(current)) => group.set_current(id, current),
+                (GroupRecordKey::Regex(regex), ConsumerValue::Regex(resolved)) => {
+                    group.set_resolved_regex(regex, resolved)
+                }
                 (part, value) => unreachable!("{part:?} is not read as {value:?}"),
             }
         }
@@ -125,20 +131,25 @@ impl ConsumerGroup {
     }
 
     /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
-    pub(crate) fn record_keys(&self) -> impl Iterator<Item = Part> {
-        self.record_keys_with(self.data.subscriptions.regexes().cloned().map(Part::Regex))
+    pub(crate) fn record_keys(&self) -> impl Iterator<Item = GroupRecordKey> {
+        self.record_keys_with(self.data.subscriptions.regexes().cloned().map(GroupRecordKey::Regex))
     }
 
     /// Encodes the current value of a record; `None` for a tombstone.
-    pub(crate) fn record_value(&self, part: &Part) -> Option<Bytes> {
+    pub(crate) fn record_value(&self, part: &GroupRecordKey) -> Option<Bytes> {
         Some(match part {
-            Part::Epoch => records::epoch_value(self.epoch(), self.metadata_hash()),
-            Part::TargetEpoch => records::target_epoch_value(self.targets()),
-            Part::Member(id) => records::member_value(&self.member(id)?.profile),
-            Part::Target(id) => records::target_value(&self.member(id)?.target),
-            Part::Current(id) => records::current_value(&self.member(id)?.current),
-            Part::Regex(regex) => records::regex_value(self.data.subscriptions.resolved(regex)?),
-            Part::Topics | Part::Classic | Part::Share(_) | Part::Streams(_) => return None,
+            GroupRecordKey::Epoch => records::encode_epoch(self.epoch(), self.metadata_hash()),
+            GroupRecordKey::TargetEpoch => records::encode_target_epoch(self.target_epoch_with_time()),
+            GroupRecordKey::Member(id) => records::encode_member(&self.member(id)?.profile),
+            GroupRecordKey::Target(id) => records::encode_target_assignment(&self.member(id)?.target),
+            GroupRecordKey::Current(id) => records::encode_current_assignment(&self.member(id)?.current),
+            GroupRecordKey::Regex(regex) => {
+                records::encode_resolved_regex(self.data.subscriptions.resolved_regex(regex)?)
+            }
+            GroupRecordKey::Topics
+            | GroupRecordKey::Classic
+            | GroupRecordKey::Share(_)
+            | GroupRecordKey::Streams(_) => return None,
         })
     }
 
@@ -182,12 +193,12 @@ impl ConsumerGroup {
     }
 
     /// Number of members that use the classic protocol.
-    pub(super) fn classic_members(&self) -> usize {
+    pub(super) fn classic_member_count(&self) -> usize {
         self.data.classic_members
     }
 
     /// Whether one of these protocols is supported by all classic members.
-    pub(super) fn supports(&self, protocols: &[Protocol]) -> bool {
+    pub(super) fn supports_protocols(&self, protocols: &[Protocol]) -> bool {
         let known_by = |protocol: &Protocol| self.data.classic_protocols.get(&protocol.name).copied().unwrap_or(0);
         protocols
             .iter()
@@ -206,10 +217,12 @@ impl ConsumerGroup {
     }
 
     /// Stores the topics that a regular expression matches, if a member still uses it.
-    pub(super) fn set_resolved(&mut self, regex: &Arc<str>, resolved: ResolvedRegex) {
-        if self.data.subscriptions.uses(regex) {
-            self.data.subscriptions.resolve(regex, resolved, &self.memory);
-            self.mark_changed(Part::Regex(Arc::clone(regex)));
+    pub(super) fn set_resolved_regex(&mut self, regex: &Arc<str>, resolved: ResolvedRegex) {
+        if self.data.subscriptions.uses_regex(regex) {
+            self.data
+                .subscriptions
+                .set_resolved_regex(regex, resolved, &self.memory);
+            self.mark_changed(GroupRecordKey::Regex(Arc::clone(regex)));
         }
     }
 
@@ -230,7 +243,7 @@ impl ConsumerGroup {
 
     fn unindex_profile(&mut self, member_id: &str, profile: &Profile) {
         if self.data.subscriptions.remove(&profile.subscription) {
-            self.mark_changed(Part::Regex(Arc::clone(&profile.subscription.regex)));
+            self.mark_changed(GroupRecordKey::Regex(Arc::clone(&profile.subscription.regex)));
         }
         if let Some(instance_id) = &profile.instance_id
             && self
@@ -250,7 +263,7 @@ impl ConsumerGroup {
     }
 }
 
-fn release(owners: &mut HashMap<TopicPartition, u32>, current: &CurrentAssignment) {
+fn release_partitions(owners: &mut HashMap<TopicPartition, u32>, current: &CurrentAssignment) {
     for partition in current.assigned.partitions().chain(current.revoking.partitions()) {
         let count = owners.get_mut(&partition).expect("what a member holds is counted");
         *count -= 1;

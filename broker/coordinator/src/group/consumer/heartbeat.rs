@@ -17,19 +17,19 @@ use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use super::member::{CurrentAssignment, OwnedPartitions, Profile};
 use super::rebalance::{self, ProfileChange};
-use super::subscriptions::{NAME_BYTES, Subscription};
+use super::subscriptions::{NAME_OVERHEAD_BYTES, Subscription};
 use super::{migration, regex};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::consumer_protocol::CONSUMER;
-use crate::group::group_entry::{Kind, names_bytes};
+use crate::group::consumer_protocol::CONSUMER_PROTOCOL_TYPE;
+use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
-use crate::group::shard::{Shard, are_storable};
-use crate::group::topics::{TopicPartition, by_topic};
+use crate::group::runtime::{Client, Now, Response, Runtime, Token, non_negative_ms, str_bytes};
+use crate::group::shard::{Shard, names_fit_in_record};
+use crate::group::topics::{TopicPartition, group_by_topic};
 
 /// The first version in which members generate their own ids.
 const CLIENT_MEMBER_ID_VERSION: i16 = 1;
@@ -86,14 +86,14 @@ impl<'a> CheckedHeartbeat<'a> {
             request,
             client,
             owned,
-            regex_error: regex.and_then(|regex| regex::check(regex).err()),
+            regex_error: regex.and_then(|regex| regex::check_syntax(regex).err()),
         })
     }
 
     fn validate(&self, group: &ConsumerGroup, runtime: &mut Runtime) -> Result<MemberUpdate, GroupError> {
         let request = self.request;
         let instance_id = request.instance_id.as_deref();
-        rebalance::check_size(group, &request.member_id, instance_id, runtime)?;
+        rebalance::check_group_size(group, &request.member_id, instance_id, runtime)?;
         let (member_id, before, replaced);
         if request.member_epoch == JOINING_EPOCH {
             replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));
@@ -104,7 +104,7 @@ impl<'a> CheckedHeartbeat<'a> {
                 return Err(GroupError::new(ResponseError::UnreleasedInstanceId, message));
             }
             member_id = match request.member_id.as_str() {
-                "" => runtime.new_plain_member_id(),
+                "" => runtime.new_base64_member_id(),
                 own => own.into(),
             };
             before = replaced.or_else(|| group.member(&member_id));
@@ -117,8 +117,8 @@ impl<'a> CheckedHeartbeat<'a> {
         let topic_count = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &runtime.config.member_memory;
         memory
-            .check_size(topic_count * NAME_BYTES)
-            .map_err(GroupError::too_large)?;
+            .check_size(topic_count * NAME_OVERHEAD_BYTES)
+            .map_err(GroupError::member_too_large)?;
         let profile = match before {
             Some(before) if replaced.is_none() && self.is_unchanged(&before.profile) => None,
             Some(before) => {
@@ -214,7 +214,7 @@ impl<'a> CheckedHeartbeat<'a> {
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         let is_joining = request.member_epoch == JOINING_EPOCH;
         if is_joining {
-            member.transient.new_until_ms = now_ms.saturating_add(millis(interval_ms));
+            member.transient.new_until_ms = now_ms.saturating_add(non_negative_ms(interval_ms));
         }
         let expects_target = member.current.epoch != epoch || now_ms < member.transient.new_until_ms;
         if member.current.state.expects_assignment(expects_target) {
@@ -222,7 +222,7 @@ impl<'a> CheckedHeartbeat<'a> {
         }
         member
             .deadlines
-            .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
+            .set(DeadlineKind::Heartbeat, non_negative_ms(session_ms), runtime);
         // The member may have used the classic protocol until now.
         member.deadlines.clear(DeadlineKind::Join);
         member.deadlines.clear(DeadlineKind::Sync);
@@ -234,7 +234,7 @@ impl<'a> CheckedHeartbeat<'a> {
             .with_member_id(Some(str_bytes(member_id)))
             .with_member_epoch(member.current.epoch)
             .with_heartbeat_interval_ms(interval_ms)
-            .with_assignment(send_assignment.then(|| assignment(&member.current.assigned)))
+            .with_assignment(send_assignment.then(|| to_wire_assignment(&member.current.assigned)))
     }
 }
 
@@ -278,15 +278,18 @@ impl Shard {
             return Err(ResponseError::CoordinatorLoadInProgress.into());
         }
         let mut new_group = match existing.map(|group| &group.kind) {
-            Some(Kind::Classic(classic)) => migration::upgraded(classic, &image, config)?,
+            Some(Kind::Classic(classic)) => migration::upgrade_classic_group(classic, &image, config)?,
             Some(_) => return self.update_consumer_member(heartbeat),
-            None if config.offset_memory.fits(names_bytes(group_id, CONSUMER)) => {
+            None if config
+                .offset_memory
+                .fits(names_memory_bytes(group_id, CONSUMER_PROTOCOL_TYPE)) =>
+            {
                 ConsumerGroup::new(group_id.into(), &config.member_memory)
             }
             None => return Err(GroupError::offset_memory_full()),
         };
         let update = heartbeat.validate(&new_group, &mut self.runtime)?;
-        rebalance::resume(&mut new_group, &mut self.runtime);
+        rebalance::resume_deadlines(&mut new_group, &mut self.runtime);
         let response = heartbeat.apply(&mut new_group, update, &image, &mut self.runtime);
         self.install_group(group_id, Kind::Consumer(new_group), ResponseError::RebalanceInProgress);
         Ok(response)
@@ -336,8 +339,8 @@ impl From<GroupError> for ConsumerGroupHeartbeatResponse {
     }
 }
 
-fn assignment(assigned: &OwnedPartitions) -> Assignment {
-    let topics = by_topic(assigned.partitions()).into_iter();
+fn to_wire_assignment(assigned: &OwnedPartitions) -> Assignment {
+    let topics = group_by_topic(assigned.partitions()).into_iter();
     let topics =
         topics.map(|(id, partitions)| TopicPartitions::default().with_topic_id(id).with_partitions(partitions));
     Assignment::default().with_topic_partitions(topics.collect())
@@ -368,7 +371,7 @@ fn validation_error(request: &ConsumerGroupHeartbeatRequest, client: Client<'_>)
         _ if is_blank(&request.group_id) => "The group id is empty.",
         _ if request.instance_id.as_deref().is_some_and(is_blank) => "The instance id is empty.",
         _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
-        _ if !are_storable(names.chain(topics)) => "A name is longer than 32767 bytes.",
+        _ if !names_fit_in_record(names.chain(topics)) => "A name is longer than 32767 bytes.",
         JOINING_EPOCH if request.rebalance_timeout_ms == NO_TIMEOUT => {
             "A joining member must provide a rebalance timeout."
         }

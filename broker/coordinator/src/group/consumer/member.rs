@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::group::ConsumerData;
-use super::subscriptions::{Subscription, names_bytes};
+use super::subscriptions::{Subscription, names_memory_bytes};
 use crate::group::assigned::exclusive::Ownership;
 use crate::group::assigned::group::GroupMember;
 use crate::group::classic::member::Protocol;
@@ -18,7 +18,7 @@ pub(crate) type Member = GroupMember<ConsumerData>;
 
 /// Member state that is not persisted.
 #[derive(Debug, Default)]
-pub(crate) struct Transient {
+pub(crate) struct TransientMemberState {
     /// Monotonic time until which the member counts as new, because more members are likely to join with it.
     pub(crate) new_until_ms: u64,
 }
@@ -54,13 +54,13 @@ pub(crate) struct OwnedPartitions(Vec<(TopicPartition, i32)>);
 impl Profile {
     /// Approximate memory of a member with this profile, excluding partitions. Names count twice, because the records
     /// contain them too.
-    pub(super) fn bytes(&self, member_id: &str) -> usize {
+    pub(super) fn memory_bytes(&self, member_id: &str) -> usize {
         let optional = [&self.instance_id, &self.rack_id, &self.assignor].into_iter().flatten();
         let names = optional.chain([&self.client_id, &self.client_host, &self.subscription.regex]);
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
         let protocols = protocols.map(|protocol| protocol.name.len() + protocol.metadata.len());
         let own: usize = names.map(|name| name.len()).chain(protocols).sum();
-        MEMBER_BYTES + 2 * (member_id.len() + own) + names_bytes(&self.subscription.topics)
+        MEMBER_BYTES + 2 * (member_id.len() + own) + names_memory_bytes(&self.subscription.topics)
     }
 }
 

@@ -23,9 +23,9 @@ use crate::group::config::GroupConfig;
 use crate::group::consumer_protocol::{self, read_assignment, read_subscription};
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
-use crate::group::records::Part;
+use crate::group::records::GroupRecordKey;
 use crate::group::runtime::Runtime;
-use crate::group::topics::{by_id, by_name, metadata_hash};
+use crate::group::topics::{group_by_topic_with_names, metadata_hash, resolve_topic_ids};
 
 const LOG_TARGET: &str = "broker::group::consumer::migration";
 
@@ -39,7 +39,7 @@ const TOMBSTONE_BYTES: usize = 128;
 ///
 /// # Errors
 /// GROUP_ID_NOT_FOUND if the upgrade is disabled or impossible.
-pub(super) fn upgraded(
+pub(super) fn upgrade_classic_group(
     classic: &ClassicGroup,
     image: &Image,
     config: &GroupConfig,
@@ -92,13 +92,13 @@ fn upgrade_member(
     let mut target = Vec::new();
     if member.assignment.is_empty() && classic.state() != classic::State::Stable {
         // A restarted rebalance has cleared the assignments, but a cooperative member keeps consuming its partitions.
-        owned = by_id(&subscription.owned, image);
+        owned = resolve_topic_ids(&subscription.owned, image);
     } else if !member.assignment.is_empty() {
         let assignment = read_assignment(&member.assignment).ok_or("a member's assignment is malformed")?;
         if assignment.has_user_data {
             return Err("its assignor sends user data, which would be lost");
         }
-        owned = by_id(&assignment.partitions, image);
+        owned = resolve_topic_ids(&assignment.partitions, image);
         target.clone_from(&owned);
     }
     let profile = Profile {
@@ -130,7 +130,7 @@ fn upgrade_member(
 
 pub(super) fn should_downgrade(group: &ConsumerGroup, config: &GroupConfig) -> bool {
     config.consumer.may_downgrade
-        && group.classic_members() == group.size()
+        && group.classic_member_count() == group.size()
         && (1..=config.max_size).contains(&group.size())
 }
 
@@ -161,7 +161,7 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
     if stored.len() + records.len() * (group.id.len() + TOMBSTONE_BYTES) > MAX_DOWNGRADE_BYTES {
         return false;
     }
-    records.push((Part::Classic, Some(stored)));
+    records.push((GroupRecordKey::Classic, Some(stored)));
     tracing::info!(
         target: LOG_TARGET,
         group = &*group.id,
@@ -169,9 +169,9 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
         "group downgraded to the classic protocol"
     );
     group.replace_kind(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
-    group.write(records, runtime);
+    group.append_changes(records, runtime);
     if let Kind::Classic(classic) = &mut group.kind {
-        rebalance::resume(
+        rebalance::resume_group(
             classic,
             runtime,
             needs_rebalance.then_some("only classic members are left"),
@@ -185,13 +185,13 @@ pub(crate) fn replace_with_classic(group: &mut Group, runtime: &mut Runtime) {
     let tombstones = group.record_keys().into_iter().map(|part| (part, None)).collect();
     let classic = ClassicGroup::new(Arc::clone(&group.id), runtime.now.wall_ms);
     group.replace_kind(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
-    group.write(tombstones, runtime);
+    group.append_changes(tombstones, runtime);
 }
 
 fn as_classic(member: &Member, image: &Image, config: &GroupConfig) -> Option<classic::member::Member> {
     let profile = &member.profile;
     let classic = profile.classic.as_ref()?;
-    let owned = by_name(member.current.owned(), image);
+    let owned = group_by_topic_with_names(member.current.owned(), image);
     Some(classic::member::Member {
         id: Arc::clone(&member.id),
         instance_id: profile.instance_id.clone(),
@@ -205,6 +205,6 @@ fn as_classic(member: &Member, image: &Image, config: &GroupConfig) -> Option<cl
         awaiting_sync: None,
         is_new: false,
         session_timer: None,
-        charge: config.member_memory.charge(),
+        charge: config.member_memory.new_charge(),
     })
 }

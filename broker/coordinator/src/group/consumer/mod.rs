@@ -33,6 +33,6 @@ pub use config::ConsumerConfig;
 pub(super) use group::ConsumerGroup;
 pub use heartbeat::CheckedHeartbeat;
 pub(super) use member::{ClassicProfile, CurrentAssignment, OwnedPartitions, Profile};
-pub(super) use rebalance::{remove_members, resume};
+pub(super) use rebalance::{remove_members, resume_deadlines};
 pub use regex::{Lookup, LookupResult};
 pub(super) use subscriptions::{ResolvedRegex, Subscription};

@@ -7,7 +7,7 @@ use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
 use super::member::{Member, PARTITION_BYTES, Profile};
-use super::reconcile::{self, Owned};
+use super::reconcile::{self, ReportedPartitions};
 use super::{assignors, migration};
 use crate::group::assigned::Family;
 use crate::group::assigned::epochs::TargetEpoch;
@@ -27,7 +27,7 @@ pub(super) struct ProfileChange {
 }
 
 /// Enforces `group.consumer.max.size`. Existing members, including returning static members, are always accepted.
-pub(super) fn check_size(
+pub(super) fn check_group_size(
     group: &ConsumerGroup,
     member_id: &str,
     instance_id: Option<&str>,
@@ -49,12 +49,12 @@ pub(super) fn check_memory(
     before: Option<&Member>,
     runtime: &Runtime,
 ) -> Result<(), GroupError> {
-    let before = before.map_or(0, |before| before.profile.bytes(&before.id));
+    let before = before.map_or(0, |before| before.profile.memory_bytes(&before.id));
     let admitted = runtime
         .config
         .member_memory
-        .check_growth(profile.bytes(member_id), before);
-    admitted.map_err(GroupError::too_large)
+        .check_growth(profile.memory_bytes(member_id), before);
+    admitted.map_err(GroupError::member_too_large)
 }
 
 /// Adds or updates a member. If `replaced` is set, the member takes over from that static member.
@@ -68,10 +68,10 @@ pub(super) fn upsert_member(
     let before = group.member(replaced.unwrap_or(member_id));
     // Counting the assignor votes is linear in the number of members, so skip it if this vote is unchanged.
     let vote_changed = before.and_then(|before| before.profile.assignor.as_deref()) != profile.assignor.as_deref();
-    let preferred = vote_changed.then(|| assignors::preferred(group, &runtime.config.consumer));
+    let preferred = vote_changed.then(|| assignors::preferred_assignor(group, &runtime.config.consumer));
     let mut change = apply_profile(group, member_id, profile, replaced, runtime);
     change.needs_bump |=
-        preferred.is_some_and(|before| before != assignors::preferred(group, &runtime.config.consumer));
+        preferred.is_some_and(|before| before != assignors::preferred_assignor(group, &runtime.config.consumer));
     change
 }
 
@@ -86,7 +86,7 @@ fn apply_profile(
     let before = before.map(|before| Arc::clone(&before.profile.subscription));
     let (before, after) = (before.unwrap_or_default(), &profile.subscription);
     let (topics_changed, regex_changed) = (before.topics != after.topics, before.regex != after.regex);
-    let is_resolved = after.regex.is_empty() || group.data.subscriptions.resolved(&after.regex).is_some();
+    let is_resolved = after.regex.is_empty() || group.data.subscriptions.resolved_regex(&after.regex).is_some();
     let mut change = ProfileChange {
         has_resubscribed: topics_changed || regex_changed,
         needs_bump: topics_changed || (regex_changed && is_resolved),
@@ -132,7 +132,10 @@ pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: 
     }
     let config = &runtime.config.consumer;
     let interval_ms = config.timing.assignment_interval_ms(&group.id, image);
-    if group.targets().is_younger_than(interval_ms, runtime.now.wall_ms) {
+    if group
+        .target_epoch_with_time()
+        .is_younger_than(interval_ms, runtime.now.wall_ms)
+    {
         return;
     }
     let topics = group.data.subscriptions.topics().filter_map(|name| image.topic(name));
@@ -141,7 +144,7 @@ pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: 
     if added > 0 && !runtime.config.member_memory.fits(added * PARTITION_BYTES) {
         return;
     }
-    let assignor = assignors::preferred(group, config);
+    let assignor = assignors::preferred_assignor(group, config);
     group.set_targets(assignors::changed_targets(group, assignor, image), runtime.now.wall_ms);
     tracing::debug!(
         target: LOG_TARGET,
@@ -157,7 +160,7 @@ pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: 
 pub(super) fn reconcile_member(
     group: &mut ConsumerGroup,
     member_id: &str,
-    owned: Owned<'_>,
+    owned: ReportedPartitions<'_>,
     change: ProfileChange,
     image: &Image,
     runtime: &mut Runtime,
@@ -183,12 +186,12 @@ pub(crate) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime
                 consumer.set_target_epoch(TargetEpoch::for_empty_group(consumer.epoch()));
             }
         }
-        group.write(Vec::new(), runtime);
+        group.append_changes(Vec::new(), runtime);
     }
 }
 
 /// Starts the members' missing deadlines after the group was rebuilt from its records.
-pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
+pub(crate) fn resume_deadlines(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.consumer.timing;
     let group_timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group
@@ -197,6 +200,6 @@ pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     {
         let classic = member.profile.classic.as_ref();
         let timeout_ms = classic.map_or(group_timeout_ms, |classic| classic.session_timeout_ms);
-        member.resume(timeout_ms, runtime);
+        member.resume_deadlines(timeout_ms, runtime);
     }
 }

@@ -16,20 +16,22 @@ use crate::group::assigned::epochs::MemberState;
 use crate::group::topics::TopicPartition;
 
 /// The partitions that a member reports as owned; `None` if the request omits them.
-pub(super) type Owned<'a> = Option<&'a [TopicPartition]>;
+pub(super) type ReportedPartitions<'a> = Option<&'a [TopicPartition]>;
 
 /// Returns the member's assignment after this request; `None` if unchanged.
 pub(super) fn next_assignment(
     group: &ConsumerGroup,
     member: &Member,
-    owned: Owned<'_>,
+    owned: ReportedPartitions<'_>,
     has_resubscribed: bool,
     image: &Image,
 ) -> Option<CurrentAssignment> {
     let current = &member.current;
     let can_move = match current.state {
         MemberState::Stable => current.epoch != group.target_epoch(),
-        MemberState::Revoking => !may_own(owned, &current.revoking) || is_planted(Bug::RevocationTakenForDone),
+        MemberState::Revoking => {
+            !may_still_own_any(owned, &current.revoking) || is_planted(Bug::RevocationTakenForDone)
+        }
         MemberState::Waiting => true,
     };
     if !can_move && !has_resubscribed {
@@ -38,9 +40,9 @@ pub(super) fn next_assignment(
     let topics = subscribed_topic_ids(group, member, image);
     let is_subscribed = |(topic, _): TopicPartition| topics.binary_search(&topic).is_ok();
     let next = if can_move {
-        towards_target(group, member, owned, is_subscribed)
+        step_towards_target(group, member, owned, is_subscribed)
     } else {
-        without_unsubscribed(current, owned, is_subscribed)?
+        revoke_unsubscribed(current, owned, is_subscribed)?
     };
     (next != *current).then_some(next)
 }
@@ -51,16 +53,16 @@ pub(super) fn has_unreleased_partitions(group: &ConsumerGroup, member: &Member) 
     target.any(|&partition| !member.current.assigned.contains(partition) && group.is_owned(partition))
 }
 
-fn towards_target(
+fn step_towards_target(
     group: &ConsumerGroup,
     member: &Member,
-    owned: Owned<'_>,
+    owned: ReportedPartitions<'_>,
     is_subscribed: impl Fn(TopicPartition) -> bool,
 ) -> CurrentAssignment {
     let current = &member.current;
     let is_wanted = |partition| is_subscribed(partition) && member.target.binary_search(&partition).is_ok();
     let (kept, revoking) = current.assigned.split(is_wanted);
-    if !revoking.is_empty() && may_own(owned, &revoking) {
+    if !revoking.is_empty() && may_still_own_any(owned, &revoking) {
         return revoke(current, kept, revoking);
     }
     let epoch = group.target_epoch();
@@ -87,9 +89,9 @@ fn towards_target(
 }
 
 /// Revokes unsubscribed topics immediately, without waiting for a new target assignment.
-fn without_unsubscribed(
+fn revoke_unsubscribed(
     current: &CurrentAssignment,
-    owned: Owned<'_>,
+    owned: ReportedPartitions<'_>,
     is_subscribed: impl Fn(TopicPartition) -> bool,
 ) -> Option<CurrentAssignment> {
     let (kept, dropped) = current.assigned.split(is_subscribed);
@@ -98,7 +100,7 @@ fn without_unsubscribed(
     }
     let revoking = dropped.entries().iter().chain(current.revoking.entries());
     let revoking: OwnedPartitions = revoking.copied().collect();
-    Some(if may_own(owned, &revoking) {
+    Some(if may_still_own_any(owned, &revoking) {
         revoke(current, kept, revoking)
     } else {
         CurrentAssignment {
@@ -119,7 +121,7 @@ fn revoke(current: &CurrentAssignment, assigned: OwnedPartitions, revoking: Owne
     }
 }
 
-fn may_own(owned: Owned<'_>, partitions: &OwnedPartitions) -> bool {
+fn may_still_own_any(owned: ReportedPartitions<'_>, partitions: &OwnedPartitions) -> bool {
     owned.is_none_or(|owned| owned.iter().any(|&partition| partitions.contains(partition)))
 }
 

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::member_memory::{MemberMemory, MemoryCharge};
 use crate::group::ref_counts::{decrement, increment};
 
 /// Approximate memory overhead per topic name, including its list entries.
-pub(super) const NAME_BYTES: usize = 48;
+pub(super) const NAME_OVERHEAD_BYTES: usize = 48;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Subscription {
@@ -38,7 +38,7 @@ pub(super) struct Subscriptions {
     topics: BTreeMap<Arc<str>, usize>,
     /// Each regex in use, with its subscription count.
     regexes: BTreeMap<Arc<str>, usize>,
-    resolved: BTreeMap<Arc<str>, (ResolvedRegex, Charge)>,
+    resolved: BTreeMap<Arc<str>, (ResolvedRegex, MemoryCharge)>,
     /// A topic was added or removed since this flag was last cleared.
     pub(super) topics_changed: bool,
 }
@@ -76,19 +76,19 @@ impl Subscriptions {
             return false;
         }
         self.remove_topics(&subscription.topics);
-        decrement(&mut self.regexes, &subscription.regex) && self.remove_resolved(&subscription.regex)
+        decrement(&mut self.regexes, &subscription.regex) && self.remove_resolved_regex(&subscription.regex)
     }
 
     /// Stores the matching topics of a regex that is in use.
-    pub(super) fn resolve(&mut self, regex: &Arc<str>, resolved: ResolvedRegex, memory: &MemberMemory) {
+    pub(super) fn set_resolved_regex(&mut self, regex: &Arc<str>, resolved: ResolvedRegex, memory: &MemberMemory) {
         self.add_topics(&resolved.topics);
-        self.remove_resolved(regex);
-        let mut charge = memory.charge();
-        charge.set(names_bytes(&resolved.topics));
+        self.remove_resolved_regex(regex);
+        let mut charge = memory.new_charge();
+        charge.set(names_memory_bytes(&resolved.topics));
         self.resolved.insert(Arc::clone(regex), (resolved, charge));
     }
 
-    pub(super) fn resolved(&self, regex: &str) -> Option<&ResolvedRegex> {
+    pub(super) fn resolved_regex(&self, regex: &str) -> Option<&ResolvedRegex> {
         self.resolved.get(regex).map(|(resolved, _)| resolved)
     }
 
@@ -97,12 +97,12 @@ impl Subscriptions {
         self.regexes.keys()
     }
 
-    pub(super) fn uses(&self, regex: &str) -> bool {
+    pub(super) fn uses_regex(&self, regex: &str) -> bool {
         self.regexes.contains_key(regex)
     }
 
     /// Number of regular expressions that have been resolved.
-    pub(super) fn resolved_count(&self) -> usize {
+    pub(super) fn resolved_regex_count(&self) -> usize {
         self.resolved.len()
     }
 
@@ -117,11 +117,11 @@ impl Subscriptions {
 
     /// Returns a subscription's named topics and its regex matches, each sorted.
     pub(super) fn topics_of<'a>(&'a self, subscription: &'a Subscription) -> [&'a [Arc<str>]; 2] {
-        let matched = self.resolved(&subscription.regex);
+        let matched = self.resolved_regex(&subscription.regex);
         [&subscription.topics, matched.map_or(&[], |matched| &matched.topics)]
     }
 
-    fn remove_resolved(&mut self, regex: &str) -> bool {
+    fn remove_resolved_regex(&mut self, regex: &str) -> bool {
         let Some((resolved, _)) = self.resolved.remove(regex) else {
             return false;
         };
@@ -143,6 +143,6 @@ impl Subscriptions {
 }
 
 /// Approximate memory of a topic list, including its copy in the record.
-pub(super) fn names_bytes(names: &[Arc<str>]) -> usize {
-    names.iter().map(|name| NAME_BYTES + 2 * name.len()).sum()
+pub(super) fn names_memory_bytes(names: &[Arc<str>]) -> usize {
+    names.iter().map(|name| NAME_OVERHEAD_BYTES + 2 * name.len()).sum()
 }

@@ -19,21 +19,21 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Bytes, BytesMut};
 use weir_wire::Writer;
 
-use super::{Part, check_name};
+use super::{GroupRecordKey, check_name};
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
 use crate::group::classic::member::Protocol;
 use crate::group::consumer::{
     ClassicProfile, CurrentAssignment, OwnedPartitions, Profile, ResolvedRegex, Subscription,
 };
-use crate::group::topics::{TopicPartition, by_topic};
+use crate::group::topics::{TopicPartition, group_by_topic};
 use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 
 // The states of a member.
-const STABLE: i8 = 0;
-const REVOKING: i8 = 1;
-const WAITING: i8 = 2;
+const MEMBER_STABLE: i8 = 0;
+const MEMBER_REVOKING: i8 = 1;
+const MEMBER_WAITING: i8 = 2;
 
 /// A decoded value of a consumer group record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,25 +51,28 @@ impl ConsumerValue {
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(part: &Part, bytes: &[u8]) -> Result<Option<Self>, RecordError> {
+    pub(crate) fn decode(part: &GroupRecordKey, bytes: &[u8]) -> Result<Option<Self>, RecordError> {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
         reader.set_flexible(true);
         Ok(Some(match part {
-            Part::Topics | Part::Classic | Part::Share(_) | Part::Streams(_) => return Ok(None),
+            GroupRecordKey::Topics
+            | GroupRecordKey::Classic
+            | GroupRecordKey::Share(_)
+            | GroupRecordKey::Streams(_) => return Ok(None),
             _ if version != VERSION => {
                 let record = "a consumer group's value";
                 return Err(RecordError::Version { record, version });
             }
-            Part::Epoch => {
+            GroupRecordKey::Epoch => {
                 let (epoch, metadata_hash) = read_epoch(reader)?;
                 Self::Epoch { epoch, metadata_hash }
             }
-            Part::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
-            Part::Member(_) => Self::Member(read_member(reader)?),
-            Part::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
-            Part::Current(_) => Self::Current(read_current(reader)?),
-            Part::Regex(_) => Self::Regex(ResolvedRegex {
+            GroupRecordKey::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
+            GroupRecordKey::Member(_) => Self::Member(read_member(reader)?),
+            GroupRecordKey::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
+            GroupRecordKey::Current(_) => Self::Current(read_current_assignment(reader)?),
+            GroupRecordKey::Regex(_) => Self::Regex(ResolvedRegex {
                 topics: read_names(reader)?,
                 metadata_offset: reader.int64("version")?,
                 resolved_ms: reader.int64("timestamp")?,
@@ -122,18 +125,18 @@ impl fmt::Display for ConsumerValue {
 
 /// Formats partitions by topic, with base64 topic ids as in Kafka.
 pub(super) fn format_partitions(partitions: impl Iterator<Item = TopicPartition>) -> String {
-    let topics = by_topic(partitions).into_iter();
+    let topics = group_by_topic(partitions).into_iter();
     let topics = topics.map(|(id, partitions)| format!("{} {partitions:?}", URL_SAFE_NO_PAD.encode(id.as_bytes())));
     format!("{{{}}}", topics.collect::<Vec<_>>().join(", "))
 }
 
 /// Encodes the value of [`Part::TargetEpoch`], which has the same format in share and streams groups.
-pub(crate) fn target_epoch_value(targets: TargetEpoch) -> Bytes {
-    epoch_value(targets.number, targets.computed_ms)
+pub(crate) fn encode_target_epoch(targets: TargetEpoch) -> Bytes {
+    encode_epoch(targets.number, targets.computed_ms)
 }
 
 /// Encodes the value of [`Part::Epoch`]; `tagged` is the metadata hash.
-pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
+pub(crate) fn encode_epoch(epoch: i32, tagged: i64) -> Bytes {
     encode_value(|out| {
         out.i32(epoch);
         match tagged {
@@ -144,7 +147,7 @@ pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
 }
 
 /// The value of [`Part::Member`].
-pub(crate) fn member_value(profile: &Profile) -> Bytes {
+pub(crate) fn encode_member(profile: &Profile) -> Bytes {
     encode_value(|out| {
         out.nullable_string(profile.instance_id.as_deref());
         out.nullable_string(profile.rack_id.as_deref());
@@ -169,7 +172,7 @@ pub(crate) fn member_value(profile: &Profile) -> Bytes {
 }
 
 /// The value of [`Part::Target`].
-pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
+pub(crate) fn encode_target_assignment(target: &[TopicPartition]) -> Bytes {
     encode_value(|out| {
         put_partitions(out, target);
         out.no_tagged_fields();
@@ -177,14 +180,14 @@ pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
 }
 
 /// The value of [`Part::Current`].
-pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
+pub(crate) fn encode_current_assignment(current: &CurrentAssignment) -> Bytes {
     encode_value(|out| {
         out.i32(current.epoch);
         out.i32(current.previous_epoch);
         out.i8(match current.state {
-            MemberState::Stable => STABLE,
-            MemberState::Revoking => REVOKING,
-            MemberState::Waiting => WAITING,
+            MemberState::Stable => MEMBER_STABLE,
+            MemberState::Revoking => MEMBER_REVOKING,
+            MemberState::Waiting => MEMBER_WAITING,
         });
         for owned in [&current.assigned, &current.revoking] {
             let topics: Vec<_> = owned.entries().chunk_by(|one, next| one.0.0 == next.0.0).collect();
@@ -199,7 +202,7 @@ pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
 }
 
 /// The value of [`Part::Regex`].
-pub(crate) fn regex_value(resolved: &ResolvedRegex) -> Bytes {
+pub(crate) fn encode_resolved_regex(resolved: &ResolvedRegex) -> Bytes {
     encode_value(|out| {
         put_names(out, &resolved.topics);
         out.i64(resolved.metadata_offset);
@@ -221,7 +224,7 @@ pub(super) fn put_names(out: &mut Writer, names: &[Arc<str>]) {
 }
 
 pub(super) fn put_partitions(out: &mut Writer, partitions: &[TopicPartition]) {
-    out.structures(by_topic(partitions.iter().copied()), |out, (topic, indexes)| {
+    out.structures(group_by_topic(partitions.iter().copied()), |out, (topic, indexes)| {
         out.uuid(topic);
         out.array(indexes, Writer::i32);
     });
@@ -233,7 +236,7 @@ pub(super) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, 
 
 fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
     let epoch = reader.int32("epoch")?;
-    let tagged = reader.first_tag()?.map(|mut field| field.int64("tag 0"));
+    let tagged = reader.tagged_field_zero()?.map(|mut field| field.int64("tag 0"));
     Ok((epoch, tagged.transpose()?.unwrap_or(0)))
 }
 
@@ -261,19 +264,19 @@ fn read_member(reader: &mut Reader<'_>) -> Result<Profile, RecordError> {
         }),
         rebalance_timeout_ms: reader.int32("rebalance timeout")?,
         assignor: read_name(reader, "assignor")?,
-        classic: match reader.first_tag()? {
-            Some(mut field) => read_classic(&mut field)?,
+        classic: match reader.tagged_field_zero()? {
+            Some(mut field) => read_classic_profile(&mut field)?,
             None => None,
         },
     })
 }
 
-fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, RecordError> {
+fn read_classic_profile(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, RecordError> {
     if reader.unsigned_varint("classic member")? == 0 {
         return Ok(None);
     }
     let session_timeout_ms = reader.int32("session timeout")?;
-    let protocols = reader.structures("protocols", |reader| {
+    let protocols = reader.struct_array("protocols", |reader| {
         let name = read_name(reader, "protocol")?.unwrap_or_default();
         let metadata = Bytes::copy_from_slice(reader.bytes("metadata")?);
         Ok(Protocol { name, metadata })
@@ -284,7 +287,7 @@ fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, Recor
     }))
 }
 
-fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordError> {
+fn read_current_assignment(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordError> {
     let epoch = reader.int32("member epoch")?;
     let previous_epoch = reader.int32("previous epoch")?;
     let state = reader.take("state", 1)?[0].cast_signed();
@@ -292,9 +295,9 @@ fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordErro
     let revoking = read_partitions(reader, epoch.max(0))?;
     // For an unknown state of a newer Kafka version, derive the state from the member's partitions.
     let state = match state {
-        REVOKING => MemberState::Revoking,
+        MEMBER_REVOKING => MemberState::Revoking,
         _ if !revoking.is_empty() => MemberState::Revoking,
-        STABLE => MemberState::Stable,
+        MEMBER_STABLE => MemberState::Stable,
         _ => MemberState::Waiting,
     };
     Ok(CurrentAssignment {
@@ -312,7 +315,7 @@ pub(super) fn read_partitions(reader: &mut Reader<'_>, epoch: i32) -> Result<Own
     reader.array("topics", |reader| {
         let topic = reader.uuid("topic id")?;
         let partitions = reader.array("partitions", |reader| reader.int32("partition"))?;
-        let mut epochs = match reader.first_tag()? {
+        let mut epochs = match reader.tagged_field_zero()? {
             Some(mut field) => field.array("epochs", |field| field.int32("epoch"))?,
             None => Vec::new(),
         };

@@ -12,10 +12,10 @@
 use bytes::{Bytes, BytesMut};
 use weir_wire::Writer;
 
-use super::{Part, check_name};
+use super::{GroupRecordKey, check_name};
 use crate::machine::{Reader, RecordError};
 
-const RECORD: &str = "GroupMetadataValue";
+const RECORD_NAME: &str = "GroupMetadataValue";
 /// The latest non-flexible version. Kafka 4.3 writes it too, so that older brokers can read it.
 const WRITTEN_VERSION: i16 = 3;
 const NO_TIMESTAMP: i64 = -1;
@@ -50,7 +50,7 @@ pub(crate) struct MemberMetadata {
 
 /// The key of a classic group's metadata.
 pub(crate) fn metadata_key(group: &str) -> Bytes {
-    Part::Classic.key(group)
+    GroupRecordKey::Classic.encode_key(group)
 }
 
 impl GroupMetadata {
@@ -85,7 +85,7 @@ impl GroupMetadata {
         let version = reader.int16("version")?;
         if !(0..=4).contains(&version) {
             return Err(RecordError::Version {
-                record: RECORD,
+                record: RECORD_NAME,
                 version,
             });
         }
@@ -101,7 +101,7 @@ impl GroupMetadata {
             },
             members: read_members(reader, version, bytes.len() / MIN_MEMBER_BYTES)?,
         };
-        reader.first_tag()?;
+        reader.tagged_field_zero()?;
         Ok(group)
     }
 }
@@ -135,7 +135,7 @@ fn read_member(reader: &mut Reader<'_>, version: i16) -> Result<MemberMetadata, 
     if member.rebalance_timeout_ms < 0 {
         member.rebalance_timeout_ms = member.session_timeout_ms;
     }
-    reader.first_tag()?;
+    reader.tagged_field_zero()?;
     Ok(member)
 }
 

@@ -21,12 +21,12 @@ use super::config::MAX_NAME_BYTES;
 use crate::machine::{Reader, RecordError};
 
 pub(crate) use consumer_group::{
-    ConsumerValue, current_value, encode_value, epoch_value, member_value, regex_value, target_epoch_value,
-    target_value,
+    ConsumerValue, encode_current_assignment, encode_epoch, encode_member, encode_resolved_regex,
+    encode_target_assignment, encode_target_epoch, encode_value,
 };
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
-pub(crate) use part::Part;
+pub(crate) use part::GroupRecordKey;
 
 /// A decoded record key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(crate) enum Key {
     /// The members and the generation of a classic group.
     Metadata { group: String },
     /// One record of a consumer, share or streams group.
-    Part { group: String, part: Part },
+    Part { group: String, part: GroupRecordKey },
 }
 
 /// Decodes a key. Returns `None` for record types of newer Kafka versions, which are skipped, as in Kafka.
@@ -58,7 +58,7 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
         2 => Ok(Some(Key::Metadata {
             group: reader.string("group")?.to_owned(),
         })),
-        kind => Ok(Part::read(kind, &mut reader)?.map(|(group, part)| Key::Part {
+        kind => Ok(GroupRecordKey::read(kind, &mut reader)?.map(|(group, part)| Key::Part {
             group: group.to_owned(),
             part,
         })),

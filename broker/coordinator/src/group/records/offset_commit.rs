@@ -18,7 +18,7 @@ use super::put_string;
 use crate::group::offsets::CommittedOffset;
 use crate::machine::{Reader, RecordError};
 
-const RECORD: &str = "OffsetCommitValue";
+const RECORD_NAME: &str = "OffsetCommitValue";
 const NO_TIMESTAMP: i64 = -1;
 const TAG_TOPIC_ID: u32 = 0;
 
@@ -74,7 +74,7 @@ pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<Comm
     let version = reader.int16("version")?;
     if !(0..=4).contains(&version) {
         return Err(RecordError::Version {
-            record: RECORD,
+            record: RECORD_NAME,
             version,
         });
     }

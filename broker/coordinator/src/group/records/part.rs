@@ -9,14 +9,14 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::put_string;
-use super::share_group::SharePart;
-use crate::group::streams::records::StreamsPart;
+use super::share_group::ShareRecordKey;
+use crate::group::streams::records::StreamsRecordKey;
 use crate::machine::{Reader, RecordError};
 
 /// Identifies one record of a group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
-    Share(SharePart),
+pub(crate) enum GroupRecordKey {
+    Share(ShareRecordKey),
     /// ConsumerGroupCurrentMemberAssignment: a member's epoch and owned partitions.
     Current(Arc<str>),
     /// ConsumerGroupTargetAssignmentMember: a member's target assignment.
@@ -31,25 +31,25 @@ pub(crate) enum Part {
     Topics,
     /// ConsumerGroupMetadata: the group's epoch.
     Epoch,
-    Streams(StreamsPart),
+    Streams(StreamsRecordKey),
     /// GroupMetadata, when a group is converted to or from a classic group.
     Classic,
 }
 
-impl Part {
+impl GroupRecordKey {
     /// Encodes the record key. The names are bounded by `MAX_NAME_BYTES`.
-    pub(crate) fn key(&self, group: &str) -> Bytes {
+    pub(crate) fn encode_key(&self, group: &str) -> Bytes {
         let (kind, name) = match self {
-            Part::Share(part) => part.kind(),
-            Part::Classic => (2, None),
-            Part::Epoch => (3, None),
-            Part::Topics => (4, None),
-            Part::Member(member) => (5, Some(member)),
-            Part::TargetEpoch => (6, None),
-            Part::Target(member) => (7, Some(member)),
-            Part::Current(member) => (8, Some(member)),
-            Part::Regex(regex) => (16, Some(regex)),
-            Part::Streams(part) => part.kind(),
+            GroupRecordKey::Share(part) => part.record_type_and_member(),
+            GroupRecordKey::Classic => (2, None),
+            GroupRecordKey::Epoch => (3, None),
+            GroupRecordKey::Topics => (4, None),
+            GroupRecordKey::Member(member) => (5, Some(member)),
+            GroupRecordKey::TargetEpoch => (6, None),
+            GroupRecordKey::Target(member) => (7, Some(member)),
+            GroupRecordKey::Current(member) => (8, Some(member)),
+            GroupRecordKey::Regex(regex) => (16, Some(regex)),
+            GroupRecordKey::Streams(part) => part.record_type_and_member(),
         };
         let mut buffer = BytesMut::with_capacity(6 + group.len() + name.map_or(0, |name| name.len()));
         buffer.put_i16(kind);
@@ -61,25 +61,28 @@ impl Part {
     }
 
     /// Decodes the rest of a key with record type `kind`. Returns `None` for an unknown type.
-    pub(super) fn read<'a>(kind: i16, reader: &mut Reader<'a>) -> Result<Option<(&'a str, Part)>, RecordError> {
-        if StreamsPart::has_kind(kind) {
+    pub(super) fn read<'a>(
+        kind: i16,
+        reader: &mut Reader<'a>,
+    ) -> Result<Option<(&'a str, GroupRecordKey)>, RecordError> {
+        if StreamsRecordKey::is_streams_record_type(kind) {
             let group = reader.string("group")?;
-            let part = StreamsPart::from_kind(kind, || reader.string("member id").map(Into::into))?;
-            return Ok(Some((group, Part::Streams(part))));
+            let part = StreamsRecordKey::from_record_type(kind, || reader.string("member id").map(Into::into))?;
+            return Ok(Some((group, GroupRecordKey::Streams(part))));
         }
         if !matches!(kind, 3..=8 | 10..=16) {
             return Ok(None);
         }
         let group = reader.string("group")?;
         let part = match kind {
-            3 => Part::Epoch,
-            4 => Part::Topics,
-            5 => Part::Member(reader.string("member id")?.into()),
-            6 => Part::TargetEpoch,
-            7 => Part::Target(reader.string("member id")?.into()),
-            8 => Part::Current(reader.string("member id")?.into()),
-            10..=15 => Part::Share(SharePart::read(kind, reader)?),
-            _ => Part::Regex(reader.string("regular expression")?.into()),
+            3 => GroupRecordKey::Epoch,
+            4 => GroupRecordKey::Topics,
+            5 => GroupRecordKey::Member(reader.string("member id")?.into()),
+            6 => GroupRecordKey::TargetEpoch,
+            7 => GroupRecordKey::Target(reader.string("member id")?.into()),
+            8 => GroupRecordKey::Current(reader.string("member id")?.into()),
+            10..=15 => GroupRecordKey::Share(ShareRecordKey::read(kind, reader)?),
+            _ => GroupRecordKey::Regex(reader.string("regular expression")?.into()),
         };
         Ok(Some((group, part)))
     }

@@ -28,11 +28,11 @@ use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 /// Share group members are always stable.
-const STABLE: i8 = 0;
+const MEMBER_STABLE: i8 = 0;
 
 /// Identifies one record of a share group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SharePart {
+pub(crate) enum ShareRecordKey {
     /// ShareGroupCurrentMemberAssignment: a member's epoch and assigned partitions.
     Current(Arc<str>),
     /// ShareGroupTargetAssignmentMember: a member's target assignment.
@@ -58,9 +58,9 @@ pub(crate) enum ShareValue {
     Current(CurrentAssignment),
 }
 
-impl SharePart {
+impl ShareRecordKey {
     /// Returns the record type, and the member id if the key has one.
-    pub(super) fn kind(&self) -> (i16, Option<&Arc<str>>) {
+    pub(super) fn record_type_and_member(&self) -> (i16, Option<&Arc<str>>) {
         match self {
             Self::Member(member) => (10, Some(member)),
             Self::Epoch => (11, None),
@@ -84,7 +84,7 @@ impl SharePart {
     }
 }
 
-impl fmt::Display for SharePart {
+impl fmt::Display for ShareRecordKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Epoch => Ok(()),
@@ -102,7 +102,7 @@ impl ShareValue {
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(part: &SharePart, bytes: &[u8]) -> Result<Self, RecordError> {
+    pub(crate) fn decode(part: &ShareRecordKey, bytes: &[u8]) -> Result<Self, RecordError> {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
         reader.set_flexible(true);
@@ -111,24 +111,24 @@ impl ShareValue {
                 let record = "a share group's value";
                 return Err(RecordError::Version { record, version });
             }
-            SharePart::Epoch => Self::Epoch {
+            ShareRecordKey::Epoch => Self::Epoch {
                 epoch: reader.int32("epoch")?,
                 metadata_hash: reader.int64("hash")?,
             },
-            SharePart::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
-            SharePart::States => Self::States(StatePartitions {
+            ShareRecordKey::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
+            ShareRecordKey::States => Self::States(StatePartitions {
                 initializing: read_topic_partitions(reader)?,
                 initialized: read_topic_partitions(reader)?,
-                deleting: reader.structures("topics", read_topic)?.into_iter().collect(),
+                deleting: reader.struct_array("topics", read_topic)?.into_iter().collect(),
             }),
-            SharePart::Member(_) => Self::Member(Profile {
+            ShareRecordKey::Member(_) => Self::Member(Profile {
                 rack_id: read_name(reader, "rack")?,
                 client_id: read_name(reader, "client id")?.unwrap_or_default(),
                 client_host: read_name(reader, "client host")?.unwrap_or_default(),
                 topics: read_names(reader)?,
             }),
-            SharePart::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
-            SharePart::Current(_) => {
+            ShareRecordKey::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
+            ShareRecordKey::Current(_) => {
                 let (epoch, previous_epoch) = (reader.int32("member epoch")?, reader.int32("previous epoch")?);
                 reader.take("state", 1)?;
                 Self::Current(CurrentAssignment {
@@ -175,8 +175,8 @@ impl fmt::Display for ShareValue {
     }
 }
 
-/// Encodes the value of [`SharePart::Epoch`]. Target assignments use the consumer group's encoders.
-pub(crate) fn epoch_value(epoch: i32, metadata_hash: i64) -> Bytes {
+/// Encodes the value of [`ShareRecordKey::Epoch`]. Target assignments use the consumer group's encoders.
+pub(crate) fn encode_epoch(epoch: i32, metadata_hash: i64) -> Bytes {
     encode_value(|out| {
         out.i32(epoch);
         out.i64(metadata_hash);
@@ -184,8 +184,8 @@ pub(crate) fn epoch_value(epoch: i32, metadata_hash: i64) -> Bytes {
     })
 }
 
-/// The value of [`SharePart::Member`].
-pub(crate) fn member_value(profile: &Profile) -> Bytes {
+/// The value of [`ShareRecordKey::Member`].
+pub(crate) fn encode_member(profile: &Profile) -> Bytes {
     encode_value(|out| {
         out.nullable_string(profile.rack_id.as_deref());
         out.string(&profile.client_id);
@@ -195,19 +195,19 @@ pub(crate) fn member_value(profile: &Profile) -> Bytes {
     })
 }
 
-/// The value of [`SharePart::Current`].
-pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
+/// The value of [`ShareRecordKey::Current`].
+pub(crate) fn encode_current_assignment(current: &CurrentAssignment) -> Bytes {
     encode_value(|out| {
         out.i32(current.epoch);
         out.i32(current.previous_epoch);
-        out.i8(STABLE);
+        out.i8(MEMBER_STABLE);
         put_partitions(out, &current.assigned);
         out.no_tagged_fields();
     })
 }
 
-/// The value of [`SharePart::States`].
-pub(crate) fn states_value(states: &StatePartitions) -> Bytes {
+/// The value of [`ShareRecordKey::States`].
+pub(crate) fn encode_state_partitions(states: &StatePartitions) -> Bytes {
     encode_value(|out| {
         for list in [&states.initializing, &states.initialized] {
             out.structures(list, |out, (id, topic)| {
@@ -225,7 +225,7 @@ pub(crate) fn states_value(states: &StatePartitions) -> Bytes {
 }
 
 fn read_topic_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, TopicEntry>, RecordError> {
-    let topics = reader.structures("topics", |reader| {
+    let topics = reader.struct_array("topics", |reader| {
         let (id, name) = read_topic(reader)?;
         let partitions = reader.array("partitions", |reader| reader.int32("partition"))?;
         let partitions = partitions.into_iter().collect();

@@ -22,7 +22,7 @@ use super::group::ShareGroup;
 use super::state_requests::{self, Failures};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::{Now, Response, Runtime, Token, str_bytes};
-use crate::group::shard::{Shard, are_storable};
+use crate::group::shard::{Shard, names_fit_in_record};
 use crate::group::topics::TopicPartition;
 
 impl Shard {
@@ -37,7 +37,10 @@ impl Shard {
         }
         let alter = |group: &mut ShareGroup, runtime: &mut Runtime| {
             check_idle(group, runtime)?;
-            if offsets.keys().any(|(id, _)| group.states().deleting.contains_key(id)) {
+            if offsets
+                .keys()
+                .any(|(id, _)| group.state_partitions().deleting.contains_key(id))
+            {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
             } else if !state_requests::fits_in_memory(group, &offsets, &image, runtime) {
                 return Err(GroupError::offset_memory_full());
@@ -45,7 +48,7 @@ impl Shard {
             state_requests::initialize(group, offsets, Some((token, response)), &image, runtime);
             Ok(())
         };
-        let result = match are_storable([request.group_id.as_str()]) {
+        let result = match names_fit_in_record([request.group_id.as_str()]) {
             true => self.change_share_group(&request.group_id, true, alter),
             false => Err(ResponseError::InvalidGroupId.into()),
         };
@@ -66,11 +69,12 @@ impl Shard {
             for requested in &request.topics {
                 let entry = DeletedTopic::default().with_topic_name(str_bytes(&requested.topic_name).into());
                 match image.topic(&requested.topic_name) {
-                    Some(topic) if group.states().has_topic(topic.id) => {
+                    Some(topic) if group.state_partitions().has_topic(topic.id) => {
                         results.extend(to_delete.insert(topic.id).then(|| entry.with_topic_id(topic.id)));
                     }
                     topic => {
-                        let reason = topic.map_or(NO_TOPIC, |_| "The group has no offsets for this topic.");
+                        let reason =
+                            topic.map_or(UNKNOWN_TOPIC_MESSAGE, |_| "The group has no offsets for this topic.");
                         let (code, message) =
                             GroupError::new(ResponseError::UnknownTopicOrPartition, reason).into_wire();
                         rejected.push(entry.with_error_code(code).with_error_message(message));
@@ -98,7 +102,7 @@ impl Shard {
         };
         let result = self.change_share_group(group_id, false, |group, runtime| {
             check_idle(group, runtime)?;
-            let topics = group.states().topics().collect();
+            let topics = group.state_partitions().topics().collect();
             state_requests::delete(group, &topics, Some((token, response(0))), &runtime.image(), runtime);
             Ok(())
         });
@@ -143,7 +147,7 @@ impl Shard {
     }
 }
 
-const NO_TOPIC: &str = "The topic or partition does not exist.";
+const UNKNOWN_TOPIC_MESSAGE: &str = "The topic or partition does not exist.";
 
 impl From<GroupError> for AlterShareGroupOffsetsResponse {
     fn from(error: GroupError) -> Self {
@@ -191,8 +195,10 @@ fn plan_offsets(
                     offsets.insert((topic.id, index), partition.start_offset);
                     (0, None)
                 }
-                Some(_) if index < 0 => GroupError::new(ResponseError::InvalidRequest, NO_TOPIC).into_wire(),
-                _ => GroupError::new(ResponseError::UnknownTopicOrPartition, NO_TOPIC).into_wire(),
+                Some(_) if index < 0 => {
+                    GroupError::new(ResponseError::InvalidRequest, UNKNOWN_TOPIC_MESSAGE).into_wire()
+                }
+                _ => GroupError::new(ResponseError::UnknownTopicOrPartition, UNKNOWN_TOPIC_MESSAGE).into_wire(),
             };
             let entry = AlteredPartition::default().with_partition_index(index);
             partitions.push(entry.with_error_code(code).with_error_message(message));

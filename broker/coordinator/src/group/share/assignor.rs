@@ -20,9 +20,13 @@ use crate::group::topics::TopicPartition;
 pub(super) const NAME: &str = "simple";
 
 /// Returns the partitions of an existing topic whose share state is initialized, sorted.
-pub(super) fn assignable(group: &ShareGroup, topic: &str, image: &Image) -> impl Iterator<Item = TopicPartition> {
+pub(super) fn assignable_partitions(
+    group: &ShareGroup,
+    topic: &str,
+    image: &Image,
+) -> impl Iterator<Item = TopicPartition> {
     let id = image.topic(topic).map(|topic| topic.id);
-    let states = group.states();
+    let states = group.state_partitions();
     let too_early = |id| {
         states
             .initializing
@@ -36,8 +40,10 @@ pub(super) fn assignable(group: &ShareGroup, topic: &str, image: &Image) -> impl
 }
 
 /// Returns the assignable partitions of all subscribed topics, sorted.
-pub(super) fn all_assignable(group: &ShareGroup, image: &Image) -> Vec<TopicPartition> {
-    let all = group.topics().flat_map(|topic| assignable(group, topic, image));
+pub(super) fn all_assignable_partitions(group: &ShareGroup, image: &Image) -> Vec<TopicPartition> {
+    let all = group
+        .topics()
+        .flat_map(|topic| assignable_partitions(group, topic, image));
     let mut all: Vec<_> = all.collect();
     all.sort_unstable();
     all
@@ -49,10 +55,10 @@ pub(super) fn changed_targets(group: &ShareGroup, image: &Image) -> Vec<(Arc<str
     let mut targets = vec![Vec::new(); members.len()];
     if group.is_homogeneous() {
         let before: Vec<&[TopicPartition]> = members.iter().map(|member| &member.target[..]).collect();
-        targets = assign_pool(&all_assignable(group, image), &before);
+        targets = distribute_partitions(&all_assignable_partitions(group, image), &before);
     } else {
         for topic in group.topics() {
-            let pool: Vec<_> = assignable(group, topic, image).collect();
+            let pool: Vec<_> = assignable_partitions(group, topic, image).collect();
             let Some(&(id, _)) = pool.first() else { continue };
             let mut subscribers: Vec<usize> = (0..members.len())
                 .filter(|&index| members[index].profile.subscribes_to(topic))
@@ -64,7 +70,7 @@ pub(super) fn changed_targets(group: &ShareGroup, image: &Image) -> Vec<(Arc<str
                 &target[target.partition_point(|it| it.0 < id)..target.partition_point(|it| it.0 <= id)]
             };
             let before: Vec<_> = subscribers.iter().map(of_topic).collect();
-            for (index, share) in subscribers.into_iter().zip(assign_pool(&pool, &before)) {
+            for (index, share) in subscribers.into_iter().zip(distribute_partitions(&pool, &before)) {
                 targets[index].extend(share);
             }
         }
@@ -78,7 +84,7 @@ pub(super) fn changed_targets(group: &ShareGroup, image: &Image) -> Vec<(Arc<str
 }
 
 /// Distributes a sorted pool among members with these `previous` assignments. Earlier members get the remainder.
-fn assign_pool(pool: &[TopicPartition], previous: &[&[TopicPartition]]) -> Vec<Vec<TopicPartition>> {
+fn distribute_partitions(pool: &[TopicPartition], previous: &[&[TopicPartition]]) -> Vec<Vec<TopicPartition>> {
     let mut shares: Vec<Vec<TopicPartition>> = vec![Vec::new(); previous.len()];
     if pool.is_empty() || previous.is_empty() {
         return shares;

@@ -13,7 +13,7 @@ use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
 use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
-use crate::group::topics::by_name;
+use crate::group::topics::group_by_topic_with_names;
 
 impl Shard {
     /// Describes one group for ShareGroupDescribe.
@@ -39,7 +39,7 @@ impl Shard {
     /// Returns the partitions with initialized share state, by topic. Empty if the group does not exist.
     pub fn share_partitions(&self, group_id: &str) -> Vec<(Uuid, Vec<i32>)> {
         let group = self.share_group(group_id).into_iter();
-        let topics = group.flat_map(|group| &group.states().initialized);
+        let topics = group.flat_map(|group| &group.state_partitions().initialized);
         topics
             .map(|(id, listed)| (*id, listed.partitions.iter().copied().collect()))
             .collect()
@@ -55,12 +55,13 @@ impl Shard {
 
 fn describe(member: &Member, image: &Image) -> wire::Member {
     let profile = &member.profile;
-    let assigned = by_name(member.current.assigned.iter().copied(), image).map(|(id, name, partitions)| {
-        wire::TopicPartitions::default()
-            .with_topic_id(id)
-            .with_topic_name(str_bytes(name).into())
-            .with_partitions(partitions)
-    });
+    let assigned =
+        group_by_topic_with_names(member.current.assigned.iter().copied(), image).map(|(id, name, partitions)| {
+            wire::TopicPartitions::default()
+                .with_topic_id(id)
+                .with_topic_name(str_bytes(name).into())
+                .with_partitions(partitions)
+        });
     wire::Member::default()
         .with_member_id(str_bytes(&member.id))
         .with_rack_id(profile.rack_id.as_deref().map(str_bytes))

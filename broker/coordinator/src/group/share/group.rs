@@ -13,10 +13,10 @@ use super::state_partitions::StatePartitions;
 use crate::group::assigned::State;
 use crate::group::assigned::group::{AssignedGroup, GroupType, RecordKeys};
 use crate::group::config::GroupConfig;
-use crate::group::member_memory::Charge;
+use crate::group::member_memory::MemoryCharge;
 use crate::group::persistence::StoredRecords;
-use crate::group::records::share_group::{self as records, SharePart, ShareValue};
-use crate::group::records::{Part, target_epoch_value, target_value};
+use crate::group::records::share_group::{self as records, ShareRecordKey, ShareValue};
+use crate::group::records::{GroupRecordKey, encode_target_assignment, encode_target_epoch};
 use crate::group::ref_counts::{decrement, increment};
 use crate::group::runtime::Runtime;
 use crate::group::timers::TimerKey;
@@ -29,7 +29,7 @@ pub(crate) struct ShareData {
     topics: BTreeMap<Arc<str>, usize>,
     states: StatePartitions,
     /// Memory of `states`. Charged to the offset budget, because it outlives the members, like offsets.
-    states_charge: Charge,
+    states_charge: MemoryCharge,
     pub(super) cache: HeartbeatCache,
     /// While this timer is set, the group starts no share state requests on its own.
     pub(super) backoff: Option<TimerKey>,
@@ -58,19 +58,20 @@ impl GroupType for ShareData {
     type Target = Vec<TopicPartition>;
     type Current = CurrentAssignment;
     type Transient = ();
-    type Key = SharePart;
+    type Key = ShareRecordKey;
 
-    const KEYS: RecordKeys<SharePart> = RecordKeys {
-        epoch: SharePart::Epoch,
-        target_epoch: SharePart::TargetEpoch,
-        profile: SharePart::Member,
-        target: SharePart::Target,
-        current: SharePart::Current,
-        into_part: Part::Share,
+    const KEYS: RecordKeys<ShareRecordKey> = RecordKeys {
+        epoch: ShareRecordKey::Epoch,
+        target_epoch: ShareRecordKey::TargetEpoch,
+        profile: ShareRecordKey::Member,
+        target: ShareRecordKey::Target,
+        current: ShareRecordKey::Current,
+        into_part: GroupRecordKey::Share,
     };
 
     fn member_bytes(member: &Member) -> usize {
-        member.profile.bytes(&member.id) + member.target.len().max(member.current.assigned.len()) * PARTITION_BYTES
+        member.profile.memory_bytes(&member.id)
+            + member.target.len().max(member.current.assigned.len()) * PARTITION_BYTES
     }
 
     fn on_removed(group: &mut ShareGroup, member: &Member) {
@@ -84,13 +85,13 @@ impl ShareGroup {
         let data = ShareData {
             topics: BTreeMap::new(),
             states: StatePartitions::default(),
-            states_charge: config.offset_memory.charge(),
+            states_charge: config.offset_memory.new_charge(),
             cache: HeartbeatCache::default(),
             backoff: None,
             failures: 0,
         };
         let mut group = Self::with_data(id, data, &config.member_memory);
-        group.mark_changed(SharePart::Epoch);
+        group.mark_changed(ShareRecordKey::Epoch);
         group
     }
 
@@ -98,7 +99,7 @@ impl ShareGroup {
     /// group.
     pub(crate) fn from_records(id: &Arc<str>, stored: &StoredRecords, config: &GroupConfig) -> Option<Self> {
         let own = stored.iter().filter_map(|(part, value)| match part {
-            Part::Share(part) => Some((part, value)),
+            GroupRecordKey::Share(part) => Some((part, value)),
             _ => None,
         });
         own.clone().next()?;
@@ -111,10 +112,10 @@ impl ShareGroup {
             match (part, value) {
                 (_, ShareValue::Epoch { epoch, metadata_hash }) => group.set_epoch(epoch, metadata_hash),
                 (_, ShareValue::TargetEpoch(targets)) => group.set_target_epoch(targets),
-                (_, ShareValue::States(states)) => group.change_states(|own| *own = states),
-                (SharePart::Member(id), ShareValue::Member(profile)) => group.set_profile(id, profile),
-                (SharePart::Target(id), ShareValue::Target(target)) => group.set_target(id, target),
-                (SharePart::Current(id), ShareValue::Current(current)) => group.set_current(id, current),
+                (_, ShareValue::States(states)) => group.update_state_partitions(|own| *own = states),
+                (ShareRecordKey::Member(id), ShareValue::Member(profile)) => group.set_profile(id, profile),
+                (ShareRecordKey::Target(id), ShareValue::Target(target)) => group.set_target(id, target),
+                (ShareRecordKey::Current(id), ShareValue::Current(current)) => group.set_current(id, current),
                 (part, value) => unreachable!("{part:?} is not read as {value:?}"),
             }
         }
@@ -123,19 +124,19 @@ impl ShareGroup {
     }
 
     /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
-    pub(crate) fn record_keys(&self) -> impl Iterator<Item = Part> {
-        self.record_keys_with([SharePart::States])
+    pub(crate) fn record_keys(&self) -> impl Iterator<Item = GroupRecordKey> {
+        self.record_keys_with([ShareRecordKey::States])
     }
 
     /// Encodes the current value of a record; `None` for a tombstone.
-    pub(crate) fn record_value(&self, part: &SharePart) -> Option<Bytes> {
+    pub(crate) fn record_value(&self, part: &ShareRecordKey) -> Option<Bytes> {
         Some(match part {
-            SharePart::Epoch => records::epoch_value(self.epoch(), self.metadata_hash()),
-            SharePart::TargetEpoch => target_epoch_value(self.targets()),
-            SharePart::States => records::states_value(&self.data.states),
-            SharePart::Member(id) => records::member_value(&self.member(id)?.profile),
-            SharePart::Target(id) => target_value(&self.member(id)?.target),
-            SharePart::Current(id) => records::current_value(&self.member(id)?.current),
+            ShareRecordKey::Epoch => records::encode_epoch(self.epoch(), self.metadata_hash()),
+            ShareRecordKey::TargetEpoch => encode_target_epoch(self.target_epoch_with_time()),
+            ShareRecordKey::States => records::encode_state_partitions(&self.data.states),
+            ShareRecordKey::Member(id) => records::encode_member(&self.member(id)?.profile),
+            ShareRecordKey::Target(id) => encode_target_assignment(&self.member(id)?.target),
+            ShareRecordKey::Current(id) => records::encode_current_assignment(&self.member(id)?.current),
         })
     }
 
@@ -148,7 +149,7 @@ impl ShareGroup {
     }
 
     /// Whether `__share_group_state` may contain state of this group.
-    pub(crate) fn has_states(&self) -> bool {
+    pub(crate) fn has_share_state(&self) -> bool {
         self.data.states.topics().next().is_some()
     }
 
@@ -164,7 +165,7 @@ impl ShareGroup {
         self.cancel_deadlines(runtime);
     }
 
-    pub(super) fn states(&self) -> &StatePartitions {
+    pub(super) fn state_partitions(&self) -> &StatePartitions {
         &self.data.states
     }
 
@@ -179,11 +180,11 @@ impl ShareGroup {
     }
 
     /// Updates the lists of partitions with share state. The record is written even if nothing changed.
-    pub(super) fn change_states(&mut self, change: impl FnOnce(&mut StatePartitions)) {
+    pub(super) fn update_state_partitions(&mut self, change: impl FnOnce(&mut StatePartitions)) {
         change(&mut self.data.states);
-        self.data.states_charge.set(self.data.states.bytes());
+        self.data.states_charge.set(self.data.states.memory_bytes());
         (self.data.cache.initialized_at, self.data.cache.targets_current) = (None, false);
-        self.mark_changed(SharePart::States);
+        self.mark_changed(ShareRecordKey::States);
     }
 
     /// Sets a member's profile, adding the member if it is new.

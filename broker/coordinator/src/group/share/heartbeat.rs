@@ -14,21 +14,21 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::group::ShareGroup;
-use super::member::{NAME_BYTES, Profile};
-use super::{SHARE, rebalance, state_requests};
+use super::member::{NAME_OVERHEAD_BYTES, Profile};
+use super::{SHARE_GROUP_TYPE, rebalance, state_requests};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::is_blank;
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::group_entry::{Kind, names_bytes};
+use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
-use crate::group::shard::{Shard, are_storable};
-use crate::group::topics::{TopicPartition, by_topic};
+use crate::group::runtime::{Client, Now, Response, Runtime, Token, non_negative_ms, str_bytes};
+use crate::group::shard::{Shard, names_fit_in_record};
+use crate::group::topics::{TopicPartition, group_by_topic};
 
 /// The longest member id, in UTF-16 units: a UUID with its dashes.
-const MAX_MEMBER_ID: usize = 36;
+const MAX_MEMBER_ID_LEN: usize = 36;
 
 /// A heartbeat that has passed the stateless validation, which needs no coordinator lock.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
     /// # Errors
     /// INVALID_REQUEST.
     pub fn new(request: &'a ShareGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, GroupError> {
-        if !(1..=MAX_MEMBER_ID).contains(&request.member_id.encode_utf16().count()) {
+        if !(1..=MAX_MEMBER_ID_LEN).contains(&request.member_id.encode_utf16().count()) {
             // Kafka sends no error message here.
             return Err(ResponseError::InvalidRequest.into());
         }
@@ -74,12 +74,12 @@ impl<'a> CheckedShareHeartbeat<'a> {
         let topic_count = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &config.member_memory;
         memory
-            .check_size(topic_count * NAME_BYTES)
-            .map_err(GroupError::too_large)?;
+            .check_size(topic_count * NAME_OVERHEAD_BYTES)
+            .map_err(GroupError::member_too_large)?;
         let profile = self.updated_profile(before.unwrap_or(&Profile::default()));
-        let bytes = |profile: &Profile| profile.bytes(&request.member_id);
+        let bytes = |profile: &Profile| profile.memory_bytes(&request.member_id);
         let admitted = memory.check_growth(bytes(&profile), before.map_or(0, bytes));
-        admitted.map_err(GroupError::too_large)?;
+        admitted.map_err(GroupError::member_too_large)?;
         Ok(Some(profile).filter(|profile| Some(profile) != before))
     }
 
@@ -138,13 +138,13 @@ impl<'a> CheckedShareHeartbeat<'a> {
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         member
             .deadlines
-            .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
+            .set(DeadlineKind::Heartbeat, non_negative_ms(session_ms), runtime);
         let current = &member.current;
         let send_assignment = request.subscribed_topic_names.is_some() || assignment_changed;
         Ok(response
             .with_member_epoch(current.epoch)
             .with_heartbeat_interval_ms(interval_ms)
-            .with_assignment(send_assignment.then(|| assignment(&current.assigned))))
+            .with_assignment(send_assignment.then(|| to_wire_assignment(&current.assigned))))
     }
 }
 
@@ -181,20 +181,24 @@ impl Shard {
         let outcome = match existing.map(|group| &mut group.kind) {
             Some(Kind::Share(group)) => change(group, runtime)?,
             None if may_create => {
-                if !runtime.config.offset_memory.fits(names_bytes(group_id, SHARE)) {
+                if !runtime
+                    .config
+                    .offset_memory
+                    .fits(names_memory_bytes(group_id, SHARE_GROUP_TYPE))
+                {
                     return Err(GroupError::offset_memory_full());
                 }
                 let mut new_group = ShareGroup::new(group_id.into(), &runtime.config);
                 let outcome = change(&mut new_group, runtime)?;
-                let group = self.group_or_new(group_id);
+                let group = self.get_or_create_group(group_id);
                 group.kind = Kind::Share(new_group);
-                group.update_charge();
+                group.update_memory_charge();
                 outcome
             }
             other => return Err(GroupError::not_found(Family::Share, group_id, other.is_some())),
         };
         let group = self.groups.get_mut(group_id).expect("it was there, or is made");
-        state_requests::write(group, &mut self.runtime);
+        state_requests::append_changes_and_intent(group, &mut self.runtime);
         Ok(outcome)
     }
 
@@ -214,8 +218,8 @@ impl From<GroupError> for ShareGroupHeartbeatResponse {
     }
 }
 
-fn assignment(assigned: &[TopicPartition]) -> Assignment {
-    let topics = by_topic(assigned.iter().copied()).into_iter();
+fn to_wire_assignment(assigned: &[TopicPartition]) -> Assignment {
+    let topics = group_by_topic(assigned.iter().copied()).into_iter();
     let topics =
         topics.map(|(id, partitions)| TopicPartitions::default().with_topic_id(id).with_partitions(partitions));
     Assignment::default().with_topic_partitions(topics.collect())
@@ -230,7 +234,7 @@ fn validation_error(request: &ShareGroupHeartbeatRequest, client: Client<'_>) ->
         _ if is_blank(&request.member_id) => "The member id is empty.",
         _ if is_blank(&request.group_id) => "The group id is empty.",
         _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
-        _ if !are_storable(names.chain(topics.iter().map(|topic| topic.as_str()))) => {
+        _ if !names_fit_in_record(names.chain(topics.iter().map(|topic| topic.as_str()))) => {
             "A name is longer than 32767 bytes."
         }
         JOINING_EPOCH if topics.is_empty() => "A joining member must subscribe to topics.",

@@ -10,7 +10,7 @@ use crate::group::topics::TopicPartition;
 /// Approximate memory per member, excluding names and partitions: the struct, its timer and its record entries.
 const MEMBER_BYTES: usize = size_of::<Member>() + 500;
 /// Approximate memory overhead per topic name, including its list entries.
-pub(super) const NAME_BYTES: usize = 48;
+pub(super) const NAME_OVERHEAD_BYTES: usize = 48;
 /// Approximate memory per partition: in the target and current assignments, and their records.
 pub(super) const PARTITION_BYTES: usize = 60;
 
@@ -43,11 +43,11 @@ impl Profile {
 
     /// Approximate memory of a member with this profile, excluding partitions. Names count twice, because the records
     /// contain them too.
-    pub(super) fn bytes(&self, member_id: &str) -> usize {
+    pub(super) fn memory_bytes(&self, member_id: &str) -> usize {
         let names = self.topics.iter().chain(&self.rack_id);
         let names = names.chain([&self.client_id, &self.client_host]);
         let own: usize = names.map(|name| name.len()).sum();
-        MEMBER_BYTES + 2 * (member_id.len() + own) + self.topics.len() * NAME_BYTES
+        MEMBER_BYTES + 2 * (member_id.len() + own) + self.topics.len() * NAME_OVERHEAD_BYTES
     }
 }
 

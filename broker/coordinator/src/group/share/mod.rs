@@ -30,10 +30,10 @@ pub use config::ShareGroupConfig;
 pub(super) use group::ShareGroup;
 pub use heartbeat::CheckedShareHeartbeat;
 pub(super) use member::{CurrentAssignment, Profile};
-pub(super) use rebalance::{remove_member, resume};
+pub(super) use rebalance::{remove_member, resume_timers};
 pub use seed::ShareGroupSeed;
 pub(super) use state_partitions::{StatePartitions, TopicEntry};
 pub use state_requests::{StateChange, StateOrder};
 
 /// The group type and protocol type of share groups.
-pub(super) const SHARE: &str = "share";
+pub(super) const SHARE_GROUP_TYPE: &str = "share";

@@ -8,7 +8,7 @@ use super::member::{CurrentAssignment, PARTITION_BYTES};
 use super::{assignor, state_requests};
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::TargetEpoch;
-use crate::group::runtime::{Runtime, millis};
+use crate::group::runtime::{Runtime, non_negative_ms};
 use crate::group::topics::{TopicPartition, metadata_hash};
 
 const LOG_TARGET: &str = "broker::group::share::advance";
@@ -39,7 +39,7 @@ pub(super) fn targets_are_outdated(group: &mut ShareGroup, image: &Image) -> boo
     let mut targets: Vec<TopicPartition> = group.members().flat_map(|member| &member.target).copied().collect();
     targets.sort_unstable();
     targets.dedup();
-    group.data.cache.targets_current = targets == assignor::all_assignable(group, image);
+    group.data.cache.targets_current = targets == assignor::all_assignable_partitions(group, image);
     !group.data.cache.targets_current
 }
 
@@ -51,7 +51,9 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
     }
     let assigned: usize = group.members().map(|member| member.target.len()).sum();
     let interval_ms = runtime.config.share.timing.assignment_interval_ms(&group.id, image);
-    let is_early = group.targets().is_younger_than(interval_ms, runtime.now.wall_ms);
+    let is_early = group
+        .target_epoch_with_time()
+        .is_younger_than(interval_ms, runtime.now.wall_ms);
     // The first assignment moves no partitions, so it need not wait for the interval.
     let are_first = assigned == 0 && group.data.cache.has_new_states;
     if is_early && !are_first {
@@ -59,7 +61,7 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
     }
     let assignable = group
         .topics()
-        .flat_map(|topic| assignor::assignable(group, topic, image));
+        .flat_map(|topic| assignor::assignable_partitions(group, topic, image));
     let added = assignable.count().saturating_sub(assigned);
     if added > 0 && !runtime.config.member_memory.fits(added * PARTITION_BYTES) {
         return;
@@ -117,14 +119,16 @@ pub(crate) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &m
 
 /// Starts the members' missing deadlines after the group was rebuilt from its records, and schedules a retry of
 /// unfinished share state changes.
-pub(crate) fn resume(group: &mut ShareGroup, runtime: &mut Runtime) {
+pub(crate) fn resume_timers(group: &mut ShareGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.share.timing;
-    let timeout_ms = millis(timing.session_timeout_ms(&group.id, &runtime.image()));
+    let timeout_ms = non_negative_ms(timing.session_timeout_ms(&group.id, &runtime.image()));
     for member in group.members_mut() {
-        member.deadlines.set_once(DeadlineKind::Heartbeat, timeout_ms, runtime);
+        member
+            .deadlines
+            .set_if_absent(DeadlineKind::Heartbeat, timeout_ms, runtime);
     }
-    let is_deleting = !group.states().deleting.is_empty() && !is_planted(Bug::ShareDeletionNotResumed);
-    if is_deleting || !group.states().initializing.is_empty() {
+    let is_deleting = !group.state_partitions().deleting.is_empty() && !is_planted(Bug::ShareDeletionNotResumed);
+    if is_deleting || !group.state_partitions().initializing.is_empty() {
         state_requests::back_off(group, runtime);
     }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::StatePartitions;
 use crate::group::assigned::epochs::FIRST_EPOCH;
-use crate::group::records::Part;
-use crate::group::records::share_group::{SharePart, epoch_value, states_value};
+use crate::group::records::GroupRecordKey;
+use crate::group::records::share_group::{ShareRecordKey, encode_epoch, encode_state_partitions};
 use crate::share::Key;
 use crate::share::state::Stored;
 use crate::share::state::record::{self, Snapshot};
@@ -42,22 +42,22 @@ impl ShareGroupSeed {
             topic_id,
             partition,
         };
-        let value = record::value(&Snapshot {
+        let value = record::encode_value(&Snapshot {
             epoch: 0,
             written_ms: now_ms,
             stored: Arc::new(Stored::initialized(FIRST_EPOCH, start_offset)),
             order: None,
         });
-        let bytes = record::key(&key);
+        let bytes = record::encode_key(&key);
         (key, bytes, value)
     }
 
     /// The keys and values for the group's partition of `__consumer_offsets`, in the order in which they are to be written.
     pub fn records(&self) -> [(Bytes, Bytes); 2] {
-        let key = |part| Part::Share(part).key(&self.group);
+        let key = |part| GroupRecordKey::Share(part).encode_key(&self.group);
         [
-            (key(SharePart::Epoch), epoch_value(FIRST_EPOCH, 0)),
-            (key(SharePart::States), states_value(&self.states)),
+            (key(ShareRecordKey::Epoch), encode_epoch(FIRST_EPOCH, 0)),
+            (key(ShareRecordKey::States), encode_state_partitions(&self.states)),
         ]
     }
 }

@@ -83,7 +83,7 @@ impl StatePartitions {
     }
 
     /// Approximate memory usage.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let entry = self.initializing.values().chain(self.initialized.values());
         let entry = entry.map(|entry| topic_bytes(&entry.name, entry.partitions.len()));
         entry

@@ -58,14 +58,14 @@ pub(super) type Failures = BTreeMap<TopicPartition, GroupError>;
 
 /// A shard's pending [`StateOrder`]s, at most one per group.
 #[derive(Debug, Default)]
-pub(crate) struct Orders {
-    pending: BTreeMap<Arc<str>, PendingOrder>,
+pub(crate) struct StateChangeQueue {
+    pending: BTreeMap<Arc<str>, PendingStateChange>,
     /// Issued but not yet polled.
     ready: VecDeque<StateOrder>,
 }
 
 #[derive(Debug)]
-struct PendingOrder {
+struct PendingStateChange {
     order: StateOrder,
     /// The waiting admin request, with its success response.
     waiter: Option<(Token, Response)>,
@@ -73,7 +73,7 @@ struct PendingOrder {
     intent_appended: bool,
 }
 
-impl Orders {
+impl StateChangeQueue {
     pub(crate) fn poll(&mut self) -> Option<StateOrder> {
         self.ready.pop_front()
     }
@@ -87,7 +87,7 @@ impl Orders {
         self.pending.get(group_id).is_some_and(|work| work.waiter.is_some())
     }
 
-    fn plan(
+    fn add_pending_change(
         &mut self,
         group: &Arc<str>,
         changes: BTreeMap<TopicPartition, StateChange>,
@@ -97,7 +97,7 @@ impl Orders {
             group: Arc::clone(group),
             changes,
         };
-        let work = PendingOrder {
+        let work = PendingStateChange {
             order,
             waiter,
             intent_appended: false,
@@ -114,7 +114,7 @@ pub(super) fn sync_states(group: &mut ShareGroup, image: &Image, runtime: &mut R
     if is_complete || group.data.backoff.is_some() || runtime.share_orders.is_pending(&group.id) {
         return;
     }
-    let states = group.states();
+    let states = group.state_partitions();
     if !states.deleting.is_empty() {
         let topics = states.deleting.keys().copied().collect();
         return delete(group, &topics, None, image, runtime);
@@ -145,7 +145,7 @@ pub(super) fn fits_in_memory(
     image: &Image,
     runtime: &Runtime,
 ) -> bool {
-    let states = group.states();
+    let states = group.state_partitions();
     let mut new: BTreeMap<Uuid, usize> = BTreeMap::new();
     for &partition in offsets.keys() {
         if !states.is_initialized(partition) && !states.is_initializing(partition) {
@@ -165,11 +165,13 @@ pub(super) fn initialize(
     image: &Image,
     runtime: &mut Runtime,
 ) {
-    if offsets.keys().any(|&it| group.states().is_initializing(it)) && !is_planted(Bug::ShareStateAskedInSameEpoch) {
+    if offsets.keys().any(|&it| group.state_partitions().is_initializing(it))
+        && !is_planted(Bug::ShareStateAskedInSameEpoch)
+    {
         group.bump_epoch(group.metadata_hash());
         runtime.counters.share_epochs += 1;
     }
-    group.change_states(|states| {
+    group.update_state_partitions(|states| {
         for &partition in offsets.keys() {
             if let Some(topic) = image.topic_by_id(partition.0) {
                 states.mark_initializing(&topic.name, partition);
@@ -182,7 +184,9 @@ pub(super) fn initialize(
         start_offset,
     };
     let changes = offsets.into_iter().map(|(it, offset)| (it, change(offset)));
-    runtime.share_orders.plan(&group.id, changes.collect(), waiter);
+    runtime
+        .share_orders
+        .add_pending_change(&group.id, changes.collect(), waiter);
 }
 
 /// Requests deletion of all share state of these topics. A deleted topic's state is removed with the topic, so it is
@@ -195,7 +199,7 @@ pub(super) fn delete(
     runtime: &mut Runtime,
 ) {
     let mut changes = BTreeMap::new();
-    group.change_states(|states| {
+    group.update_state_partitions(|states| {
         for &id in topics {
             let Some(topic) = image.topic_by_id(id) else {
                 states.remove_topic(id);
@@ -205,7 +209,7 @@ pub(super) fn delete(
             changes.extend((0..topic.partitions.len() as i32).map(|index| ((id, index), StateChange::Delete)));
         }
     });
-    runtime.share_orders.plan(&group.id, changes, waiter);
+    runtime.share_orders.add_pending_change(&group.id, changes, waiter);
 }
 
 /// Delays the group's automatic share state requests with exponential backoff.
@@ -223,13 +227,13 @@ pub(crate) fn on_backoff_elapsed(group: &mut Group, runtime: &mut Runtime) {
     if let Kind::Share(share) = &mut group.kind {
         share.data.backoff = None;
         sync_states(share, &runtime.image(), runtime);
-        write(group, runtime);
+        append_changes_and_intent(group, runtime);
     }
 }
 
 /// Appends the group's changes. A planned [`StateOrder`] is issued after they are committed.
-pub(super) fn write(group: &mut Group, runtime: &mut Runtime) {
-    group.write(Vec::new(), runtime);
+pub(super) fn append_changes_and_intent(group: &mut Group, runtime: &mut Runtime) {
+    group.append_changes(Vec::new(), runtime);
     if let Some(work) = runtime.share_orders.pending.get_mut(&group.id)
         && !std::mem::replace(&mut work.intent_appended, true)
     {
@@ -262,7 +266,7 @@ impl Shard {
     pub fn states_changed(&mut self, group_id: &str, failures: &BTreeMap<(Uuid, i32), GroupError>, now: Now) {
         self.runtime.now = now;
         let runtime = &mut self.runtime;
-        let Some(PendingOrder { order, waiter, .. }) = runtime.share_orders.pending.remove(group_id) else {
+        let Some(PendingStateChange { order, waiter, .. }) = runtime.share_orders.pending.remove(group_id) else {
             return;
         };
         if let Some(group) = self.groups.get_mut(group_id)
@@ -276,7 +280,7 @@ impl Shard {
                 share.data.failures = share.data.failures.saturating_add(1);
                 back_off(share, runtime);
             }
-            write(group, runtime);
+            append_changes_and_intent(group, runtime);
         }
         if let Some((token, response)) = waiter {
             self.complete_admin_request(group_id, token, response, failures);
@@ -310,10 +314,10 @@ impl Shard {
         self.runtime.now = now;
         for group in self.groups.values_mut() {
             if let Kind::Share(share) = &mut group.kind
-                && share.states().has_topic(topic_id)
+                && share.state_partitions().has_topic(topic_id)
             {
-                share.change_states(|states| states.remove_topic(topic_id));
-                group.write(Vec::new(), &mut self.runtime);
+                share.update_state_partitions(|states| states.remove_topic(topic_id));
+                group.append_changes(Vec::new(), &mut self.runtime);
             }
         }
     }
@@ -324,12 +328,15 @@ impl Shard {
         let image = self.runtime.image();
         for group in self.groups.values_mut() {
             let Kind::Share(share) = &mut group.kind else { continue };
-            let missing = share.states().topics().filter(|&id| image.topic_by_id(id).is_none());
+            let missing = share
+                .state_partitions()
+                .topics()
+                .filter(|&id| image.topic_by_id(id).is_none());
             let (deleted, new): (BTreeSet<Uuid>, _) = missing.partition(|id| share.data.cache.missing.contains(id));
             share.data.cache.missing = new;
             if !deleted.is_empty() {
-                share.change_states(|states| deleted.into_iter().for_each(|id| states.remove_topic(id)));
-                group.write(Vec::new(), &mut self.runtime);
+                share.update_state_partitions(|states| deleted.into_iter().for_each(|id| states.remove_topic(id)));
+                group.append_changes(Vec::new(), &mut self.runtime);
             }
         }
     }
@@ -340,7 +347,7 @@ fn apply_outcome(group: &mut ShareGroup, order: &StateOrder, failures: &Failures
         return;
     }
     let unfinished: BTreeSet<Uuid> = failures.keys().map(|(id, _)| *id).collect();
-    group.change_states(|states| {
+    group.update_state_partitions(|states| {
         for (&partition, change) in &order.changes {
             match change {
                 StateChange::Initialize { .. } if !failures.contains_key(&partition) => {

@@ -76,11 +76,11 @@ struct Process {
 type ProcessLoad = (usize, usize);
 
 impl Process {
-    fn least_loaded(&self) -> usize {
+    fn least_loaded_member(&self) -> usize {
         self.members.first().expect("a process is known by its members").1
     }
 
-    fn rank(&self) -> ProcessLoad {
+    fn load_rank(&self) -> ProcessLoad {
         let min = self.members.first().map_or(0, |(tasks, _)| *tasks);
         (min, self.tasks * 1000 / self.members.len())
     }
@@ -105,7 +105,7 @@ impl Assigner {
         previous.values_mut().for_each(|members| members.sort_unstable());
         Self {
             targets: vec![Tasks::new(); specs.len()],
-            queue: processes.iter().map(Process::rank).zip(0..).collect(),
+            queue: processes.iter().map(Process::load_rank).zip(0..).collect(),
             process_of,
             processes,
             previous,
@@ -125,18 +125,18 @@ impl Assigner {
         ];
         for choose in choices {
             unassigned.retain(|&task| {
-                let below_quota = |member: &usize| self.load(*member) < quota + usize::from(extras > 0);
+                let below_quota = |member: &usize| self.task_count(*member) < quota + usize::from(extras > 0);
                 let Some(member) = choose(self, task).filter(below_quota) else {
                     return true;
                 };
-                extras -= usize::from(self.load(member) == quota);
+                extras -= usize::from(self.task_count(member) == quota);
                 self.assign_task(member, Role::Active, task);
                 false
             });
         }
         unassigned.sort_unstable();
         for task in unassigned {
-            let member = self.least_loaded_without(task).expect("nobody has the task yet");
+            let member = self.least_loaded_without_task(task).expect("nobody has the task yet");
             self.assign_task(member, Role::Active, task);
         }
     }
@@ -145,7 +145,10 @@ impl Assigner {
         let mut unassigned = Vec::new();
         for &task in tasks {
             for _ in 0..replicas {
-                match self.sticky_candidate(task).filter(|member| self.load(*member) < quota) {
+                match self
+                    .sticky_candidate(task)
+                    .filter(|member| self.task_count(*member) < quota)
+                {
                     Some(member) => self.assign_task(member, Role::Standby, task),
                     None => unassigned.push(task),
                 }
@@ -154,29 +157,29 @@ impl Assigner {
         unassigned.sort_unstable();
         for task in unassigned {
             let least_loaded = self
-                .least_loaded_without(task)
+                .least_loaded_without_task(task)
                 .expect("there are more processes than replicas");
             let sticky = self
                 .sticky_candidate(task)
-                .filter(|member| self.load(*member) <= self.load(least_loaded));
+                .filter(|member| self.task_count(*member) <= self.task_count(least_loaded));
             self.assign_task(sticky.unwrap_or(least_loaded), Role::Standby, task);
         }
     }
 
     fn assign_task(&mut self, member: usize, role: Role, task: Task) {
-        let (number, load) = (self.process_of[member], self.load(member));
+        let (number, load) = (self.process_of[member], self.task_count(member));
         let process = &mut self.processes[number];
-        self.queue.remove(&(process.rank(), number));
+        self.queue.remove(&(process.load_rank(), number));
         process.members.remove(&(load, member));
         process.members.insert((load + 1, member));
         process.tasks += 1;
-        self.queue.insert((process.rank(), number));
+        self.queue.insert((process.load_rank(), number));
         self.targets[member].insert((role, task));
         let is_new = self.placed.insert((task, number));
         assert!(is_new, "a process gets a task once");
     }
 
-    fn load(&self, member: usize) -> usize {
+    fn task_count(&self, member: usize) -> usize {
         self.targets[member].len()
     }
 
@@ -196,17 +199,17 @@ impl Assigner {
     }
 
     fn least_loaded_of(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
-        members.min_by_key(|&member| self.load(member))
+        members.min_by_key(|&member| self.task_count(member))
     }
 
     fn least_loaded_sibling(&self, member: usize) -> usize {
-        self.processes[self.process_of[member]].least_loaded()
+        self.processes[self.process_of[member]].least_loaded_member()
     }
 
     /// Returns the least loaded member among the processes that do not have the task.
-    fn least_loaded_without(&self, task: Task) -> Option<usize> {
+    fn least_loaded_without_task(&self, task: Task) -> Option<usize> {
         let mut processes = self.queue.iter().map(|(_, process)| *process);
         let process = processes.find(|&process| !self.placed.contains(&(task, process)))?;
-        Some(self.processes[process].least_loaded())
+        Some(self.processes[process].least_loaded_member())
     }
 }

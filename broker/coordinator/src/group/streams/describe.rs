@@ -15,8 +15,8 @@ use super::assignor;
 use super::group::StreamsGroup;
 use super::member::{Member, Role, Task, Tasks};
 use super::rebalance;
-use super::records::assignment;
-use super::topology::{Topology, inputs};
+use super::records::to_wire_assignment;
+use super::topology::{Topology, input_topics};
 use crate::group::assigned::{Family, State};
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
@@ -87,7 +87,7 @@ fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) 
     let tasks: Vec<Task> = tasks.iter().filter(|it| it.0 == role).map(|it| it.1).collect();
     let mut topics = Vec::new();
     for tasks in tasks.chunk_by(|one, next| one.subtopology == next.subtopology) {
-        for name in inputs(&topology.subtopologies()[tasks[0].subtopology]) {
+        for name in input_topics(&topology.subtopologies()[tasks[0].subtopology]) {
             // A subtopology's input topics may have different partition counts.
             let count = image.topic(name).map_or(0, |topic| topic.partitions.len());
             let partitions = tasks.iter().map(|task| task.partition);
@@ -148,8 +148,8 @@ fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
         client_tags: profile.tags,
         task_offsets: member.transient.task_offsets.clone(),
         task_end_offsets: member.transient.task_end_offsets.clone(),
-        assignment: assignment(member.current.assigned.keys(), topology),
-        target_assignment: assignment(member.target.iter(), topology),
+        assignment: to_wire_assignment(member.current.assigned.keys(), topology),
+        target_assignment: to_wire_assignment(member.target.iter(), topology),
         ..DescribedMember::default()
     }
 }

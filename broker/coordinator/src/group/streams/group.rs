@@ -9,18 +9,20 @@ use bytes::Bytes;
 
 use super::internal_topics::TopicCreation;
 use super::layout::Layout;
-use super::member::{CurrentAssignment, Member, OwnedTasks, Profile, Role, TASK_BYTES, Task, Tasks, Transient};
-use super::records::{self, Epoch, StreamsPart, Value};
+use super::member::{
+    CurrentAssignment, Member, OwnedTasks, Profile, Role, TASK_BYTES, Task, Tasks, TransientMemberState,
+};
+use super::records::{self, Epoch, StreamsRecordKey, Value};
 use super::topology::{self, Topology};
 use super::topology_description::Description;
 use crate::group::assigned::State;
 use crate::group::assigned::epochs::MemberState;
-use crate::group::assigned::exclusive::Exclusive;
+use crate::group::assigned::exclusive::ExclusiveGroupType;
 use crate::group::assigned::group::{AssignedGroup, GroupType, RecordKeys};
 use crate::group::config::GroupConfig;
-use crate::group::member_memory::Charge;
+use crate::group::member_memory::MemoryCharge;
 use crate::group::persistence::StoredRecords;
-use crate::group::records::{Part, target_epoch_value};
+use crate::group::records::{GroupRecordKey, encode_target_epoch};
 
 /// Group state that is not persisted.
 #[derive(Debug, Default)]
@@ -57,33 +59,33 @@ pub(crate) struct StreamsData {
     pub(super) cached_layout: Option<CachedLayout>,
     pub(super) transient: TransientState,
     /// Charged to the offset budget, because the topology lives as long as the group's offsets.
-    topology_charge: Charge,
+    topology_charge: MemoryCharge,
 }
 
 impl GroupType for StreamsData {
     type Profile = Profile;
     type Target = Tasks;
     type Current = CurrentAssignment;
-    type Transient = Transient;
-    type Key = StreamsPart;
+    type Transient = TransientMemberState;
+    type Key = StreamsRecordKey;
 
-    const KEYS: RecordKeys<StreamsPart> = RecordKeys {
-        epoch: StreamsPart::Epoch,
-        target_epoch: StreamsPart::TargetEpoch,
-        profile: StreamsPart::Member,
-        target: StreamsPart::Target,
-        current: StreamsPart::Current,
-        into_part: Part::Streams,
+    const KEYS: RecordKeys<StreamsRecordKey> = RecordKeys {
+        epoch: StreamsRecordKey::Epoch,
+        target_epoch: StreamsRecordKey::TargetEpoch,
+        profile: StreamsRecordKey::Member,
+        target: StreamsRecordKey::Target,
+        current: StreamsRecordKey::Current,
+        into_part: GroupRecordKey::Streams,
     };
 
     fn member_bytes(member: &Member) -> usize {
         let owned = member.current.assigned.len() + member.current.revoking.len();
         // Charge for the whole target up front, so that reconciliation never hits the memory limit.
-        member.profile.bytes(&member.id) + member.target.len().max(owned) * TASK_BYTES + member.offsets_bytes()
+        member.profile.memory_bytes(&member.id) + member.target.len().max(owned) * TASK_BYTES + member.offsets_bytes()
     }
 
     fn update_owners(&mut self, member: &Member, profile: &Profile, current: &CurrentAssignment) {
-        release(&mut self.owners, member);
+        release_tasks(&mut self.owners, member);
         for (role, task) in current.owned() {
             let owners = self.owners.entry(task).or_default();
             owners.reserve_exact(1);
@@ -92,7 +94,7 @@ impl GroupType for StreamsData {
     }
 
     fn on_removed(group: &mut StreamsGroup, member: &Member) {
-        release(&mut group.data.owners, member);
+        release_tasks(&mut group.data.owners, member);
         if group.size() == 0 {
             group.data.owners = HashMap::new();
             group.data.transient.shutdown_by = None;
@@ -100,7 +102,7 @@ impl GroupType for StreamsData {
     }
 }
 
-impl Exclusive for StreamsData {
+impl ExclusiveGroupType for StreamsData {
     type Owned = OwnedTasks;
 
     fn revoke_timeout_ms(member: &Member) -> Option<i32> {
@@ -118,7 +120,7 @@ impl StreamsGroup {
             owners: HashMap::new(),
             cached_layout: None,
             transient: TransientState::default(),
-            topology_charge: config.offset_memory.charge(),
+            topology_charge: config.offset_memory.new_charge(),
         };
         Self::with_data(id, data, &config.member_memory)
     }
@@ -126,11 +128,11 @@ impl StreamsGroup {
     /// Rebuilds a group from its records, ignoring assignments of unknown members. Returns `None` if it is not a
     /// streams group.
     pub(crate) fn from_records(id: &Arc<str>, stored: &StoredRecords, config: &GroupConfig) -> Option<Self> {
-        stored.keys().find(|part| matches!(part, Part::Streams(_)))?;
+        stored.keys().find(|part| matches!(part, GroupRecordKey::Streams(_)))?;
         let mut group = Self::new(Arc::clone(id), config);
         // Reverse order yields the topology, then the members, then their assignments.
         for (part, value) in stored.iter().rev() {
-            let Part::Streams(part) = part else { continue };
+            let GroupRecordKey::Streams(part) = part else { continue };
             // Skip values that cannot be decoded.
             let Ok(value) = Value::decode(part, value) else {
                 continue;
@@ -139,11 +141,13 @@ impl StreamsGroup {
                 (_, Value::Topology(wire), _) => group.set_topology(Arc::new(Topology::new(wire))),
                 (_, Value::Epoch(epoch), _) => group.set_epoch_record(epoch),
                 (_, Value::TargetEpoch(targets), _) => group.set_target_epoch(targets),
-                (StreamsPart::Member(id), Value::Member(profile), Some(_)) => drop(group.store_profile(id, profile)),
-                (StreamsPart::Target(id), Value::Target(target), Some(topology)) => {
+                (StreamsRecordKey::Member(id), Value::Member(profile), Some(_)) => {
+                    drop(group.store_profile(id, profile))
+                }
+                (StreamsRecordKey::Target(id), Value::Target(target), Some(topology)) => {
                     group.set_target(id, records::resolve_target(&target, &topology));
                 }
-                (StreamsPart::Current(id), Value::Current(current), Some(topology)) => {
+                (StreamsRecordKey::Current(id), Value::Current(current), Some(topology)) => {
                     group.set_current(id, current.resolve(&topology));
                 }
                 _ => {}
@@ -154,20 +158,20 @@ impl StreamsGroup {
     }
 
     /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
-    pub(crate) fn record_keys(&self) -> impl Iterator<Item = Part> {
-        self.record_keys_with([StreamsPart::Topology])
+    pub(crate) fn record_keys(&self) -> impl Iterator<Item = GroupRecordKey> {
+        self.record_keys_with([StreamsRecordKey::Topology])
     }
 
     /// Encodes the current value of a record; `None` for a tombstone.
-    pub(crate) fn record_value(&self, part: &StreamsPart) -> Option<Bytes> {
+    pub(crate) fn record_value(&self, part: &StreamsRecordKey) -> Option<Bytes> {
         let topology = self.data.topology.as_deref();
         Some(match part {
-            StreamsPart::Topology => records::topology_value(topology?),
-            StreamsPart::Epoch => records::epoch_value(&self.epoch_record()),
-            StreamsPart::TargetEpoch => target_epoch_value(self.targets()),
-            StreamsPart::Member(id) => records::member_value(&self.member(id)?.profile),
-            StreamsPart::Target(id) => records::target_value(&self.member(id)?.target, topology?),
-            StreamsPart::Current(id) => records::current_value(&self.member(id)?.current, topology?),
+            StreamsRecordKey::Topology => records::encode_topology(topology?),
+            StreamsRecordKey::Epoch => records::encode_epoch(&self.epoch_record()),
+            StreamsRecordKey::TargetEpoch => encode_target_epoch(self.target_epoch_with_time()),
+            StreamsRecordKey::Member(id) => records::encode_member(&self.member(id)?.profile),
+            StreamsRecordKey::Target(id) => records::encode_target_assignment(&self.member(id)?.target, topology?),
+            StreamsRecordKey::Current(id) => records::encode_current_assignment(&self.member(id)?.current, topology?),
         })
     }
 
@@ -180,7 +184,10 @@ impl StreamsGroup {
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.size() > 0 && self.topology().is_some_and(|it| it.reader_of(topic).is_some())
+        self.size() > 0
+            && self
+                .topology()
+                .is_some_and(|it| it.subtopology_for_topic(topic).is_some())
     }
 
     /// After a rollback, keeps the transient state, and the deadlines and reported task offsets of the members that
@@ -194,7 +201,7 @@ impl StreamsGroup {
             if let Some(before) = previous.member_mut(&member.id) {
                 member.transient.task_offsets = std::mem::take(&mut before.transient.task_offsets);
                 member.transient.task_end_offsets = std::mem::take(&mut before.transient.task_end_offsets);
-                member.update_charge(&previous.id);
+                member.update_memory_charge(&previous.id);
             }
         }
     }
@@ -211,9 +218,9 @@ impl StreamsGroup {
     /// Panics if the group already has a topology.
     pub(super) fn set_topology(&mut self, topology: Arc<Topology>) {
         assert!(self.data.topology.is_none(), "tasks name subtopologies by their places");
-        self.data.topology_charge.set(topology::bytes(topology.spec()));
+        self.data.topology_charge.set(topology::memory_bytes(topology.spec()));
         self.data.topology = Some(topology);
-        self.mark_changed(StreamsPart::Topology);
+        self.mark_changed(StreamsRecordKey::Topology);
     }
 
     pub(super) fn epoch_record(&self) -> Epoch {
@@ -231,7 +238,7 @@ impl StreamsGroup {
     }
 }
 
-fn release(all: &mut HashMap<Task, Vec<(Role, Arc<str>)>>, member: &Member) {
+fn release_tasks(all: &mut HashMap<Task, Vec<(Role, Arc<str>)>>, member: &Member) {
     for (role, task) in member.current.owned() {
         let owners = all.get_mut(&task).expect("what a member holds is noted");
         let is_own = |owner: &(Role, Arc<str>)| owner.0 == role && owner.1 == member.profile.process_id;

@@ -19,14 +19,14 @@ use super::layout::{Layout, status};
 use super::member::{CurrentAssignment, Member, Profile, Role, Task, Tasks, offsets_bytes};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
-use super::{STREAMS, describe, rebalance, reconcile, static_member};
+use super::{STREAMS_GROUP_TYPE, describe, rebalance, reconcile, static_member};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::group_entry::{Kind, names_bytes};
+use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Now, Response, Runtime, Token, millis};
+use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms};
 use crate::group::shard::Shard;
 
 const LOG_TARGET: &str = "broker::group::streams::heartbeat";
@@ -142,13 +142,13 @@ impl CheckedStreamsHeartbeat<'_> {
             return Err(GroupError::group_full(Family::Streams, config.streams.max_size));
         }
         // Check the size first, because tasks are sorted and the topology is compared under the coordinator lock.
-        let request_bytes = self.owned_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
+        let request_bytes = self.owned_task_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
         config
             .member_memory
             .check_size(request_bytes)
-            .map_err(GroupError::too_large)?;
+            .map_err(GroupError::member_too_large)?;
         let topology = self.topology_for(group, runtime)?;
-        let owned = self.owned(&topology);
+        let owned = self.owned_tasks(&topology);
         if let Some(member) = before.filter(|_| !is_joining) {
             check_epoch(request.member_epoch, owned.as_ref(), &member.current)?;
         }
@@ -159,23 +159,23 @@ impl CheckedStreamsHeartbeat<'_> {
             None => Some(self.updated_profile(&Profile::default())),
         };
         if let Some(profile) = &profile {
-            let before = before.map_or(0, |member| member.profile.bytes(&member.id));
+            let before = before.map_or(0, |member| member.profile.memory_bytes(&member.id));
             let admitted = config
                 .member_memory
-                .check_growth(profile.bytes(&request.member_id), before);
-            admitted.map_err(GroupError::too_large)?;
+                .check_growth(profile.memory_bytes(&request.member_id), before);
+            admitted.map_err(GroupError::member_too_large)?;
         }
         if self.offsets.iter().any(Option::is_some) {
             let bytes = self.offsets.iter().flatten().map(|it| offsets_bytes(it)).sum();
             let admitted = config
                 .member_memory
                 .check_growth(bytes, before.map_or(0, Member::offsets_bytes));
-            admitted.map_err(GroupError::too_large)?;
+            admitted.map_err(GroupError::member_too_large)?;
         }
         let cached_layout = rebalance::current_layout(group, &topology, image)?;
         if cached_layout.layout.is_ready() {
             // Warm-up tasks are never assigned, so they are only validated.
-            let warmups = topology.tasks(request.warmup_tasks.as_deref().unwrap_or_default());
+            let warmups = topology.resolve_tasks(request.warmup_tasks.as_deref().unwrap_or_default());
             let warmups = warmups.map(|task| (Role::Standby, task));
             check_tasks(
                 owned.iter().flatten().copied().chain(warmups),
@@ -216,7 +216,7 @@ impl CheckedStreamsHeartbeat<'_> {
             (Some(own), _) => Ok(Arc::clone(own)),
             (None, Some((sent, bytes))) => {
                 let memory = &runtime.config.offset_memory;
-                let fits = memory.fits(bytes + names_bytes(&group.id, STREAMS));
+                let fits = memory.fits(bytes + names_memory_bytes(&group.id, STREAMS_GROUP_TYPE));
                 fits.then(|| Arc::clone(sent))
                     .ok_or_else(GroupError::offset_memory_full)
             }
@@ -240,7 +240,7 @@ impl CheckedStreamsHeartbeat<'_> {
         }
         if group.size() == 0 && group.data.transient.delayed_until_ms <= now_ms {
             let delay_ms = runtime.config.streams.initial_rebalance_delay_ms(&group.id, image);
-            group.data.transient.delayed_until_ms = now_ms.saturating_add(millis(delay_ms));
+            group.data.transient.delayed_until_ms = now_ms.saturating_add(non_negative_ms(delay_ms));
         }
         if let Some(profile) = update.profile {
             group.store_profile(member_id, profile);
@@ -263,7 +263,7 @@ impl CheckedStreamsHeartbeat<'_> {
         let mut interval_ms = timing.heartbeat_interval_ms(&group.id, image);
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         if is_joining {
-            member.transient.new_until_ms = now_ms.saturating_add(millis(interval_ms));
+            member.transient.new_until_ms = now_ms.saturating_add(non_negative_ms(interval_ms));
         }
         let expects_target = delay.is_some() || now_ms < member.transient.new_until_ms;
         // Kafka Streams stops after two heartbeat intervals without its source topics, so do not shorten the interval
@@ -274,8 +274,9 @@ impl CheckedStreamsHeartbeat<'_> {
         }
         member
             .deadlines
-            .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
-        let send_assignment = track_confirmation(member, update.owned.as_ref(), assignment_changed) || is_joining;
+            .set(DeadlineKind::Heartbeat, non_negative_ms(session_ms), runtime);
+        let send_assignment =
+            track_assignment_confirmation(member, update.owned.as_ref(), assignment_changed) || is_joining;
         let lists = |role| send_assignment.then(|| topology.task_ids(member.current.assigned.keys(), role));
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: Arc::clone(member_id),
@@ -292,13 +293,17 @@ impl CheckedStreamsHeartbeat<'_> {
         let missing_tags = self.missing_tags(&member.profile, image, runtime);
         let moves_endpoint = update.endpoint_changed || (member.profile.endpoint.is_some() && assignment_changed);
         if moves_endpoint && !is_first {
-            rebalance::endpoints_changed(group);
+            rebalance::bump_endpoints_epoch(group);
         }
         response.endpoint_information_epoch = group.data.transient.endpoints_epoch;
         if moves_endpoint || request.endpoint_information_epoch != group.data.transient.endpoints_epoch {
             response.partitions_by_user_endpoint = Some(describe::endpoints(group, &topology, image));
         }
-        response.status = Some(statuses(group, &layout, is_stale, delay).chain(missing_tags).collect());
+        response.status = Some(
+            response_statuses(group, &layout, is_stale, delay)
+                .chain(missing_tags)
+                .collect(),
+        );
         response
     }
 
@@ -314,7 +319,7 @@ impl CheckedStreamsHeartbeat<'_> {
             {
                 reported.iter().for_each(|reported| known.clone_from(reported));
             }
-            member.update_charge(&self.request.group_id);
+            member.update_memory_charge(&self.request.group_id);
         }
     }
 
@@ -381,7 +386,7 @@ fn check_tasks(
 }
 
 /// Records whether the member has confirmed its assignment. Returns whether the response must include the assignment.
-fn track_confirmation(member: &mut Member, owned: Option<&Tasks>, assignment_changed: bool) -> bool {
+fn track_assignment_confirmation(member: &mut Member, owned: Option<&Tasks>, assignment_changed: bool) -> bool {
     let current = &member.current;
     member.transient.has_confirmed = match owned {
         Some(owned) => owned.iter().eq(current.assigned.keys()),
@@ -402,7 +407,7 @@ fn request_shutdown(group: &mut StreamsGroup, member_id: &Arc<str>) {
     }
 }
 
-fn statuses(
+fn response_statuses(
     group: &StreamsGroup,
     layout: &Layout,
     is_stale: bool,

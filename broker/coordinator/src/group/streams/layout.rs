@@ -11,7 +11,7 @@ use client::streams::{CopartitionGroup, Status, Subtopology, TopicInfo};
 use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
-use super::topology::{Topology, inputs};
+use super::topology::{Topology, input_topics};
 use crate::group::group_error::GroupError;
 
 /// Maximum number of topics listed in a status message.
@@ -53,7 +53,7 @@ impl Layout {
             image,
             needed: BTreeMap::new(),
         };
-        let (tasks, problem) = match builder.compute() {
+        let (tasks, problem) = match builder.compute_task_counts() {
             Ok(tasks) => (tasks, None),
             Err(Failure::Invalid(reason)) => {
                 return Err(GroupError::new(ResponseError::StreamsInvalidTopology, reason));
@@ -78,21 +78,21 @@ impl Layout {
 
 impl LayoutBuilder<'_> {
     /// Returns the task count of each subtopology, if all topics exist with valid partition counts.
-    fn compute(&mut self) -> Result<Vec<i32>, Failure> {
+    fn compute_task_counts(&mut self) -> Result<Vec<i32>, Failure> {
         let subtopologies = self.topology.subtopologies();
         let sources = subtopologies.iter().flat_map(|it| &it.source_topics);
-        if let Some(missing) = self.format_missing(sources) {
+        if let Some(missing) = self.format_missing_topics(sources) {
             let detail = format!("Source topics {missing} are missing.");
             return Err(Failure::Problem(Status::MISSING_SOURCE_TOPICS, detail));
         }
         self.size_repartition_topics()?;
         for subtopology in subtopologies {
             for group in &subtopology.copartition_groups {
-                self.copartition(subtopology, group)?;
+                self.enforce_copartitioning(subtopology, group)?;
             }
         }
         let tasks = subtopologies.iter().map(|it| {
-            let max = inputs(it).map(|topic| self.partition_count(topic)).max();
+            let max = input_topics(it).map(|topic| self.partition_count(topic)).max();
             max.ok_or_else(|| Failure::Invalid(format!("Subtopology {} has no source topics.", it.subtopology_id)))
         });
         let tasks = tasks.collect::<Result<Vec<_>, _>>()?;
@@ -132,7 +132,7 @@ impl LayoutBuilder<'_> {
             is_done[index] = true;
             for sink in &subtopology.repartition_sink_topics {
                 self.needed.entry(Arc::clone(sink)).or_insert(max);
-                let reader = self.topology.reader_of(sink);
+                let reader = self.topology.subtopology_for_topic(sink);
                 worklist.extend(reader.map(|reader| (round + usize::from(reader <= index), reader)));
             }
         }
@@ -148,10 +148,11 @@ impl LayoutBuilder<'_> {
 
     /// Topics with a fixed partition count must agree, and the other topics adopt that count. If none is fixed, the
     /// largest count is used.
-    fn copartition(&mut self, subtopology: &Subtopology, group: &CopartitionGroup) -> Result<(), Failure> {
-        let repartitioned = || select(&group.repartition_source_topics, &subtopology.repartition_source_topics);
+    fn enforce_copartitioning(&mut self, subtopology: &Subtopology, group: &CopartitionGroup) -> Result<(), Failure> {
+        let repartitioned =
+            || select_by_indexes(&group.repartition_source_topics, &subtopology.repartition_source_topics);
         let fixed = repartitioned().filter(|it| it.partitions > 0).map(|it| &it.name);
-        let given = select(&group.source_topics, &subtopology.source_topics).chain(fixed);
+        let given = select_by_indexes(&group.source_topics, &subtopology.source_topics).chain(fixed);
         let mut given = given.map(|name| (name, self.partition_count(name)));
         let first = given.next();
         if let Some((one, count)) = first
@@ -179,7 +180,7 @@ impl LayoutBuilder<'_> {
                 return Err(Failure::Problem(Status::INCORRECTLY_PARTITIONED_TOPICS, detail));
             }
         }
-        self.format_missing(names()).map_or(Ok(()), |missing| {
+        self.format_missing_topics(names()).map_or(Ok(()), |missing| {
             let detail = format!("Internal topics are missing: {missing}");
             Err(Failure::Problem(Status::MISSING_INTERNAL_TOPICS, detail))
         })
@@ -198,7 +199,7 @@ impl LayoutBuilder<'_> {
     }
 
     /// Formats the names of the topics that do not exist; `None` if all exist.
-    fn format_missing<'a>(&self, names: impl Iterator<Item = &'a Arc<str>>) -> Option<String> {
+    fn format_missing_topics<'a>(&self, names: impl Iterator<Item = &'a Arc<str>>) -> Option<String> {
         let names = names.map(|name| &**name);
         let missing: BTreeSet<&str> = names.filter(|name| self.existing_partitions(name).is_none()).collect();
         let named = missing.iter().take(MAX_LISTED_TOPICS).copied().collect::<Vec<_>>();
@@ -223,7 +224,7 @@ pub(super) fn status(status_code: i8, detail: impl Into<Arc<str>>) -> Status {
     }
 }
 
-fn select<'a, T>(indexes: &'a [i16], list: &'a [T]) -> impl Iterator<Item = &'a T> {
+fn select_by_indexes<'a, T>(indexes: &'a [i16], list: &'a [T]) -> impl Iterator<Item = &'a T> {
     indexes
         .iter()
         .filter_map(|&index| list.get(usize::try_from(index).ok()?))

@@ -45,7 +45,7 @@ pub(crate) type Member = GroupMember<StreamsData>;
 
 /// Member state that is not persisted.
 #[derive(Debug, Default)]
-pub(crate) struct Transient {
+pub(crate) struct TransientMemberState {
     /// Monotonic time until which the member counts as new, because more members are likely to join with it.
     pub(super) new_until_ms: u64,
     /// The member has reported owning its assignment. Until then every response repeats the assignment, in case one was
@@ -90,7 +90,7 @@ pub(super) fn offsets_bytes(offsets: &[TaskOffset]) -> usize {
 impl Profile {
     /// Approximate memory of a member with this profile, excluding tasks. Names count twice, because the records
     /// contain them too.
-    pub(super) fn bytes(&self, member_id: &str) -> usize {
+    pub(super) fn memory_bytes(&self, member_id: &str) -> usize {
         let tags = self.tags.iter().flat_map(|tag| [&tag.key, &tag.value]);
         let names = [&self.client_id, &self.client_host, &self.process_id].into_iter();
         let names = names

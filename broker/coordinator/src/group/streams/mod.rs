@@ -39,8 +39,8 @@ mod tests;
 
 pub use config::StreamsConfig;
 pub(super) use group::StreamsGroup;
-pub(super) use rebalance::{remove_member, resume};
+pub(super) use rebalance::{remove_member, resume_deadlines};
 pub use request::CheckedStreamsHeartbeat;
 
 /// The group type and protocol type of streams groups.
-pub(super) const STREAMS: &str = "streams";
+pub(super) const STREAMS_GROUP_TYPE: &str = "streams";

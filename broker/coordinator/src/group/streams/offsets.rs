@@ -15,7 +15,9 @@ pub(crate) fn check_commit(
     is_transactional: bool,
 ) -> Result<(), ResponseError> {
     group.check_commit(api_version, request, is_transactional, |current, topic, partition| {
-        let subtopology = group.topology().and_then(|topology| topology.reader_of(&topic.name));
+        let subtopology = group
+            .topology()
+            .and_then(|topology| topology.subtopology_for_topic(&topic.name));
         let task = subtopology.map(|subtopology| (Role::Active, Task { subtopology, partition }));
         let since = task.and_then(|task| current.assigned.get(&task).or_else(|| current.revoking.get(&task)));
         since.is_some_and(|since| *since <= request.generation_id_or_member_epoch)

@@ -81,7 +81,10 @@ pub(super) fn update_targets(
         return Ok(());
     }
     let interval_ms = runtime.config.streams.timing.assignment_interval_ms(&group.id, image);
-    if group.targets().is_younger_than(interval_ms, runtime.now.wall_ms) {
+    if group
+        .target_epoch_with_time()
+        .is_younger_than(interval_ms, runtime.now.wall_ms)
+    {
         return Err("Assignment is delayed by group.streams.assignment.interval.ms.");
     }
     let work = layout.tasks.iter().zip(topology.subtopologies());
@@ -92,7 +95,7 @@ pub(super) fn update_targets(
     let work: Vec<SubtopologySpec> = work.collect();
     let states: Vec<_> = group
         .members()
-        .map(|member| with_local_state(member, topology))
+        .map(|member| target_with_local_standbys(member, topology))
         .collect();
     let specs = group.members().zip(&states).map(|(member, previous)| AssignorMember {
         process_id: &member.profile.process_id,
@@ -123,10 +126,10 @@ pub(super) fn update_targets(
 }
 
 /// A member's target. Other tasks whose offsets it has reported count as its standbys, since it has their state on disk.
-fn with_local_state<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Tasks> {
+fn target_with_local_standbys<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Tasks> {
     let mut tasks = Cow::Borrowed(&member.target);
     for offset in &member.transient.task_offsets {
-        let task = topology.task(&offset.subtopology_id, offset.partition);
+        let task = topology.resolve_task(&offset.subtopology_id, offset.partition);
         if !tasks.contains(&(Role::Active, task)) && !tasks.contains(&(Role::Standby, task)) {
             tasks.to_mut().insert((Role::Standby, task));
         }
@@ -140,7 +143,7 @@ pub(crate) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: 
         return;
     };
     if member.profile.endpoint.is_some() {
-        endpoints_changed(group);
+        bump_endpoints_epoch(group);
     }
     bump_epoch(group, group.epoch_record(), runtime);
     if group.size() == 0 {
@@ -149,24 +152,24 @@ pub(crate) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: 
 }
 
 /// Bumps the endpoint information epoch, so that all members receive the endpoint-to-partition mapping again.
-pub(super) fn endpoints_changed(group: &mut StreamsGroup) {
+pub(super) fn bump_endpoints_epoch(group: &mut StreamsGroup) {
     // Wrap to 0, because clients start with a negative epoch.
     group.data.transient.endpoints_epoch = group.data.transient.endpoints_epoch.checked_add(1).unwrap_or(0);
 }
 
 /// Starts the members' missing deadlines after the group was rebuilt from its records.
-pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
+pub(crate) fn resume_deadlines(group: &mut StreamsGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.streams.timing;
     let timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group.members_mut() {
-        member.resume(timeout_ms, runtime);
+        member.resume_deadlines(timeout_ms, runtime);
     }
     // The endpoint epoch is not persisted and must differ from any that a member has seen, so derive it from the clock.
     group.data.transient.endpoints_epoch = match group.data.transient.endpoints_epoch {
         0 => runtime.now.wall_ms.wrapping_mul(64).rem_euclid(i32::MAX.into()) as i32,
         known => known,
     };
-    endpoints_changed(group);
+    bump_endpoints_epoch(group);
 }
 
 fn bump_epoch(group: &mut StreamsGroup, template: Epoch, runtime: &mut Runtime) {

@@ -39,7 +39,9 @@ pub(super) fn next_assignment(
     let missing = member.target.iter().filter(|it| !current.assigned.contains_key(it));
     if !revoking.is_empty() && may_own(&revoking) {
         let demoted = missing.filter(|&&(role, task)| {
-            role == Role::Standby && revoking.contains_key(&(Role::Active, task)) && is_free(group, member, role, task)
+            role == Role::Standby
+                && revoking.contains_key(&(Role::Active, task))
+                && can_take_task(group, member, role, task)
         });
         assigned.extend(demoted.map(|&standby| (standby, 0)));
         return Some(CurrentAssignment {
@@ -53,7 +55,7 @@ pub(super) fn next_assignment(
     let epoch = group.target_epoch();
     let mut state = MemberState::Stable;
     for &(role, task) in missing {
-        if is_free(group, member, role, task) {
+        if can_take_task(group, member, role, task) {
             assigned.remove(&(Role::Standby, task));
             assigned.insert((role, task), if role == Role::Active { epoch } else { 0 });
         } else {
@@ -71,7 +73,7 @@ pub(super) fn next_assignment(
 }
 
 /// Whether the member can take a task in this role. Owning the task in the other role does not prevent that.
-fn is_free(group: &StreamsGroup, member: &Member, role: Role, task: Task) -> bool {
+fn can_take_task(group: &StreamsGroup, member: &Member, role: Role, task: Task) -> bool {
     let owners = group.owners(task);
     let is_active_twice = role == Role::Active && owners.iter().any(|(owned_as, _)| *owned_as == Role::Active);
     let in_process = owners

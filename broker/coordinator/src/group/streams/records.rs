@@ -31,16 +31,16 @@ const VERSION: i16 = 0;
 /// The only setting that affects the assignment.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 /// The role of each stored task list. The warm-up list is ignored, because Kafka 4.4 assigns no warm-up tasks.
-const LIST_ROLES: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
+const TASK_LIST_ROLES: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
 
 // The states of a member.
-const STABLE: i8 = 1;
-const REVOKING: i8 = 2;
-const WAITING: i8 = 3;
+const MEMBER_STABLE: i8 = 1;
+const MEMBER_REVOKING: i8 = 2;
+const MEMBER_WAITING: i8 = 3;
 
 /// Identifies one record of a streams group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StreamsPart {
+pub(crate) enum StreamsRecordKey {
     /// StreamsGroupCurrentMemberAssignment: a member's epoch and owned tasks.
     Current(Arc<str>),
     /// StreamsGroupTargetAssignmentMember: a member's target assignment.
@@ -87,9 +87,9 @@ pub(super) struct StoredAssignment {
     owned: [Vec<(Role, TaskIds, Vec<i32>)>; 2],
 }
 
-impl StreamsPart {
+impl StreamsRecordKey {
     /// Returns the record type, and the member id if the key has one.
-    pub(crate) fn kind(&self) -> (i16, Option<&Arc<str>>) {
+    pub(crate) fn record_type_and_member(&self) -> (i16, Option<&Arc<str>>) {
         match self {
             Self::Epoch => (17, None),
             Self::Member(member) => (19, Some(member)),
@@ -101,12 +101,12 @@ impl StreamsPart {
     }
 
     /// Whether this record type belongs to streams groups.
-    pub(crate) fn has_kind(kind: i16) -> bool {
+    pub(crate) fn is_streams_record_type(kind: i16) -> bool {
         matches!(kind, 17 | 19..=23)
     }
 
     /// Builds the key of a streams record type; `member` reads the member id.
-    pub(crate) fn from_kind<E>(kind: i16, member: impl FnOnce() -> Result<Arc<str>, E>) -> Result<Self, E> {
+    pub(crate) fn from_record_type<E>(kind: i16, member: impl FnOnce() -> Result<Arc<str>, E>) -> Result<Self, E> {
         Ok(match kind {
             17 => Self::Epoch,
             19 => Self::Member(member()?),
@@ -121,12 +121,12 @@ impl StreamsPart {
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn read(&self, bytes: &[u8]) -> Result<impl fmt::Display + use<>, RecordError> {
+    pub(crate) fn decode_for_display(&self, bytes: &[u8]) -> Result<impl fmt::Display + use<>, RecordError> {
         Value::decode(self, &Bytes::copy_from_slice(bytes))
     }
 }
 
-impl fmt::Display for StreamsPart {
+impl fmt::Display for StreamsRecordKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Epoch => out.write_str("epoch"),
@@ -140,7 +140,7 @@ impl fmt::Display for StreamsPart {
 }
 
 impl Value {
-    pub(super) fn decode(part: &StreamsPart, bytes: &Bytes) -> Result<Self, RecordError> {
+    pub(super) fn decode(part: &StreamsRecordKey, bytes: &Bytes) -> Result<Self, RecordError> {
         let record = "a streams group's value";
         let to_error = |error| match error {
             DecodeError::Truncated { needed, left } => RecordError::Truncated {
@@ -165,15 +165,15 @@ impl Value {
         }
     }
 
-    fn read(part: &StreamsPart, bytes: &mut Bytes) -> Result<Self, DecodeError> {
+    fn read(part: &StreamsRecordKey, bytes: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match part {
-            StreamsPart::Epoch => Self::Epoch(read_epoch(bytes)?),
-            StreamsPart::TargetEpoch => Self::TargetEpoch(TargetEpoch {
+            StreamsRecordKey::Epoch => Self::Epoch(read_epoch(bytes)?),
+            StreamsRecordKey::TargetEpoch => Self::TargetEpoch(TargetEpoch {
                 number: Field::read(bytes)?,
                 computed_ms: decode_tagged(Reader::new(bytes, true).tagged_field(0)?)?.unwrap_or(0),
             }),
-            StreamsPart::Topology => Self::Topology(Field::read(bytes)?),
-            StreamsPart::Member(_) => Self::Member(Profile {
+            StreamsRecordKey::Topology => Self::Topology(Field::read(bytes)?),
+            StreamsRecordKey::Member(_) => Self::Member(Profile {
                 instance_id: Field::read(bytes)?,
                 rack_id: Field::read(bytes)?,
                 client_id: Field::read(bytes)?,
@@ -184,8 +184,8 @@ impl Value {
                 endpoint: Field::read(bytes)?,
                 tags: Field::read(bytes)?,
             }),
-            StreamsPart::Target(_) => Self::Target(Field::read(bytes)?),
-            StreamsPart::Current(_) => Self::Current(StoredAssignment {
+            StreamsRecordKey::Target(_) => Self::Target(Field::read(bytes)?),
+            StreamsRecordKey::Current(_) => Self::Current(StoredAssignment {
                 epoch: Field::read(bytes)?,
                 previous_epoch: Field::read(bytes)?,
                 state: Field::read(bytes)?,
@@ -211,7 +211,7 @@ impl fmt::Display for Value {
             Self::Topology(it) => {
                 write!(out, "epoch {}", it.epoch)?;
                 it.subtopologies.iter().try_for_each(|it| {
-                    let read: Vec<_> = super::topology::inputs(it).collect();
+                    let read: Vec<_> = super::topology::input_topics(it).collect();
                     write!(out, ", {:?} reads {read:?}", it.subtopology_id)
                 })
             }
@@ -246,7 +246,7 @@ impl StoredAssignment {
                 // Before Kafka 4.2 tasks had no epochs of their own.
                 let default_epoch = if *role == Role::Active { self.epoch } else { 0 };
                 let epochs = epochs.iter().copied().chain(std::iter::repeat(default_epoch));
-                let tasks = topology.tasks(std::slice::from_ref(list)).zip(epochs);
+                let tasks = topology.resolve_tasks(std::slice::from_ref(list)).zip(epochs);
                 let tasks = tasks.filter(|(task, _)| topology.contains(*task));
                 owned.extend(tasks.map(|(task, epoch)| ((*role, task), epoch)));
             }
@@ -255,7 +255,7 @@ impl StoredAssignment {
         // For an unknown state of a newer Kafka version, derive the state from the member's tasks.
         let state = match self.state {
             _ if !revoking.is_empty() => MemberState::Revoking,
-            STABLE => MemberState::Stable,
+            MEMBER_STABLE => MemberState::Stable,
             _ => MemberState::Waiting,
         };
         CurrentAssignment {
@@ -270,13 +270,20 @@ impl StoredAssignment {
 
 /// Resolves a stored target assignment, dropping tasks that are not in `topology`.
 pub(super) fn resolve_target(stored: &Assignment, topology: &Topology) -> Tasks {
-    let active = topology.tasks(&stored.active_tasks).map(|task| (Role::Active, task));
-    let standby = topology.tasks(&stored.standby_tasks).map(|task| (Role::Standby, task));
+    let active = topology
+        .resolve_tasks(&stored.active_tasks)
+        .map(|task| (Role::Active, task));
+    let standby = topology
+        .resolve_tasks(&stored.standby_tasks)
+        .map(|task| (Role::Standby, task));
     active.chain(standby).filter(|it| topology.contains(it.1)).collect()
 }
 
 /// Converts tasks to the form used in describe responses and target assignment records.
-pub(super) fn assignment<'a>(tasks: impl Iterator<Item = &'a (Role, Task)> + Clone, topology: &Topology) -> Assignment {
+pub(super) fn to_wire_assignment<'a>(
+    tasks: impl Iterator<Item = &'a (Role, Task)> + Clone,
+    topology: &Topology,
+) -> Assignment {
     Assignment {
         active_tasks: topology.task_ids(tasks.clone(), Role::Active),
         standby_tasks: topology.task_ids(tasks, Role::Standby),
@@ -284,11 +291,11 @@ pub(super) fn assignment<'a>(tasks: impl Iterator<Item = &'a (Role, Task)> + Clo
     }
 }
 
-pub(super) fn topology_value(topology: &Topology) -> Bytes {
+pub(super) fn encode_topology(topology: &Topology) -> Bytes {
     encode_value(|out| topology.spec().write(&mut out.bytes))
 }
 
-pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
+pub(super) fn encode_epoch(epoch: &Epoch) -> Bytes {
     let settings = epoch.standby_replicas.map(|replicas| {
         let (key, value) = (STANDBY_REPLICAS.into(), replicas.to_string().into());
         vec![KeyValue { key, value }]
@@ -306,7 +313,7 @@ pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
     })
 }
 
-pub(super) fn member_value(profile: &Profile) -> Bytes {
+pub(super) fn encode_member(profile: &Profile) -> Bytes {
     encode_value(|out| {
         out.nullable_string(profile.instance_id.as_deref());
         out.nullable_string(profile.rack_id.as_deref());
@@ -321,18 +328,18 @@ pub(super) fn member_value(profile: &Profile) -> Bytes {
     })
 }
 
-pub(super) fn target_value(target: &Tasks, topology: &Topology) -> Bytes {
-    encode_value(|out| assignment(target.iter(), topology).write(&mut out.bytes))
+pub(super) fn encode_target_assignment(target: &Tasks, topology: &Topology) -> Bytes {
+    encode_value(|out| to_wire_assignment(target.iter(), topology).write(&mut out.bytes))
 }
 
-pub(super) fn current_value(current: &CurrentAssignment, topology: &Topology) -> Bytes {
+pub(super) fn encode_current_assignment(current: &CurrentAssignment, topology: &Topology) -> Bytes {
     encode_value(|out| {
         out.i32(current.epoch);
         out.i32(current.previous_epoch);
         out.i8(match current.state {
-            MemberState::Stable => STABLE,
-            MemberState::Revoking => REVOKING,
-            MemberState::Waiting => WAITING,
+            MemberState::Stable => MEMBER_STABLE,
+            MemberState::Revoking => MEMBER_REVOKING,
+            MemberState::Waiting => MEMBER_WAITING,
         });
         for owned in [&current.assigned, &current.revoking] {
             let active = topology.task_ids(owned.keys(), Role::Active);
@@ -370,7 +377,7 @@ fn read_epoch(bytes: &mut Bytes) -> Result<Epoch, DecodeError> {
 
 fn read_task_lists(bytes: &mut Bytes) -> Result<Vec<(Role, TaskIds, Vec<i32>)>, DecodeError> {
     let mut lists = Vec::new();
-    for role in LIST_ROLES {
+    for role in TASK_LIST_ROLES {
         for _ in 0..Reader::new(bytes, true).count(1)? {
             let list = TaskIds {
                 subtopology_id: Field::read(bytes)?,

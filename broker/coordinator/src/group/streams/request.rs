@@ -12,7 +12,7 @@ use crate::group::assigned::epochs::{JOINING_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Client;
-use crate::group::shard::are_storable;
+use crate::group::shard::names_fit_in_record;
 
 /// A heartbeat that has passed the stateless validation, which needs no coordinator lock.
 #[derive(Debug)]
@@ -62,13 +62,13 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             offsets,
             request,
             client,
-            topology: sent.map(|sent| (Arc::new(Topology::new(sent.clone())), topology::bytes(sent))),
+            topology: sent.map(|sent| (Arc::new(Topology::new(sent.clone())), topology::memory_bytes(sent))),
             tags,
         })
     }
 
     /// Number of tasks that the member reports as owned.
-    pub(super) fn owned_count(&self) -> usize {
+    pub(super) fn owned_task_count(&self) -> usize {
         let lists = [
             &self.request.active_tasks,
             &self.request.standby_tasks,
@@ -79,9 +79,9 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
     }
 
     /// Returns the tasks that the member reports as owned; `None` if the request omits them.
-    pub(super) fn owned(&self, topology: &Topology) -> Option<Tasks> {
-        let active = topology.tasks(self.request.active_tasks.as_ref()?);
-        let standby = topology.tasks(self.request.standby_tasks.as_ref()?);
+    pub(super) fn owned_tasks(&self, topology: &Topology) -> Option<Tasks> {
+        let active = topology.resolve_tasks(self.request.active_tasks.as_ref()?);
+        let standby = topology.resolve_tasks(self.request.standby_tasks.as_ref()?);
         let active = active.map(|task| (Role::Active, task));
         Some(active.chain(standby.map(|task| (Role::Standby, task))).collect())
     }
@@ -132,7 +132,7 @@ fn validation_error(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) 
         _ if is_blank(&request.group_id) => "The group id is empty.",
         _ if request.instance_id.as_deref().is_some_and(is_blank) => "The instance id is empty.",
         _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
-        _ if !are_storable([&*request.group_id, &*request.member_id, client.id, client.host]) => {
+        _ if !names_fit_in_record([&*request.group_id, &*request.member_id, client.id, client.host]) => {
             "A name is longer than 32767 bytes."
         }
         // Limited because every member receives the hosts of all members.

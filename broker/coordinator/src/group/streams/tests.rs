@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::assignor::{AssignorMember, SubtopologySpec, assign};
 use super::member::{CurrentAssignment, Role, Task, Tasks};
-use super::records::{self, Epoch, StreamsPart, Value};
+use super::records::{self, Epoch, StreamsRecordKey, Value};
 use super::topology::Topology;
 use crate::group::assigned::epochs::MemberState;
 
@@ -116,7 +116,7 @@ fn records_match_kafka_schemas() {
     };
     let settings = [&b"\x01\x19\x02\x15"[..], b"num.standby.replicas", b"\x021\0"].concat();
     let head = b"\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\x02\0\x04\0\0\0\0";
-    assert_eq!(records::epoch_value(&epoch), [&head[..], &settings].concat());
+    assert_eq!(records::encode_epoch(&epoch), [&head[..], &settings].concat());
 
     let subtopologies = vec![Subtopology {
         subtopology_id: "s".into(),
@@ -133,23 +133,23 @@ fn records_match_kafka_schemas() {
         assigned: [(task(Role::Active, 0, 7), 3)].into(),
         revoking: [(task(Role::Standby, 0, 8), 0)].into(),
     };
-    let value = records::current_value(&current, &topology);
+    let value = records::encode_current_assignment(&current, &topology);
     let assigned = b"\x02\x02s\x02\0\0\0\x07\x01\0\x05\x02\0\0\0\x03\x01\x01";
     let revoking = b"\x01\x02\x02s\x02\0\0\0\x08\0\x01";
     assert_eq!(
         value,
         [&b"\0\0\0\0\0\x05\0\0\0\x04\x02"[..], assigned, revoking, b"\0"].concat()
     );
-    let part = StreamsPart::Current("m".into());
+    let part = StreamsRecordKey::Current("m".into());
     assert!(matches!(Value::decode(&part, &value), Ok(Value::Current(it)) if it.resolve(&topology) == current));
 
-    for (part, value) in [(part, value), (StreamsPart::Epoch, records::epoch_value(&epoch))] {
+    for (part, value) in [(part, value), (StreamsRecordKey::Epoch, records::encode_epoch(&epoch))] {
         for index in 0..value.len() {
             assert!(index + 1 == value.len() || Value::decode(&part, &value.slice(..index)).is_err());
             let mut corrupt = value.to_vec();
             corrupt[index] ^= 0xff;
             if let Ok(Value::Current(it)) = Value::decode(&part, &Bytes::from(corrupt)) {
-                records::current_value(&it.resolve(&topology), &topology);
+                records::encode_current_assignment(&it.resolve(&topology), &topology);
             }
         }
     }

@@ -12,7 +12,7 @@ use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 use super::member::{Role, Task};
 
 /// Approximate memory overhead per name or list, including its map entries here and in the layout.
-const ITEM_BYTES: usize = 96;
+const ITEM_OVERHEAD_BYTES: usize = 96;
 /// The index used for an unknown subtopology id.
 const UNKNOWN_SUBTOPOLOGY: usize = usize::MAX;
 
@@ -29,7 +29,7 @@ impl Topology {
         spec.subtopologies
             .sort_by(|one, other| sort_key(&one.subtopology_id).cmp(&sort_key(&other.subtopology_id)));
         let indexes = spec.subtopologies.iter().enumerate();
-        let readers = indexes.flat_map(|(index, it)| inputs(it).map(move |topic| (Arc::clone(topic), index)));
+        let readers = indexes.flat_map(|(index, it)| input_topics(it).map(move |topic| (Arc::clone(topic), index)));
         Self {
             readers: readers.collect(),
             spec,
@@ -50,7 +50,7 @@ impl Topology {
     }
 
     /// Returns the index of the subtopology that reads a topic.
-    pub(super) fn reader_of(&self, topic: &str) -> Option<usize> {
+    pub(super) fn subtopology_for_topic(&self, topic: &str) -> Option<usize> {
         self.readers.get(topic).copied()
     }
 
@@ -62,9 +62,9 @@ impl Topology {
     }
 
     /// Resolves wire task lists. Unknown subtopology ids map to `UNKNOWN_SUBTOPOLOGY`.
-    pub(super) fn tasks<'a>(&'a self, lists: &'a [TaskIds]) -> impl Iterator<Item = Task> + 'a {
+    pub(super) fn resolve_tasks<'a>(&'a self, lists: &'a [TaskIds]) -> impl Iterator<Item = Task> + 'a {
         lists.iter().flat_map(|list| {
-            let subtopology = self.task(&list.subtopology_id, 0).subtopology;
+            let subtopology = self.resolve_task(&list.subtopology_id, 0).subtopology;
             list.partitions
                 .iter()
                 .map(move |&partition| Task { subtopology, partition })
@@ -72,7 +72,7 @@ impl Topology {
     }
 
     /// Resolves one task. An unknown subtopology id maps to `UNKNOWN_SUBTOPOLOGY`.
-    pub(super) fn task(&self, subtopology_id: &str, partition: i32) -> Task {
+    pub(super) fn resolve_task(&self, subtopology_id: &str, partition: i32) -> Task {
         let wanted = sort_key(subtopology_id);
         let index = self
             .subtopologies()
@@ -101,26 +101,26 @@ impl Topology {
 }
 
 /// The topics that a subtopology reads.
-pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Arc<str>> {
+pub(super) fn input_topics(subtopology: &Subtopology) -> impl Iterator<Item = &Arc<str>> {
     let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
     subtopology.source_topics.iter().chain(repartitioned)
 }
 
 /// Approximate memory of a topology, including its layout and its record.
-pub(super) fn bytes(spec: &wire::Topology) -> usize {
+pub(super) fn memory_bytes(spec: &wire::Topology) -> usize {
     let items = spec.subtopologies.iter().map(|it| {
         let internal = it.state_changelog_topics.iter().chain(&it.repartition_source_topics);
         let internal: usize = internal.map(|topic| 2 + topic.topic_configs.len()).sum();
         2 + it.source_topics.len() + it.repartition_sink_topics.len() + it.copartition_groups.len() + internal
     });
-    2 * spec.size() + items.sum::<usize>() * ITEM_BYTES
+    2 * spec.size() + items.sum::<usize>() * ITEM_OVERHEAD_BYTES
 }
 
 /// Returns the reason if the topology names an invalid or broker-internal topic.
 pub(super) fn topic_name_error(spec: &wire::Topology) -> Option<String> {
     let mut names = spec.subtopologies.iter().flat_map(|it| {
         let changelogs = it.state_changelog_topics.iter().map(|topic| &topic.name);
-        inputs(it).chain(&it.repartition_sink_topics).chain(changelogs)
+        input_topics(it).chain(&it.repartition_sink_topics).chain(changelogs)
     });
     names.find_map(|name| match validate_topic_name(name) {
         Err(invalid) => Some(invalid.to_string()),
@@ -162,7 +162,7 @@ pub(super) fn validation_error(spec: &wire::Topology) -> Option<String> {
                 "The repartition topic {} has a negative number of partitions.",
                 topic.name
             ))
-        } else if let Some(topic) = inputs(it).find(|topic| !read.insert(*topic)) {
+        } else if let Some(topic) = input_topics(it).find(|topic| !read.insert(*topic)) {
             Some(format!("Topic {topic} is used as a source more than once."))
         } else {
             has_bad_index.then(|| {

@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use super::request::CheckedStreamsHeartbeat;
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
-use crate::group::member_memory::Charge;
+use crate::group::member_memory::MemoryCharge;
 use crate::group::runtime::Now;
 use crate::group::shard::Shard;
 
@@ -23,7 +23,7 @@ const MEMORY_PER_WIRE_BYTE: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Description {
     /// Charged to the offset budget, because it lives as long as the group's offsets.
-    stored: Option<(TopologyDescription, Charge)>,
+    stored: Option<(TopologyDescription, MemoryCharge)>,
     /// On the monotonic clock.
     next_request_ms: u64,
 }
@@ -71,11 +71,14 @@ impl Shard {
             return Err(GroupError::new(ResponseError::InvalidRequest, fault));
         }
         let (bytes, config) = (description.size() * MEMORY_PER_WIRE_BYTE, &runtime.config);
-        config.member_memory.check_size(bytes).map_err(GroupError::too_large)?;
+        config
+            .member_memory
+            .check_size(bytes)
+            .map_err(GroupError::member_too_large)?;
         if !config.offset_memory.fits(bytes) {
             return Err(GroupError::offset_memory_full());
         }
-        let mut charge = config.offset_memory.charge();
+        let mut charge = config.offset_memory.new_charge();
         charge.set(bytes);
         group.data.transient.description.stored = Some((description, charge));
         Ok(())

@@ -358,7 +358,7 @@ impl World {
                 .members()
                 .filter(|member| member.awaiting_join.is_some())
                 .count();
-            assert_eq!(classic.awaiting_join(), waiting);
+            assert_eq!(classic.awaiting_join_count(), waiting);
             let is_empty = classic.state() == classic::State::Empty;
             assert!(!is_empty || classic.size() == 0);
             assert_eq!(classic.leader.is_some(), classic.size() > 0);

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::SharePartition;
-use super::download::Downloads;
+use super::download::DownloadNotifier;
 use crate::service::peer_request::call_leader;
 use crate::service::planted::ServiceBug;
 use crate::service::{Broker, PeerRequest, timeout};
@@ -31,8 +31,8 @@ const PRODUCE_TIMEOUT_MS: i32 = 5_000;
 /// records.
 const BATCH_FALLBACKS: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
 /// The result of [`write_batch`] while the first record is not downloaded from the remote store.
-const DOWNLOADING: i64 = i64::MIN;
-const TOO_LARGE: [ResponseError; 2] = [ResponseError::MessageTooLarge, ResponseError::RecordListTooLarge];
+const DOWNLOAD_PENDING_SENTINEL: i64 = i64::MIN;
+const TOO_LARGE_ERRORS: [ResponseError; 2] = [ResponseError::MessageTooLarge, ResponseError::RecordListTooLarge];
 
 /// Writes dead letters until none are pending.
 pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
@@ -41,10 +41,10 @@ pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
     {
         let dead: Arc<[DeadRecords]> = dead.into();
         match write_batch(&broker, &share, &dead).await {
-            Ok(DOWNLOADING) => {}
-            Ok(end) => _ = share.update(|queue| queue.buried(&dead, end)),
+            Ok(DOWNLOAD_PENDING_SENTINEL) => {}
+            Ok(end) => _ = share.update_queue(|queue| queue.buried(&dead, end)),
             Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
-                _ = share.update(|queue| queue.buried(&dead, i64::MAX))
+                _ = share.update_queue(|queue| queue.buried(&dead, i64::MAX))
             }
             Err(Refused { error, message }) => {
                 if let Some(repeated) = broker.node().may_say("dead letters", &error) {
@@ -73,7 +73,7 @@ async fn write_batch<B: Broker>(
     let max_decompressed_bytes = broker.max_decompressed_batch_bytes();
     let now_ms = broker.node().clock().wall_ms();
     for (max_bytes, may_copy) in BATCH_FALLBACKS {
-        let downloads = Arc::new(Downloads::default());
+        let downloads = Arc::new(DownloadNotifier::default());
         let (source, dead, reader, waker) = (share.clone(), dead.clone(), broker.clone(), downloads.waker());
         let written = broker.run_blocking(move || {
             let options = DeadLetterOptions {
@@ -90,13 +90,13 @@ async fn write_batch<B: Broker>(
         let letters = written.map_err(|reason| Refused::new(ResponseError::KafkaStorageError, reason))?;
         let Some(letters) = letters else {
             timeout(broker.sleep(RETRY_BACKOFF), downloads.wait()).await;
-            return Ok(DOWNLOADING);
+            return Ok(DOWNLOAD_PENDING_SENTINEL);
         };
         let Some(batch) = letters.batch else {
             return Ok(letters.end);
         };
         match produce(broker, &topic, share.key.partition, batch).await {
-            Err(it) if TOO_LARGE.contains(&it.error) => {}
+            Err(it) if TOO_LARGE_ERRORS.contains(&it.error) => {}
             result => return result.map(|()| letters.end),
         }
     }

@@ -10,9 +10,9 @@ use crate::share::Refused;
 
 /// The downloads that one task has asked for.
 #[derive(Default)]
-pub(super) struct Downloads(Notify);
+pub(super) struct DownloadNotifier(Notify);
 
-impl Downloads {
+impl DownloadNotifier {
     /// Returns the waker to pass to tiered reads.
     pub(super) fn waker(self: &Arc<Self>) -> Waker {
         self.clone().into()
@@ -25,14 +25,14 @@ impl Downloads {
     }
 }
 
-impl Wake for Downloads {
+impl Wake for DownloadNotifier {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
 }
 
 /// The retriable error that consumers get. The cause appears in the broker's log and health report.
-pub(super) fn store_failed() -> Refused {
+pub(super) fn remote_store_error() -> Refused {
     Refused::new(
         ResponseError::KafkaStorageError,
         "The broker cannot read the records from the remote store.",

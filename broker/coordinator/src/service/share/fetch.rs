@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use weir_wire::Part;
 
 use super::SharePartition;
-use super::download::{Downloads, store_failed};
+use super::download::{DownloadNotifier, remote_store_error};
 use crate::codec::share_fetch::PartitionResponse;
 use crate::error_codes::{of_log, unless_deleted};
 use crate::service::Broker;
@@ -66,7 +66,7 @@ impl<B: Broker> ShareFetch<B> {
     pub async fn run(self, deadline: Instant, cancelled: impl Future<Output = ()>) -> Vec<PartitionResponse> {
         let (loaded_by, mut cancelled) = (self.broker.now() + LOAD_TIMEOUT, std::pin::pin!(cancelled));
         let fetch = Arc::new(self);
-        let downloads = Arc::new(Downloads::default());
+        let downloads = Arc::new(DownloadNotifier::default());
         let (waker, mut is_last) = (downloads.waker(), false);
         loop {
             // Most fetches of a busy queue find records immediately, and need not register for wakeups.
@@ -76,7 +76,7 @@ impl<B: Broker> ShareFetch<B> {
             let changed = Arc::new(Notify::new());
             for share in &fetch.partitions {
                 share.partition.watch(changed.clone());
-                share.watch(&changed);
+                share.notify_on_change(&changed);
             }
             let was_loaded = fetch.is_loaded();
             if let Some(responses) = fetch.poll_maybe_blocking(false, &waker).await {
@@ -111,7 +111,7 @@ impl<B: Broker> ShareFetch<B> {
 
     /// Returns the next offset to deliver, if the log has committed records there.
     fn next_offset(&self, share: &SharePartition<B>) -> Option<i64> {
-        let wanted = share.inspect(|queue| queue.wanted(1, &self.rules)).ok()???;
+        let wanted = share.read_queue(|queue| queue.wanted(1, &self.rules)).ok()???;
         let from = wanted.start.max(read::log_start(&share.partition));
         (from < share.partition.reader().committed()).then_some(from)
     }
@@ -147,7 +147,7 @@ impl<B: Broker> ShareFetch<B> {
         let failed = |failure| PartitionResponse {
             not_fetched: Some(match failure {
                 Failure::Rejected(refused) => refused,
-                Failure::RemoteStore => store_failed(),
+                Failure::RemoteStore => remote_store_error(),
             }),
             ..PartitionResponse::default()
         };
@@ -156,7 +156,8 @@ impl<B: Broker> ShareFetch<B> {
     }
 
     fn is_loaded(&self) -> bool {
-        let is_loaded = |share: &Arc<SharePartition<B>>| share.inspect(|queue| queue.is_stalled()) == Ok(Some(false));
+        let is_loaded =
+            |share: &Arc<SharePartition<B>>| share.read_queue(|queue| queue.is_stalled()) == Ok(Some(false));
         self.partitions.iter().all(is_loaded)
     }
 
@@ -169,18 +170,18 @@ impl<B: Broker> ShareFetch<B> {
         let (partition, rules) = (&share.partition, &self.rules);
         for _ in 0..MAX_TRIES {
             let wanted = share
-                .inspect(|queue| queue.wanted(budget.request.max_records, rules))?
+                .read_queue(|queue| queue.wanted(budget.request.max_records, rules))?
                 .flatten();
             let Some(wanted) = wanted.filter(|_| budget.bytes > 0) else {
                 break;
             };
             let has_others = budget.request.max_records < self.request.max_records;
-            if has_others && share.inspect(|queue| queue.is_next_suspect(rules))? == Some(true) {
+            if has_others && share.read_queue(|queue| queue.is_next_suspect(rules))? == Some(true) {
                 break;
             }
             let (from, log_start) = (wanted.start, read::log_start(partition));
             if from < log_start {
-                share.update(|queue| queue.pass_over(from..log_start))?;
+                share.update_queue(|queue| queue.pass_over(from..log_start))?;
                 continue;
             }
             let found = match read::find(
@@ -198,7 +199,8 @@ impl<B: Broker> ShareFetch<B> {
                 Err(error) => return Err(self.map_read_error(share, &error).into()),
             };
             let now_ms = self.broker.node().clock().monotonic_ms();
-            let acquired = share.update(|queue| queue.acquire(&budget.request, from, &found.batches, rules, now_ms))?;
+            let acquired =
+                share.update_queue(|queue| queue.acquire(&budget.request, from, &found.batches, rules, now_ms))?;
             let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) else {
                 continue;
             };

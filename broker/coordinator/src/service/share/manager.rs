@@ -109,7 +109,7 @@ pub fn acknowledge<B: Broker>(
     }
     let not_acquired = || Refused::new(ResponseError::InvalidRecordState, "No records are acquired.");
     let (share, now_ms) = (share.ok_or_else(not_acquired)?, broker.node().clock().monotonic_ms());
-    let version = share.update(|queue| {
+    let version = share.update_queue(|queue| {
         let applied = queue.acknowledge(member_id, acknowledgements, rules, now_ms);
         applied.map(|()| queue.version())
     });
@@ -131,7 +131,7 @@ pub fn find_or_load<B: Broker>(
     let is_usable = |share: &&Arc<SharePartition<B>>| share.check_open() && !(is_new_member && share.close_if_idle());
     if let Some(share) = shard.get(key).filter(is_usable) {
         if is_new_member {
-            _ = share.update(Queue::touch);
+            _ = share.update_queue(Queue::touch);
         }
         return Ok(share.clone());
     }
@@ -153,7 +153,7 @@ pub fn release(broker: &impl Broker, member: &Member) {
     for shard in broker.share_partitions().partitions.iter() {
         for (_, share) in shard.lock().range(keys.clone()) {
             // The error is ignored, because a closed share-partition has no locks.
-            _ = share.update(|queue| queue.release_all(&member.id, &rules));
+            _ = share.update_queue(|queue| queue.release_all(&member.id, &rules));
         }
     }
 }
@@ -220,9 +220,9 @@ fn maintain(broker: &impl Broker) -> bool {
     let now_ms = broker.node().clock().monotonic_ms();
     for shard in manager.partitions.iter() {
         shard.lock().retain(|key, share| {
-            if share.inspect(|queue| queue.next_expiry_ms() <= now_ms) == Ok(Some(true)) {
+            if share.read_queue(|queue| queue.next_expiry_ms() <= now_ms) == Ok(Some(true)) {
                 let rules = broker.share_rules(&key.group);
-                _ = share.update(|queue| queue.expire(&rules, now_ms));
+                _ = share.update_queue(|queue| queue.expire(&rules, now_ms));
             }
             // A session that has opened since `groups` was collected loses nothing: an idle queue is loaded again.
             share.check_open() && (groups.contains(&key.group) || !share.close_if_idle())

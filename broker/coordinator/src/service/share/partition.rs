@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::dead_letters;
-use super::download::store_failed;
+use super::download::remote_store_error;
 use super::persister::{self, MAX_BACKOFF};
 use crate::error_codes::of_log;
 use crate::service::planted::ServiceBug;
@@ -83,13 +83,16 @@ impl<B: Broker> SharePartition<B> {
     }
 
     /// Reads the queue. Returns `None` while it is loading.
-    pub(super) fn inspect<T>(&self, inspect: impl FnOnce(&Queue) -> T) -> Result<Option<T>, Refused> {
+    pub(super) fn read_queue<T>(&self, inspect: impl FnOnce(&Queue) -> T) -> Result<Option<T>, Refused> {
         let inner = self.inner.lock();
         Ok(inner.queue.as_ref().map_err(Refused::clone)?.as_ref().map(inspect))
     }
 
     /// Updates the queue and schedules a save. Returns `None` while it is loading.
-    pub(super) fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut Queue) -> T) -> Result<Option<T>, Refused> {
+    pub(super) fn update_queue<T>(
+        self: &Arc<Self>,
+        change: impl FnOnce(&mut Queue) -> T,
+    ) -> Result<Option<T>, Refused> {
         let mut inner = self.inner.lock();
         let Some(queue) = inner.queue.as_mut().map_err(|refused| refused.clone())? else {
             return Ok(None);
@@ -106,7 +109,7 @@ impl<B: Broker> SharePartition<B> {
     }
 
     /// Notifies `waiter` at the next change. Check the state again after this call, to avoid a lost wakeup.
-    pub(super) fn watch(&self, waiter: &Arc<Notify>) {
+    pub(super) fn notify_on_change(&self, waiter: &Arc<Notify>) {
         let waiting = &mut self.inner.lock().waiting;
         waiting.retain(|other| Arc::strong_count(other) > 1);
         waiting.push(waiter.clone());
@@ -116,8 +119,8 @@ impl<B: Broker> SharePartition<B> {
     pub async fn until_saved(&self, version: Version) -> Result<(), Refused> {
         loop {
             let changed = Arc::new(Notify::new());
-            self.watch(&changed);
-            if self.inspect(|queue| queue.has_saved(version))? == Some(true) {
+            self.notify_on_change(&changed);
+            if self.read_queue(|queue| queue.has_saved(version))? == Some(true) {
                 return Ok(());
             }
             changed.notified().await;
@@ -201,7 +204,7 @@ impl<B: Broker> SharePartition<B> {
                 let Some(Ok(remote)) = timeout(broker.sleep(REMOTE_SEARCH_TIMEOUT), search).await else {
                     // Consumers retry at once, and each retry loads the state again.
                     broker.sleep(MAX_BACKOFF).await;
-                    return Err(store_failed());
+                    return Err(remote_store_error());
                 };
                 remote.or(local).map_or(end.offset, |found| found.offset)
             }
@@ -211,7 +214,7 @@ impl<B: Broker> SharePartition<B> {
     }
 
     async fn save(self: Arc<Self>) {
-        while let Some((version, write)) = self.next_save()
+        while let Some((version, write)) = self.next_state_to_save()
             && let Some(broker) = self.broker.upgrade()
         {
             if let Err(error) = self.until_records_are_synced(&write).await {
@@ -225,13 +228,13 @@ impl<B: Broker> SharePartition<B> {
             drop(broker);
             // `update` fails only if the share-partition is closed, which ends the loop.
             match result {
-                Ok(_) => _ = self.update(|queue| queue.saved(version)),
+                Ok(_) => _ = self.update_queue(|queue| queue.saved(version)),
                 Err(refused) if is_final(refused.error) => self.close(to_consumer_error(refused)),
                 Err(_) if ServiceBug::FailedShareSaveIgnored.is_planted() => {
-                    _ = self.update(|queue| queue.saved(version));
+                    _ = self.update_queue(|queue| queue.saved(version));
                 }
                 Err(_) => {
-                    _ = self.update(Queue::not_saved);
+                    _ = self.update_queue(Queue::not_saved);
                     backoff.await;
                 }
             }
@@ -265,7 +268,7 @@ impl<B: Broker> SharePartition<B> {
 
     /// Called after a load or save. Wakes the waiters, starts the dead-letter task if needed, and returns the state to
     /// save next. `None` ends the save task.
-    fn next_save(self: &Arc<Self>) -> Option<(Version, Stored)> {
+    fn next_state_to_save(self: &Arc<Self>) -> Option<(Version, Stored)> {
         let mut inner = self.inner.lock();
         inner.wake();
         let queue = inner.queue.iter().flatten().next();

@@ -27,9 +27,9 @@ pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(200);
 /// How long a coordinator may take to commit a record, or to confirm that it is still the leader.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The version of FindCoordinator that is sent, and its key type for share-partitions.
-const FIND_COORDINATOR: (i16, i8) = (6, 2);
+const FIND_COORDINATOR_VERSION_AND_KEY_TYPE: (i16, i8) = (6, 2);
 /// The version of ListOffsets that is sent, and its timestamp for the latest offset.
-const LIST_OFFSETS: (i16, i64) = (6, -1);
+const LIST_OFFSETS_VERSION_AND_TIMESTAMP: (i16, i64) = (6, -1);
 
 /// Resets a group's state for a partition. A start offset of −1 leaves the choice to `share.auto.offset.reset`.
 pub async fn initialize(
@@ -112,7 +112,7 @@ fn recovery_epoch(broker: &Arc<impl Broker>, key: &Key) -> Option<i32> {
 pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i32) -> Result<i64, Refused> {
     let name = broker.node().image().topic_by_id(topic_id).map(|it| it.name.clone());
     let name = name.ok_or(ResponseError::UnknownTopicId)?;
-    let (version, latest) = LIST_OFFSETS;
+    let (version, latest) = LIST_OFFSETS_VERSION_AND_TIMESTAMP;
     let query = ListOffsetsPartition::default()
         .with_partition_index(partition)
         .with_timestamp(latest);
@@ -131,7 +131,7 @@ pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i3
 }
 
 /// Whether this node's metadata has the partition.
-fn exists(node: &Node, key: &Key) -> bool {
+fn partition_exists(node: &Node, key: &Key) -> bool {
     let image = node.image();
     let topic = image.topic_by_id(key.topic_id);
     topic.is_some_and(|topic| topic.partition(key.partition).is_some())
@@ -150,8 +150,9 @@ async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, request: StateR
     let (until, mut backoff) = (broker.now() + RETRY_TIMEOUT, INITIAL_BACKOFF);
     loop {
         let result = call(broker, key, request.clone()).await;
-        let is_new =
-            |refused: &Refused| refused.error == ResponseError::UnknownTopicOrPartition && exists(broker.node(), key);
+        let is_new = |refused: &Refused| {
+            refused.error == ResponseError::UnknownTopicOrPartition && partition_exists(broker.node(), key)
+        };
         match result {
             Err(refused) if (is_retriable(&refused) || is_new(&refused)) && broker.now() < until => {}
             Err(refused) if is_retriable(&refused) => return Err(ResponseError::CoordinatorNotAvailable.into()),
@@ -168,7 +169,7 @@ pub async fn call(broker: &Arc<impl Broker>, key: &Key, operation: StateRequest)
     let (name, shares) = (key.to_string(), &broker.coordinators().shares);
     if shares.partition_of(&name).is_none() {
         // FindCoordinator creates the topic.
-        let (version, key_type) = FIND_COORDINATOR;
+        let (version, key_type) = FIND_COORDINATOR_VERSION_AND_KEY_TYPE;
         let find = FindCoordinatorRequest::default()
             .with_key_type(key_type)
             .with_coordinator_keys(vec![StrBytes::from_string(name.clone())]);
@@ -186,7 +187,8 @@ pub async fn call(broker: &Arc<impl Broker>, key: &Key, operation: StateRequest)
         share_state::encode_request(frame, key, &operation)
     });
     let response = call_remote_leader(&**broker, leader, (SHARE_GROUP_STATE_TOPIC, index), &encoded).await;
-    let result = response.and_then(|response| share_state::decode_response(api, version, encoded.body(response)?));
+    let result =
+        response.and_then(|response| share_state::decode_response(api, version, encoded.response_body(response)?));
     result.unwrap_or_else(|| Err(unavailable()))
 }
 
@@ -208,7 +210,7 @@ pub fn call_local_coordinator<B: Broker>(
             StateRequest::Delete => !is_stored,
             _ => true,
         };
-        if needs_partition && !exists(broker.node(), key) {
+        if needs_partition && !partition_exists(broker.node(), key) {
             return Err(ResponseError::UnknownTopicOrPartition);
         }
         Ok((coordinator.ask_about(key, request)?, coordinator))

@@ -16,7 +16,7 @@ use crate::service::Broker;
 use crate::transaction::{Partitions, Producer, TransactionRequest};
 
 /// The first version in which clients know PRODUCER_FENCED.
-const FENCED_VERSION: i16 = 2;
+const PRODUCER_FENCED_VERSION: i16 = 2;
 /// The first version of AddPartitionsToTxn that is sent by brokers rather than clients.
 pub const BROKERS_VERSION: i16 = 4;
 
@@ -70,7 +70,7 @@ pub fn add_partitions<B: Broker>(
             (None, Ok(response)) if response.unlisted.contains(&(topic.clone(), index)) => {
                 ResponseError::TransactionAbortable.code()
             }
-            (None, result) => code_of(result, version >= FENCED_VERSION),
+            (None, result) => code_of(result, version >= PRODUCER_FENCED_VERSION),
         };
         let topics = transaction.topics.into_iter().map(|topic| {
             let name = topic.name.as_str().into();

@@ -89,7 +89,7 @@ async fn deliver(
                 let results = marker_writer::write(broker, &markers, Ok(())).await;
                 let results = markers.partitions.into_iter().zip(results);
                 results
-                    .filter(|(_, result)| is_done(*result))
+                    .filter(|(_, result)| is_written_or_obsolete(*result))
                     .map(|(it, _)| it)
                     .collect()
             }
@@ -100,7 +100,7 @@ async fn deliver(
 }
 
 /// A partition with a newer producer epoch has already seen this transaction end.
-fn is_done(result: Result<(), ResponseError>) -> bool {
+fn is_written_or_obsolete(result: Result<(), ResponseError>) -> bool {
     matches!(result, Ok(()) | Err(ResponseError::InvalidProducerEpoch))
 }
 
@@ -116,8 +116,9 @@ async fn deliver_remotely(broker: &impl Broker, leader: i32, markers: &Markers) 
         let name: Arc<str> = topic.name.as_str().into();
         let result = |code| ResponseError::try_from_code(code).map_or(Ok(()), Err);
         let done = topic.partitions.iter();
-        let done =
-            done.filter(|it| is_done(result(it.error_code)) || ServiceBug::RemoteMarkerErrorIgnored.is_planted());
+        let done = done.filter(|it| {
+            is_written_or_obsolete(result(it.error_code)) || ServiceBug::RemoteMarkerErrorIgnored.is_planted()
+        });
         written.extend(done.map(|it| (name.clone(), it.partition_index)));
     }
     Some(written)

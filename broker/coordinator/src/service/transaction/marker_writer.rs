@@ -31,7 +31,7 @@ use crate::service::{Broker, timeout};
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Error codes by topic and partition.
-type Codes = BTreeMap<Arc<str>, BTreeMap<i32, i16>>;
+type PartitionErrorCodes = BTreeMap<Arc<str>, BTreeMap<i32, i16>>;
 
 /// A marker that is appended, but not yet committed.
 enum PendingMarker {
@@ -51,7 +51,7 @@ pub fn write_txn_markers<B: Broker>(
 ) -> impl Future<Output = (WriteTxnMarkersResponse, bool)> + use<B> {
     let written = join_all(all.iter().map(|markers| write(broker, markers, allowed)));
     async move {
-        let (mut by_producer, mut failed) = (BTreeMap::<i64, Codes>::new(), false);
+        let (mut by_producer, mut failed) = (BTreeMap::<i64, PartitionErrorCodes>::new(), false);
         for (markers, results) in all.into_iter().zip(written.await) {
             for ((topic, index), result) in markers.partitions.into_iter().zip(results) {
                 failed |= result.is_err();
@@ -138,7 +138,7 @@ async fn await_marker(marker: PendingMarker) -> Result<(), ResponseError> {
     }
 }
 
-fn producer_result((producer_id, codes): (i64, Codes)) -> WritableTxnMarkerResult {
+fn producer_result((producer_id, codes): (i64, PartitionErrorCodes)) -> WritableTxnMarkerResult {
     let topics = codes.into_iter().map(|(topic, codes)| {
         let partitions = codes.into_iter().map(|(index, code)| {
             WritableTxnMarkerPartitionResult::default()

@@ -22,7 +22,7 @@ use super::{Broker, timeout};
 use crate::transaction::{TransactionRequest, TransactionResponse};
 
 /// How long a coordinator may take to confirm that it is still the leader.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+const LEADERSHIP_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Submits a request to this node's coordinator of a transactional id immediately, and returns a future of the response.
 pub fn call_coordinator<B: Broker>(
@@ -34,7 +34,7 @@ pub fn call_coordinator<B: Broker>(
     let checked = coordinators.settings.transactions.check(id, &request);
     let found = checked.and_then(|()| coordinators.transactions.find(id));
     let submitted = found.and_then(|coordinator| Ok((coordinator.ask(id, request)?, coordinator)));
-    let expiry = broker.sleep(CONFIRM_TIMEOUT);
+    let expiry = broker.sleep(LEADERSHIP_CONFIRM_TIMEOUT);
     async move {
         let (response, coordinator) = submitted?;
         let reply = response.await.map_err(|_| ResponseError::NotCoordinator)?;

@@ -25,7 +25,7 @@ use crate::service::{Broker, PeerRequest};
 use crate::transaction::{Partitions, Producer, TransactionRequest, by_topic};
 
 /// The version of AddPartitionsToTxn that is sent to other nodes.
-const REQUEST_VERSION: i16 = 5;
+const ADD_PARTITIONS_VERSION: i16 = 5;
 
 /// How much of KIP-890 a client supports, according to the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,13 +66,16 @@ type PartitionErrors = BTreeMap<(Arc<str>, i32), ResponseError>;
 impl TransactionalProducer {
     /// Returns the result if it can be determined without the coordinator.
     pub fn verify_locally(&self, broker: &impl Broker, partition: &Partition) -> Option<Verification> {
-        Some(self.admission(broker, partition)).filter(|result| !matches!(result, Ok(Admitted::Verified(_))))
+        Some(self.check_with_partition(broker, partition)).filter(|result| !matches!(result, Ok(Admitted::Verified(_))))
     }
 
     /// Verifies these partitions, and returns the results in the same order.
     pub async fn verify(&self, broker: &impl Broker, partitions: &[Arc<Partition>]) -> Vec<Verification> {
         let name = |partition: &Partition| (partition.topic.clone(), partition.id.partition);
-        let mut results: Vec<Verification> = partitions.iter().map(|it| self.admission(broker, it)).collect();
+        let mut results: Vec<Verification> = partitions
+            .iter()
+            .map(|it| self.check_with_partition(broker, it))
+            .collect();
         let open = results.iter_mut().zip(partitions);
         let open: Vec<_> = open.filter(|(it, _)| matches!(it, Ok(Admitted::Verified(_)))).collect();
         if !open.is_empty() {
@@ -110,7 +113,7 @@ impl TransactionalProducer {
     }
 
     /// The result according to the partition alone. [`Admitted::Verified`] still needs the coordinator to agree.
-    fn admission(&self, broker: &impl Broker, partition: &Partition) -> Verification {
+    fn check_with_partition(&self, broker: &impl Broker, partition: &Partition) -> Verification {
         let is_v2 = self.protocol == TransactionProtocol::V2;
         if !is_v2 && !broker.verifies_partitions() {
             return Ok(Admitted::Unchecked);
@@ -179,9 +182,9 @@ impl TransactionalProducer {
             .with_verify_only(self.protocol != TransactionProtocol::V2)
             .with_topics(topics.collect());
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-        let request = PeerRequest::of(ApiKey::AddPartitionsToTxn, REQUEST_VERSION, &request);
+        let request = PeerRequest::of(ApiKey::AddPartitionsToTxn, ADD_PARTITIONS_VERSION, &request);
         let response = call_remote_leader(broker, leader, (TRANSACTION_STATE_TOPIC, index), &request).await?;
-        let mut response: AddPartitionsToTxnResponse = request.read(response, REQUEST_VERSION)?;
+        let mut response: AddPartitionsToTxnResponse = request.read(response, ADD_PARTITIONS_VERSION)?;
         // A partition missing from the response counts as unverified.
         let unanswered = partitions
             .iter()

@@ -5,7 +5,7 @@ use std::ops::Range;
 use kafka_protocol::ResponseError;
 use storage::planted::{Bug, is_planted};
 
-use super::{Cause, Queue, Run, State};
+use super::{Cause, DeliveryState, OffsetRun, Queue};
 use crate::share::{Refused, Rules};
 
 /// How a consumer acknowledges a record.
@@ -47,7 +47,7 @@ impl Queue {
         for ack in acks.iter().filter(|ack| ack.offsets.end > self.start) {
             next.apply_acknowledgement(member, ack, rules, now_ms)?;
         }
-        next.normalize();
+        next.merge_and_trim_runs();
         *self = next;
         Ok(())
     }
@@ -75,7 +75,7 @@ impl Queue {
         now_ms: u64,
     ) -> Result<(), Refused> {
         let invalid = |message: String| Err(Refused::new(ResponseError::InvalidRecordState, message));
-        if ack.offsets.end > self.end() {
+        if ack.offsets.end > self.end_offset() {
             let error = match self.runs.is_empty() {
                 true => ResponseError::InvalidRecordState,
                 false => ResponseError::InvalidRequest,
@@ -87,20 +87,22 @@ impl Queue {
         for run in self.split_runs(ack.offsets.clone()) {
             let offset = run.offsets.start;
             match (&mut run.state, ack.verdict) {
-                (State::Acquired { member, .. }, _)
+                (DeliveryState::Acquired { member, .. }, _)
                     if &**member != sender && !is_planted(Bug::VerdictOfOtherCounts) =>
                 {
                     return invalid(format!("Offset {offset} is acquired by another member."));
                 }
-                (State::Acquired { .. }, AcknowledgeType::Renew) if !rules.may_renew => {
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if !rules.may_renew => {
                     return invalid("Lock renewal is disabled: share.renew.acknowledge.enable is false.".into());
                 }
-                (State::Acquired { .. }, AcknowledgeType::Renew) if is_planted(Bug::RenewalInVain) => {}
-                (State::Acquired { until_ms, .. }, AcknowledgeType::Renew) => *until_ms = renewed_ms,
-                (State::Acquired { .. }, AcknowledgeType::Accept) => run.state = State::Accepted,
-                (State::Acquired { .. }, AcknowledgeType::Gap) => run.state = State::Archived,
-                (State::Acquired { .. }, AcknowledgeType::Release) => run.release(rules),
-                (State::Acquired { .. }, AcknowledgeType::Reject) => run.archive_or_dead_letter(Cause::Rejected, rules),
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if is_planted(Bug::RenewalInVain) => {}
+                (DeliveryState::Acquired { until_ms, .. }, AcknowledgeType::Renew) => *until_ms = renewed_ms,
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Accept) => run.state = DeliveryState::Accepted,
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Gap) => run.state = DeliveryState::Archived,
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Release) => run.release(rules),
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Reject) => {
+                    run.archive_or_dead_letter(Cause::Rejected, rules)
+                }
                 _ => {
                     return invalid(format!(
                         "Offset {offset} is not acquired: its lock expired, or it was already acknowledged."
@@ -120,32 +122,32 @@ impl Queue {
         self.next_expiry_ms = u64::MAX;
         for run in &mut self.runs {
             match &run.state {
-                State::Acquired { member, until_ms } if should_release(member, *until_ms) => {
+                DeliveryState::Acquired { member, until_ms } if should_release(member, *until_ms) => {
                     run.release(rules);
                     is_changed = true;
                 }
-                State::Acquired { until_ms, .. } => self.next_expiry_ms = self.next_expiry_ms.min(*until_ms),
+                DeliveryState::Acquired { until_ms, .. } => self.next_expiry_ms = self.next_expiry_ms.min(*until_ms),
                 _ => {}
             }
         }
         self.version.0 += u64::from(is_changed);
-        self.normalize();
+        self.merge_and_trim_runs();
         is_changed
     }
 }
 
-impl Run {
+impl OffsetRun {
     fn release(&mut self, rules: &Rules) {
         match self.deliveries < rules.delivery_limit {
-            true => self.state = State::Available,
+            true => self.state = DeliveryState::Available,
             false => self.archive_or_dead_letter(Cause::Exhausted, rules),
         }
     }
 
     fn archive_or_dead_letter(&mut self, cause: Cause, rules: &Rules) {
         self.state = match rules.dead_letter_topic {
-            Some(_) => State::Archiving(cause),
-            None => State::Archived,
+            Some(_) => DeliveryState::Archiving(cause),
+            None => DeliveryState::Archived,
         };
     }
 }

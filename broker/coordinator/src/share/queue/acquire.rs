@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{Queue, Run, State};
+use super::{DeliveryState, OffsetRun, Queue};
 use crate::share::Rules;
 
 /// Hard limit on delivery beyond the start offset, regardless of batch size, because the state must fit in one record.
@@ -16,7 +16,7 @@ const MAX_IN_FLIGHT: i64 = 20_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     pub offsets: Range<i64>,
-    /// Whether the batch is skipped, such as an aborted transaction's batch under `read_committed`.
+    /// Whether the batch is skipped, such as an aborted transaction's batch under `replay_committed`.
     pub is_aborted: bool,
 }
 
@@ -43,9 +43,9 @@ pub struct Acquired {
 impl Queue {
     /// Returns the offsets to read from the log to deliver `max_records`; `None` if nothing may be delivered now.
     pub fn wanted(&self, max_records: i64, rules: &Rules) -> Option<Range<i64>> {
-        let beyond = Run::undelivered(self.end()..self.delivery_window_end(rules));
+        let beyond = OffsetRun::undelivered(self.end_offset()..self.delivery_window_end(rules));
         let runs = self.runs.iter().chain([&beyond]);
-        let available = runs.filter(|run| run.state == State::Available && run.len() > 0);
+        let available = runs.filter(|run| run.state == DeliveryState::Available && run.len() > 0);
         let (mut wanted, mut left): (Option<Range<i64>>, _) = (None, max_records);
         for run in available.take_while(|_| !self.is_stalled()) {
             if left <= 0 {
@@ -65,7 +65,7 @@ impl Queue {
     /// Whether the next records are suspected poison records, which must be alone in their response, across all
     /// partitions.
     pub fn is_next_suspect(&self, rules: &Rules) -> bool {
-        let next = self.runs.iter().find(|run| run.state == State::Available);
+        let next = self.runs.iter().find(|run| run.state == DeliveryState::Available);
         next.is_some_and(|run| run.deliveries >= rules.suspect_from())
     }
 
@@ -83,7 +83,7 @@ impl Queue {
         };
         // Other members may have acquired some or all of these records since they were read.
         self.pass_over(from..first.offsets.start);
-        let window_end = self.delivery_window_end(rules).max(self.end());
+        let window_end = self.delivery_window_end(rules).max(self.end_offset());
         for (index, aborted) in batches.iter().enumerate().filter(|(_, batch)| batch.is_aborted) {
             // Include the gap after the batch, which could otherwise be delivered without any batch.
             let end = batches
@@ -100,25 +100,25 @@ impl Queue {
             let [run] = self.split_runs(offsets.clone()) else {
                 unreachable!("a lot lies in one run");
             };
-            assert_eq!(run.state, State::Available, "a record has one holder");
+            assert_eq!(run.state, DeliveryState::Available, "a record has one holder");
             if run.is_undelivered() {
                 run.first_range = offsets.clone();
             }
             let member = request.member.clone();
-            run.state = State::Acquired { member, until_ms };
+            run.state = DeliveryState::Acquired { member, until_ms };
             run.deliveries = run.deliveries.saturating_add(1);
             let deliveries = run.deliveries;
             acquired.push(Acquired { offsets, deliveries });
             self.next_expiry_ms = self.next_expiry_ms.min(until_ms);
         }
-        self.normalize();
+        self.merge_and_trim_runs();
         acquired
     }
 
     /// Archives offsets whose records were deleted or compacted away.
     pub fn pass_over(&mut self, offsets: Range<i64>) {
         self.archive(offsets);
-        self.normalize();
+        self.merge_and_trim_runs();
     }
 
     /// First deliveries must start below this offset.
@@ -134,9 +134,9 @@ impl Queue {
         for run in self
             .split_runs(offsets)
             .iter_mut()
-            .filter(|run| run.state == State::Available)
+            .filter(|run| run.state == DeliveryState::Available)
         {
-            run.state = State::Archived;
+            run.state = DeliveryState::Archived;
             is_changed = true;
         }
         self.version.0 += u64::from(is_changed);
@@ -157,7 +157,7 @@ impl Queue {
         for run in self
             .runs
             .iter()
-            .filter(|run| run.state == State::Available && !self.is_stalled())
+            .filter(|run| run.state == DeliveryState::Available && !self.is_stalled())
         {
             let (first, end) = (run.offsets.start.max(read.start), run.offsets.end.min(read.end));
             let is_suspect = run.deliveries >= suspect_from;

@@ -57,7 +57,7 @@ pub struct DeadRecords {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum State {
+enum DeliveryState {
     Available,
     Acquired { member: Arc<str>, until_ms: u64 },
     Archiving(Cause),
@@ -67,30 +67,30 @@ enum State {
 
 /// Consecutive offsets with the same state and delivery count.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Run {
+struct OffsetRun {
     offsets: Range<i64>,
-    state: State,
+    state: DeliveryState,
     deliveries: i16,
     /// The range in which these offsets were first acquired. Redeliveries keep this grouping.
     first_range: Range<i64>,
 }
 
-impl Run {
+impl OffsetRun {
     fn undelivered(offsets: Range<i64>) -> Self {
-        Run {
+        OffsetRun {
             offsets,
-            state: State::Available,
+            state: DeliveryState::Available,
             deliveries: 0,
             first_range: 0..0,
         }
     }
 
     fn is_complete(&self) -> bool {
-        matches!(self.state, State::Accepted | State::Archived)
+        matches!(self.state, DeliveryState::Accepted | DeliveryState::Archived)
     }
 
     fn is_undelivered(&self) -> bool {
-        self.state == State::Available && self.deliveries == 0
+        self.state == DeliveryState::Available && self.deliveries == 0
     }
 
     fn len(&self) -> i64 {
@@ -104,7 +104,7 @@ pub struct Queue {
     state_epoch: i32,
     leader_epoch: i32,
     start: i64,
-    runs: Vec<Run>,
+    runs: Vec<OffsetRun>,
     /// A lower bound on the earliest lock expiry.
     next_expiry_ms: u64,
     version: Version,
@@ -134,17 +134,17 @@ impl Queue {
             paused_until: Version(is_new.into()),
         };
         for span in &stored.spans {
-            let offsets = span.first.max(queue.end())..span.last.saturating_add(1);
+            let offsets = span.first.max(queue.end_offset())..span.last.saturating_add(1);
             let state = match span.state {
-                Span::ACCEPTED if !is_planted(Bug::AcceptedLoadedAsAvailable) => State::Accepted,
-                Span::ARCHIVED => State::Archived,
-                Span::ARCHIVING if span.deliveries < rules.delivery_limit => State::Archiving(Cause::Rejected),
-                Span::ARCHIVING => State::Archiving(Cause::Exhausted),
-                _ => State::Available,
+                Span::ACCEPTED if !is_planted(Bug::AcceptedLoadedAsAvailable) => DeliveryState::Accepted,
+                Span::ARCHIVED => DeliveryState::Archived,
+                Span::ARCHIVING if span.deliveries < rules.delivery_limit => DeliveryState::Archiving(Cause::Rejected),
+                Span::ARCHIVING => DeliveryState::Archiving(Cause::Exhausted),
+                _ => DeliveryState::Available,
             };
             if !offsets.is_empty() {
                 queue.extend_to(offsets.start);
-                queue.runs.push(Run {
+                queue.runs.push(OffsetRun {
                     first_range: offsets.clone(),
                     offsets,
                     state,
@@ -152,7 +152,7 @@ impl Queue {
                 });
             }
         }
-        queue.normalize();
+        queue.merge_and_trim_runs();
         queue
     }
 
@@ -178,7 +178,8 @@ impl Queue {
 
     /// Whether the queue could be dropped and reloaded from the coordinator without losing state.
     pub fn is_idle(&self) -> bool {
-        let is_busy = |run: &Run| matches!(run.state, State::Acquired { .. } | State::Archiving(_));
+        let is_busy =
+            |run: &OffsetRun| matches!(run.state, DeliveryState::Acquired { .. } | DeliveryState::Archiving(_));
         self.has_saved(self.version) && !self.runs.iter().any(is_busy)
     }
 
@@ -190,13 +191,15 @@ impl Queue {
         }
         let spans = self.runs.iter().filter_map(|run| {
             let (state, deliveries) = match run.state {
-                State::Available => (Span::AVAILABLE, run.deliveries),
-                State::Acquired { .. } if is_planted(Bug::HeldSavedAsSettled) => (Span::ARCHIVED, run.deliveries),
+                DeliveryState::Available => (Span::AVAILABLE, run.deliveries),
+                DeliveryState::Acquired { .. } if is_planted(Bug::HeldSavedAsSettled) => {
+                    (Span::ARCHIVED, run.deliveries)
+                }
                 // A delivery in progress is not counted.
-                State::Acquired { .. } => (Span::AVAILABLE, run.deliveries - 1),
-                State::Archiving(_) => (Span::ARCHIVING, run.deliveries),
-                State::Accepted => (Span::ACCEPTED, run.deliveries),
-                State::Archived => (Span::ARCHIVED, run.deliveries),
+                DeliveryState::Acquired { .. } => (Span::AVAILABLE, run.deliveries - 1),
+                DeliveryState::Archiving(_) => (Span::ARCHIVING, run.deliveries),
+                DeliveryState::Accepted => (Span::ACCEPTED, run.deliveries),
+                DeliveryState::Archived => (Span::ARCHIVED, run.deliveries),
             };
             ((state, deliveries) != (Span::AVAILABLE, 0)).then_some(Span {
                 first: run.offsets.start,
@@ -205,7 +208,12 @@ impl Queue {
                 deliveries,
             })
         });
-        let complete: i64 = self.runs.iter().filter(|run| run.is_complete()).map(Run::len).sum();
+        let complete: i64 = self
+            .runs
+            .iter()
+            .filter(|run| run.is_complete())
+            .map(OffsetRun::len)
+            .sum();
         let summary = Summary {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
@@ -244,7 +252,7 @@ impl Queue {
     /// Returns the records that still need dead letters, in offset order.
     pub fn dying(&self) -> Vec<DeadRecords> {
         let dead = self.runs.iter().filter_map(|run| match run.state {
-            State::Archiving(cause) => Some(DeadRecords {
+            DeliveryState::Archiving(cause) => Some(DeadRecords {
                 offsets: run.offsets.clone(),
                 deliveries: run.deliveries,
                 cause,
@@ -258,27 +266,30 @@ impl Queue {
     pub fn buried(&mut self, dead: &[DeadRecords], end: i64) {
         for dead in dead {
             for run in self.split_runs(dead.offsets.start..dead.offsets.end.min(end)) {
-                assert!(matches!(run.state, State::Archiving(_)), "only one writes letters");
-                run.state = State::Archived;
+                assert!(
+                    matches!(run.state, DeliveryState::Archiving(_)),
+                    "only one writes letters"
+                );
+                run.state = DeliveryState::Archived;
             }
         }
         self.version.0 += 1;
-        self.normalize();
+        self.merge_and_trim_runs();
     }
 
     /// The offset after the last tracked run; nothing from here on has been delivered.
-    fn end(&self) -> i64 {
+    fn end_offset(&self) -> i64 {
         self.runs.last().map_or(self.start, |run| run.offsets.end)
     }
 
     fn extend_to(&mut self, end: i64) {
-        if self.end() < end {
-            self.runs.push(Run::undelivered(self.end()..end));
+        if self.end_offset() < end {
+            self.runs.push(OffsetRun::undelivered(self.end_offset()..end));
         }
     }
 
     /// Splits the runs at the bounds of `offsets`, and returns those inside.
-    fn split_runs(&mut self, offsets: Range<i64>) -> &mut [Run] {
+    fn split_runs(&mut self, offsets: Range<i64>) -> &mut [OffsetRun] {
         if offsets.is_empty() {
             return &mut [];
         }
@@ -296,7 +307,7 @@ impl Queue {
     }
 
     /// Merges equal adjacent runs, advances `start` past completed runs, and drops a trailing undelivered run.
-    fn normalize(&mut self) {
+    fn merge_and_trim_runs(&mut self) {
         self.runs.dedup_by(|next, run| {
             assert_eq!(run.offsets.end, next.offsets.start, "runs leave no offset out");
             let can_merge = (&run.state, run.deliveries) == (&next.state, next.deliveries)

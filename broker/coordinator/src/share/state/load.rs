@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use super::record::{self, Kind, Snapshot};
 use super::shard::{Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
-use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_once};
+use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_unless_applied};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 impl Shard {
@@ -18,12 +18,12 @@ impl Shard {
         };
         let value = value.map(|value| record::read_value(kind, value)).transpose()?;
         match (kind, value, self.states.get(&key)) {
-            (Kind::Snapshot, value, _) => self.set(&key, value),
+            (Kind::Snapshot, value, _) => self.set_snapshot(&key, value),
             (Kind::Update, Some(update), Some(last)) => {
                 let mut stored = last.stored.overlaid(&update.stored);
                 stored.summary.leader_epoch = stored.summary.leader_epoch.max(update.stored.summary.leader_epoch);
                 let stored = Arc::new(stored);
-                self.set(&key, Some(Snapshot { stored, ..*last }));
+                self.set_snapshot(&key, Some(Snapshot { stored, ..*last }));
             }
             // The update's base snapshot was removed, so a newer snapshot follows.
             (Kind::Update, ..) => {}
@@ -77,7 +77,7 @@ impl Machine for Shard {
         offset: i64,
         _: Option<i64>,
     ) -> Result<(), RecordError> {
-        self.applied = replay_once(self.applied, offset, || self.replay(key, value))?;
+        self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value))?;
         Ok(())
     }
 
@@ -96,7 +96,7 @@ impl Machine for Shard {
     fn checkpoint(&self) -> Vec<u8> {
         let mut checkpoint = checkpoint::Writer::new(self.applied);
         for (key, snapshot) in &self.states {
-            checkpoint.put(-1, &record::key(key), &record::value(snapshot));
+            checkpoint.put(-1, &record::encode_key(key), &record::encode_value(snapshot));
         }
         checkpoint.finish()
     }

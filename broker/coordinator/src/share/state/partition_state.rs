@@ -42,7 +42,7 @@ impl Span {
     pub const ARCHIVED: i8 = 4;
 
     /// If two spans overlap, the higher rank wins, regardless of write order.
-    fn rank(&self) -> (bool, i16, i8) {
+    fn merge_priority(&self) -> (bool, i16, i8) {
         (self.state >= Span::ACCEPTED, self.deliveries, self.state)
     }
 }
@@ -118,7 +118,7 @@ pub(super) fn merged_spans<'a>(spans: impl Iterator<Item = &'a Span>, start: i64
     for span in spans {
         let (first, end) = (span.first.max(start).max(0), span.last.saturating_add(1));
         if first < end {
-            edges.extend([(first, span.rank(), 1), (end, span.rank(), -1)]);
+            edges.extend([(first, span.merge_priority(), 1), (end, span.merge_priority(), -1)]);
         }
     }
     edges.sort_unstable();

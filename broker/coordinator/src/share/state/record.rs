@@ -22,11 +22,11 @@ use crate::machine::{Reader, RecordError};
 use crate::share::Key;
 use weir_wire::Writer;
 
-const SNAPSHOT: i16 = 0;
-const UPDATE: i16 = 1;
+const SNAPSHOT_RECORD_TYPE: i16 = 0;
+const UPDATE_RECORD_TYPE: i16 = 1;
 const VERSION: i16 = 0;
-const COUNT_TAG: u32 = 0;
-const ORDER_TAG: u32 = 10_000;
+const DELIVERY_COMPLETE_COUNT_TAG: u32 = 0;
+const INITIALIZED_BY_TAG: u32 = 10_000;
 
 /// A record's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,16 +47,16 @@ pub(crate) enum Kind {
     Update,
 }
 
-pub(crate) fn key(key: &Key) -> Bytes {
+pub(crate) fn encode_key(key: &Key) -> Bytes {
     let mut out = Writer::new(BytesMut::with_capacity(24 + key.group.len()), false);
-    out.i16(SNAPSHOT);
+    out.i16(SNAPSHOT_RECORD_TYPE);
     out.string(&key.group);
     out.uuid(key.topic_id);
     out.i32(key.partition);
     out.bytes.freeze()
 }
 
-pub(crate) fn value(snapshot: &Snapshot) -> Bytes {
+pub(crate) fn encode_value(snapshot: &Snapshot) -> Bytes {
     let Stored { summary, spans } = &*snapshot.stored;
     let mut out = Writer::new(BytesMut::with_capacity(64 + 20 * spans.len()), true);
     out.i16(VERSION);
@@ -68,8 +68,15 @@ pub(crate) fn value(snapshot: &Snapshot) -> Bytes {
     out.i64(snapshot.written_ms);
     put_spans(&mut out, spans);
     let count = Some(summary.delivery_complete_count).filter(|count| *count != UNSET);
-    let count = count.map(|count| (COUNT_TAG.cast_signed(), Bytes::copy_from_slice(&count.to_be_bytes())));
-    let order = snapshot.order.map(|order| (ORDER_TAG.cast_signed(), order.encode()));
+    let count = count.map(|count| {
+        (
+            DELIVERY_COMPLETE_COUNT_TAG.cast_signed(),
+            Bytes::copy_from_slice(&count.to_be_bytes()),
+        )
+    });
+    let order = snapshot
+        .order
+        .map(|order| (INITIALIZED_BY_TAG.cast_signed(), order.encode()));
     out.tagged_fields(&BTreeMap::from_iter(count.into_iter().chain(order)));
     out.bytes.freeze()
 }
@@ -88,8 +95,8 @@ pub(crate) fn put_spans(out: &mut Writer, spans: &[Span]) {
 pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<(Kind, Key)>, RecordError> {
     let mut reader = Reader::new(bytes);
     let kind = match reader.int16("key version")? {
-        SNAPSHOT => Kind::Snapshot,
-        UPDATE => Kind::Update,
+        SNAPSHOT_RECORD_TYPE => Kind::Snapshot,
+        UPDATE_RECORD_TYPE => Kind::Update,
         _ => return Ok(None),
     };
     let key = Key {
@@ -118,7 +125,7 @@ pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordErr
         Kind::Snapshot => reader.int64("created").and_then(|_| reader.int64("written"))?,
         Kind::Update => 0,
     };
-    let spans = reader.structures("state batches", |reader| {
+    let spans = reader.struct_array("state batches", |reader| {
         Ok(Span {
             first: reader.int64("first offset")?,
             last: reader.int64("last offset")?,
@@ -129,8 +136,10 @@ pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordErr
     let (mut delivery_complete_count, mut order) = (UNSET, None);
     reader.tagged_fields(|tag, field| {
         match tag {
-            COUNT_TAG => delivery_complete_count = Reader::new(field).int32("delivery complete count")?,
-            ORDER_TAG => order = OrderId::decode(field),
+            DELIVERY_COMPLETE_COUNT_TAG => {
+                delivery_complete_count = Reader::new(field).int32("delivery complete count")?
+            }
+            INITIALIZED_BY_TAG => order = OrderId::decode(field),
             _ => {}
         }
         Ok(())

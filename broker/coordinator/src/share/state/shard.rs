@@ -16,7 +16,7 @@ use crate::share::{Key, Refused};
 /// Maximum number of spans that fit in a record. A queue produces at most half as many.
 const MAX_SPANS: usize = 45_000;
 /// Maximum number of queued requests per key. The partition's leader has only one in flight.
-const MAX_WAITING: usize = 16;
+const MAX_QUEUED_REQUESTS: usize = 16;
 /// Approximate memory per key, excluding the group id and the spans.
 const ENTRY_BYTES: usize = 250;
 
@@ -102,7 +102,7 @@ impl Shard {
     /// Handles a request.
     pub fn ask(&mut self, token: Token, key: &Key, ask: StateRequest, now: Now) {
         match self.busy.get(key) {
-            Some(waiting) if waiting.len() >= MAX_WAITING => {
+            Some(waiting) if waiting.len() >= MAX_QUEUED_REQUESTS => {
                 self.reply(Some(token), Err(ResponseError::CoordinatorLoadInProgress.into()), false);
             }
             _ => self.process(Some(token), key, ask, now),
@@ -138,7 +138,7 @@ impl Shard {
             (_, StateRequest::Initialize { .. }) => None,
             _ => initialized_by,
         };
-        let next = match decide_fenced(stored.as_deref(), initialized_by, &request) {
+        let next = match decide_with_fencing(stored.as_deref(), initialized_by, &request) {
             Ok(Decision::Respond) => return self.reply(token, Ok(stored.unwrap_or_default()), false),
             Err(refused) => return self.reply(token, Err(refused), false),
             Ok(Decision::Delete) => None,
@@ -151,7 +151,7 @@ impl Shard {
         };
         self.last_append += 1;
         let (id, key) = (AppendId(self.last_append), key.clone());
-        let records = vec![(record::key(&key), next.as_ref().map(record::value))];
+        let records = vec![(record::encode_key(&key), next.as_ref().map(record::encode_value))];
         self.effects.push_back(Effect::Append { id, records });
         self.busy.insert(key.clone(), VecDeque::new());
         self.appends.insert(id, PendingAppend { key, next, token });
@@ -164,7 +164,7 @@ impl Shard {
         };
         let result = result.map(|offset| {
             self.applied = self.applied.max(offset + 1);
-            self.set(&key, next);
+            self.set_snapshot(&key, next);
             self.get(&key).cloned().unwrap_or_default()
         });
         self.reply(token, result.map_err(|error| append_error(error).into()), true);
@@ -173,7 +173,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn set(&mut self, key: &Key, next: Option<Snapshot>) {
+    pub(super) fn set_snapshot(&mut self, key: &Key, next: Option<Snapshot>) {
         let size = |it: &Snapshot| ENTRY_BYTES + key.group.len() + it.stored.spans.len() * size_of::<Span>();
         self.bytes += next.as_ref().map_or(0, size);
         let before = match next {
@@ -196,7 +196,7 @@ enum Decision {
     Delete,
 }
 
-fn decide_fenced(
+fn decide_with_fencing(
     stored: Option<&Stored>,
     initialized_by: Option<OrderId>,
     request: &StateRequest,

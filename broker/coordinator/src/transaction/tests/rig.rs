@@ -53,7 +53,8 @@ impl Rig {
     /// Creates a rig whose log contains this state for [`ID`].
     pub(super) fn with(stored: &Transaction) -> Self {
         let mut rig = Rig::new();
-        rig.log.push((record::key(ID), Some(record::value(stored))));
+        rig.log
+            .push((record::encode_key(ID), Some(record::encode_value(stored))));
         rig.reload(false);
         rig
     }

@@ -34,12 +34,12 @@ pub(super) struct MatchedRecord {
     header_count: usize,
     /// Empty in list previews.
     headers: Vec<(Rendered, Option<Rendered>)>,
-    skipped: Option<Skipped>,
+    skipped: Option<SkipExplanation>,
 }
 
 /// Why the table skipped a record instead of applying it as a row.
 #[derive(Debug, Serialize)]
-struct Skipped {
+struct SkipExplanation {
     reason: &'static str,
     cause: String,
     fix: String,
@@ -86,8 +86,8 @@ impl RecordFilter {
     }
 
     /// If the topic is a table, marks the records that it skips. With the parameter `skipped`, selects only those.
-    pub(super) fn marking_skipped(mut self, request: &ConsoleRequest, params: &Params) -> Result<Self, ConsoleError> {
-        let name = params.name()?;
+    pub(super) fn with_skip_reasons(mut self, request: &ConsoleRequest, params: &Params) -> Result<Self, ConsoleError> {
+        let name = params.required_name()?;
         let layout = || Layout::of(&request.console.context.node().image(), name);
         (self.layout, self.only_skipped) = (request.is_table(name).then(layout), params.has("skipped"));
         match self.only_skipped && self.layout.is_none() {
@@ -96,7 +96,7 @@ impl RecordFilter {
         }
     }
 
-    fn skipped(&self, partition: i32, record: &Record) -> Option<Skipped> {
+    fn explain_skip(&self, partition: i32, record: &Record) -> Option<SkipExplanation> {
         let layout = self.layout.as_ref()?;
         let (reason, cause) = layout.skip_cause(partition, record.key.as_deref(), record.value.as_deref()?)?;
         let fix = match record.key {
@@ -104,7 +104,7 @@ impl RecordFilter {
             None => "write the record again with a key".to_owned(),
         };
         let reason = reason.name();
-        Some(Skipped { reason, cause, fix })
+        Some(SkipExplanation { reason, cause, fix })
     }
 
     /// Whether the filter can reject records.
@@ -114,18 +114,18 @@ impl RecordFilter {
 
     /// Renders `record` if it matches. A search covers both the decoded text and the raw bytes, so it also finds words
     /// in binary values.
-    pub(super) async fn apply(
+    pub(super) async fn render_if_matches(
         &self,
         request: &ConsoleRequest,
         partition: i32,
         record: &Record,
     ) -> Option<MatchedRecord> {
         if self.only_skipped {
-            self.skipped(partition, record)?;
+            self.explain_skip(partition, record)?;
         }
         let (key, value) = (
-            decoded(request, &record.key).await,
-            decoded(request, &record.value).await,
+            decode_with_size(request, &record.key).await,
+            decode_with_size(request, &record.value).await,
         );
         if let Some(search) = &self.search {
             // Borrowed text equals the raw bytes, which are searched anyway.
@@ -142,7 +142,7 @@ impl RecordFilter {
         };
         let mut headers = Vec::new();
         for header in record.headers.iter().take(max_headers) {
-            let value = decoded(request, &header.value).await;
+            let value = decode_with_size(request, &header.value).await;
             let value = value.map(|(it, bytes)| it.render(bytes, MAX_HEADER_BYTES));
             headers.push((render(request, &header.key, MAX_HEADER_BYTES).await, value));
         }
@@ -154,13 +154,13 @@ impl RecordFilter {
             value: value.map(|(it, bytes)| it.render(bytes, max_len)),
             header_count: record.headers.len(),
             headers,
-            skipped: self.skipped(partition, record),
+            skipped: self.explain_skip(partition, record),
         })
     }
 }
 
 /// Decodes a nullable field, and also returns its size in bytes.
-async fn decoded<'a>(request: &ConsoleRequest, bytes: &'a Option<Bytes>) -> Option<(Decoded<'a>, usize)> {
+async fn decode_with_size<'a>(request: &ConsoleRequest, bytes: &'a Option<Bytes>) -> Option<(Decoded<'a>, usize)> {
     let bytes = bytes.as_ref()?;
     Some((decode(request, bytes).await, bytes.len()))
 }
@@ -175,6 +175,6 @@ fn raw_fields(record: &Record) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The bytes that a record is charged against the read budget and the quota.
-pub(super) fn size(record: &Record) -> usize {
+pub(super) fn charged_bytes(record: &Record) -> usize {
     RECORD_OVERHEAD + raw_fields(record).map(<[u8]>::len).sum::<usize>()
 }

@@ -18,7 +18,7 @@ use super::params::Params;
 use super::request::ConsoleRequest;
 use super::snapshot::{Offsets, offsets};
 use filter::{MatchedRecord, RecordFilter};
-use partition_reader::{Budget, PartitionReader};
+use partition_reader::{PartitionReader, ReadBudget};
 
 const RECORDS_PER_PAGE: usize = 50;
 /// Time budget per request.
@@ -46,12 +46,12 @@ impl Cursor {
     }
 }
 
-pub(super) async fn page(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
-    let name = params.name()?;
-    let partitions = partitions(request, params).await?;
-    let filter = RecordFilter::for_list(params.text("search"))?.marking_skipped(request, params)?;
+pub(super) async fn read_page(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let name = params.required_name()?;
+    let partitions = requested_partitions(request, params).await?;
+    let filter = RecordFilter::for_list(params.text("search"))?.with_skip_reasons(request, params)?;
     let max_bytes = request.check_quota()?.min(MAX_READ_BYTES);
-    let (starts, mut ends) = bounds(request, name, &partitions).await?;
+    let (starts, mut ends) = offset_bounds(request, name, &partitions).await?;
     let (cursor, above) = (
         Cursor::parse(params.text("cursor")),
         Cursor::parse(params.text("above")),
@@ -97,8 +97,8 @@ pub(super) async fn page(request: &ConsoleRequest, params: &Params) -> Result<Va
         readers.push((slot, PartitionReader::new(partition, left, is_forward)));
     }
     let before: i64 = readers.iter().map(|(_, reader)| reader.remaining()).sum();
-    let mut budget = Budget::new(Instant::now() + MAX_READ_TIME, max_bytes);
-    let records = merge(request, &mut readers, &filter, &mut budget).await?;
+    let mut budget = ReadBudget::new(Instant::now() + MAX_READ_TIME, max_bytes);
+    let records = merge_by_timestamp(request, &mut readers, &filter, &mut budget).await?;
     request.authorize(Operation::Read, ResourceType::Topic, name)?;
     let left: i64 = readers.iter().map(|(_, reader)| reader.remaining()).sum();
     for (slot, reader) in &readers {
@@ -116,20 +116,20 @@ pub(super) async fn page(request: &ConsoleRequest, params: &Params) -> Result<Va
 
 /// Returns one record in full, up to the display limits.
 pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
-    let (name, partitions) = (params.name()?, partitions(request, params).await?);
+    let (name, partitions) = (params.required_name()?, requested_partitions(request, params).await?);
     let (&[index], Some(offset)) = (&partitions[..], params.number::<i64>("offset")?) else {
         return Err(ConsoleError::invalid("a record needs both a partition and an offset"));
     };
     request.check_quota()?;
     let partition = (name.to_owned(), index);
-    let (starts, ends) = bounds(request, name, &partitions).await?;
+    let (starts, ends) = offset_bounds(request, name, &partitions).await?;
     let bounds = starts.get(&partition).zip(ends.get(&partition));
     let (&begin, &end) =
         bounds.ok_or_else(|| ConsoleError::unavailable(format!("{name}-{index} has no reachable leader")))?;
     let mut reader = PartitionReader::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
     if reader.has_unread() {
-        let mut budget = Budget::new(Instant::now() + MAX_READ_TIME, MAX_READ_BYTES);
-        let filter = RecordFilter::for_detail().marking_skipped(request, params)?;
+        let mut budget = ReadBudget::new(Instant::now() + MAX_READ_TIME, MAX_READ_BYTES);
+        let filter = RecordFilter::for_detail().with_skip_reasons(request, params)?;
         reader.read(request, &filter, &mut budget).await?;
     }
     let gone = || {
@@ -141,8 +141,12 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
 }
 
 /// Returns the requested partitions, after checking that the caller may read the topic.
-async fn partitions(request: &ConsoleRequest, params: &Params) -> Result<Vec<i32>, ConsoleError> {
-    let count = request.topic(Operation::Read, params.name()?).await?.partitions.len();
+async fn requested_partitions(request: &ConsoleRequest, params: &Params) -> Result<Vec<i32>, ConsoleError> {
+    let count = request
+        .authorized_topic(Operation::Read, params.required_name()?)
+        .await?
+        .partitions
+        .len();
     match params.number::<usize>("partition")? {
         Some(index) if index < count => Ok(vec![index as i32]),
         Some(index) => Err(ConsoleError::invalid(format!(
@@ -156,7 +160,11 @@ async fn partitions(request: &ConsoleRequest, params: &Params) -> Result<Vec<i32
 }
 
 /// Returns the log start offsets and last stable offsets of the reachable partitions.
-async fn bounds(request: &ConsoleRequest, topic: &str, partitions: &[i32]) -> Result<(Offsets, Offsets), ConsoleError> {
+async fn offset_bounds(
+    request: &ConsoleRequest,
+    topic: &str,
+    partitions: &[i32],
+) -> Result<(Offsets, Offsets), ConsoleError> {
     let all = partitions.iter().map(|index| (topic.to_owned(), *index));
     let starts = offsets(&request.client, all, OffsetSpec::Earliest).await?;
     let params: Vec<_> = starts.keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
@@ -167,11 +175,11 @@ async fn bounds(request: &ConsoleRequest, topic: &str, partitions: &[i32]) -> Re
 /// Merges the partitions by timestamp, refilling a reader when its buffer is empty. Once the budget is spent, buffered
 /// matches are returned even if unread records might sort before them. Otherwise every request would search for them
 /// again.
-async fn merge(
+async fn merge_by_timestamp(
     request: &ConsoleRequest,
     readers: &mut [(usize, PartitionReader)],
     filter: &RecordFilter,
-    budget: &mut Budget,
+    budget: &mut ReadBudget,
 ) -> Result<Vec<MatchedRecord>, ConsoleError> {
     let mut page = Vec::new();
     while page.len() < RECORDS_PER_PAGE {

@@ -11,22 +11,22 @@ use client::admin::TopicPartition;
 use client::consume::{Consumer, FetchOptions, Position};
 
 use super::RECORDS_PER_PAGE;
-use super::filter::{MatchedRecord, RecordFilter, size};
+use super::filter::{MatchedRecord, RecordFilter, charged_bytes};
 use crate::console::error::ConsoleError;
 use crate::console::request::ConsoleRequest;
 
 /// Size of the first window, in offsets.
-const FIRST_WINDOW: i64 = 8;
+const INITIAL_WINDOW_OFFSETS: i64 = 8;
 /// Minimum window for a search, because each window fetches at least a whole batch.
 const MIN_SEARCH_WINDOW: i64 = 64;
-/// `(bytes, factor)`: the window grows by `factor` after reading fewer than `bytes` within [`SLOW_WINDOW`].
+/// `(bytes, factor)`: the window grows by `factor` after reading fewer than `bytes` within [`SLOW_READ_THRESHOLD`].
 const WINDOW_GROWTH: (usize, i64) = (1 << 20, 4);
-const SLOW_WINDOW: Duration = Duration::from_millis(50);
+const SLOW_READ_THRESHOLD: Duration = Duration::from_millis(50);
 /// Fetch bytes per offset in the window, and bounds for the total. A batch is always returned whole.
 const FETCH_SIZE: (i64, Range<i64>) = (512, 16 << 10..1 << 20);
 
 /// The remaining read time and bytes of one request.
-pub(super) struct Budget {
+pub(super) struct ReadBudget {
     deadline: Instant,
     bytes: usize,
     /// At least one window was read completely. The budget only applies after that, so that every request makes
@@ -34,9 +34,9 @@ pub(super) struct Budget {
     has_advanced: bool,
 }
 
-impl Budget {
+impl ReadBudget {
     pub(super) fn new(deadline: Instant, bytes: usize) -> Self {
-        Budget {
+        ReadBudget {
             deadline,
             bytes,
             has_advanced: false,
@@ -65,7 +65,7 @@ impl PartitionReader {
             partition,
             is_forward,
             unread,
-            window: FIRST_WINDOW,
+            window: INITIAL_WINDOW_OFFSETS,
             matches: VecDeque::new(),
             last_timestamp: None,
         }
@@ -113,7 +113,7 @@ impl PartitionReader {
         &mut self,
         request: &ConsoleRequest,
         filter: &RecordFilter,
-        budget: &mut Budget,
+        budget: &mut ReadBudget,
     ) -> Result<(), ConsoleError> {
         let Range { start, end } = self.unread;
         if filter.is_search() {
@@ -128,7 +128,12 @@ impl PartitionReader {
         // The caller may read this topic, so the full error is safe to show.
         let failed = |problem: client::ClientError| ConsoleError::unavailable(problem.to_string());
         while let Some(chunk) = consumer.next().await.map_err(failed)? {
-            let read: usize = chunk.decoded.records.iter().map(|(record, _)| size(record)).sum();
+            let read: usize = chunk
+                .decoded
+                .records
+                .iter()
+                .map(|(record, _)| charged_bytes(record))
+                .sum();
             request.charge_read(read);
             bytes += read;
             for (record, _) in &chunk.decoded.records {
@@ -138,7 +143,7 @@ impl PartitionReader {
                     window.end = window.end.min(record.offset);
                     break;
                 }
-                found.extend(filter.apply(request, self.partition.1, record).await);
+                found.extend(filter.render_if_matches(request, self.partition.1, record).await);
                 if found.len() > RECORDS_PER_PAGE
                     && let Some(oldest) = found.pop_front()
                 {
@@ -151,7 +156,7 @@ impl PartitionReader {
             }
         }
         budget.has_advanced = true;
-        if bytes < WINDOW_GROWTH.0 && started.elapsed() < SLOW_WINDOW {
+        if bytes < WINDOW_GROWTH.0 && started.elapsed() < SLOW_READ_THRESHOLD {
             self.window = self.window.saturating_mul(WINDOW_GROWTH.1);
         }
         let edge = times.map(|(first, last)| if self.is_forward { last } else { first });

@@ -15,11 +15,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::watch::OpenWatch;
-use super::{PartResult, wait_for_node_failure};
+use super::{SubRequestResult, wait_for_node_failure};
 use crate::service::{Outcome, Result, panic_error, unexpected_reply};
 
-pub(in crate::service) struct Merged {
-    parts: Parts,
+pub(in crate::service) struct MergedStream {
+    parts: SubStreams,
     kind: Kind,
     has_ended: bool,
 }
@@ -36,7 +36,7 @@ enum Kind {
 }
 
 /// Each part is read by a task, so that none holds a query slot while the client is slow. It is at most one chunk ahead.
-struct Parts {
+struct SubStreams {
     sets: Vec<PartitionSet>,
     chunks: mpsc::Receiver<(usize, Result<Option<Chunk>>)>,
     /// The number of part streams still open.
@@ -44,10 +44,10 @@ struct Parts {
     _tasks: JoinSet<()>,
 }
 
-impl Parts {
-    fn start(local: &Arc<Node>, results: Vec<PartResult>) -> Result<Self> {
+impl SubStreams {
+    fn start(local: &Arc<Node>, results: Vec<SubRequestResult>) -> Result<Self> {
         let ((sender, chunks), mut tasks, mut sets) = (mpsc::channel(1), JoinSet::new(), Vec::new());
-        for (index, PartResult { node, set, outcome }) in results.into_iter().enumerate() {
+        for (index, SubRequestResult { node, set, outcome }) in results.into_iter().enumerate() {
             let Outcome::Stream(mut stream) = outcome else {
                 return Err(unexpected_reply());
             };
@@ -67,7 +67,7 @@ impl Parts {
                 }
             });
         }
-        Ok(Parts {
+        Ok(SubStreams {
             open: sets.len(),
             sets,
             chunks,
@@ -76,16 +76,16 @@ impl Parts {
     }
 }
 
-impl Merged {
-    pub(super) fn rows(local: &Arc<Node>, results: Vec<PartResult>, limit: usize) -> Result<Self> {
-        Ok(Merged {
-            parts: Parts::start(local, results)?,
+impl MergedStream {
+    pub(super) fn for_rows(local: &Arc<Node>, results: Vec<SubRequestResult>, limit: usize) -> Result<Self> {
+        Ok(MergedStream {
+            parts: SubStreams::start(local, results)?,
             kind: Kind::Rows { remaining: limit },
             has_ended: limit == 0,
         })
     }
 
-    pub(super) fn watch(
+    pub(super) fn for_watch(
         local: &Arc<Node>,
         OpenWatch {
             results,
@@ -99,8 +99,8 @@ impl Merged {
             position,
             received,
         };
-        Ok(Merged {
-            parts: Parts::start(local, results)?,
+        Ok(MergedStream {
+            parts: SubStreams::start(local, results)?,
             kind,
             has_ended: false,
         })
@@ -126,7 +126,7 @@ impl Merged {
             };
             match chunk {
                 Ok(Some(chunk)) => {
-                    let items = self.deliver(index, chunk)?;
+                    let items = self.merge_chunk(index, chunk)?;
                     if !items.is_empty() {
                         return Ok(Some(Chunk(items)));
                     }
@@ -138,7 +138,7 @@ impl Merged {
                 }
                 Err(error) => {
                     return self
-                        .deliver(index, Chunk(vec![Item::Error(error)]))
+                        .merge_chunk(index, Chunk(vec![Item::Error(error)]))
                         .map(|it| Some(Chunk(it)));
                 }
             }
@@ -147,7 +147,7 @@ impl Merged {
     }
 
     /// Converts a part's chunk into items for the client, applying the row limit or merging the watch position.
-    fn deliver(&mut self, index: usize, chunk: Chunk) -> Result<Vec<Item>> {
+    fn merge_chunk(&mut self, index: usize, chunk: Chunk) -> Result<Vec<Item>> {
         let mut items = Vec::with_capacity(chunk.0.len());
         for mut item in chunk.0 {
             match (&mut item, &mut self.kind) {
@@ -203,13 +203,13 @@ mod tests {
         for message in [(0, row()), (1, failure), (0, row())] {
             sender.try_send(message).unwrap();
         }
-        let parts = Parts {
+        let parts = SubStreams {
             sets: Vec::new(),
             chunks,
             open: 2,
             _tasks: JoinSet::new(),
         };
-        let mut merged = Merged {
+        let mut merged = MergedStream {
             parts,
             kind: Kind::Rows { remaining: usize::MAX },
             has_ended: false,

@@ -18,11 +18,11 @@ use node::Node;
 use table_api::{ApiError, Operation, Output, Request, Table};
 use tables::{PartitionSet, Preference, Topic};
 
-use super::forward::{ForwardError, HttpForm};
+use super::forward::{ForwardError, LazyHttpRequest};
 use super::retry::wait_for_node_failure;
 use super::{CallOutput, Outcome, RequestContext, Result, Retry, TableService};
-pub(super) use merged::Merged;
-pub(super) use part::{Part, PartOptions, Step};
+pub(super) use merged::MergedStream;
+pub(super) use part::{QueryPhase, SubRequest, SubRequestOptions};
 
 /// The state of one scatter-gather request.
 pub(super) struct Gather<'a> {
@@ -34,7 +34,7 @@ pub(super) struct Gather<'a> {
 }
 
 /// A node's result for some partitions.
-struct PartResult {
+struct SubRequestResult {
     node: i32,
     set: PartitionSet,
     outcome: Outcome,
@@ -42,7 +42,7 @@ struct PartResult {
 
 impl TableService {
     /// Whether this node has to gather the request.
-    pub(super) fn must_gather(&self, table: &Table, operation: &Operation) -> bool {
+    pub(super) fn needs_scatter_gather(&self, table: &Table, operation: &Operation) -> bool {
         let (tables, name) = (&self.tables, &table.name);
         match operation {
             // Only the leader of the first partition knows the state of unique indexes.
@@ -60,7 +60,7 @@ impl TableService {
         table: &Table,
         operation: &Operation,
     ) -> Result<CallOutput> {
-        let (topic, declared) = self.open(table, operation)?;
+        let (topic, declared) = self.open_table(table, operation)?;
         let topic = topic.for_keys([]);
         // This also creates the request's declared indexes, so the sub-requests omit them.
         if !self.with_timeout(topic.exists()).await? {
@@ -107,15 +107,18 @@ impl Gather<'_> {
     async fn scatter(
         &self,
         operation: Operation,
-        options: &PartOptions,
+        options: &SubRequestOptions,
         preference: Preference,
         key: Option<&[u8]>,
-    ) -> Result<Vec<PartResult>> {
+    ) -> Result<Vec<SubRequestResult>> {
         let (tables, name) = (&self.service.tables, &self.table.name);
         let mut cover = tables
             .cover(name, key, preference)
             .ok_or_else(|| ApiError::no_table(name))?;
-        let (request, form) = (Request::Table(self.table.clone(), operation), HttpForm::default());
+        let (request, form) = (
+            Request::Table(self.table.clone(), operation),
+            LazyHttpRequest::default(),
+        );
         let (mut results, mut retry, mut failure) = (Vec::new(), Retry::start(), None);
         loop {
             let shares = match tables.assign(&mut cover) {
@@ -125,18 +128,18 @@ impl Gather<'_> {
             };
             let mut requests = Vec::new();
             for (node, set) in &shares {
-                let part = Part {
+                let part = SubRequest {
                     set: set.clone(),
                     options: options.clone(),
                 };
-                requests.push(self.run_part(*node, part, &request, &form, retry.time_left()));
+                requests.push(self.run_sub_request(*node, part, &request, &form, retry.time_left()));
             }
             let mut problem = String::new();
             for (result, (node, set)) in join_all(requests).await.into_iter().zip(shares) {
                 match result {
                     Ok(Ok(outcome)) => {
                         cover.succeeded(&set);
-                        results.push(PartResult { node, set, outcome });
+                        results.push(SubRequestResult { node, set, outcome });
                     }
                     Ok(Err(error)) if error.field("error") == "unavailable" => {
                         cover.failed(node, &set, error.is_misdirected());
@@ -161,16 +164,16 @@ impl Gather<'_> {
     }
 
     /// Runs one part on `node`. The outer error is a transport failure; the inner result is the node's response.
-    async fn run_part(
+    async fn run_sub_request(
         &self,
         node: i32,
-        part: Part,
+        part: SubRequest,
         request: &Request,
-        form: &HttpForm,
+        form: &LazyHttpRequest,
         timeout: Duration,
     ) -> Result<Result<Outcome>, ForwardError> {
         if node == self.node().meta().node_id {
-            return Ok(self.service.serve_part(self.context, request, part).await);
+            return Ok(self.service.serve_sub_request(self.context, request, part).await);
         }
         let headers = part.headers();
         let context = RequestContext {

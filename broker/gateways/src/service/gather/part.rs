@@ -10,19 +10,19 @@ use tables::PartitionSet;
 use crate::service::{Outcome, RequestContext, Result, TableService, stream};
 
 const PARTITIONS: HeaderName = HeaderName::from_static("weir-partitions");
-/// [`PartOptions`] as JSON.
+/// [`SubRequestOptions`] as JSON.
 const OPTIONS: HeaderName = HeaderName::from_static("weir-part");
 
-pub(in crate::service) struct Part {
+pub(in crate::service) struct SubRequest {
     pub(super) set: PartitionSet,
-    pub(super) options: PartOptions,
+    pub(super) options: SubRequestOptions,
 }
 
 /// Options shared by all parts of a request. The field names are part of the wire format.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::service) struct PartOptions {
-    pub(in crate::service) step: Step,
+pub(in crate::service) struct SubRequestOptions {
+    pub(in crate::service) step: QueryPhase,
     /// The row count of the whole table, if the query depends on it.
     pub(super) table_rows: Option<u64>,
     /// The random seed for sampling.
@@ -33,7 +33,7 @@ pub(in crate::service) struct PartOptions {
 
 /// What a part returns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::service) enum Step {
+pub(in crate::service) enum QueryPhase {
     /// The result of the request, in a form that can be merged.
     #[default]
     Result,
@@ -45,14 +45,14 @@ pub(in crate::service) enum Step {
     At(Vec<Option<i64>>),
 }
 
-impl Part {
+impl SubRequest {
     /// Returns `None` if the request is not part of a scatter-gather.
     pub(in crate::service) fn from_headers(headers: &HeaderMap) -> Result<Option<Self>> {
         let Some(set) = headers.get(PARTITIONS) else {
             return Ok(None);
         };
         let options = headers.get(OPTIONS).map_or(&b"{}"[..], HeaderValue::as_bytes);
-        Ok(Some(Part {
+        Ok(Some(SubRequest {
             set: set.to_str().unwrap_or_default().parse()?,
             options: serde_json::from_slice(options).map_err(|error| Error::invalid(format!("{OPTIONS}: {error}")))?,
         }))
@@ -69,32 +69,37 @@ impl Part {
 
 impl TableService {
     /// Fails with 421 if this node lacks a replica.
-    pub(in crate::service) async fn serve_part(
+    pub(in crate::service) async fn serve_sub_request(
         &self,
         context: RequestContext<'_>,
         request: &Request,
-        Part { set, options }: Part,
+        SubRequest { set, options }: SubRequest,
     ) -> Result<Outcome> {
         let not_a_query = || Error::invalid(format!("{PARTITIONS} applies only to queries and watches"));
         let Request::Table(table, operation) = request else {
             return Err(not_a_query().into());
         };
-        let topic = self.open(table, operation)?.0.for_partitions(set, options.table_rows);
+        let topic = self
+            .open_table(table, operation)?
+            .0
+            .for_partitions(set, options.table_rows);
         let no_table = ApiError::no_table(&table.name);
         let position = match (operation, &options.step) {
             (Operation::Search(search), _) => return self.search(context, topic, search, Some(options)).await,
             (Operation::Watch(watch), _) => {
-                let source = self.with_timeout(stream::watch(&topic, watch, &watch.from)).await?;
-                return Ok(stream::outcome(source, context, self.slots.clone()));
+                let source = self
+                    .with_timeout(stream::open_watch_source(&topic, watch, &watch.from))
+                    .await?;
+                return Ok(stream::stream_outcome(source, context, self.slots.clone()));
             }
-            (Operation::Group(..), Step::Now) => {
+            (Operation::Group(..), QueryPhase::Now) => {
                 let watch = self.with_timeout(topic.watch_existing(&From::Now, b"")).await?;
                 watch.ok_or(no_table)?.place()
             }
-            (Operation::Group(..), Step::At(offsets)) => {
+            (Operation::Group(..), QueryPhase::At(offsets)) => {
                 let offsets = offsets.clone();
                 let place = async move { Ok(topic.place_at(|partition| *offsets.get(partition as usize)?).await?) };
-                self.off_thread(context, place).await?
+                self.run_blocking(context, place).await?
             }
             _ => return Err(not_a_query().into()),
         };

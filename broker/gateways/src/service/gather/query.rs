@@ -8,9 +8,9 @@ use serde_json::Value;
 use table_api::{Operation, Output, Page, Reply, Search, check_has_fields};
 use tables::{Preference, merge_pages};
 
-use super::{Gather, Merged, PartOptions, PartResult, Step};
+use super::{Gather, MergedStream, QueryPhase, SubRequestOptions, SubRequestResult};
 use crate::service::stream::{self, Source};
-use crate::service::{Outcome, Result, offload, unexpected_reply};
+use crate::service::{Outcome, Result, offload_if_large, unexpected_reply};
 
 impl Gather<'_> {
     pub(super) async fn search(&self, search: &Arc<Search>) -> Result<Outcome> {
@@ -29,9 +29,9 @@ impl Gather<'_> {
         };
         Ok(Outcome::Reply(match search.output {
             _ if search.explain => self.explain(search).await?,
-            Output::Page => self.project(search, self.page(search).await?).await?,
+            Output::Page => self.project(search, self.gather_page(search).await?).await?,
             Output::Count => self.count(search).await?,
-            Output::Summary => self.service.with_timeout(self.summary(search)).await?,
+            Output::Summary => self.service.with_timeout(self.gather_aggregates(search)).await?,
             Output::Sample(rows) => {
                 let (rows, warning) = self.service.with_timeout(self.sample(search, rows)).await?;
                 let values = self.topic.values();
@@ -48,14 +48,20 @@ impl Gather<'_> {
             }
             Output::Stats => self.stats(search).await?,
             Output::All => {
-                let results = self.scatter_search(search, &self.options(search).await?).await?;
-                let rows = Merged::rows(self.node(), results, search.find.limit.unwrap_or(usize::MAX))?;
-                return Ok(stream::outcome(Source::Merged(Box::new(rows)), self.context, None));
+                let results = self
+                    .scatter_search(search, &self.sub_request_options(search).await?)
+                    .await?;
+                let rows = MergedStream::for_rows(self.node(), results, search.find.limit.unwrap_or(usize::MAX))?;
+                return Ok(stream::stream_outcome(
+                    Source::Merged(Box::new(rows)),
+                    self.context,
+                    None,
+                ));
             }
         }))
     }
 
-    async fn scatter_search(&self, search: &Arc<Search>, options: &PartOptions) -> Result<Vec<PartResult>> {
+    async fn scatter_search(&self, search: &Arc<Search>, options: &SubRequestOptions) -> Result<Vec<SubRequestResult>> {
         let find = &search.find;
         let preference = match search.output {
             Output::Stats => Preference::Leader,
@@ -70,27 +76,27 @@ impl Gather<'_> {
             .await
     }
 
-    async fn replies(&self, search: &Arc<Search>, options: &PartOptions) -> Result<Vec<Reply>> {
+    async fn collect_replies(&self, search: &Arc<Search>, options: &SubRequestOptions) -> Result<Vec<Reply>> {
         let results = self.scatter_search(search, options).await?;
         results.into_iter().map(|result| result.outcome.into_reply()).collect()
     }
 
     /// Counts the table's rows first if the query depends on their number.
-    async fn options(&self, search: &Search) -> Result<PartOptions> {
+    async fn sub_request_options(&self, search: &Search) -> Result<SubRequestOptions> {
         let find = match search.output {
             Output::Summary | Output::Sample(_) => &search.find.as_set(),
             _ => &search.find,
         };
-        let mut options = PartOptions::default();
+        let mut options = SubRequestOptions::default();
         if search.explain || self.topic.is_limited_by_size(find, search.output == Output::Page) {
-            options.table_rows = Some(self.sum(&Arc::new(Search::count_all()), &options).await?.0);
+            options.table_rows = Some(self.sum_counts(&Arc::new(Search::count_all()), &options).await?.0);
         }
         Ok(options)
     }
 
-    async fn sum(&self, search: &Arc<Search>, options: &PartOptions) -> Result<(u64, Option<String>)> {
+    async fn sum_counts(&self, search: &Arc<Search>, options: &SubRequestOptions) -> Result<(u64, Option<String>)> {
         let (mut sum, mut warnings) = (0, Vec::new());
-        for reply in self.replies(search, options).await? {
+        for reply in self.collect_replies(search, options).await? {
             let Reply::Count(count, warning) = reply else {
                 return Err(unexpected_reply());
             };
@@ -101,14 +107,19 @@ impl Gather<'_> {
     }
 
     async fn count(&self, search: &Arc<Search>) -> Result<Reply> {
-        let (count, warning) = self.sum(search, &self.options(search).await?).await?;
+        let (count, warning) = self
+            .sum_counts(search, &self.sub_request_options(search).await?)
+            .await?;
         let limit = search.find.limit.map_or(u64::MAX, |limit| limit as u64);
         Ok(Reply::Count(count.min(limit), warning))
     }
 
     async fn explain(&self, search: &Arc<Search>) -> Result<Reply> {
         let (mut first, mut warnings) = (None, Vec::new());
-        for reply in self.replies(search, &self.options(search).await?).await? {
+        for reply in self
+            .collect_replies(search, &self.sub_request_options(search).await?)
+            .await?
+        {
             let Reply::Plan(plan, warning) = reply else {
                 return Err(unexpected_reply());
             };
@@ -119,15 +130,15 @@ impl Gather<'_> {
     }
 
     /// Merges one page from all parts. Rows are not projected yet, because the sort order may use unselected fields.
-    async fn page(&self, search: &Arc<Search>) -> Result<Page> {
-        let (mut find, mut options) = (search.find.clone(), self.options(search).await?);
+    async fn gather_page(&self, search: &Arc<Search>) -> Result<Page> {
+        let (mut find, mut options) = (search.find.clone(), self.sub_request_options(search).await?);
         if find.is_ranked() && find.after.is_none() {
-            find.after = Some(self.relevance(search).await?.beginning());
+            find.after = Some(self.gather_term_weights(search).await?.beginning());
             options.start = find.after.as_ref().map(ToString::to_string);
         }
         let (values, keys) = (self.topic.values(), self.topic.key_format().await?);
         let (mut pages, mut warnings, mut ends, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
-        for reply in self.replies(search, &options).await? {
+        for reply in self.collect_replies(search, &options).await? {
             bytes += reply.size();
             let Reply::Page(page) = reply else {
                 return Err(unexpected_reply());
@@ -143,7 +154,7 @@ impl Gather<'_> {
         let seen = search.seen.then(|| (ends, keys.to_string()));
         let order = AsStored::new(values, find.in_key.clone()).whole_order(&find.order);
         let ranking = Ranking::of(&find, order, keys)?;
-        let page = offload(bytes, move || merge_pages(&find, &ranking, pages)).await??;
+        let page = offload_if_large(bytes, move || merge_pages(&find, &ranking, pages)).await??;
         Ok(Page {
             rows: page.rows,
             values,
@@ -154,7 +165,7 @@ impl Gather<'_> {
     }
 
     /// The weights of a full-text query's words in the whole table.
-    async fn relevance(&self, search: &Arc<Search>) -> Result<Relevance> {
+    async fn gather_term_weights(&self, search: &Arc<Search>) -> Result<Relevance> {
         let find = &search.find;
         // In a transaction, the order must not depend on rows that the query does not return.
         if search.seen || !self.topic.uses_text_index(find) {
@@ -162,11 +173,11 @@ impl Gather<'_> {
         }
         let terms = SearchTerms::all(&find.condition);
         let mut totals: Vec<_> = terms.iter().map(TermStatistics::new).collect();
-        let options = PartOptions {
-            step: Step::Terms,
-            ..PartOptions::default()
+        let options = SubRequestOptions {
+            step: QueryPhase::Terms,
+            ..SubRequestOptions::default()
         };
-        for reply in self.replies(search, &options).await? {
+        for reply in self.collect_replies(search, &options).await? {
             let Reply::Document(mut document) = reply else {
                 return Err(unexpected_reply());
             };
@@ -187,16 +198,20 @@ impl Gather<'_> {
         if let Some(select) = search.select.clone() {
             let (bytes, rows) = (page.rows.iter().map(|row| row.value.len()).sum(), page.rows);
             let selected = move || rows.into_iter().map(|row| select.of(row)).collect::<model::Result<_>>();
-            page.rows = offload(bytes, selected).await??;
+            page.rows = offload_if_large(bytes, selected).await??;
         }
         Ok(Reply::Page(page))
     }
 
     /// Calls `take` with each row that `limit` and `after` select. This needs the merged order of the whole table.
-    async fn each_selected(&self, search: &Search, mut take: impl FnMut(&KvRow) -> model::Result<()>) -> Result<()> {
+    async fn for_each_selected_row(
+        &self,
+        search: &Search,
+        mut take: impl FnMut(&KvRow) -> model::Result<()>,
+    ) -> Result<()> {
         let (mut after, mut left) = (search.find.after.clone(), search.find.limit.unwrap_or(usize::MAX));
         while left > 0 {
-            let page = self.page(&Arc::new(search.page(after.as_ref(), left)?)).await?;
+            let page = self.gather_page(&Arc::new(search.page(after.as_ref(), left)?)).await?;
             page.rows.iter().try_for_each(&mut take)?;
             let Some(next) = page.next else { break };
             (after, left) = (Some(next.parse()?), left.saturating_sub(page.rows.len()));
@@ -204,14 +219,17 @@ impl Gather<'_> {
         Ok(())
     }
 
-    async fn summary(&self, search: &Arc<Search>) -> Result<Reply> {
+    async fn gather_aggregates(&self, search: &Arc<Search>) -> Result<Reply> {
         let mut partials = Vec::new();
         if is_paginated(&search.find) {
             let mut groups = Groups::new(&search.summary);
-            self.each_selected(search, |row| groups.add(row)).await?;
+            self.for_each_selected_row(search, |row| groups.add(row)).await?;
             partials.push(groups.into_partial());
         } else {
-            for reply in self.replies(search, &self.options(search).await?).await? {
+            for reply in self
+                .collect_replies(search, &self.sub_request_options(search).await?)
+                .await?
+            {
                 let Reply::Summary(_, partial) = reply else {
                     return Err(unexpected_reply());
                 };
@@ -219,7 +237,7 @@ impl Gather<'_> {
             }
         }
         let search = search.clone();
-        offload(partials.iter().map(String::len).sum(), move || {
+        offload_if_large(partials.iter().map(String::len).sum(), move || {
             let mut groups = Groups::new(&search.summary);
             partials.iter().try_for_each(|partial| groups.merge(partial))?;
             Ok(Reply::Summary(search.summary.columns(), groups.into_json()?))
@@ -231,13 +249,13 @@ impl Gather<'_> {
         let seed = RandomState::new().hash_one(());
         let (mut sample, mut warnings) = (Sample::new(rows, seed)?, Vec::new());
         if is_paginated(&search.find) {
-            self.each_selected(search, |row| sample.add(row)).await?;
+            self.for_each_selected_row(search, |row| sample.add(row)).await?;
         } else {
-            let options = PartOptions {
+            let options = SubRequestOptions {
                 seed,
-                ..self.options(search).await?
+                ..self.sub_request_options(search).await?
             };
-            for reply in self.replies(search, &options).await? {
+            for reply in self.collect_replies(search, &options).await? {
                 let Reply::Page(page) = reply else {
                     return Err(unexpected_reply());
                 };
@@ -250,7 +268,7 @@ impl Gather<'_> {
 
     async fn stats(&self, search: &Arc<Search>) -> Result<Reply> {
         let mut total = None;
-        for reply in self.replies(search, &PartOptions::default()).await? {
+        for reply in self.collect_replies(search, &SubRequestOptions::default()).await? {
             match (&mut total, reply) {
                 (None, Reply::Document(first)) => total = Some(first),
                 (Some(total), Reply::Document(part)) => add_stats(total, &part),

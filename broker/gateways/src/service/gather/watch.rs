@@ -7,13 +7,13 @@ use model::{Change, From, WatchEvent, WatchPlace};
 use table_api::{ApiError, Chunk, Item, Operation, Reply, Watch};
 use tables::GatheredPlace;
 
-use super::{Gather, Merged, PartOptions, PartResult, Step, wait_for_node_failure};
+use super::{Gather, MergedStream, QueryPhase, SubRequestOptions, SubRequestResult, wait_for_node_failure};
 use crate::service::stream::{self, Source};
 use crate::service::{Outcome, Result, unexpected_reply};
 
 /// The streams of all parts after their first event, which is a heartbeat.
 pub(super) struct OpenWatch {
-    pub(super) results: Vec<PartResult>,
+    pub(super) results: Vec<SubRequestResult>,
     pub(super) position: GatheredPlace,
     /// Events that arrived together with the heartbeats, by part.
     pub(super) received: VecDeque<(usize, Chunk)>,
@@ -21,7 +21,11 @@ pub(super) struct OpenWatch {
 
 impl Gather<'_> {
     pub(super) async fn watch(&self, watch: &Watch) -> Result<Outcome> {
-        let from = self.service.groups.resume(&self.topic, Some(self), watch).await?;
+        let from = self
+            .service
+            .groups
+            .start_position(&self.topic, Some(self), watch)
+            .await?;
         let mut open = self.open_watch(watch, from.clone()).await?;
         let restarts = matches!(&from, From::Place(cursor) if !open.position.resumes(cursor));
         if restarts {
@@ -44,17 +48,21 @@ impl Gather<'_> {
                 event(Some(Change::Restart), place),
             ],
         };
-        let merged = Merged::watch(self.node(), open, Chunk(first))?;
-        Ok(stream::outcome(Source::Merged(Box::new(merged)), self.context, None))
+        let merged = MergedStream::for_watch(self.node(), open, Chunk(first))?;
+        Ok(stream::stream_outcome(
+            Source::Merged(Box::new(merged)),
+            self.context,
+            None,
+        ))
     }
 
     async fn open_watch(&self, watch: &Watch, from: From) -> Result<OpenWatch> {
         let operation = Operation::Watch(Box::new(watch.starting(from)));
         let mut results = self
-            .scatter(operation, &PartOptions::default(), self.prefer_local(), None)
+            .scatter(operation, &SubRequestOptions::default(), self.prefer_local(), None)
             .await?;
         let (mut position, mut received) = (GatheredPlace::default(), VecDeque::new());
-        for (index, PartResult { node, set, outcome }) in results.iter_mut().enumerate() {
+        for (index, SubRequestResult { node, set, outcome }) in results.iter_mut().enumerate() {
             let Outcome::Stream(stream) = outcome else {
                 return Err(unexpected_reply());
             };
@@ -83,14 +91,14 @@ impl Gather<'_> {
     }
 
     /// Converts a group's per-partition offsets into a cursor. Without offsets, returns the current position.
-    pub(in crate::service) async fn locate(
+    pub(in crate::service) async fn offsets_to_cursor(
         &self,
         group: &str,
         offsets: Option<Vec<Option<i64>>>,
     ) -> Result<WatchPlace> {
-        let options = PartOptions {
-            step: offsets.map_or(Step::Now, Step::At),
-            ..PartOptions::default()
+        let options = SubRequestOptions {
+            step: offsets.map_or(QueryPhase::Now, QueryPhase::At),
+            ..SubRequestOptions::default()
         };
         let (operation, mut position) = (Operation::Group(group.to_owned(), None), GatheredPlace::default());
         for result in self.scatter(operation, &options, self.prefer_local(), None).await? {

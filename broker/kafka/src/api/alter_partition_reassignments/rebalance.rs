@@ -21,10 +21,10 @@ use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
 use crate::api::{Context, reply};
 use crate::controller::decide::ApiError;
 
-pub(in crate::api) fn query(context: &Arc<Context>, request: Request, tagged: &[u8]) -> Outcome {
+pub(in crate::api) fn handle_query(context: &Arc<Context>, request: Request, tagged: &[u8]) -> Outcome {
     let (context, query) = (context.clone(), decode::<Query>(tagged));
     Outcome::later(async move {
-        let (error_code, message, fields) = response_fields(report(context, query).await);
+        let (error_code, message, fields) = response_fields(build_report(context, query).await);
         let response = ListPartitionReassignmentsResponse::default()
             .with_error_code(error_code)
             .with_error_message(message)
@@ -33,7 +33,11 @@ pub(in crate::api) fn query(context: &Arc<Context>, request: Request, tagged: &[
     })
 }
 
-pub(super) fn command(context: &Arc<Context>, request: Request, body: AlterPartitionReassignmentsRequest) -> Outcome {
+pub(super) fn handle_command(
+    context: &Arc<Context>,
+    request: Request,
+    body: AlterPartitionReassignmentsRequest,
+) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (error_code, message, fields) = response_fields(run_command(&context, &request, &body).await);
@@ -45,8 +49,8 @@ pub(super) fn command(context: &Arc<Context>, request: Request, body: AlterParti
     })
 }
 
-async fn report(context: Arc<Context>, query: Option<Query>) -> Result<Report, ApiError> {
-    let query = query.ok_or_else(|| invalid("The rebalance query is malformed."))?;
+async fn build_report(context: Arc<Context>, query: Option<Query>) -> Result<Report, ApiError> {
+    let query = query.ok_or_else(|| invalid_request("The rebalance query is malformed."))?;
     let cluster = require_controller(&context)?.clone();
     let build = move || {
         let node = &context.node;
@@ -66,11 +70,11 @@ async fn run_command(
     let command = tagged.and_then(|bytes| decode::<Command>(bytes));
     let command = command
         .filter(|_| body.topics.is_empty())
-        .ok_or_else(|| invalid("The rebalance command is malformed, or names topics."))?;
+        .ok_or_else(|| invalid_request("The rebalance command is malformed, or names topics."))?;
     let cluster = require_controller(context)?;
     let change = propose(context, request, |decide| carry_out(decide.image, &command));
     let timeout = timeout_of(body.timeout_ms).min(DEFAULT_TIMEOUT);
-    let (decided, committed) = change.applied(&context.node, timeout).await;
+    let (decided, committed) = change.await_applied(&context.node, timeout).await;
     committed?;
     decided?;
     Ok(Report::new(&context.node.image(), &cluster.rebalance_settings(), None))
@@ -78,10 +82,10 @@ async fn run_command(
 
 fn require_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
     match &context.cluster {
-        None => Err(invalid(
+        None => Err(invalid_request(
             "This broker is not part of a cluster, so there is nothing to rebalance.",
         )),
-        Some(_) if !has_level_2(&context.node.image()) => Err(invalid(NEEDS_LEVEL_2)),
+        Some(_) if !has_level_2(&context.node.image()) => Err(invalid_request(NEEDS_LEVEL_2)),
         Some(_) if !context.node.is_controller() => {
             let message = "The cluster has no controller at the moment.";
             Err(ApiError::new(ResponseError::NotController, message))
@@ -90,7 +94,7 @@ fn require_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
     }
 }
 
-fn invalid(message: &'static str) -> ApiError {
+fn invalid_request(message: &'static str) -> ApiError {
     ApiError::new(ResponseError::InvalidRequest, message)
 }
 

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
 use weir_wire::{Part, RequestHeader};
 
-use super::is_software_name;
+use super::is_valid_software_name;
 use crate::api::test_node::{TestNode, text};
 
 /// Shared, because starting a node is much slower than a request.
@@ -188,5 +188,5 @@ fn rejects_malformed_software_names() {
         );
         assert!(connection.software.get().is_none());
     }
-    assert!(is_software_name("a") && is_software_name("a-b.c") && is_software_name("4.3.0-SNAPSHOT"));
+    assert!(is_valid_software_name("a") && is_valid_software_name("a-b.c") && is_valid_software_name("4.3.0-SNAPSHOT"));
 }

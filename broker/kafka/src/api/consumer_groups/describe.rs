@@ -9,19 +9,19 @@ use kafka_protocol::protocol::StrBytes;
 use security::acl::ResourceType;
 use weir_network::connection::{Outcome, Request};
 
-use super::check_protocol;
+use super::check_protocol_enabled;
 use crate::api::Context;
-use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, read_shard};
+use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each, read_shard};
 use crate::api::group_response::encode;
 use crate::api::response_budget::encoded_len;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ConsumerGroupDescribeRequest = or_close!(request.decode());
-    let enabled = check_protocol(context).map_err(ResponseError::from);
+    let enabled = check_protocol_enabled(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
         enabled
-            .and_then(|()| authorizer.group(id))
+            .and_then(|()| authorizer.check_group(id))
             .and_then(|()| read_shard(context, id, |shard| shard.describe_consumer_group(id)))
     };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
@@ -43,10 +43,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let topics = assigned
             .flat_map(|it| &it.topic_partitions)
             .map(|it| it.topic_name.as_str());
-        if let Err(error) = authorizer.topics(topics) {
-            *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
+        if let Err(error) = authorizer.check_topics(topics) {
+            *group = refused(&group.group_id, error.code(), Some(UNAUTHORIZED_TOPICS_MESSAGE));
         } else if body.include_authorized_operations && group.error_code == 0 {
-            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id);
+            group.authorized_operations = authorizer.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }
     let failed = groups.iter().any(|group| group.error_code != 0);

@@ -3,7 +3,7 @@
 //! Subscription regexes are resolved after the heartbeat, on the blocking pool. As in Kafka, they match only topics
 //! that the sender of the triggering heartbeat may describe.
 //!
-//! A response that revokes partitions because the member has just changed its subscription is held for [`REVOCATION_HOLD`].
+//! A response that revokes partitions because the member has just changed its subscription is held for [`REVOCATION_RESPONSE_DELAY`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,34 +16,34 @@ use weir_coordinator::group::{CheckedHeartbeat, Lookup, Now, Response, Shard};
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::ApiSpec;
 
-use super::check_protocol;
+use super::check_protocol_enabled;
 use crate::api::Context;
-use crate::api::group_members::{Sender, heartbeat_response};
-use crate::api::group_response::{await_result, detached, encode, respond};
+use crate::api::group_members::{RequestSender, heartbeat_response_builder};
+use crate::api::group_response::{await_result, encode, respond, without_client_id};
 
 /// librdkafka 2.12 stops sending heartbeats for good if the application unsubscribes after a revocation has arrived and before it has
 /// polled for it. An application that calls subscribe and unsubscribe in a row hits that window if the response to its first call
 /// arrives between the calls. A response that arrives after both is discarded, which is what Kafka's slower responses usually do.
-const REVOCATION_HOLD: Duration = Duration::from_millis(50);
+const REVOCATION_RESPONSE_DELAY: Duration = Duration::from_millis(50);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ConsumerGroupHeartbeatRequest = or_close!(request.decode());
-    let sender = Sender::of(&request);
+    let sender = RequestSender::of(&request);
     let check = |()| {
         let authorizer = context.authorizer(&request);
-        authorizer.group(&body.group_id)?;
-        authorizer.topics(body.subscribed_topic_names.iter().flatten().map(|name| name.as_str()))?;
+        authorizer.check_group(&body.group_id)?;
+        authorizer.check_topics(body.subscribed_topic_names.iter().flatten().map(|name| name.as_str()))?;
         CheckedHeartbeat::new(&body, sender.client(), &context.config.load().groups.consumer)
     };
-    let answer = match check_protocol(context).and_then(check) {
+    let answer = match check_protocol_enabled(context).and_then(check) {
         Ok(checked) => call_coordinator(context, &request, &body, &checked),
         Err(refusal) => return encode(&request.header, &ConsumerGroupHeartbeatResponse::from(refusal), true),
     };
-    let response = heartbeat_response(context, |answer| match answer {
+    let response = heartbeat_response_builder(context, |answer| match answer {
         Response::ConsumerGroupHeartbeat(response) => (response.error_code, response),
         other => unreachable!("a ConsumerGroupHeartbeat is not answered by {other:?}"),
     });
-    let (header, epoch) = (detached(&request.header), body.member_epoch);
+    let (header, epoch) = (without_client_id(&request.header), body.member_epoch);
     if !changes_subscription(&body) {
         return respond(header, answer, response);
     }
@@ -51,7 +51,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let (response, failed) = response(await_result(answer).await);
         // A member stays in its epoch until it has revoked.
         if response.assignment.is_some() && response.member_epoch == epoch {
-            tokio::time::sleep(REVOCATION_HOLD).await;
+            tokio::time::sleep(REVOCATION_RESPONSE_DELAY).await;
         }
         encode(&header, &response, failed)
     })
@@ -98,7 +98,13 @@ async fn resolve_regexes(
 ) {
     let _permit = context.regex_permits.acquire().await;
     let shared = Arc::clone(&context);
-    let is_visible = move |topic: &str| shared.authorizer_for(&connection, api).unaudited().topic(topic).is_ok();
+    let is_visible = move |topic: &str| {
+        shared
+            .authorizer_for(&connection, api)
+            .unaudited()
+            .check_topic(topic)
+            .is_ok()
+    };
     // The task fails only during shutdown.
     let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_visible)).await;
 }

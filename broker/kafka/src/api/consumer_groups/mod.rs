@@ -10,7 +10,7 @@ use super::Context;
 use super::group_members::check_enabled;
 
 /// Checks that the consumer group protocol is enabled.
-fn check_protocol(context: &Context) -> Result<(), GroupError> {
+fn check_protocol_enabled(context: &Context) -> Result<(), GroupError> {
     let is_enabled = context.config.load().groups.consumer.is_enabled;
     check_enabled(context, Family::Consumer, is_enabled, GROUP_VERSION)
 }

@@ -14,7 +14,7 @@ use node::metadata::image::Image;
 use storage::journal::GroupId;
 use weir_network::connection::{Outcome, Request};
 
-use super::finish;
+use super::encode_response;
 use crate::api::Context;
 use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose};
 use crate::controller::decide::{ApiError, Decision};
@@ -33,20 +33,27 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .and_then(|field| field[..].try_into().ok())
         .map(i32::from_be_bytes);
     let Some(survivor) = survivor.filter(|_| (1..=MAX_RECORDS_PER_OPERATION).contains(&count)) else {
-        return finish(&request, refused(ResponseError::InvalidRequest.code()));
+        return encode_response(&request, refused(ResponseError::InvalidRequest.code()));
     };
-    let change = propose(context, &request, |it| decide(&context.node, it.image, &body, survivor));
+    let change = propose(context, &request, |it| {
+        decide_recovery(&context.node, it.image, &body, survivor)
+    });
     let context = context.clone();
     Outcome::later(async move {
-        let (response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
-        finish(
+        let (response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
+        encode_response(
             &request,
             result.map_or_else(|error| refused(error.code()), |()| response),
         )
     })
 }
 
-fn decide(node: &Node, image: &Image, body: &ElectLeadersRequest, survivor: i32) -> Decision<ElectLeadersResponse> {
+fn decide_recovery(
+    node: &Node,
+    image: &Image,
+    body: &ElectLeadersRequest,
+    survivor: i32,
+) -> Decision<ElectLeadersResponse> {
     let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
     let mut response = ElectLeadersResponse::default();
     for topic in body.topic_partitions.iter().flatten() {

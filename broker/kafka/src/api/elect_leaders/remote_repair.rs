@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use node::metadata::remote_repair::{self, decode, encode};
 use weir_network::connection::{Outcome, Request};
 
-use super::finish;
+use super::encode_response;
 use crate::api::{Context, forward};
 
 pub(super) fn route(context: &Arc<Context>, request: Request, field: &[u8]) -> Outcome {
@@ -32,5 +32,5 @@ fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         }
         None => response.with_error_code(ResponseError::InvalidRequest.code()),
     };
-    finish(&request, response)
+    encode_response(&request, response)
 }

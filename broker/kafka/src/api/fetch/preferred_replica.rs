@@ -30,7 +30,7 @@ impl ReplicaSelector {
     }
 
     /// On the leader, returns a follower in the consumer's rack that was recently caught up.
-    pub(super) fn preferred(&self, node: &Node, partition: &Partition, offset: i64) -> Option<i32> {
+    pub(super) fn select_follower(&self, node: &Node, partition: &Partition, offset: i64) -> Option<i32> {
         let rack = self.rack.as_deref().filter(|_| partition.has_company())?;
         let image = node.image();
         let is_in_rack = |id: &i32| {

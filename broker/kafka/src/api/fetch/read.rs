@@ -13,7 +13,7 @@ use weir_wire::Part;
 use weir_wire::fetch_response::{AbortedTransaction, EpochEndOffset, FetchPartition, LeaderIdAndEpoch};
 
 use super::remote::{self, RemoteWait};
-use super::{Fetch, PartitionRead, ReadStats, locate, read_error, topic_key};
+use super::{Fetch, PartitionRead, ReadStats, locate_partition, partition_error, topic_key};
 use crate::api::leader_epoch_check::{check_current_epoch, check_follower_epoch, is_new_leader};
 use crate::api::partition_lookup::require_local;
 use crate::api::{Context, leader_hints, remote_epochs};
@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "broker::api::fetch";
 /// The first version that returns the current leader with a leadership error (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 /// The first version that can return a diverging epoch.
-const DIVERGENCE_VERSION: i16 = 12;
+const DIVERGING_EPOCH_VERSION: i16 = 12;
 
 /// What remains of the request's limits after the preceding partitions.
 #[derive(Clone, Copy)]
@@ -57,7 +57,7 @@ impl Fetch {
                 });
                 continue;
             }
-            let located = locate(&locator, &request.key, self.header.api_version);
+            let located = locate_partition(&locator, &request.key, self.header.api_version);
             let topic = topic_key(&request.key, self.header.api_version);
             let partition = require_local(located, topic);
             let exists = located.exists();
@@ -120,15 +120,15 @@ impl Fetch {
         };
         let epoch = match checked {
             Ok(epoch) => epoch,
-            Err(error) => return read_error(index, error),
+            Err(error) => return partition_error(index, error),
         };
         if self.from_replica {
             // Weir replicates through Raft, so the sender cannot be a replica of this partition.
-            return read_error(index, ResponseError::NotLeaderOrFollower);
+            return partition_error(index, ResponseError::NotLeaderOrFollower);
         }
         // Check for corruption first, so that its offset is not reported as the end of the log.
         if reader.check_damage(request.fetch_offset).is_err() {
-            return read_error(index, ResponseError::KafkaStorageError);
+            return partition_error(index, ResponseError::KafkaStorageError);
         }
         let visible = Visible::of(reader);
         let limit = visible.end(self.isolation);
@@ -141,16 +141,16 @@ impl Fetch {
         let in_range = (start..=visible.committed.offset).contains(&request.fetch_offset);
         if is_follower && !in_range {
             // Only the leader can tell whether the offset is out of range.
-            return read_error(index, ResponseError::OffsetNotAvailable);
+            return partition_error(index, ResponseError::OffsetNotAvailable);
         }
         if !is_follower
             && in_range
-            && let Some(replica) = self.selector.preferred(node, partition, request.fetch_offset)
+            && let Some(replica) = self.selector.select_follower(node, partition, request.fetch_offset)
         {
             data.preferred_read_replica = replica;
             return data;
         }
-        if !is_follower && self.header.api_version >= DIVERGENCE_VERSION && request.last_fetched_epoch >= 0 {
+        if !is_follower && self.header.api_version >= DIVERGING_EPOCH_VERSION && request.last_fetched_epoch >= 0 {
             // The current epoch may have no batch yet.
             let (known, end) = if request.last_fetched_epoch == epoch {
                 (epoch, reader.end_offset())
@@ -158,7 +158,7 @@ impl Fetch {
                 remote_epochs::end_of_epoch(node, partition, request.last_fetched_epoch)
             };
             if known < 0 || end < 0 || request.fetch_offset < start {
-                return read_error(index, ResponseError::OffsetOutOfRange);
+                return partition_error(index, ResponseError::OffsetOutOfRange);
             }
             if known < request.last_fetched_epoch || end < request.fetch_offset {
                 data.diverging_epoch = Some(EpochEndOffset {
@@ -170,7 +170,7 @@ impl Fetch {
             }
         }
         if request.fetch_offset < start {
-            return read_error(index, ResponseError::OffsetOutOfRange);
+            return partition_error(index, ResponseError::OffsetOutOfRange);
         }
         let (max, is_first) = (budget.bytes.min(request.max_bytes.max(0) as u64), budget.is_first);
         let is_remote = request.fetch_offset < partition.first_local_read();
@@ -187,19 +187,19 @@ impl Fetch {
                 stats.remote_wait = Some(RemoteWait::Loading);
                 // An empty response between two failures would restart the client's timeout.
                 return match node.is_remote_read_failing(partition) {
-                    true => read_error(index, ResponseError::KafkaStorageError),
+                    true => partition_error(index, ResponseError::KafkaStorageError),
                     false => data,
                 };
             }
             Err(ReadError::Remote(_)) => {
                 stats.remote_wait = Some(RemoteWait::Failed);
-                return read_error(index, ResponseError::KafkaStorageError);
+                return partition_error(index, ResponseError::KafkaStorageError);
             }
         };
         match fetched {
             Ok(None) if request.fetch_offset > visible.committed.offset && partition.out_of_service().is_some() => {
                 // An offline partition never commits the records above its high watermark.
-                read_error(index, ResponseError::KafkaStorageError)
+                partition_error(index, ResponseError::KafkaStorageError)
             }
             Ok(Some(fetched)) => {
                 let (slice, available) = (fetched.slice, fetched.available);
@@ -236,7 +236,7 @@ impl Fetch {
                 {
                     tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "fetch failed");
                 }
-                read_error(index, code)
+                partition_error(index, code)
             }
         }
     }

@@ -21,20 +21,20 @@ pub(super) enum RemoteWait {
     Failed,
 }
 
-struct Notifier(Arc<Notify>);
+struct NotifyWaker(Arc<Notify>);
 
-impl Wake for Notifier {
+impl Wake for NotifyWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
 }
 
 pub(super) fn waker(wakeup: &Arc<Notify>) -> Waker {
-    Arc::new(Notifier(wakeup.clone())).into()
+    Arc::new(NotifyWaker(wakeup.clone())).into()
 }
 
 /// Whether the fetch has no records yet and is waiting for the remote store.
-pub(super) fn is_pending(reads: &[PartitionRead]) -> bool {
+pub(super) fn is_awaiting_download(reads: &[PartitionRead]) -> bool {
     reads.iter().any(|it| it.stats.remote_wait.is_some()) && reads.iter().all(|it| it.stats.used == 0)
 }
 

@@ -358,17 +358,17 @@ async fn shutdown_interrupts_all_fetches_and_memory_pressure_large_ones() {
     let began = Instant::now();
     let press = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.context.fetch_interrupter.signal_pressure();
+        node.context.fetch_interrupter.signal_memory_pressure();
     };
     let (response, ()) = tokio::join!(node.call(12, &large), press);
     assert_eq!(errors(&response), [0, 0]);
     assert!(began.elapsed() < Duration::from_secs(10));
 
     let end = async {
-        node.context.fetch_interrupter.signal_pressure();
+        node.context.fetch_interrupter.signal_memory_pressure();
         tokio::time::sleep(Duration::from_millis(100)).await;
         let pressed = Instant::now();
-        node.context.fetch_interrupter.drain();
+        node.context.fetch_interrupter.interrupt_all();
         pressed
     };
     let answered = async { (node.call(12, &small).await, Instant::now()) };

@@ -13,17 +13,17 @@ use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::{Part, RequestHeader, Response};
 
 use crate::api::Context;
-use crate::api::group_response::detached;
+use crate::api::group_response::without_client_id;
 
 /// The result key of a response's top-level error.
-pub(super) const TOP_LEVEL: Option<String> = None;
+pub(super) const TOP_LEVEL_RESULT_KEY: Option<String> = None;
 
 /// Events with longer names are not deduplicated. Every valid topic name is shorter.
-const DEDUP_LIMIT: usize = 512;
+const MAX_DEDUP_NAME_BYTES: usize = 512;
 
 /// One operation in a request.
 pub(super) struct AuditEvent {
-    /// The key of this event's result; [`TOP_LEVEL`] if the response has only one error code.
+    /// The key of this event's result; [`TOP_LEVEL_RESULT_KEY`] if the response has only one error code.
     pub(super) key: Option<Arc<str>>,
     pub(super) resource: Arc<str>,
     pub(super) detail: Option<String>,
@@ -38,13 +38,13 @@ pub(super) struct EventResult {
 }
 
 /// Decodes the results from a response body of the given version.
-type ReadResponse = Box<dyn FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send>;
+type ResponseDecoder = Box<dyn FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send>;
 
 /// A request's audit events, and the function that reads their results from the response.
 pub(super) struct AuditEvents {
     pub(super) kind: Kind,
     events: Vec<AuditEvent>,
-    read: Option<ReadResponse>,
+    read: Option<ResponseDecoder>,
 }
 
 impl AuditEvents {
@@ -53,13 +53,13 @@ impl AuditEvents {
         results: fn(R) -> Vec<EventResult>,
     ) -> Self {
         // Responses of versions that the codec lacks have the layout of its newest version.
-        Self::with_reader(events, move |mut body, version| {
+        Self::with_response_decoder(events, move |mut body, version| {
             R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(results)
         })
     }
 
     /// For a response that the codec cannot read in every version.
-    pub(super) fn with_reader(
+    pub(super) fn with_response_decoder(
         events: impl IntoIterator<Item = AuditEvent>,
         read: impl FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send + 'static,
     ) -> Self {
@@ -67,7 +67,11 @@ impl AuditEvents {
         // hashing one for every event that shares it.
         let mut seen = HashSet::new();
         let is_new = |it: &AuditEvent| {
-            let is_long = it.key.iter().chain([&it.resource]).any(|name| name.len() > DEDUP_LIMIT);
+            let is_long = it
+                .key
+                .iter()
+                .chain([&it.resource])
+                .any(|name| name.len() > MAX_DEDUP_NAME_BYTES);
             is_long || seen.insert((it.key.clone(), it.resource.clone(), it.detail.clone()))
         };
         AuditEvents {
@@ -93,7 +97,7 @@ impl Auditor {
         Auditor {
             audit: context.audit.clone(),
             connection: request.connection.clone(),
-            header: detached(&request.header),
+            header: without_client_id(&request.header),
             client_id: request.header.client_id.as_deref().map(str::to_owned),
             events,
             results: None,
@@ -101,11 +105,11 @@ impl Auditor {
     }
 
     /// Passes the outcome through, and records the results of its response.
-    pub(super) fn observe(mut self, outcome: Outcome) -> Outcome {
+    pub(super) fn record_outcome(mut self, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::Later(later) => Outcome::later(async move { self.observe(later.await) }),
-            Outcome::Detached(later) => Outcome::detached(async move { self.observe(later.await) }),
-            Outcome::Large(build) => Outcome::large(move || self.observe(build())),
+            Outcome::Later(later) => Outcome::later(async move { self.record_outcome(later.await) }),
+            Outcome::Detached(later) => Outcome::detached(async move { self.record_outcome(later.await) }),
+            Outcome::Large(build) => Outcome::large(move || self.record_outcome(build())),
             Outcome::Ready(response) => {
                 let (body, version) = (body_of(&response, &self.header), self.header.api_version);
                 self.results = self.events.read.take().and_then(|read| read(body, version));

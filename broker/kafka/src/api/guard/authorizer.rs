@@ -63,7 +63,7 @@ impl Authorizer<'_> {
     }
 
     /// Applies another API's permissions, for a part of the request that does that API's work.
-    pub(in crate::api) fn as_api(self, api: ApiKey) -> Self {
+    pub(in crate::api) fn with_permissions_of(self, api: ApiKey) -> Self {
         Authorizer {
             key: api as i16,
             ..self
@@ -71,29 +71,32 @@ impl Authorizer<'_> {
     }
 
     #[inline]
-    pub(in crate::api) fn topic(self, name: &str) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_topic(self, name: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::Topic, name)
     }
 
     /// An id that is not in the metadata gets UNKNOWN_TOPIC_ID, even if its partitions are open.
     #[inline]
-    pub(in crate::api) fn topic_by_key(self, key: TopicKey<'_>) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_topic_by_key(self, key: TopicKey<'_>) -> Result<(), ResponseError> {
         match key {
             _ if !self.is_enabled() => Ok(()),
-            TopicKey::Name(name) => self.topic(name),
+            TopicKey::Name(name) => self.check_topic(name),
             TopicKey::Id(id) => {
                 let image = self.context.node.image();
-                self.topic(&image.topic_by_id(id).ok_or(ResponseError::UnknownTopicId)?.name)
+                self.check_topic(&image.topic_by_id(id).ok_or(ResponseError::UnknownTopicId)?.name)
             }
         }
     }
 
     /// Checks each topic, and stops at the first denial.
-    pub(in crate::api) fn topics<'n>(self, names: impl IntoIterator<Item = &'n str>) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_topics<'n>(
+        self,
+        names: impl IntoIterator<Item = &'n str>,
+    ) -> Result<(), ResponseError> {
         names
             .into_iter()
             .take_while(|_| self.is_enabled())
-            .try_for_each(|name| self.topic(name))
+            .try_for_each(|name| self.check_topic(name))
     }
 
     /// Removes the denied items from `items`, and returns them with their errors.
@@ -116,67 +119,67 @@ impl Authorizer<'_> {
 
     /// Whether the client has the required permission on at least one topic.
     pub(in crate::api) fn allows_any_topic(self) -> bool {
-        let needed = permissions::policy(self.key).and_then(|policy| policy.needs(ResourceType::Topic));
+        let needed = permissions::policy(self.key).and_then(|policy| policy.required_operation(ResourceType::Topic));
         needed.is_some_and(|it| self.context.access.may_some(self.connection, it, ResourceType::Topic))
     }
 
-    pub(in crate::api) fn group(self, id: &str) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_group(self, id: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::Group, id)
     }
 
-    pub(in crate::api) fn transactional_id(self, id: &str) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_transactional_id(self, id: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::TransactionalId, id)
     }
 
     /// Checks access to a delegation token owner, such as `User:alice`.
-    pub(in crate::api) fn user(self, principal: &str) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_user(self, principal: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::User, principal)
     }
 
-    pub(in crate::api) fn delegation_token(self, id: &str) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_delegation_token(self, id: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::DelegationToken, id)
     }
 
-    pub(in crate::api) fn cluster(self) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_cluster(self) -> Result<(), ResponseError> {
         self.check(ResourceType::Cluster, CLUSTER)
     }
 
     /// Checks a resource of the config APIs. Unknown resource types pass, because the handlers reject them.
-    pub(in crate::api) fn config_resource(self, kind: i8, name: &str) -> Result<(), ResponseError> {
+    pub(in crate::api) fn check_config_resource(self, kind: i8, name: &str) -> Result<(), ResponseError> {
         match Configured::from_code(kind) {
-            Some(Configured::Topic) => self.topic(name),
-            Some(Configured::Group) => self.group(name),
+            Some(Configured::Topic) => self.check_topic(name),
+            Some(Configured::Group) => self.check_group(name),
             None if kind != BROKER_LOGGER => Ok(()),
-            _ => self.cluster(),
+            _ => self.check_cluster(),
         }
     }
 
     /// Checks a change to a resource's settings. The broker writes dead letters with its own privileges, so a client
     /// that sets a group's dead-letter topic needs Write on that topic.
-    pub(in crate::api) fn config_change<'n>(
+    pub(in crate::api) fn check_config_change<'n>(
         self,
         (kind, name): (i8, &str),
         settings: impl Iterator<Item = (&'n str, Option<&'n str>)>,
     ) -> Result<(), ResponseError> {
-        self.config_resource(kind, name)?;
+        self.check_config_resource(kind, name)?;
         if kind == Configured::Link.code() {
             // A link copies topics, offsets and ACLs from its source with the broker's privileges.
-            self.as_api(ApiKey::CreateAcls).cluster()?;
+            self.with_permissions_of(ApiKey::CreateAcls).check_cluster()?;
         }
         let dead_letters = settings.filter(|(name, _)| kind == Configured::Group.code() && *name == DEAD_LETTER_TOPIC);
         let topics = dead_letters.filter_map(|(_, topic)| Some(topic?.trim()).filter(|topic| !topic.is_empty()));
-        self.as_api(ApiKey::Produce).topics(topics)
+        self.with_permissions_of(ApiKey::Produce).check_topics(topics)
     }
 
     /// The `authorized_operations` bit mask for a resource.
-    pub(in crate::api) fn operations(self, resource: ResourceType, name: &str) -> i32 {
+    pub(in crate::api) fn authorized_operations(self, resource: ResourceType, name: &str) -> i32 {
         self.context.access.operations(self.connection, resource, name)
     }
 
     /// The authorized operations on the cluster; none without Describe.
     pub(in crate::api) fn cluster_operations(self) -> i32 {
-        let described = self.as_api(ApiKey::DescribeCluster).cluster();
-        described.map_or(0, |()| self.operations(ResourceType::Cluster, CLUSTER))
+        let described = self.with_permissions_of(ApiKey::DescribeCluster).check_cluster();
+        described.map_or(0, |()| self.authorized_operations(ResourceType::Cluster, CLUSTER))
     }
 
     #[inline]
@@ -196,7 +199,7 @@ impl Authorizer<'_> {
     fn allows(self, resource: ResourceType, name: &str) -> bool {
         let (access, connection) = (&self.context.access, self.connection);
         let Some((policy, needed)) =
-            permissions::policy(self.key).and_then(|policy| Some((policy, policy.needs(resource)?)))
+            permissions::policy(self.key).and_then(|policy| Some((policy, policy.required_operation(resource)?)))
         else {
             return false;
         };

@@ -31,13 +31,13 @@ type Denial = Result<Outcome, Outcome>;
 /// Builds the response that denies a request.
 pub(super) type DenyFn = fn(&Context, &Request) -> Denial;
 
-const DENIED: i16 = ResponseError::ClusterAuthorizationFailed.code();
+const CLUSTER_AUTHORIZATION_FAILED: i16 = ResponseError::ClusterAuthorizationFailed.code();
 
 /// Builds a response element with the error code and message.
 macro_rules! refused {
     ($part:ty) => {
         <$part>::default()
-            .with_error_code(DENIED)
+            .with_error_code(CLUSTER_AUTHORIZATION_FAILED)
             .with_error_message(Some(StrBytes::from_static_str("Cluster authorization failed.")))
     };
 }
@@ -71,7 +71,7 @@ pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> De
     let partition = |index: &i32| {
         AlterReplicaLogDirPartitionResult::default()
             .with_partition_index(*index)
-            .with_error_code(DENIED)
+            .with_error_code(CLUSTER_AUTHORIZATION_FAILED)
     };
     let results = topics().map(|topic| {
         AlterReplicaLogDirTopicResult::default()
@@ -84,7 +84,11 @@ pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> De
 
 /// Before version 3 there is no top-level error code, so the response is an empty list.
 pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Denial {
-    let code = if request.header.api_version >= 3 { DENIED } else { 0 };
+    let code = if request.header.api_version >= 3 {
+        CLUSTER_AUTHORIZATION_FAILED
+    } else {
+        0
+    };
     let response = DescribeLogDirsResponse::default().with_error_code(code);
     let encoded = codec_gaps::describe_log_dirs::encode(&request.header, &response, &[]);
     Ok(encoded.map(|response| response.failed(true)).into())
@@ -105,7 +109,11 @@ pub(super) fn elect_leaders(context: &Context, request: &Request) -> Denial {
             .with_partition_result(partitions.collect())
             .with_topic(topic.topic)
     });
-    let code = if request.header.api_version >= 1 { DENIED } else { 0 };
+    let code = if request.header.api_version >= 1 {
+        CLUSTER_AUTHORIZATION_FAILED
+    } else {
+        0
+    };
     let response = ElectLeadersResponse::default()
         .with_error_code(code)
         .with_replica_election_results(results.collect());
@@ -210,5 +218,8 @@ pub(super) fn remove_raft_voter(_: &Context, request: &Request) -> Denial {
 }
 
 pub(super) fn list_config_resources(_: &Context, request: &Request) -> Denial {
-    deny(request, ListConfigResourcesResponse::default().with_error_code(DENIED))
+    deny(
+        request,
+        ListConfigResourcesResponse::default().with_error_code(CLUSTER_AUTHORIZATION_FAILED),
+    )
 }

@@ -26,7 +26,7 @@ use super::{Context, Handler, handlers};
 use auditor::Auditor;
 
 /// Wraps a handler if its API needs a cluster-level check or auditing. Returns `None` for an API without a policy.
-pub(super) fn wrap(context: &Context, key: i16, handler: Handler) -> Option<Handler> {
+pub(super) fn guarded_handler(context: &Context, key: i16, handler: Handler) -> Option<Handler> {
     let policy = permissions::policy(key)?;
     let is_checked = policy.deny.is_some() && context.access.is_on();
     let is_audited = policy.events.is_some() && context.audit.target().is_some();
@@ -38,7 +38,7 @@ fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let found = permissions::policy(key).zip(handlers().find(|(own, _)| *own == key));
     let (policy, (_, handler)) = found.expect("it stands only in the place of a handler that has a row");
     if let Some(deny) = policy.deny
-        && context.authorizer(&request).cluster().is_err()
+        && context.authorizer(&request).check_cluster().is_err()
     {
         return deny(context, &request).unwrap_or_else(|close| close);
     }
@@ -48,7 +48,7 @@ fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .filter(|_| is_audited)
         .and_then(|read| read(context, &request))
     {
-        Some(events) => Auditor::new(context, &request, events).observe(handler(context, request)),
+        Some(events) => Auditor::new(context, &request, events).record_outcome(handler(context, request)),
         None => handler(context, request),
     }
 }

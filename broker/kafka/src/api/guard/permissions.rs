@@ -8,7 +8,7 @@ use security::acl::Operation::{self, *};
 use security::acl::ResourceType::{self, *};
 use weir_wire::versions::{KEY_SLOTS, UNREGISTER_CONTROLLER};
 
-use super::audit_events::{self, ReadEvents};
+use super::audit_events::{self, AuditEventExtractor};
 use super::denied::{self, DenyFn};
 
 /// How one API is authorized and audited.
@@ -22,14 +22,14 @@ pub(super) struct ApiPolicy {
     /// Builds the denial, if the whole request requires a cluster permission.
     pub(super) deny: Option<DenyFn>,
     /// Extracts the request's audit events, if the API is audited.
-    pub(super) events: Option<ReadEvents>,
+    pub(super) events: Option<AuditEventExtractor>,
 }
 
-const MEMBER: &[(Operation, ResourceType)] = &[(Read, Group)];
-const SUBSCRIBER: &[(Operation, ResourceType)] = &[(Read, Group), (Describe, Topic)];
-const CONSUMER: &[(Operation, ResourceType)] = &[(Read, Group), (Read, Topic)];
-const GROUP_VIEWER: &[(Operation, ResourceType)] = &[(Describe, Group), (Describe, Topic)];
-const BROKER: &[(Operation, ResourceType)] = &[(ClusterAction, Cluster)];
+const READ_GROUP: &[(Operation, ResourceType)] = &[(Read, Group)];
+const READ_GROUP_DESCRIBE_TOPIC: &[(Operation, ResourceType)] = &[(Read, Group), (Describe, Topic)];
+const READ_GROUP_AND_TOPIC: &[(Operation, ResourceType)] = &[(Read, Group), (Read, Topic)];
+const DESCRIBE_GROUP_AND_TOPIC: &[(Operation, ResourceType)] = &[(Describe, Group), (Describe, Topic)];
+const CLUSTER_ACTION: &[(Operation, ResourceType)] = &[(ClusterAction, Cluster)];
 const DESCRIBE_CLUSTER: &[(Operation, ResourceType)] = &[(Describe, Cluster)];
 const ALTER_CLUSTER: &[(Operation, ResourceType)] = &[(Alter, Cluster)];
 const DESCRIBE_CONFIGS: &[(Operation, ResourceType)] = &[
@@ -42,108 +42,108 @@ const ALTER_CONFIGS: &[(Operation, ResourceType)] =
 
 #[rustfmt::skip]
 pub(super) const POLICIES: &[ApiPolicy] = &[
-    api(Api::Produce, &[(Write, Topic), (Write, TransactionalId)]),
+    api_policy(Api::Produce, &[(Write, Topic), (Write, TransactionalId)]),
     // A replica fetch needs ClusterAction instead of Read.
-    api(Api::Fetch, &[(Read, Topic), (ClusterAction, Cluster)]),
-    api(Api::ListOffsets, &[(Describe, Topic)]),
+    api_policy(Api::Fetch, &[(Read, Topic), (ClusterAction, Cluster)]),
+    api_policy(Api::ListOffsets, &[(Describe, Topic)]),
     // Auto-creation also needs the permission of CreateTopics.
-    api(Api::Metadata, &[(Describe, Topic)]),
-    api(Api::OffsetCommit, CONSUMER).audited(audit_events::offset_commit),
-    api(Api::OffsetFetch, GROUP_VIEWER),
+    api_policy(Api::Metadata, &[(Describe, Topic)]),
+    api_policy(Api::OffsetCommit, READ_GROUP_AND_TOPIC).audited(audit_events::offset_commit),
+    api_policy(Api::OffsetFetch, DESCRIBE_GROUP_AND_TOPIC),
     // The key type selects one of these.
-    api(Api::FindCoordinator, &[(Describe, Group), (Describe, TransactionalId), (ClusterAction, Cluster)]),
-    api(Api::JoinGroup, MEMBER),
-    api(Api::Heartbeat, MEMBER),
-    api(Api::LeaveGroup, MEMBER).audited(audit_events::leave_group),
-    api(Api::SyncGroup, MEMBER),
-    api(Api::DescribeGroups, &[(Describe, Group)]),
-    api(Api::ListGroups, &[(Describe, Group)]).or_on_cluster(Describe),
-    api(Api::SaslHandshake, &[]),
-    api(Api::ApiVersions, &[]),
-    api(Api::CreateTopics, &[(Create, Topic)]).or_on_cluster(Create).audited(audit_events::create_topics),
-    api(Api::DeleteTopics, &[(Delete, Topic)]).or_on_cluster(Delete).audited(audit_events::delete_topics),
-    api(Api::DeleteRecords, &[(Delete, Topic)]).audited(audit_events::delete_records),
+    api_policy(Api::FindCoordinator, &[(Describe, Group), (Describe, TransactionalId), (ClusterAction, Cluster)]),
+    api_policy(Api::JoinGroup, READ_GROUP),
+    api_policy(Api::Heartbeat, READ_GROUP),
+    api_policy(Api::LeaveGroup, READ_GROUP).audited(audit_events::leave_group),
+    api_policy(Api::SyncGroup, READ_GROUP),
+    api_policy(Api::DescribeGroups, &[(Describe, Group)]),
+    api_policy(Api::ListGroups, &[(Describe, Group)]).or_cluster_permission(Describe),
+    api_policy(Api::SaslHandshake, &[]),
+    api_policy(Api::ApiVersions, &[]),
+    api_policy(Api::CreateTopics, &[(Create, Topic)]).or_cluster_permission(Create).audited(audit_events::create_topics),
+    api_policy(Api::DeleteTopics, &[(Delete, Topic)]).or_cluster_permission(Delete).audited(audit_events::delete_topics),
+    api_policy(Api::DeleteRecords, &[(Delete, Topic)]).audited(audit_events::delete_records),
     // Without a transactional id: IdempotentWrite on the cluster, or Write on any topic.
-    api(Api::InitProducerId, &[(Write, TransactionalId), (IdempotentWrite, Cluster), (Write, Topic)]),
-    api(Api::OffsetForLeaderEpoch, &[(Describe, Topic)]).or_on_cluster(ClusterAction),
+    api_policy(Api::InitProducerId, &[(Write, TransactionalId), (IdempotentWrite, Cluster), (Write, Topic)]),
+    api_policy(Api::OffsetForLeaderEpoch, &[(Describe, Topic)]).or_cluster_permission(ClusterAction),
     // The inter-broker versions need only ClusterAction.
-    api(Api::AddPartitionsToTxn, &[(Write, TransactionalId), (Write, Topic), (ClusterAction, Cluster)]),
-    api(Api::AddOffsetsToTxn, &[(Write, TransactionalId), (Read, Group)]),
-    api(Api::EndTxn, &[(Write, TransactionalId)]),
-    api(Api::WriteTxnMarkers, BROKER).or_on_cluster(Alter).audited(audit_events::write_txn_markers),
-    api(Api::TxnOffsetCommit, &[(Write, TransactionalId), (Read, Group), (Read, Topic)]),
-    api(Api::DescribeAcls, DESCRIBE_CLUSTER).deny_with(denied::describe_acls),
-    api(Api::CreateAcls, ALTER_CLUSTER).deny_with(denied::create_acls).audited(audit_events::create_acls),
-    api(Api::DeleteAcls, ALTER_CLUSTER).deny_with(denied::delete_acls).audited(audit_events::delete_acls),
-    api(Api::DescribeConfigs, DESCRIBE_CONFIGS),
-    api(Api::AlterConfigs, ALTER_CONFIGS).audited(audit_events::alter_configs),
-    api(Api::AlterReplicaLogDirs, ALTER_CLUSTER).deny_with(denied::alter_replica_log_dirs).audited(audit_events::move_replicas),
-    api(Api::DescribeLogDirs, DESCRIBE_CLUSTER).deny_with(denied::describe_log_dirs),
-    api(Api::SaslAuthenticate, &[]),
-    api(Api::CreatePartitions, &[(Alter, Topic)]).audited(audit_events::create_partitions),
+    api_policy(Api::AddPartitionsToTxn, &[(Write, TransactionalId), (Write, Topic), (ClusterAction, Cluster)]),
+    api_policy(Api::AddOffsetsToTxn, &[(Write, TransactionalId), (Read, Group)]),
+    api_policy(Api::EndTxn, &[(Write, TransactionalId)]),
+    api_policy(Api::WriteTxnMarkers, CLUSTER_ACTION).or_cluster_permission(Alter).audited(audit_events::write_txn_markers),
+    api_policy(Api::TxnOffsetCommit, &[(Write, TransactionalId), (Read, Group), (Read, Topic)]),
+    api_policy(Api::DescribeAcls, DESCRIBE_CLUSTER).deny_with(denied::describe_acls),
+    api_policy(Api::CreateAcls, ALTER_CLUSTER).deny_with(denied::create_acls).audited(audit_events::create_acls),
+    api_policy(Api::DeleteAcls, ALTER_CLUSTER).deny_with(denied::delete_acls).audited(audit_events::delete_acls),
+    api_policy(Api::DescribeConfigs, DESCRIBE_CONFIGS),
+    api_policy(Api::AlterConfigs, ALTER_CONFIGS).audited(audit_events::alter_configs),
+    api_policy(Api::AlterReplicaLogDirs, ALTER_CLUSTER).deny_with(denied::alter_replica_log_dirs).audited(audit_events::move_replicas),
+    api_policy(Api::DescribeLogDirs, DESCRIBE_CLUSTER).deny_with(denied::describe_log_dirs),
+    api_policy(Api::SaslAuthenticate, &[]),
+    api_policy(Api::CreatePartitions, &[(Alter, Topic)]).audited(audit_events::create_partitions),
     // Required only if the owner is not the caller.
-    api(Api::CreateDelegationToken, &[(CreateTokens, User)]).audited(audit_events::create_token),
+    api_policy(Api::CreateDelegationToken, &[(CreateTokens, User)]).audited(audit_events::create_token),
     // The token itself lists who may renew or expire it.
-    api(Api::RenewDelegationToken, &[]).audited(audit_events::renew_token),
-    api(Api::ExpireDelegationToken, &[]).audited(audit_events::expire_token),
+    api_policy(Api::RenewDelegationToken, &[]).audited(audit_events::renew_token),
+    api_policy(Api::ExpireDelegationToken, &[]).audited(audit_events::expire_token),
     // Either permission reveals other users' tokens.
-    api(Api::DescribeDelegationToken, &[(Describe, DelegationToken), (DescribeTokens, User)]),
-    api(Api::DeleteGroups, &[(Delete, Group)]).audited(audit_events::delete_groups),
-    api(Api::ElectLeaders, ALTER_CLUSTER).deny_with(denied::elect_leaders).audited(audit_events::elect_leaders),
-    api(Api::IncrementalAlterConfigs, ALTER_CONFIGS).audited(audit_events::incremental_alter_configs),
-    api(Api::AlterPartitionReassignments, ALTER_CLUSTER).deny_with(denied::reassign).audited(audit_events::reassign),
-    api(Api::ListPartitionReassignments, DESCRIBE_CLUSTER).deny_with(denied::list_reassignments),
-    api(Api::OffsetDelete, &[(Delete, Group), (Read, Topic)]).audited(audit_events::offset_delete),
-    api(Api::DescribeClientQuotas, &[(DescribeConfigs, Cluster)]).deny_with(denied::describe_quotas),
-    api(Api::AlterClientQuotas, &[(AlterConfigs, Cluster)]).deny_with(denied::alter_quotas).audited(audit_events::alter_quotas),
-    api(Api::DescribeUserScramCredentials, DESCRIBE_CLUSTER).deny_with(denied::describe_users),
-    api(Api::AlterUserScramCredentials, ALTER_CLUSTER).deny_with(denied::alter_users).audited(audit_events::alter_users),
-    api(Api::DescribeQuorum, DESCRIBE_CLUSTER).deny_with(denied::describe_quorum),
-    api(Api::UpdateFeatures, ALTER_CLUSTER).deny_with(denied::update_features).audited(audit_events::update_features),
+    api_policy(Api::DescribeDelegationToken, &[(Describe, DelegationToken), (DescribeTokens, User)]),
+    api_policy(Api::DeleteGroups, &[(Delete, Group)]).audited(audit_events::delete_groups),
+    api_policy(Api::ElectLeaders, ALTER_CLUSTER).deny_with(denied::elect_leaders).audited(audit_events::elect_leaders),
+    api_policy(Api::IncrementalAlterConfigs, ALTER_CONFIGS).audited(audit_events::incremental_alter_configs),
+    api_policy(Api::AlterPartitionReassignments, ALTER_CLUSTER).deny_with(denied::reassign).audited(audit_events::reassign),
+    api_policy(Api::ListPartitionReassignments, DESCRIBE_CLUSTER).deny_with(denied::list_reassignments),
+    api_policy(Api::OffsetDelete, &[(Delete, Group), (Read, Topic)]).audited(audit_events::offset_delete),
+    api_policy(Api::DescribeClientQuotas, &[(DescribeConfigs, Cluster)]).deny_with(denied::describe_quotas),
+    api_policy(Api::AlterClientQuotas, &[(AlterConfigs, Cluster)]).deny_with(denied::alter_quotas).audited(audit_events::alter_quotas),
+    api_policy(Api::DescribeUserScramCredentials, DESCRIBE_CLUSTER).deny_with(denied::describe_users),
+    api_policy(Api::AlterUserScramCredentials, ALTER_CLUSTER).deny_with(denied::alter_users).audited(audit_events::alter_users),
+    api_policy(Api::DescribeQuorum, DESCRIBE_CLUSTER).deny_with(denied::describe_quorum),
+    api_policy(Api::UpdateFeatures, ALTER_CLUSTER).deny_with(denied::update_features).audited(audit_events::update_features),
     // Required only for the authorized operations in the response.
-    api(Api::DescribeCluster, DESCRIBE_CLUSTER),
-    api(Api::DescribeProducers, &[(Read, Topic)]),
-    api(Api::UnregisterBroker, ALTER_CLUSTER).deny_with(denied::unregister_broker).audited(audit_events::unregister_broker),
-    api(Api::DescribeTransactions, &[(Describe, TransactionalId), (Describe, Topic)]),
-    api(Api::ListTransactions, &[(Describe, TransactionalId)]),
-    api(Api::ConsumerGroupHeartbeat, SUBSCRIBER),
-    api(Api::ConsumerGroupDescribe, GROUP_VIEWER),
-    api(Api::GetTelemetrySubscriptions, &[]),
-    api(Api::PushTelemetry, &[]),
-    api(Api::ListConfigResources, &[(DescribeConfigs, Cluster)]).deny_with(denied::list_config_resources),
-    api(Api::DescribeTopicPartitions, &[(Describe, Topic)]),
-    api(Api::ShareGroupHeartbeat, SUBSCRIBER),
-    api(Api::ShareGroupDescribe, GROUP_VIEWER),
-    api(Api::ShareFetch, CONSUMER),
-    api(Api::ShareAcknowledge, CONSUMER),
-    api(Api::AddRaftVoter, ALTER_CLUSTER).deny_with(denied::add_raft_voter).audited(audit_events::add_raft_voter),
-    api(Api::RemoveRaftVoter, ALTER_CLUSTER).deny_with(denied::remove_raft_voter).audited(audit_events::remove_raft_voter),
-    api(Api::InitializeShareGroupState, BROKER),
-    api(Api::ReadShareGroupState, BROKER),
-    api(Api::WriteShareGroupState, BROKER),
-    api(Api::DeleteShareGroupState, BROKER),
-    api(Api::ReadShareGroupStateSummary, BROKER),
+    api_policy(Api::DescribeCluster, DESCRIBE_CLUSTER),
+    api_policy(Api::DescribeProducers, &[(Read, Topic)]),
+    api_policy(Api::UnregisterBroker, ALTER_CLUSTER).deny_with(denied::unregister_broker).audited(audit_events::unregister_broker),
+    api_policy(Api::DescribeTransactions, &[(Describe, TransactionalId), (Describe, Topic)]),
+    api_policy(Api::ListTransactions, &[(Describe, TransactionalId)]),
+    api_policy(Api::ConsumerGroupHeartbeat, READ_GROUP_DESCRIBE_TOPIC),
+    api_policy(Api::ConsumerGroupDescribe, DESCRIBE_GROUP_AND_TOPIC),
+    api_policy(Api::GetTelemetrySubscriptions, &[]),
+    api_policy(Api::PushTelemetry, &[]),
+    api_policy(Api::ListConfigResources, &[(DescribeConfigs, Cluster)]).deny_with(denied::list_config_resources),
+    api_policy(Api::DescribeTopicPartitions, &[(Describe, Topic)]),
+    api_policy(Api::ShareGroupHeartbeat, READ_GROUP_DESCRIBE_TOPIC),
+    api_policy(Api::ShareGroupDescribe, DESCRIBE_GROUP_AND_TOPIC),
+    api_policy(Api::ShareFetch, READ_GROUP_AND_TOPIC),
+    api_policy(Api::ShareAcknowledge, READ_GROUP_AND_TOPIC),
+    api_policy(Api::AddRaftVoter, ALTER_CLUSTER).deny_with(denied::add_raft_voter).audited(audit_events::add_raft_voter),
+    api_policy(Api::RemoveRaftVoter, ALTER_CLUSTER).deny_with(denied::remove_raft_voter).audited(audit_events::remove_raft_voter),
+    api_policy(Api::InitializeShareGroupState, CLUSTER_ACTION),
+    api_policy(Api::ReadShareGroupState, CLUSTER_ACTION),
+    api_policy(Api::WriteShareGroupState, CLUSTER_ACTION),
+    api_policy(Api::DeleteShareGroupState, CLUSTER_ACTION),
+    api_policy(Api::ReadShareGroupStateSummary, CLUSTER_ACTION),
     // Internal topics are created through CreateTopics, with the member's permissions.
-    raw_api(STREAMS_GROUP_HEARTBEAT, SUBSCRIBER),
-    raw_api(STREAMS_GROUP_DESCRIBE, GROUP_VIEWER),
-    api(Api::DescribeShareGroupOffsets, GROUP_VIEWER),
-    api(Api::AlterShareGroupOffsets, CONSUMER).audited(audit_events::alter_share_offsets),
-    api(Api::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)]).audited(audit_events::delete_share_offsets),
-    raw_api(STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, MEMBER),
-    raw_api(UNREGISTER_CONTROLLER, ALTER_CLUSTER).deny_with(denied::unregister_broker).audited(audit_events::unregister_controller),
+    raw_key_policy(STREAMS_GROUP_HEARTBEAT, READ_GROUP_DESCRIBE_TOPIC),
+    raw_key_policy(STREAMS_GROUP_DESCRIBE, DESCRIBE_GROUP_AND_TOPIC),
+    api_policy(Api::DescribeShareGroupOffsets, DESCRIBE_GROUP_AND_TOPIC),
+    api_policy(Api::AlterShareGroupOffsets, READ_GROUP_AND_TOPIC).audited(audit_events::alter_share_offsets),
+    api_policy(Api::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)]).audited(audit_events::delete_share_offsets),
+    raw_key_policy(STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, READ_GROUP),
+    raw_key_policy(UNREGISTER_CONTROLLER, ALTER_CLUSTER).deny_with(denied::unregister_broker).audited(audit_events::unregister_controller),
 ];
 
 pub(super) fn policy(key: i16) -> Option<&'static ApiPolicy> {
-    static BY_KEY: LazyLock<[Option<&ApiPolicy>; KEY_SLOTS]> =
+    static POLICIES_BY_API_KEY: LazyLock<[Option<&ApiPolicy>; KEY_SLOTS]> =
         LazyLock::new(|| std::array::from_fn(|key| POLICIES.iter().find(|policy| policy.key as usize == key)));
-    *BY_KEY.get(usize::try_from(key).ok()?)?
+    *POLICIES_BY_API_KEY.get(usize::try_from(key).ok()?)?
 }
 
-const fn api(key: Api, required: &'static [(Operation, ResourceType)]) -> ApiPolicy {
-    raw_api(key as i16, required)
+const fn api_policy(key: Api, required: &'static [(Operation, ResourceType)]) -> ApiPolicy {
+    raw_key_policy(key as i16, required)
 }
 
-const fn raw_api(key: i16, required: &'static [(Operation, ResourceType)]) -> ApiPolicy {
+const fn raw_key_policy(key: i16, required: &'static [(Operation, ResourceType)]) -> ApiPolicy {
     ApiPolicy {
         key,
         required,
@@ -154,13 +154,13 @@ const fn raw_api(key: i16, required: &'static [(Operation, ResourceType)]) -> Ap
 }
 
 impl ApiPolicy {
-    pub(super) fn needs(&self, resource: ResourceType) -> Option<Operation> {
+    pub(super) fn required_operation(&self, resource: ResourceType) -> Option<Operation> {
         self.required
             .iter()
             .find_map(|(operation, needs)| (*needs == resource).then_some(*operation))
     }
 
-    const fn or_on_cluster(self, operation: Operation) -> Self {
+    const fn or_cluster_permission(self, operation: Operation) -> Self {
         ApiPolicy {
             or_on_cluster: Some(operation),
             ..self
@@ -174,7 +174,7 @@ impl ApiPolicy {
         }
     }
 
-    const fn audited(self, events: ReadEvents) -> Self {
+    const fn audited(self, events: AuditEventExtractor) -> Self {
         ApiPolicy {
             events: Some(events),
             ..self

@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use weir_network::peers::Cluster;
 
-use super::{Context, DEFAULT_TIMEOUT, committed};
+use super::{Context, DEFAULT_TIMEOUT, await_committed};
 
 /// The number of ids per block. A broker requests the next block when half a block is left.
 const BLOCK_SIZE: u32 = 100_000;
-const LOW_WATERMARK: i64 = BLOCK_SIZE as i64 / 2;
+const REFILL_THRESHOLD: i64 = BLOCK_SIZE as i64 / 2;
 /// How often the reserve is checked; and how often a refill is retried while it is empty.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,7 +56,7 @@ impl IdRanges {
     }
 
     /// Drops the blocks from before a cluster link was created: its source may have assigned the same ids.
-    fn drop_skipped(&mut self, next_unallocated: i64) {
+    fn drop_blocks_predating_link(&mut self, next_unallocated: i64) {
         self.0
             .retain(|range| next_unallocated - range.end < SKIPPED_PRODUCER_IDS);
     }
@@ -64,27 +64,27 @@ impl IdRanges {
 
 impl Context {
     /// The cluster, if its brokers keep reserves. Below level 2 of `weir.version` the controller assigns every id.
-    pub(in crate::api) fn with_id_reserves(&self) -> Option<&Arc<Cluster>> {
+    pub(in crate::api) fn cluster_if_reserving_ids(&self) -> Option<&Arc<Cluster>> {
         self.cluster.as_ref().filter(|_| has_level_2(&self.node.image()))
     }
 
     /// Keeps this broker's reserve of producer ids filled, for as long as it is polled. Returns at once on a standalone broker.
     pub async fn reserve_producer_ids(self: Arc<Self>) {
         while self.cluster.is_some() {
-            if let Some(cluster) = self.with_id_reserves()
-                && self.reserved_ids(|ids| ids.len()) < LOW_WATERMARK
+            if let Some(cluster) = self.cluster_if_reserving_ids()
+                && self.with_reserved_ids(|ids| ids.len()) < REFILL_THRESHOLD
                 && let Some(range) = self.fetch_ids(cluster).await
             {
-                self.reserved_ids(|ids| ids.add(range));
+                self.with_reserved_ids(|ids| ids.add(range));
                 self.producer_ids.reserve.refilled.notify_waiters();
             }
-            let is_urgent = self.with_id_reserves().is_some() && self.reserved_ids(|ids| ids.len()) == 0;
+            let is_urgent = self.cluster_if_reserving_ids().is_some() && self.with_reserved_ids(|ids| ids.len()) == 0;
             tokio::time::sleep(if is_urgent { RETRY_INTERVAL } else { CHECK_INTERVAL }).await;
         }
     }
 
     pub(super) fn take_reserved_id(&self) -> Option<i64> {
-        self.reserved_ids(|ids| ids.take(1)).map(|taken| taken.start)
+        self.with_reserved_ids(|ids| ids.take(1)).map(|taken| taken.start)
     }
 
     /// Takes an id from the reserve, waiting for a refill if there is a controller.
@@ -100,8 +100,8 @@ impl Context {
     }
 
     /// Gives up half of the reserve, or of its first range, for another broker.
-    pub(in crate::api) fn share_producer_ids(&self) -> Option<Range<i64>> {
-        self.reserved_ids(|ids| ids.take(ids.len() / 2))
+    pub(in crate::api) fn donate_producer_ids(&self) -> Option<Range<i64>> {
+        self.with_reserved_ids(|ids| ids.take(ids.len() / 2))
     }
 
     /// As the controller, allocates a block for a broker and waits until that is committed.
@@ -110,7 +110,7 @@ impl Context {
         // The first call locks every partition.
         let append = move || context.producer_ids.append_block(&context, broker_id, BLOCK_SIZE);
         let (block, end) = tokio::task::spawn_blocking(append).await.ok()?.ok()?;
-        let committing = tokio::time::timeout(DEFAULT_TIMEOUT, committed(&self.node, end));
+        let committing = tokio::time::timeout(DEFAULT_TIMEOUT, await_committed(&self.node, end));
         committing.await.ok()?.ok()?;
         Some(block.first..block.first + i64::from(block.size))
     }
@@ -122,14 +122,14 @@ impl Context {
             false => cluster.request_producer_ids().await,
         };
         match block {
-            None if self.reserved_ids(|ids| ids.len()) == 0 => cluster.borrow_producer_ids().await,
+            None if self.with_reserved_ids(|ids| ids.len()) == 0 => cluster.borrow_producer_ids().await,
             block => block,
         }
     }
 
-    fn reserved_ids<T>(&self, act: impl FnOnce(&mut IdRanges) -> T) -> T {
+    fn with_reserved_ids<T>(&self, act: impl FnOnce(&mut IdRanges) -> T) -> T {
         let mut ids = self.producer_ids.reserve.ids.lock();
-        ids.drop_skipped(self.node.image().next_producer_id());
+        ids.drop_blocks_predating_link(self.node.image().next_producer_id());
         act(&mut ids)
     }
 }
@@ -162,10 +162,10 @@ mod tests {
         let far = SKIPPED_PRODUCER_IDS + 10;
         let mut ids = IdRanges::default();
         ids.add(0..10);
-        ids.drop_skipped(far - 1);
+        ids.drop_blocks_predating_link(far - 1);
         assert_eq!(ids.len(), 10);
         ids.add(far..far + 5);
-        ids.drop_skipped(far + 5);
+        ids.drop_blocks_predating_link(far + 5);
         assert_eq!(ids.take(10), Some(far..far + 5));
     }
 }

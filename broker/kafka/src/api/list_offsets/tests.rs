@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
-use super::{SYNC_TIMEOUT, is_supported};
+use super::{SYNC_TIMEOUT, is_timestamp_supported};
 use crate::api::test_node::{TestNode, batch, name};
 
 fn request(asked: &[(&str, i32, i64)]) -> ListOffsetsRequest {
@@ -46,14 +46,14 @@ fn special_timestamps_require_their_minimum_version() {
     ] {
         for version in 1..=11 {
             assert_eq!(
-                is_supported(timestamp, version),
+                is_timestamp_supported(timestamp, version),
                 version >= first,
                 "{timestamp} in {version}"
             );
         }
     }
     for unknown in [-7, -8, i64::MIN] {
-        assert!(!is_supported(unknown, 11));
+        assert!(!is_timestamp_supported(unknown, 11));
     }
 }
 

@@ -14,7 +14,7 @@ use weir_network::connection::Request;
 const LOG_TARGET: &str = "broker::api::changes::log";
 
 /// The placeholder for a sensitive value.
-const HIDDEN: &str = "(hidden)";
+const REDACTED_PLACEHOLDER: &str = "(hidden)";
 /// Client-supplied text is truncated to this length.
 const MAX_CHARACTERS: usize = 300;
 
@@ -58,7 +58,7 @@ pub(in crate::api) enum Event {
 }
 
 /// Summarizes the changes that `records` make to `image`.
-pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
+pub(super) fn events_from_records(image: &Image, records: &[Record]) -> Vec<Event> {
     let mut events = Vec::new();
     // Partition and config records come after their topic's record.
     let mut created: BTreeMap<&str, usize> = BTreeMap::new();
@@ -152,7 +152,7 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
 }
 
 /// The events for log level changes.
-pub(in crate::api) fn level_events(configs: &[AlterableConfig]) -> Vec<Event> {
+pub(in crate::api) fn log_level_events(configs: &[AlterableConfig]) -> Vec<Event> {
     let event = |config: &AlterableConfig| {
         let (of, name) = ("loggers".to_owned(), config.name.to_string());
         match &config.value {
@@ -187,7 +187,7 @@ fn config_event(config: &ConfigRecord) -> Event {
 pub(in crate::api) fn redacted_value(config: &ConfigRecord) -> Option<String> {
     let value = config.value.as_ref()?;
     Some(if is_secret(config) {
-        HIDDEN.to_owned()
+        REDACTED_PLACEHOLDER.to_owned()
     } else {
         truncate(value).into_owned()
     })
@@ -295,7 +295,7 @@ mod tests {
             has_tie_breakers: false,
             settings: "cleanup.policy=compact,retention.ms=5".to_owned(),
         };
-        assert_eq!(events(&empty, &records), [created]);
+        assert_eq!(events_from_records(&empty, &records), [created]);
 
         let image = empty.after(&records, 4, 1).unwrap();
         let grown = Event::PartitionsAdded {
@@ -303,16 +303,17 @@ mod tests {
             before: 2,
             partitions: 4,
         };
-        assert_eq!(events(&image, &[partition(2), partition(3)]), [grown]);
+        assert_eq!(events_from_records(&image, &[partition(2), partition(3)]), [grown]);
         let deleted = Event::Deleted { topic: "orders".into() };
         let remove = Record::RemoveTopic(RemoveTopicRecord { topic_id: ID });
-        assert_eq!(events(&image, &[remove]), [deleted]);
+        assert_eq!(events_from_records(&image, &[remove]), [deleted]);
     }
 
     #[test]
     fn config_events_hide_secrets_and_truncate_values() {
         let image = Image::empty("cluster");
-        let event = |kind, of: &str, name: &str, value| events(&image, &[config(kind, of, name, value)]).remove(0);
+        let event =
+            |kind, of: &str, name: &str, value| events_from_records(&image, &[config(kind, of, name, value)]).remove(0);
         let set = |of: &str, name: &str, value: &str| Event::Set {
             of: of.to_owned(),
             name: name.to_owned(),
@@ -336,7 +337,10 @@ mod tests {
             "listener.name.tls.ssl.key.password",
             "nobody.knows.it",
         ] {
-            assert_eq!(event(Broker, "1", secret, Some("x")), set("broker '1'", secret, HIDDEN));
+            assert_eq!(
+                event(Broker, "1", secret, Some("x")),
+                set("broker '1'", secret, REDACTED_PLACEHOLDER)
+            );
         }
         let long = "ö".repeat(5000);
         let Event::Set { value, .. } = event(Topic, "t", retention, Some(&long)) else {

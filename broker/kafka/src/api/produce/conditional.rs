@@ -22,7 +22,7 @@ use weir_registry::TOPIC;
 use weir_wire::produce::ProduceRequest;
 use weir_wire::{RequestHeader, Response};
 
-use super::error::{ProduceError, rejected};
+use super::error::{ProduceError, rejection_response};
 use super::{Context, errors, require_local};
 
 /// Makes the end offset check and the append atomic.
@@ -44,8 +44,8 @@ pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: 
             let partition = partition?;
             match batch {
                 _ if &*partition.topic != TOPIC => return Err(ResponseError::InvalidTopicException.into()),
-                Some(batch) => committed(append(&context, &partition, expected, &batch)?).await?,
-                None => readable(&partition).await?,
+                Some(batch) => await_committed(append(&context, &partition, expected, &batch)?).await?,
+                None => await_readable(&partition).await?,
             }
             Ok::<_, ProduceError>(
                 PartitionProduceResponse::default()
@@ -56,7 +56,7 @@ pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: 
         let result = timeout(max_wait, result)
             .await
             .unwrap_or(Err(ResponseError::RequestTimedOut.into()));
-        let result = result.unwrap_or_else(|refusal| rejected(0, refusal.error, refusal.message));
+        let result = result.unwrap_or_else(|refusal| rejection_response(0, refusal.error, refusal.message));
         let topic_result = TopicProduceResponse::default()
             .with_name(TopicName(topic.name))
             .with_topic_id(topic.id)
@@ -96,7 +96,7 @@ fn append(
     Ok(Commit::new(partition.clone(), appended.end()))
 }
 
-async fn committed(commit: Commit) -> Result<(), ResponseError> {
+async fn await_committed(commit: Commit) -> Result<(), ResponseError> {
     commit.hurry();
     match commit.done().await {
         Committed::Yes => Ok(()),
@@ -104,7 +104,7 @@ async fn committed(commit: Commit) -> Result<(), ResponseError> {
     }
 }
 
-async fn readable(partition: &Arc<Partition>) -> Result<(), ResponseError> {
+async fn await_readable(partition: &Arc<Partition>) -> Result<(), ResponseError> {
     match partition.readable() {
         Some(readable) => readable.await.map_err(|_| ResponseError::NotLeaderOrFollower),
         None => Ok(()),

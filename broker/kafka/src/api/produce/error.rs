@@ -22,7 +22,7 @@ pub(super) struct ProduceError {
 }
 
 /// The position that must be committed before this error is returned.
-pub(super) fn depends_on(error: &AppendError) -> Option<BatchEnd> {
+pub(super) fn commit_dependency(error: &AppendError) -> Option<BatchEnd> {
     match error {
         AppendError::Record {
             rests_on: depends_on, ..
@@ -79,7 +79,11 @@ pub(super) fn includes_log_start(error: ResponseError) -> bool {
     )
 }
 
-pub(super) fn rejected(index: i32, error: ResponseError, message: Option<String>) -> PartitionProduceResponse {
+pub(super) fn rejection_response(
+    index: i32,
+    error: ResponseError,
+    message: Option<String>,
+) -> PartitionProduceResponse {
     PartitionProduceResponse::default()
         .with_index(index)
         .with_error_code(error.code())

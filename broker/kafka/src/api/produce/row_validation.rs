@@ -16,27 +16,27 @@ const MAX_REPORTED_RECORDS: usize = 100;
 
 /// Why a record is rejected.
 #[derive(Clone, Copy)]
-enum Cause {
+enum RejectionCause {
     /// The table would skip the record.
     Row(SkipReason),
     KeyTooLong,
     InvalidExpires,
 }
 
-impl Cause {
+impl RejectionCause {
     fn name(self) -> &'static str {
         match self {
-            Cause::Row(reason) => reason.name(),
-            Cause::KeyTooLong => "key_too_long",
-            Cause::InvalidExpires => "invalid_expires",
+            RejectionCause::Row(reason) => reason.name(),
+            RejectionCause::KeyTooLong => "key_too_long",
+            RejectionCause::InvalidExpires => "invalid_expires",
         }
     }
 
     fn advice(self, partitioner: KeyPartitioner) -> String {
         match self {
-            Cause::Row(reason) => format!("{}: {}", reason.problem(), reason.fix(partitioner)),
-            Cause::KeyTooLong => format!("use keys of at most {MAX_KEY_BYTES} bytes"),
-            Cause::InvalidExpires => {
+            RejectionCause::Row(reason) => format!("{}: {}", reason.problem(), reason.fix(partitioner)),
+            RejectionCause::KeyTooLong => format!("use keys of at most {MAX_KEY_BYTES} bytes"),
+            RejectionCause::InvalidExpires => {
                 "the header `expires` must be milliseconds since 1970: rename it, or set kv.invalid=skip to ignore it"
                     .to_owned()
             }
@@ -73,30 +73,30 @@ pub(super) fn check(
             && let Some(value) = &record.value
             && let Err(error) = json.pick(value)
         {
-            return Some((Cause::Row(SkipReason::InvalidValue), error.to_string()));
+            return Some((RejectionCause::Row(SkipReason::InvalidValue), error.to_string()));
         }
         // Tombstones are exempt, so that existing records with invalid keys can be deleted.
         let is_row = record.value.is_some();
         if let Some(key) = record.key.as_ref().filter(|key| is_row && !layout.keys.fits(key)) {
             let error = layout.keys.check(key).err()?;
-            return Some((Cause::Row(SkipReason::InvalidKey), error.to_string()));
+            return Some((RejectionCause::Row(SkipReason::InvalidKey), error.to_string()));
         }
         if record.key.as_ref().is_some_and(|key| key.len() > MAX_KEY_BYTES) {
             return Some((
-                Cause::KeyTooLong,
+                RejectionCause::KeyTooLong,
                 format!("the key is longer than {MAX_KEY_BYTES} bytes"),
             ));
         }
         if !tables::says_end(&record.headers) {
             let problem = "the header 'expires' must be milliseconds since 1970 as decimal text";
-            return Some((Cause::InvalidExpires, problem.to_owned()));
+            return Some((RejectionCause::InvalidExpires, problem.to_owned()));
         }
         let expected = layout.partition(record.key.as_deref()?);
         (expected != partition.id.partition).then(|| {
             let advice = partitioner.producer_advice();
             let problem =
                 format!("the key belongs in partition {expected} under kv.partitioner={partitioner}: {advice}");
-            (Cause::Row(SkipReason::WrongPartition), problem)
+            (RejectionCause::Row(SkipReason::WrongPartition), problem)
         })
     };
     let (mut records, mut causes) = (Vec::new(), Vec::new());
@@ -119,7 +119,9 @@ pub(super) fn check(
     }
     for cause in causes {
         let fix = || cause.advice(partitioner);
-        context.rejected_records.count(&partition.topic, cause.name(), fix);
+        context
+            .rejected_records
+            .record_rejection(&partition.topic, cause.name(), fix);
     }
     let message = format!(
         "{} is a table, and record {} of the batch is not a valid row: {}. Set kv.invalid=skip on the topic to accept such \

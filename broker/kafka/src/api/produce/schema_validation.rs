@@ -40,7 +40,9 @@ pub(super) fn check(
     };
     let (index, error) = match site {
         ValidationSite::Connection if registry.takes_at_once(demand, batch.bytes.len(), values) => return Ok(()),
-        ValidationSite::Connection => return Err(NotAppended::TooHeavy(validation_pool::weight_of(batch, max_bytes))),
+        ValidationSite::Connection => {
+            return Err(NotAppended::TooHeavy(validation_pool::batch_memory(batch, max_bytes)));
+        }
         ValidationSite::Pool => match registry.check(demand, values) {
             Ok(()) => return Ok(()),
             Err(NotTaken::NotYet(reason)) => return Err(not_ready(reason).into()),
@@ -59,7 +61,7 @@ pub(super) fn check(
                 .to_owned()
         };
         let reason = model::SkipReason::InvalidValue.name();
-        context.rejected_records.count(&partition.topic, reason, fix);
+        context.rejected_records.record_rejection(&partition.topic, reason, fix);
     }
     let message = match demand {
         Demand::OfTopic(_) => format!(

@@ -25,7 +25,7 @@ const TXN_V2_VERSION: i16 = 12;
 pub(super) struct Verifications(BTreeMap<GroupId, Verification>);
 
 /// The transactional batches of a request.
-pub(super) struct Transactional {
+pub(super) struct TransactionalBatches {
     producer: TransactionalProducer,
     /// The local partitions that these batches target.
     partitions: Vec<Arc<Partition>>,
@@ -39,7 +39,7 @@ fn producer_of(produced: &ProducePartition) -> Option<Producer> {
     })
 }
 
-impl Transactional {
+impl TransactionalBatches {
     /// Returns `None` if no batch is transactional. All transactional batches must have the same producer.
     pub(super) fn from_request(
         context: &Context,
@@ -49,14 +49,14 @@ impl Transactional {
         version: i16,
     ) -> Result<Option<Self>, (ResponseError, Option<String>)> {
         authorizer
-            .transactional_id(&transactional_id)
+            .check_transactional_id(&transactional_id)
             .map_err(|error| (error, None))?;
         let locator = context.node.locator();
         let (mut first, mut partitions) = (None, Vec::new());
         for topic in topics {
-            let key = partition_lookup::key(&topic.name, topic.id, version >= TOPIC_ID_VERSION);
+            let key = partition_lookup::topic_key(&topic.name, topic.id, version >= TOPIC_ID_VERSION);
             // Do not add an unauthorized topic's partitions to the transaction.
-            let is_allowed = authorizer.unaudited().topic_by_key(key).is_ok();
+            let is_allowed = authorizer.unaudited().check_topic_by_key(key).is_ok();
             for produced in &topic.partitions {
                 let Some(producer) = producer_of(produced) else {
                     continue;
@@ -69,7 +69,7 @@ impl Transactional {
                 partitions.extend(local.filter(|it| is_allowed && !is_internal_topic(&it.topic)).cloned());
             }
         }
-        Ok(first.map(|producer| Transactional {
+        Ok(first.map(|producer| TransactionalBatches {
             producer: TransactionalProducer {
                 transactional_id,
                 producer,

@@ -23,32 +23,32 @@ use super::{NotAppended, ValidationSite};
 const LOG_TARGET: &str = "broker::api::produce::heavy";
 
 /// The maximum decompressed size of a batch that is validated on the connection's task.
-const INLINE_BYTES: usize = 1 << 20;
+const MAX_INLINE_BYTES: usize = 1 << 20;
 /// The maximum size of a batch that is recompressed on the connection's task.
-const INLINE_RECOMPRESSED_BYTES: usize = 64 << 10;
+const MAX_INLINE_RECOMPRESSED_BYTES: usize = 64 << 10;
 
 /// The minimum memory charged per batch, which also bounds the number of threads.
-const MIN_WEIGHT: usize = 32 << 20;
+const MIN_BATCH_MEMORY: usize = 32 << 20;
 /// One permit of the pool stands for one MiB.
 const MIB: usize = 1 << 20;
 /// The maximum bytes of queued and running requests. `queued.max.request.bytes` keeps open connections below it, but
 /// the requests of closed connections stay queued.
-const QUEUE_BYTES: usize = 128 << 20;
+const MAX_QUEUED_BYTES: usize = 128 << 20;
 
 /// The memory budget for all batches under validation.
 fn pool_bytes() -> usize {
-    storage::memory::Budget::Validation.bytes().max(MIN_WEIGHT)
+    storage::memory::Budget::Validation.bytes().max(MIN_BATCH_MEMORY)
 }
 
 /// `max.decompressed.message.bytes` of a topic.
 pub(super) fn max_record_bytes(context: &crate::api::Context, topic: &str) -> usize {
-    const NAME: &str = "max.decompressed.message.bytes";
+    const MAX_DECOMPRESSED_SETTING: &str = "max.decompressed.message.bytes";
     let image = context.node.image();
     let own = image
         .overrides(node::metadata::image::ResourceType::Topic, topic)
-        .get(NAME);
+        .get(MAX_DECOMPRESSED_SETTING);
     own.and_then(|text| text.trim().parse().ok())
-        .unwrap_or_else(|| context.config.load().settings().count(NAME))
+        .unwrap_or_else(|| context.config.load().settings().count(MAX_DECOMPRESSED_SETTING))
 }
 
 /// Validates a batch, unless it is too heavy for `site`. `max_record_bytes` is called only for a compressed batch.
@@ -77,9 +77,9 @@ pub(super) fn validate(
         ..rules.clone()
     };
     let limit = if codec == target {
-        INLINE_BYTES
+        MAX_INLINE_BYTES
     } else {
-        INLINE_RECOMPRESSED_BYTES
+        MAX_INLINE_RECOMPRESSED_BYTES
     };
     let max_bytes = rules.max_decompressed_bytes;
     let max_record_bytes = if codec == Codec::None {
@@ -90,7 +90,7 @@ pub(super) fn validate(
     if is_light || site == ValidationSite::Pool || max_bytes <= limit {
         return Ok(validate_produced_within(records, &rules, max_record_bytes, now_ms)?);
     }
-    let weight = || weight(codec, records.len(), max_bytes);
+    let weight = || worst_case_memory(codec, records.len(), max_bytes);
     if codec != target && records.len() > limit {
         return Err(NotAppended::TooHeavy(weight()));
     }
@@ -101,9 +101,9 @@ pub(super) fn validate(
     }
 }
 
-/// The [`weight`] of a validated batch.
-pub(super) fn weight_of(batch: &ProducedBatch, max_bytes: usize) -> usize {
-    weight(
+/// The [`worst_case_memory`] of a validated batch.
+pub(super) fn batch_memory(batch: &ProducedBatch, max_bytes: usize) -> usize {
+    worst_case_memory(
         batch.header.attributes.codec().unwrap_or(Codec::None),
         batch.bytes.len(),
         max_bytes,
@@ -111,7 +111,7 @@ pub(super) fn weight_of(batch: &ProducedBatch, max_bytes: usize) -> usize {
 }
 
 /// The worst-case memory for a batch of `len` bytes. Its records count twice, for buffer growth or recompression.
-fn weight(codec: Codec, len: usize, max_bytes: usize) -> usize {
+fn worst_case_memory(codec: Codec, len: usize, max_bytes: usize) -> usize {
     // Each codec's maximum expansion ratio.
     let ratio = match codec {
         Codec::None => 1,
@@ -167,20 +167,20 @@ impl Default for ValidationPool {
 
 impl ValidationPool {
     /// Whether requests of this connection are in the pool, or wait for it.
-    pub(super) fn is_busy(&self, connection: u64) -> bool {
+    pub(super) fn has_requests_from(&self, connection: u64) -> bool {
         // Only the connection's own task adds to its requests, so it does not miss one of them here.
         self.queued_bytes.load(Ordering::Acquire) > 0 && self.tails.of(connection).lock().last.contains_key(&connection)
     }
 
     /// Whether even the smallest batch would have to wait.
     pub(super) fn is_full(&self) -> bool {
-        self.permits.available_permits() < MIN_WEIGHT / MIB
+        self.permits.available_permits() < MIN_BATCH_MEMORY / MIB
     }
 
     /// Reserves queue space for a request; `None` if the queue is full.
     pub(super) fn try_reserve(&self, bytes: usize) -> Option<QueuePermit> {
         let before = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes <= QUEUE_BYTES || before == 0 {
+        if before + bytes <= MAX_QUEUED_BYTES || before == 0 {
             return Some(QueuePermit(bytes));
         }
         self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -199,11 +199,13 @@ impl ValidationPool {
         step: fn(&mut W, ValidationSite) -> Option<usize>,
     ) -> oneshot::Receiver<W> {
         let pool = self.clone();
-        self.spawn_ordered(connection, slot, async move { pool.finish(weight, work, step).await })
+        self.spawn_ordered(connection, slot, async move {
+            pool.run_to_completion(weight, work, step).await
+        })
     }
 
     /// Like [`Self::run`], but first awaits `prepared`, in connection order. Takes permits only for a heavy batch.
-    pub(super) fn run_prepared<W: Send + 'static>(
+    pub(super) fn prepare_and_run<W: Send + 'static>(
         self: &Arc<Self>,
         connection: u64,
         slot: QueuePermit,
@@ -222,7 +224,7 @@ impl ValidationPool {
             };
             match weight {
                 None => Ok(Some(work)),
-                weight => pool.finish(weight, work, step).await,
+                weight => pool.run_to_completion(weight, work, step).await,
             }
         })
     }
@@ -255,7 +257,7 @@ impl ValidationPool {
         receiver
     }
 
-    async fn finish<W: Send + 'static>(
+    async fn run_to_completion<W: Send + 'static>(
         &self,
         mut weight: Option<usize>,
         mut work: W,
@@ -263,7 +265,7 @@ impl ValidationPool {
     ) -> Result<Option<W>, JoinError> {
         loop {
             let site = weight.map_or(ValidationSite::Connection, |_| ValidationSite::Pool);
-            let permits = weight.unwrap_or(0).clamp(MIN_WEIGHT, pool_bytes()).div_ceil(MIB);
+            let permits = weight.unwrap_or(0).clamp(MIN_BATCH_MEMORY, pool_bytes()).div_ceil(MIB);
             let permit = self.permits.acquire_many(permits as u32).await;
             if self.is_closed.load(Ordering::SeqCst) {
                 return Ok(None);

@@ -30,21 +30,21 @@ use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::{ApiSpec, RequestHeader};
 
-use crate::api::group_response::detached;
+use crate::api::group_response::without_client_id;
 use crate::api::response_budget::check_count;
 use crate::api::{Context, leader_hints};
 
 /// The length of a UUID in text form.
 const MAX_MEMBER_ID_LEN: usize = 36;
 /// The `acquire_mode` that makes `max_records` a strict limit.
-const RECORD_LIMIT: i8 = 1;
+const ACQUIRE_MODE_RECORD_LIMIT: i8 = 1;
 /// How long to wait for acknowledgements to be persisted.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Caps `max_wait_ms`.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let header = detached(&request.header);
+    let header = without_client_id(&request.header);
     let mut body = or_close!(share_fetch::decode(&header, &request.body));
     or_close!(check_count(&context.limits, body.places.len()));
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
@@ -85,7 +85,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     Outcome::later(async move {
         exchange.await_saves(saves).await;
         if body.limits.max_records > 0 && body.limits.max_bytes > 0 {
-            let fetch = exchange.prepare(&partitions, body.limits);
+            let fetch = exchange.prepare_fetch(&partitions, body.limits);
             let fetched: Vec<Place> = fetch
                 .partitions
                 .iter()
@@ -116,7 +116,7 @@ fn update_session(
         return Err(Refused::new(ResponseError::UnsupportedVersion, message));
     }
     if let Some(group) = &body.group {
-        context.authorizer(request).group(group)?;
+        context.authorizer(request).check_group(group)?;
     }
     let id = body
         .member
@@ -142,7 +142,7 @@ fn update_session(
             "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.",
         ));
     }
-    if !(0..=RECORD_LIMIT).contains(&limits.acquire_mode) {
+    if !(0..=ACQUIRE_MODE_RECORD_LIMIT).contains(&limits.acquire_mode) {
         return Err(invalid(
             "ShareAcquireMode must be 0 (batch-optimized) or 1 (record limit).",
         ));
@@ -203,17 +203,17 @@ struct ShareCall {
     results: BTreeMap<Place, PartitionResponse>,
 }
 
-type Save = manager::PendingSave<Context>;
+type PendingStateSave = manager::PendingSave<Context>;
 
 impl ShareCall {
     /// Checked on every request, both for acknowledging and for fetching.
     fn authorize(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
         self.context
             .authorizer_for(&self.connection, self.api)
-            .topic_by_key(TopicKey::Id(topic_id))
+            .check_topic_by_key(TopicKey::Id(topic_id))
     }
 
-    fn key(&self, (topic_id, partition): Place) -> Key {
+    fn share_partition_key(&self, (topic_id, partition): Place) -> Key {
         Key {
             group: self.member.group.clone(),
             topic_id,
@@ -227,7 +227,7 @@ impl ShareCall {
         &mut self,
         partitions: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>,
         is_fetch: bool,
-    ) -> Vec<Save> {
+    ) -> Vec<PendingStateSave> {
         let no_acks = partitions.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
         let mut saves = Vec::new();
         for (id, acknowledgements) in partitions {
@@ -242,7 +242,7 @@ impl ShareCall {
                     ));
                 }
                 self.authorize(id)?;
-                let (key, member_id) = (self.key(id), &self.member.id);
+                let (key, member_id) = (self.share_partition_key(id), &self.member.id);
                 saves.extend(manager::acknowledge(
                     &*self.context,
                     &key,
@@ -261,7 +261,7 @@ impl ShareCall {
         saves
     }
 
-    async fn await_saves(&mut self, saves: Vec<Save>) {
+    async fn await_saves(&mut self, saves: Vec<PendingStateSave>) {
         let deadline = Instant::now() + SAVE_TIMEOUT;
         for (share_partition, version) in saves {
             let saved = timeout_at(deadline, share_partition.until_saved(version)).await;
@@ -273,7 +273,7 @@ impl ShareCall {
     }
 
     /// Builds the fetch for the partitions that this node leads, and records errors for the others.
-    fn prepare(&mut self, partitions: &[Place], limits: Limits) -> ShareFetch<Context> {
+    fn prepare_fetch(&mut self, partitions: &[Place], limits: Limits) -> ShareFetch<Context> {
         let mut found = Vec::with_capacity(partitions.len());
         for &id in partitions {
             let is_new_member = manager::with_sessions(&self.context, &self.member, |sessions| {
@@ -281,7 +281,7 @@ impl ShareCall {
             });
             match self
                 .authorize(id)
-                .and_then(|()| manager::find_or_load(&self.context, &self.key(id), is_new_member))
+                .and_then(|()| manager::find_or_load(&self.context, &self.share_partition_key(id), is_new_member))
             {
                 Ok(share_partition) => found.push(share_partition),
                 Err(error) => self.results.entry(id).or_default().not_fetched = Some(error.into()),
@@ -294,7 +294,7 @@ impl ShareCall {
             request: AcquireRequest {
                 member: self.member.id.clone(),
                 max_records: limits.max_records.into(),
-                is_exact: limits.acquire_mode == RECORD_LIMIT,
+                is_exact: limits.acquire_mode == ACQUIRE_MODE_RECORD_LIMIT,
                 lot_size: limits.batch_size.into(),
             },
             rules: self.rules.clone(),

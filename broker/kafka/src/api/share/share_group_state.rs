@@ -16,11 +16,11 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::{Part, Response};
 
 use crate::api::Context;
-use crate::api::group_response::detached;
+use crate::api::group_response::without_client_id;
 use crate::api::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count, weighted_count};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let header = detached(&request.header);
+    let header = without_client_id(&request.header);
     let key = ApiKey::try_from(header.api.key).expect("the codec knows the keys of these APIs");
     let (group, mut topics) = or_close!(share_state::decode_request(key, header.api_version, &request.body));
     let count = topics.iter().map(|(_, all)| all.len()).sum();
@@ -28,7 +28,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         topics.clear();
     }
-    let allowed = context.authorizer(&request).cluster();
+    let allowed = context.authorizer(&request).check_cluster();
     let pending = topics.into_iter().map(|(topic_id, partitions)| {
         let pending = partitions.into_iter().map(|(partition, operation)| {
             let key = Key {

@@ -412,7 +412,7 @@ async fn a_dead_letter_topic_is_created_and_restricted_as_configured() {
     let closed = [("errors.deadletterqueue.group.enable", "false")];
     env.node.create_topic("dlq.closed", 1, &closed).await;
     for topic in ["dead", "dlq.closed"] {
-        let prepared = crate::api::dead_letter_topic::prepare(&env.node.context, topic).await;
+        let prepared = crate::api::dead_letter_topic::ensure_topic(&env.node.context, topic).await;
         assert_eq!(prepared.unwrap_err().error, ResponseError::InvalidConfig, "{topic}");
     }
     assert_eq!(env.configure("errors.deadletterqueue.topic.name", "dlq.jobs").await, 0);

@@ -10,7 +10,7 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, read_shard};
+use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each, read_shard};
 use crate::api::group_response::encode;
 use crate::api::response_budget::encoded_len;
 
@@ -20,7 +20,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
         enabled
-            .and_then(|()| authorizer.group(id))
+            .and_then(|()| authorizer.check_group(id))
             .and_then(|()| read_shard(context, id, |shard| shard.describe_share_group(id)))
     };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
@@ -37,10 +37,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     for group in &mut groups {
         let assigned = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
         let topics = assigned.map(|it| it.topic_name.as_str());
-        if let Err(error) = authorizer.topics(topics) {
-            *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
+        if let Err(error) = authorizer.check_topics(topics) {
+            *group = refused(&group.group_id, error.code(), Some(UNAUTHORIZED_TOPICS_MESSAGE));
         } else if body.include_authorized_operations && group.error_code == 0 {
-            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id);
+            group.authorized_operations = authorizer.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }
     let failed = groups.iter().any(|group| group.error_code != 0);

@@ -19,7 +19,7 @@ use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, 
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_response::detached;
+use crate::api::group_response::without_client_id;
 use crate::api::guard::{Authorizer, denial_message};
 use crate::api::response_budget::{MAX_ITEMS, TOO_LARGE, check_count, weighted_count};
 
@@ -34,7 +34,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let count = body.groups.iter().map(keys_of).fold(0, usize::saturating_add);
     or_close!(check_count(&context.limits, count.max(body.groups.len())));
-    let (context, header) = (Arc::clone(context), detached(&request.header));
+    let (context, header) = (Arc::clone(context), without_client_id(&request.header));
     let connection = request.connection;
     Outcome::later(async move {
         let mut budget = MAX_ITEMS;
@@ -73,7 +73,7 @@ fn list_partitions(
     budget: &mut usize,
 ) -> Result<Vec<Topic>, ResponseError> {
     check_feature(context)?;
-    authorizer.group(&query.group_id)?;
+    authorizer.check_group(&query.group_id)?;
     let image = context.node.image();
     let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
         name,
@@ -83,7 +83,7 @@ fn list_partitions(
     let mut topics = Vec::new();
     if let Some(named) = &query.topics {
         for it in named {
-            let denied = authorizer.topic(&it.topic_name).err();
+            let denied = authorizer.check_topic(&it.topic_name).err();
             let known = image.topic(&it.topic_name).filter(|_| denied.is_none());
             let mut topic = topic(
                 it.topic_name.clone(),
@@ -101,7 +101,7 @@ fn list_partitions(
         for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&query.group_id))? {
             if let Some(known) = image
                 .topic_by_id(id)
-                .filter(|known| authorizer.unaudited().topic(&known.name).is_ok())
+                .filter(|known| authorizer.unaudited().check_topic(&known.name).is_ok())
             {
                 *budget = budget.saturating_sub(indexes.len());
                 topics.push(topic(

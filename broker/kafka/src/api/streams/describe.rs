@@ -10,13 +10,13 @@ use kafka_protocol::ResponseError;
 use security::acl::ResourceType;
 use weir_network::connection::{Outcome, Request};
 
-use super::{check_protocol, topics_of};
+use super::{check_protocol_enabled, topics_of};
 use crate::api::Context;
-use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, read_shard};
+use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each, read_shard};
 use crate::api::group_response::encode;
 
 /// The approximate memory per encoded byte of a description, which has many short lists.
-const MEMORY_FACTOR: usize = 6;
+const MEMORY_PER_WIRE_BYTE: usize = 6;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let is_v0 = request.header.api_version == 0;
@@ -24,10 +24,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         true => request.decode::<StreamsGroupDescribeRequest>().map(Into::into),
         false => request.decode(),
     });
-    let enabled = check_protocol(context).map_err(ResponseError::from);
+    let enabled = check_protocol_enabled(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &Arc<str>| {
-        enabled.and_then(|()| authorizer.group(id))?;
+        enabled.and_then(|()| authorizer.check_group(id))?;
         read_shard(context, id, |shard| {
             shard.describe_streams_group_v1(id, body.include_topology_description)
         })
@@ -36,7 +36,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         |id: &Arc<str>, code, message: Option<&str>| DescribedGroupV1::from(DescribedGroup::refused(id, code, message));
     let bytes = |group: &DescribedGroupV1| {
         let in_memory = size_of::<DescribedGroupV1>() + group.members.len() * size_of::<DescribedMember>();
-        in_memory + MEMORY_FACTOR * group.size()
+        in_memory + MEMORY_PER_WIRE_BYTE * group.size()
     };
     let mut groups = or_close!(describe_each(context, &body.group_ids, describe, refused, bytes));
     for group in &mut groups {
@@ -47,10 +47,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 [&it.repartition_source_topics, &it.state_changelog_topics],
             )
         });
-        if let Err(error) = authorizer.topics(topics) {
-            *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
+        if let Err(error) = authorizer.check_topics(topics) {
+            *group = refused(&group.group_id, error.code(), Some(UNAUTHORIZED_TOPICS_MESSAGE));
         } else if body.include_authorized_operations && group.error_code == 0 {
-            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id);
+            group.authorized_operations = authorizer.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }
     let (throttle_time_ms, failed) = (0, groups.iter().any(|group| group.error_code != 0));

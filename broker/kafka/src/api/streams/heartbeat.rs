@@ -9,19 +9,19 @@ use weir_coordinator::group::{CheckedStreamsHeartbeat, Now, Response, Shard};
 use weir_network::connection::{Outcome, Request};
 
 use super::internal_topics::CreationRequest;
-use super::{check_protocol, topics_of};
+use super::{check_protocol_enabled, topics_of};
 use crate::api::Context;
-use crate::api::group_members::{Sender, heartbeat_response};
+use crate::api::group_members::{RequestSender, heartbeat_response_builder};
 use crate::api::group_response::{encode, respond_detached};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: StreamsGroupHeartbeatRequest = or_close!(request.decode());
-    let sender = Sender::of(&request);
+    let sender = RequestSender::of(&request);
     let check = |()| {
         let authorizer = context.authorizer(&request);
-        authorizer.group(&body.group_id)?;
+        authorizer.check_group(&body.group_id)?;
         let checked = CheckedStreamsHeartbeat::new(&body, sender.client())?;
-        authorizer.topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
+        authorizer.check_topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
             topics_of(
                 [&it.source_topics, &it.repartition_sink_topics],
                 [&it.repartition_source_topics, &it.state_changelog_topics],
@@ -31,7 +31,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let is_v0 = request.header.api_version == 0;
     let mut wants_description = false;
-    let answer = match check_protocol(context).and_then(check) {
+    let answer = match check_protocol_enabled(context).and_then(check) {
         Ok(checked) => call_coordinator(context, &request, &body, &checked, &mut wants_description),
         Err(refusal) => {
             let response = StreamsGroupHeartbeatResponse::from(refusal);
@@ -41,7 +41,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             };
         }
     };
-    let response = heartbeat_response(context, |answer| match answer {
+    let response = heartbeat_response_builder(context, |answer| match answer {
         Response::StreamsGroupHeartbeat(response) => (response.error_code, response),
         other => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
     });

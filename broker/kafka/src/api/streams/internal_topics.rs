@@ -13,11 +13,11 @@ use weir_wire::{RequestHeader, schema, versions};
 
 use crate::api::{Api, Context};
 
-const KEY: i16 = ApiKey::CreateTopics as i16;
-const VERSION: i16 = 7;
+const CREATE_TOPICS_KEY: i16 = ApiKey::CreateTopics as i16;
+const CREATE_TOPICS_VERSION: i16 = 7;
 const TIMEOUT_MS: i32 = 30_000;
 /// The response header: size, correlation id and empty tagged fields.
-const HEADER_BYTES: usize = 9;
+const RESPONSE_HEADER_BYTES: usize = 9;
 
 /// Internal topics to create, and the client that they are created for.
 pub(super) struct CreationRequest {
@@ -32,8 +32,8 @@ impl CreationRequest {
         let client_id = heartbeat.header.client_id.as_deref();
         Self {
             header: RequestHeader {
-                api: versions::by_key(KEY).expect("it is served"),
-                api_version: VERSION,
+                api: versions::by_key(CREATE_TOPICS_KEY).expect("it is served"),
+                api_version: CREATE_TOPICS_VERSION,
                 correlation_id: 0,
                 client_id: client_id.map(|id| id.to_owned().into()),
             },
@@ -49,7 +49,7 @@ impl CreationRequest {
         let mut frame = BytesMut::new();
         self.header.encode(&mut frame);
         self.body
-            .encode(&mut frame, VERSION)
+            .encode(&mut frame, CREATE_TOPICS_VERSION)
             .map_err(|error| error.to_string())?;
         let (api, origin) = (
             Api::new(context),
@@ -57,9 +57,10 @@ impl CreationRequest {
         );
         let bytes = api.handle_forwarded(&origin, frame.freeze());
         let bytes = bytes.await?;
-        let mut body = bytes.slice(HEADER_BYTES.min(bytes.len())..);
-        schema::check_response(KEY, VERSION, &body).map_err(|error| error.to_string())?;
-        let response = CreateTopicsResponse::decode(&mut body, VERSION).map_err(|error| error.to_string())?;
+        let mut body = bytes.slice(RESPONSE_HEADER_BYTES.min(bytes.len())..);
+        schema::check_response(CREATE_TOPICS_KEY, CREATE_TOPICS_VERSION, &body).map_err(|error| error.to_string())?;
+        let response =
+            CreateTopicsResponse::decode(&mut body, CREATE_TOPICS_VERSION).map_err(|error| error.to_string())?;
         let failure = response.topics.iter().find_map(|topic| {
             let error = ResponseError::try_from_code(topic.error_code);
             let error = error.filter(|error| *error != ResponseError::TopicAlreadyExists)?;

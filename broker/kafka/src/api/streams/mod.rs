@@ -15,7 +15,7 @@ use super::Context;
 use super::group_members::check_enabled;
 
 /// Checks that the streams group protocol is enabled.
-fn check_protocol(context: &Context) -> Result<(), GroupError> {
+fn check_protocol_enabled(context: &Context) -> Result<(), GroupError> {
     let is_enabled = context.config.load().groups.streams.is_enabled;
     check_enabled(context, Family::Streams, is_enabled, STREAMS_VERSION)
 }

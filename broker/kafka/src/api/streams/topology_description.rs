@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use weir_coordinator::group::GroupError;
 use weir_network::connection::{Outcome, Request};
 
-use super::check_protocol;
+use super::check_protocol_enabled;
 use crate::api::Context;
 use crate::api::group_response::encode;
 
@@ -20,8 +20,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 }
 
 fn store(context: &Context, request: &Request, body: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
-    check_protocol(context)?;
-    context.authorizer(request).group(&body.group_id)?;
+    check_protocol_enabled(context)?;
+    context.authorizer(request).check_group(&body.group_id)?;
     if !context.config.load().groups.streams.keeps_topology_descriptions {
         let why = "Topology descriptions are disabled: group.streams.topology.description.plugin.class is not set.";
         return Err(GroupError::new(ResponseError::UnsupportedVersion, why));

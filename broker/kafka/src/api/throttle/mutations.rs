@@ -19,8 +19,8 @@ use weir_network::quotas::Client;
 use crate::api::Context;
 use crate::controller::decide::{CreatedTopic, Decision};
 
-const EXCEEDED: i16 = ResponseError::ThrottlingQuotaExceeded.code();
-const MESSAGE: StrBytes = StrBytes::from_static_str(
+const QUOTA_EXCEEDED_CODE: i16 = ResponseError::ThrottlingQuotaExceeded.code();
+const QUOTA_EXCEEDED_MESSAGE: StrBytes = StrBytes::from_static_str(
     "The client exceeded its controller_mutation_rate quota for creating and deleting partitions. Retry later.",
 );
 
@@ -46,7 +46,7 @@ pub(in crate::api) fn apply_quota<R: MutationResponse>(
         Ok(ApiKey::CreatePartitions) => 3,
         _ => 0,
     };
-    let topics = record_costs(image, &decision.records);
+    let topics = mutation_counts(image, &decision.records);
     let (refused, pause_ms) = charge(&client, &topics, request.header.api_version >= strict_version);
     let mut topics = topics.iter();
     let mut is_kept = || topics.next().is_none_or(|(topic, _)| !refused.contains(topic));
@@ -58,7 +58,7 @@ pub(in crate::api) fn apply_quota<R: MutationResponse>(
 }
 
 /// Returns each record's topic and the number of partitions that it creates or deletes.
-fn record_costs(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
+fn mutation_counts(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
     let mut created: BTreeMap<Uuid, &str> = BTreeMap::new();
     let known = |id| {
         image
@@ -106,8 +106,8 @@ impl MutationResponse for CreateTopicsResponse {
         for topic in self.topics.iter_mut().filter(|it| refused.contains(it.name.as_str())) {
             *topic = CreatableTopicResult::default()
                 .with_name(topic.name.clone())
-                .with_error_code(EXCEEDED)
-                .with_error_message(Some(MESSAGE))
+                .with_error_code(QUOTA_EXCEEDED_CODE)
+                .with_error_message(Some(QUOTA_EXCEEDED_MESSAGE))
                 .with_configs(Some(Vec::new()));
         }
     }
@@ -117,7 +117,7 @@ impl MutationResponse for CreatePartitionsResponse {
     fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
         self.throttle_time_ms = pause_ms;
         for topic in self.results.iter_mut().filter(|it| refused.contains(it.name.as_str())) {
-            (topic.error_code, topic.error_message) = (EXCEEDED, Some(MESSAGE));
+            (topic.error_code, topic.error_message) = (QUOTA_EXCEEDED_CODE, Some(QUOTA_EXCEEDED_MESSAGE));
         }
     }
 }
@@ -127,7 +127,7 @@ impl MutationResponse for DeleteTopicsResponse {
         self.throttle_time_ms = pause_ms;
         for topic in self.responses.iter_mut().filter(|it| it.error_code == 0) {
             if topic.name.as_ref().is_some_and(|name| refused.contains(name.as_str())) {
-                (topic.error_code, topic.error_message) = (EXCEEDED, Some(MESSAGE));
+                (topic.error_code, topic.error_message) = (QUOTA_EXCEEDED_CODE, Some(QUOTA_EXCEEDED_MESSAGE));
             }
         }
     }

@@ -9,17 +9,17 @@ use weir_coordinator::transaction::{Partitions, Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_response::{detached, encode};
+use crate::api::group_response::{encode, without_client_id};
 
 /// The first version whose clients understand PRODUCER_FENCED.
-const FENCED_VERSION: i16 = 2;
+const PRODUCER_FENCED_VERSION: i16 = 2;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AddOffsetsToTxnRequest = or_close!(request.decode());
     let authorizer = context.authorizer(&request);
     if let Err(error) = authorizer
-        .transactional_id(&body.transactional_id)
-        .and_then(|()| authorizer.group(&body.group_id))
+        .check_transactional_id(&body.transactional_id)
+        .and_then(|()| authorizer.check_group(&body.group_id))
     {
         return encode(
             &request.header,
@@ -39,11 +39,11 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         bumps_epoch: false,
     };
     let (header, added) = (
-        detached(&request.header),
+        without_client_id(&request.header),
         call_coordinator(&**context, &body.transactional_id, add),
     );
     Outcome::later(async move {
-        let code = code_of(&added.await, header.api_version >= FENCED_VERSION);
+        let code = code_of(&added.await, header.api_version >= PRODUCER_FENCED_VERSION);
         encode(
             &header,
             &AddOffsetsToTxnResponse::default().with_error_code(code),

@@ -15,17 +15,17 @@ use weir_coordinator::service::transaction::{BROKERS_VERSION, add_partitions};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_response::{detached, encode};
+use crate::api::group_response::{encode, without_client_id};
 use crate::api::guard::Authorizer;
 use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AddPartitionsToTxnRequest = or_close!(request.decode());
-    let header = detached(&request.header);
+    let header = without_client_id(&request.header);
     let version = header.api_version;
     let authorizer = context.authorizer(&request);
     if version >= BROKERS_VERSION
-        && let Err(error) = authorizer.cluster()
+        && let Err(error) = authorizer.check_cluster()
     {
         return encode(
             &header,
@@ -74,9 +74,9 @@ fn denied_topics(
     authorizer: Authorizer<'_>,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Option<BTreeMap<Arc<str>, ResponseError>> {
-    let allowed = authorizer.transactional_id(&transaction.transactional_id);
+    let allowed = authorizer.check_transactional_id(&transaction.transactional_id);
     let denied = transaction.topics.iter().filter_map(|topic| {
-        let error = allowed.and_then(|()| authorizer.topic(&topic.name)).err()?;
+        let error = allowed.and_then(|()| authorizer.check_topic(&topic.name)).err()?;
         Some((topic.name.as_str().into(), error))
     });
     let denied: BTreeMap<_, _> = denied.collect();

@@ -21,12 +21,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let found = if budget.is_exhausted() {
             Err(TOO_LARGE)
         } else {
-            authorizer.transactional_id(&id).and_then(|()| find(context, &id))
+            authorizer.check_transactional_id(&id).and_then(|()| find(context, &id))
         };
         let mut state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
         state
             .topics
-            .retain(|topic| authorizer.unaudited().topic(&topic.topic).is_ok());
+            .retain(|topic| authorizer.unaudited().check_topic(&topic.topic).is_ok());
         budget.consume(encoded_len(&state, request.header.api_version));
         state.with_transactional_id(id)
     };

@@ -10,17 +10,20 @@ use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_response::{detached, encode};
+use crate::api::group_response::{encode, without_client_id};
 
 /// The first version whose clients understand PRODUCER_FENCED.
-const FENCED_VERSION: i16 = 2;
+const PRODUCER_FENCED_VERSION: i16 = 2;
 /// The first version that bumps the producer epoch with every transaction.
 const TXN_V2_VERSION: i16 = 5;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: EndTxnRequest = or_close!(request.decode());
-    let header = detached(&request.header);
-    if let Err(error) = context.authorizer(&request).transactional_id(&body.transactional_id) {
+    let header = without_client_id(&request.header);
+    if let Err(error) = context
+        .authorizer(&request)
+        .check_transactional_id(&body.transactional_id)
+    {
         return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
     }
     let bumps_epoch = header.api_version >= TXN_V2_VERSION;
@@ -36,7 +39,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     Outcome::later(async move {
         let ended = ended.await;
         let mut response =
-            EndTxnResponse::default().with_error_code(code_of(&ended, header.api_version >= FENCED_VERSION));
+            EndTxnResponse::default().with_error_code(code_of(&ended, header.api_version >= PRODUCER_FENCED_VERSION));
         if let Some(granted) = ended.as_ref().ok().filter(|_| bumps_epoch) {
             (response.producer_id.0, response.producer_epoch) = (granted.producer.id, granted.producer.epoch);
         }

@@ -29,7 +29,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let response = match list(&context, &body) {
             Ok(mut states) => {
                 let authorizer = context.authorizer(&request).unaudited();
-                states.retain(|state| authorizer.transactional_id(&state.transactional_id).is_ok());
+                states.retain(|state| authorizer.check_transactional_id(&state.transactional_id).is_ok());
                 let is_known = |state: &str| {
                     TRANSIENT_STATES.contains(&state) || Status::ALL.iter().any(|status| status.name() == state)
                 };

@@ -12,26 +12,30 @@ use weir_coordinator::transaction::Producer;
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::txn_offset_commit::{self, TOPIC_ID_VERSION};
 
-use crate::api::group_response::{await_result, check_group_id, detached};
+use crate::api::group_response::{await_result, check_group_id, without_client_id};
 use crate::api::{Context, offset_commit};
 
 /// The first version whose clients understand COORDINATOR_LOAD_IN_PROGRESS.
-const LOADING_VERSION: i16 = 2;
+const LOAD_IN_PROGRESS_VERSION: i16 = 2;
 /// The first version with transaction protocol V2, which adds partitions implicitly.
 const TXN_V2_VERSION: i16 = 5;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
     let body = or_close!(txn_offset_commit::decode(&request.body, version));
-    let (context, header) = (context.clone(), detached(&request.header));
+    let (context, header) = (context.clone(), without_client_id(&request.header));
     let mut commit = body.commit;
     let authorizer = context.authorizer(&request);
     let allowed = authorizer
-        .transactional_id(&body.transactional_id)
-        .and_then(|()| authorizer.group(&commit.group_id))
+        .check_transactional_id(&body.transactional_id)
+        .and_then(|()| authorizer.check_group(&commit.group_id))
         .map(|()| authorizer);
-    let mut response =
-        offset_commit::take_invalid(&mut commit, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
+    let mut response = offset_commit::take_invalid_partitions(
+        &mut commit,
+        &context.node.image(),
+        version >= TOPIC_ID_VERSION,
+        allowed,
+    );
     let producer = TransactionalProducer {
         transactional_id: body.transactional_id,
         producer: Producer {
@@ -66,7 +70,8 @@ async fn commit_in_transaction(
 fn adapt_to_version(response: &mut OffsetCommitResponse, version: i16) {
     response.topics.retain(|topic| !topic.partitions.is_empty());
     for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        if version < LOADING_VERSION && partition.error_code == ResponseError::CoordinatorLoadInProgress.code() {
+        if version < LOAD_IN_PROGRESS_VERSION && partition.error_code == ResponseError::CoordinatorLoadInProgress.code()
+        {
             partition.error_code = ResponseError::CoordinatorNotAvailable.code();
         }
     }

@@ -9,17 +9,17 @@ use weir_coordinator::service::transaction::write_txn_markers;
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_response::detached;
+use crate::api::group_response::without_client_id;
 use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let header = detached(&request.header);
+    let header = without_client_id(&request.header);
     let all = or_close!(codec::decode(&request.body, header.api_version));
     or_close!(check_count(
         &context.limits,
         all.iter().map(|it| it.partitions.len()).sum()
     ));
-    let written = write_txn_markers(&**context, all, context.authorizer(&request).cluster());
+    let written = write_txn_markers(&**context, all, context.authorizer(&request).check_cluster());
     Outcome::later(async move {
         let (response, failed) = written.await;
         let encoded = codec::encode(&header, &response);

@@ -27,11 +27,11 @@ use super::{ApiError, Decision};
 /// The wildcard code in filters.
 const ANY: i8 = 1;
 /// An ACL counts as one more against `weir.max.acls` per this many bytes of text.
-const BYTES_PER_WEIGHT: usize = 512;
+const BYTES_PER_ACL_UNIT: usize = 512;
 /// Limits filters × ACLs per deletion, because it blocks all other metadata changes.
-const MAX_COMPARISONS: usize = 100_000_000;
-/// The maximum total [`weight`] of the ACLs that one deletion matches.
-const MAX_MATCHED: usize = 50_000;
+const MAX_FILTER_COMPARISONS: usize = 100_000_000;
+/// The maximum total [`acl_limit_units`] of the ACLs that one deletion matches.
+const MAX_MATCHED_ACL_UNITS: usize = 50_000;
 const INVALID_CODE_MESSAGE: &str = "Invalid resource type, pattern type, operation or permission type.";
 
 /// Builds the DescribeAcls response, sorted by resource.
@@ -93,7 +93,7 @@ pub fn create_acls(
     let candidates = acls().filter(|it| names.contains(it.resource_name.as_str()));
     let mut known: HashSet<Rule> = candidates.filter_map(rule_of).collect();
     let mut total: usize = acls()
-        .map(|it| weight([&it.resource_name, &it.principal, &it.host]))
+        .map(|it| acl_limit_units([&it.resource_name, &it.principal, &it.host]))
         .sum();
     let (mut records, is_upgraded) = (Vec::new(), knows_security(image));
     let mut create = |creation: &AclCreation| {
@@ -112,12 +112,12 @@ pub fn create_acls(
         if known.contains(&rule) {
             return Ok(());
         }
-        if total + weight(texts) > max_rules {
+        if total + acl_limit_units(texts) > max_rules {
             let message =
                 format!("The ACL limit is reached (weir.max.acls={max_rules}). Delete some ACLs or raise the limit.");
             return Err(ApiError::new(ResponseError::PolicyViolation, message));
         }
-        total += weight(texts);
+        total += acl_limit_units(texts);
         records.push(Record::AccessControlEntry(record_of(new_id(), rule.clone())));
         known.insert(rule);
         Ok(())
@@ -151,7 +151,7 @@ pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<D
             format!("A request can delete at most {MAX_RECORDS_PER_OPERATION} ACLs. Use fewer or narrower filters.");
         Decision::without_records(vec![failed(ApiError::invalid_request(message)); request.filters.len()])
     };
-    if request.filters.len().saturating_mul(image.acls().len()) > MAX_COMPARISONS {
+    if request.filters.len().saturating_mul(image.acls().len()) > MAX_FILTER_COMPARISONS {
         return too_much();
     }
     let rules: Vec<(Uuid, Rule)> = image
@@ -168,8 +168,8 @@ pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<D
         let mut result = DeleteAclsFilterResult::default().with_error_message(None);
         for (id, rule) in rules.iter().filter(|(_, rule)| filter.chooses(rule)) {
             removed.insert(*id);
-            matched += weight([&rule.name, &rule.principal, &rule.host]);
-            if removed.len() > MAX_RECORDS_PER_OPERATION || matched > MAX_MATCHED {
+            matched += acl_limit_units([&rule.name, &rule.principal, &rule.host]);
+            if removed.len() > MAX_RECORDS_PER_OPERATION || matched > MAX_MATCHED_ACL_UNITS {
                 return too_much();
             }
             result.matching_acls.push(matching_acl(rule.clone()));
@@ -210,18 +210,18 @@ pub fn removed_rule(acl: &DeleteAclsMatchingAcl) -> Option<Rule> {
 
 /// Parses a filter; `None` if an enum code is invalid.
 pub fn filter_of(filter: &DeleteAclsFilter) -> Option<Filter> {
-    fn or_any<T>(code: i8, read: fn(i8) -> Option<T>) -> Option<Option<T>> {
+    fn parse_code_or_wildcard<T>(code: i8, read: fn(i8) -> Option<T>) -> Option<Option<T>> {
         if code == ANY { Some(None) } else { read(code).map(Some) }
     }
     let text = |text: &Option<StrBytes>| text.as_deref().map(str::to_owned);
     Some(Filter {
-        resource: or_any(filter.resource_type_filter, ResourceType::from_code)?,
+        resource: parse_code_or_wildcard(filter.resource_type_filter, ResourceType::from_code)?,
         name: text(&filter.resource_name_filter),
         names: Names::from_code(filter.pattern_type_filter)?,
         principal: text(&filter.principal_filter),
         host: text(&filter.host_filter),
-        operation: or_any(filter.operation, Operation::from_code)?,
-        permission: or_any(filter.permission_type, Permission::from_code)?,
+        operation: parse_code_or_wildcard(filter.operation, Operation::from_code)?,
+        permission: parse_code_or_wildcard(filter.permission_type, Permission::from_code)?,
     })
 }
 
@@ -253,6 +253,6 @@ fn matching_acl(rule: Rule) -> DeleteAclsMatchingAcl {
 }
 
 /// How much an ACL with these strings counts against `weir.max.acls`.
-fn weight(texts: [&String; 3]) -> usize {
-    1 + texts.iter().map(|text| text.len()).sum::<usize>() / BYTES_PER_WEIGHT
+fn acl_limit_units(texts: [&String; 3]) -> usize {
+    1 + texts.iter().map(|text| text.len()).sum::<usize>() / BYTES_PER_ACL_UNIT
 }

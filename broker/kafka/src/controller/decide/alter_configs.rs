@@ -22,9 +22,9 @@ use node::metadata::topic_name::validate_topic_name;
 
 use super::{ApiError, Context, Decision, occurrences};
 
-const BROKER: i8 = ResourceType::Broker as i8;
+const BROKER_RESOURCE_TYPE: i8 = ResourceType::Broker as i8;
 /// The code of the operation that needs no value.
-const DELETE: i8 = 1;
+const DELETE_OPERATION: i8 = 1;
 
 /// A config operation (`AlterConfigOp.OpType`).
 #[derive(Clone, Copy)]
@@ -39,7 +39,7 @@ impl Operation {
     fn from_code(code: i8) -> Result<Self, ApiError> {
         match code {
             0 => Ok(Self::Set),
-            DELETE => Ok(Self::Delete),
+            DELETE_OPERATION => Ok(Self::Delete),
             2 => Ok(Self::Append),
             3 => Ok(Self::Subtract),
             // Kafka's controller fails on an unknown operation with this error and no message.
@@ -53,7 +53,7 @@ pub fn incremental_alter_configs(
     context: &Context<'_>,
     request: &IncrementalAlterConfigsRequest,
 ) -> Decision<IncrementalAlterConfigsResponse> {
-    let (records, errors) = decide_each(
+    let (records, errors) = decide_each_resource(
         context,
         &request.resources,
         request.validate_only,
@@ -69,7 +69,7 @@ pub fn incremental_alter_configs(
 }
 
 /// Decides each resource with `alter`. Returns the records to append, and each resource's error in request order.
-fn decide_each<R>(
+fn decide_each_resource<R>(
     context: &Context<'_>,
     resources: &[R],
     validate_only: bool,
@@ -105,7 +105,7 @@ fn alter_resource(
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();
     check_configs(resource)?;
-    let kind = kind_of(resource.resource_type)?;
+    let kind = parse_resource_type(resource.resource_type)?;
     check_resource_name(context, kind, name)?;
 
     let current = context.image.overrides(kind, name);
@@ -119,7 +119,7 @@ fn alter_resource(
 
 /// Decides an AlterConfigs request, which replaces all overrides. Returns one result per resource, in request order.
 pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision<AlterConfigsResponse> {
-    let (records, errors) = decide_each(
+    let (records, errors) = decide_each_resource(
         context,
         &request.resources,
         request.validate_only,
@@ -157,7 +157,7 @@ fn replace_resource(
             return Err(duplicate_key_error(property));
         }
     }
-    let kind = kind_of(resource.resource_type)?;
+    let kind = parse_resource_type(resource.resource_type)?;
     check_resource_name(context, kind, name)?;
     let current = context.image.overrides(kind, name);
     // Keep the link's settings, so that replacing the overrides does not detach a mirror topic from its link.
@@ -177,7 +177,7 @@ fn replace_resource(
     Ok(configure(&context.plain(), budget, kind, name, &overrides, properties)?)
 }
 
-fn kind_of(code: i8) -> Result<ResourceType, ApiError> {
+fn parse_resource_type(code: i8) -> Result<ResourceType, ApiError> {
     ResourceType::from_code(code).ok_or_else(|| ApiError::invalid_request(format!("Unknown resource type {code}.")))
 }
 
@@ -189,12 +189,12 @@ fn check_configs(resource: &AlterConfigsResource) -> Result<(), ApiError> {
         if !names.insert(name) {
             return Err(duplicate_key_error(name));
         }
-        if config.value.is_none() && config.config_operation != DELETE {
+        if config.value.is_none() && config.config_operation != DELETE_OPERATION {
             return Err(null_value_error(name));
         }
         Operation::from_code(config.config_operation).map_err(|error| match resource.resource_type {
             // In Kafka the broker validates broker resources first, with a different error.
-            BROKER => ApiError {
+            BROKER_RESOURCE_TYPE => ApiError {
                 error: ResponseError::InvalidRequest,
                 ..error
             },
@@ -274,7 +274,7 @@ fn alter_property(
                 .cloned()
                 .or_else(|| context.configs.default_value(kind, name))
                 .unwrap_or_default();
-            let value = changed_list(&current, operation, given);
+            let value = apply_list_operation(&current, operation, given);
             check_lengths(name, Some(&value))?;
             value
         }
@@ -285,7 +285,7 @@ fn alter_property(
 
 /// Appends the missing elements, or removes the first occurrence of each subtracted one. As in Kafka, whitespace is
 /// part of an element. The result is validated later.
-fn changed_list(current: &str, operation: Operation, given: &str) -> String {
+fn apply_list_operation(current: &str, operation: Operation, given: &str) -> String {
     let mut list: Vec<&str> = current.split(',').filter(|element| !element.is_empty()).collect();
     for element in split_like_java(given) {
         let position = list.iter().position(|other| *other == element);

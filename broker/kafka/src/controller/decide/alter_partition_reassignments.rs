@@ -61,7 +61,7 @@ pub fn reassign_partitions(
                 .with_error_message(error.as_ref().and_then(ApiError::text))
         });
         let mut partitions: Vec<_> = partitions.collect();
-        match check_table(image, &topic.name, &topic_moves) {
+        match check_table_colocation(image, &topic.name, &topic_moves) {
             Ok(()) => moves.extend(topic_moves),
             Err(error) => {
                 for it in partitions.iter_mut().filter(|it| it.error_code == 0) {
@@ -91,7 +91,7 @@ pub fn reassign_partitions(
 }
 
 /// Rejects moves that leave no node with all partitions of a table, if the cluster requires one.
-fn check_table(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
+fn check_table_colocation(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
     let Some(topic) = image.topic(topic).filter(|_| {
         needs_common_node(
             image,

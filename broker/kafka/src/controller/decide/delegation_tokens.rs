@@ -93,7 +93,7 @@ pub fn change_token(
         TokenChange::Expire(period_ms) if period_ms >= 0 => period_ms,
         TokenChange::Expire(_) => {
             return Decision {
-                records: vec![removal(token)],
+                records: vec![removal_record(token)],
                 response: Ok(now_ms),
             };
         }
@@ -113,7 +113,7 @@ pub fn change_token(
 pub fn remove_expired_tokens(image: &Image, now_ms: i64) -> Decision<()> {
     let expired = image.delegation_tokens().iter().filter(|it| has_expired(it, now_ms));
     Decision {
-        records: expired.take(MAX_RECORDS_PER_OPERATION).map(removal).collect(),
+        records: expired.take(MAX_RECORDS_PER_OPERATION).map(removal_record).collect(),
         response: (),
     }
 }
@@ -122,7 +122,7 @@ fn has_expired(token: &DelegationTokenRecord, now_ms: i64) -> bool {
     token.expiration_timestamp < now_ms
 }
 
-fn removal(token: &DelegationTokenRecord) -> Record {
+fn removal_record(token: &DelegationTokenRecord) -> Record {
     let token_id = token.token_id.clone();
     Record::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id })
 }

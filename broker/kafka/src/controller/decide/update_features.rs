@@ -21,10 +21,10 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 /// The first version without per-feature results.
-const NO_RESULTS_VERSION: i16 = 2;
+const FIRST_VERSION_WITHOUT_RESULTS: i16 = 2;
 
 /// The lowest `metadata.version` that Kafka does not downgrade from.
-const FINAL_METADATA_VERSION: i16 = 32;
+const FIRST_IRREVERSIBLE_METADATA_VERSION: i16 = 32;
 
 /// Decides an UpdateFeatures request of this version.
 pub fn update_features(
@@ -51,7 +51,7 @@ pub fn update_features(
             .with_error_message(Some(StrBytes::from_static_str("NONE")))
     });
     let mut response = UpdateFeaturesResponse::default().with_error_message(None);
-    if version < NO_RESULTS_VERSION {
+    if version < FIRST_VERSION_WITHOUT_RESULTS {
         response.results = results.collect();
     }
     if request.validate_only {
@@ -95,7 +95,7 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
             "it cannot be downgraded: the metadata may contain records that earlier releases cannot read".to_owned(),
         );
     }
-    if level < current && name == METADATA_VERSION && current >= FINAL_METADATA_VERSION {
+    if level < current && name == METADATA_VERSION && current >= FIRST_IRREVERSIBLE_METADATA_VERSION {
         return Err(format!("it cannot be downgraded from level {current}"));
     }
     if level < current && kind == UPGRADE {

@@ -33,8 +33,11 @@ pub fn alter_users(
     if request.deletions.len() + request.upsertions.len() > MAX_RECORDS_PER_OPERATION {
         return Decision::without_records(uniform_response(request, Some(&ApiError::too_many_records())));
     }
-    let deletions = request.deletions.iter().map(|it| (&it.name, deletion(image, it)));
-    let upsertions = request.upsertions.iter().map(|it| (&it.name, upsertion(it)));
+    let deletions = request
+        .deletions
+        .iter()
+        .map(|it| (&it.name, deletion_record(image, it)));
+    let upsertions = request.upsertions.iter().map(|it| (&it.name, upsertion_record(it)));
     let mut changes: BTreeMap<&StrBytes, Result<Record, ApiError>> = BTreeMap::new();
     for (user, change) in deletions.chain(upsertions) {
         let mark_duplicate = |first: &mut Result<Record, ApiError>| {
@@ -82,7 +85,7 @@ pub fn add_first_user(
     let wanted = request.upsertions.iter().filter(|_| image.credentials().is_empty());
     match wanted
         .take(Hash::ALL.len() * (1 + MAX_INITIAL_USERS))
-        .map(upsertion)
+        .map(upsertion_record)
         .collect()
     {
         Ok(records) => Decision {
@@ -93,8 +96,8 @@ pub fn add_first_user(
     }
 }
 
-fn deletion(image: &Image, deletion: &ScramCredentialDeletion) -> Result<Record, ApiError> {
-    let hash = hash_of(&deletion.name, deletion.mechanism)?;
+fn deletion_record(image: &Image, deletion: &ScramCredentialDeletion) -> Result<Record, ApiError> {
+    let hash = scram_hash_algorithm(&deletion.name, deletion.mechanism)?;
     if image.credentials().get(&deletion.name, hash.id()).is_none() {
         let message = "The credential to delete does not exist.";
         return Err(ApiError::new(ResponseError::ResourceNotFound, message));
@@ -105,23 +108,23 @@ fn deletion(image: &Image, deletion: &ScramCredentialDeletion) -> Result<Record,
     }))
 }
 
-fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
-    let hash = hash_of(&upsertion.name, upsertion.mechanism)?;
+fn upsertion_record(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
+    let hash = scram_hash_algorithm(&upsertion.name, upsertion.mechanism)?;
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     if !ITERATIONS.contains(&iterations) {
         let (min, max) = ITERATIONS.into_inner();
         let how = if iterations < min { "few" } else { "many" };
-        return Err(unacceptable(format!(
+        return Err(unacceptable_credential(format!(
             "Too {how} iterations: the count must be between {min} and {max}."
         )));
     }
     if upsertion.name.len().max(upsertion.salt.len()) > MAX_FIELD_BYTES {
-        return Err(unacceptable(format!(
+        return Err(unacceptable_credential(format!(
             "The user name and the salt must not exceed {MAX_FIELD_BYTES} bytes each."
         )));
     }
     if upsertion.salted_password.is_empty() {
-        return Err(unacceptable("The salted password must not be empty."));
+        return Err(unacceptable_credential("The salted password must not be empty."));
     }
     let credential = Credential::of_salted(hash, &upsertion.salted_password, &upsertion.salt, iterations);
     Ok(Record::UserScramCredential(UserScramCredentialRecord {
@@ -134,15 +137,15 @@ fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
     }))
 }
 
-fn hash_of(user: &str, mechanism: i8) -> Result<Hash, ApiError> {
+fn scram_hash_algorithm(user: &str, mechanism: i8) -> Result<Hash, ApiError> {
     if user.is_empty() {
-        return Err(unacceptable("The user name must not be empty."));
+        return Err(unacceptable_credential("The user name must not be empty."));
     }
     let message = "Unknown SCRAM mechanism. Use SCRAM-SHA-256 or SCRAM-SHA-512.";
     Hash::with_id(mechanism).ok_or_else(|| ApiError::new(ResponseError::UnsupportedSaslMechanism, message))
 }
 
-fn unacceptable(message: impl Into<String>) -> ApiError {
+fn unacceptable_credential(message: impl Into<String>) -> ApiError {
     ApiError::new(ResponseError::UnacceptableCredential, message)
 }
 

@@ -16,9 +16,9 @@ use crate::controller::decide::ApiError;
 const ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];
 
 /// The match types of a filter component.
-const EXACT: i8 = 0;
-const DEFAULT: i8 = 1;
-const SPECIFIED: i8 = 2;
+const MATCH_EXACT: i8 = 0;
+const MATCH_DEFAULT: i8 = 1;
+const MATCH_SPECIFIED: i8 = 2;
 
 /// Builds the DescribeClientQuotas response.
 pub fn describe_client_quotas(
@@ -29,7 +29,7 @@ pub fn describe_client_quotas(
     match check_filter(&request.components) {
         Ok(()) => DescribeClientQuotasResponse::default()
             .with_error_message(Some(StrBytes::default()))
-            .with_entries(Some(found.map(entry).collect())),
+            .with_entries(Some(found.map(to_quota_entry).collect())),
         Err(error) => DescribeClientQuotasResponse::default()
             .with_error_code(error.code())
             .with_error_message(error.text())
@@ -42,13 +42,13 @@ fn matches_filter(parts: &[EntityPart], request: &DescribeClientQuotasRequest) -
     let is_matched = |wanted: &ComponentData| {
         let part = parts.iter().find(|part| part.entity_type == *wanted.entity_type);
         part.is_some_and(|part| {
-            wanted.match_type == SPECIFIED || part.entity_name.as_deref() == wanted._match.as_deref()
+            wanted.match_type == MATCH_SPECIFIED || part.entity_name.as_deref() == wanted._match.as_deref()
         })
     };
     request.components.iter().all(is_matched) && (!request.strict || parts.len() == request.components.len())
 }
 
-fn entry((parts, values): (&[EntityPart], &QuotaValues)) -> EntryData {
+fn to_quota_entry((parts, values): (&[EntityPart], &QuotaValues)) -> EntryData {
     let text = |text: &String| StrBytes::from_string(text.clone());
     let part = |it: &EntityPart| {
         EntityData::default()
@@ -79,9 +79,9 @@ fn check_filter(components: &[ComponentData]) -> Result<(), ApiError> {
             ));
         }
         match (component.match_type, &component._match) {
-            (EXACT, Some(_)) | (DEFAULT | SPECIFIED, None) => {}
-            (EXACT, None) => return invalid(format!("The filter component for {kind} requires a name.")),
-            (DEFAULT | SPECIFIED, Some(_)) => {
+            (MATCH_EXACT, Some(_)) | (MATCH_DEFAULT | MATCH_SPECIFIED, None) => {}
+            (MATCH_EXACT, None) => return invalid(format!("The filter component for {kind} requires a name.")),
+            (MATCH_DEFAULT | MATCH_SPECIFIED, Some(_)) => {
                 return invalid(format!("The filter component for {kind} must not have a name."));
             }
             (other, _) => return invalid(format!("Unknown match type {other}.")),

@@ -6,23 +6,23 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use super::text;
+use super::to_str_bytes;
 use node::metadata::image::{Image, ResourceType};
 
 /// Kafka's resource type for broker loggers, which are not stored in the metadata.
 pub const BROKER_LOGGER: i8 = 8;
 
 /// Links are listed only on request, because Kafka's tools do not know the type.
-const LINK: i8 = ResourceType::Link as i8;
+const LINK_RESOURCE_TYPE: i8 = ResourceType::Link as i8;
 
 /// All resource types, in response order.
-const TYPES: [i8; 6] = [
+const RESOURCE_TYPES: [i8; 6] = [
     ResourceType::Group as i8,
     ResourceType::ClientMetrics as i8,
     BROKER_LOGGER,
     ResourceType::Broker as i8,
     ResourceType::Topic as i8,
-    LINK,
+    LINK_RESOURCE_TYPE,
 ];
 
 /// Lists all topics and brokers, and the groups and client metrics subscriptions that have configuration. Version 0
@@ -34,17 +34,20 @@ pub fn list_config_resources(
 ) -> ListConfigResourcesResponse {
     let requested: BTreeSet<i8> = match version {
         0 => BTreeSet::from([ResourceType::ClientMetrics.code()]),
-        _ if request.resource_types.is_empty() => TYPES.into_iter().filter(|kind| *kind != LINK).collect(),
+        _ if request.resource_types.is_empty() => RESOURCE_TYPES
+            .into_iter()
+            .filter(|kind| *kind != LINK_RESOURCE_TYPE)
+            .collect(),
         _ => request.resource_types.iter().copied().collect(),
     };
-    if !requested.iter().all(|kind| TYPES.contains(kind)) {
+    if !requested.iter().all(|kind| RESOURCE_TYPES.contains(kind)) {
         return ListConfigResourcesResponse::default().with_error_code(ResponseError::UnsupportedVersion.code());
     }
     let mut resources = Vec::new();
-    for kind in TYPES.into_iter().filter(|kind| requested.contains(kind)) {
+    for kind in RESOURCE_TYPES.into_iter().filter(|kind| requested.contains(kind)) {
         let named = |name: &str| {
             ConfigResource::default()
-                .with_resource_name(text(name))
+                .with_resource_name(to_str_bytes(name))
                 .with_resource_type(kind)
         };
         match ResourceType::from_code(kind) {

@@ -7,18 +7,18 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::authorized_operations::{NOT_REQUESTED, ON_CLUSTER};
-use super::{View, text};
+use super::authorized_operations::{ALL_CLUSTER_OPERATIONS, NOT_REQUESTED};
+use super::{View, to_str_bytes};
 
 /// The endpoint types.
-pub(crate) const BROKERS: i8 = 1;
-pub(crate) const CONTROLLERS: i8 = 2;
+pub(crate) const BROKER_ENDPOINT_TYPE: i8 = 1;
+pub(crate) const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 
 /// Builds the DescribeCluster response. Version 0 has no endpoint type and lists the brokers.
 pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     match request.endpoint_type {
-        BROKERS => {}
-        CONTROLLERS => {
+        BROKER_ENDPOINT_TYPE => {}
+        CONTROLLER_ENDPOINT_TYPE => {
             let message =
                 "This is an endpoint of type BROKER. Use a controller listener to list the controllers.".to_owned();
             return error_response(ResponseError::MismatchedEndpointType, message);
@@ -31,19 +31,19 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
     let brokers = view.brokers(request.include_fenced_brokers).map(|(broker, endpoint)| {
         DescribeClusterBroker::default()
             .with_broker_id(BrokerId(broker.id))
-            .with_host(text(&endpoint.host))
+            .with_host(to_str_bytes(&endpoint.host))
             .with_port(i32::from(endpoint.port))
-            .with_rack(broker.rack.as_deref().map(text))
+            .with_rack(broker.rack.as_deref().map(to_str_bytes))
             .with_is_fenced(broker.fenced)
     });
     let operations = if request.include_cluster_authorized_operations {
-        ON_CLUSTER
+        ALL_CLUSTER_OPERATIONS
     } else {
         NOT_REQUESTED
     };
     DescribeClusterResponse::default()
-        .with_endpoint_type(BROKERS)
-        .with_cluster_id(text(view.image.cluster_id()))
+        .with_endpoint_type(BROKER_ENDPOINT_TYPE)
+        .with_cluster_id(to_str_bytes(view.image.cluster_id()))
         .with_controller_id(view.controller())
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(operations)

@@ -11,7 +11,7 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use super::authorized_operations::ON_TOPIC;
+use super::authorized_operations::ALL_TOPIC_OPERATIONS;
 use super::{LeaderAndEpoch, NO_BROKER, View, broker_ids, topic_name};
 use node::metadata::image::{Partition, Topic};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
@@ -49,7 +49,7 @@ pub fn describe_some_topic_partitions(
     };
     let is_cursor_valid = all || request.cursor.is_none() || names.contains(from);
     let Some(from_partition) = usize::try_from(from_partition).ok().filter(|_| is_cursor_valid) else {
-        return invalid_cursor(request);
+        return invalid_cursor_response(request);
     };
 
     names.retain(|name| is_visible(name));
@@ -73,8 +73,8 @@ pub fn describe_some_topic_partitions(
         let count = found.leaders.len();
         let end = count.min(start.saturating_add(left));
         let partitions = found.partitions().take(end).skip(start);
-        let shown =
-            partitions.map(|(index, known, leadership)| partition(view, (found.topic, index), known, leadership));
+        let shown = partitions
+            .map(|(index, known, leadership)| describe_partition(view, (found.topic, index), known, leadership));
         response.topics.push(known_topic(found.topic, shown.collect()));
         if end < count {
             response.next_cursor = Some(cursor(name, end as i32));
@@ -100,7 +100,7 @@ fn known_topic(
         .with_topic_id(topic.id)
         .with_is_internal(is_internal_topic(&topic.name))
         .with_partitions(partitions)
-        .with_topic_authorized_operations(ON_TOPIC)
+        .with_topic_authorized_operations(ALL_TOPIC_OPERATIONS)
 }
 
 fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
@@ -112,10 +112,10 @@ fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
         .with_error_code(error.code())
         .with_name(Some(topic_name(name)))
         .with_is_internal(is_internal_topic(name))
-        .with_topic_authorized_operations(ON_TOPIC)
+        .with_topic_authorized_operations(ALL_TOPIC_OPERATIONS)
 }
 
-fn partition(
+fn describe_partition(
     view: &View<'_>,
     (topic, index): (&Topic, i32),
     partition: &Partition,
@@ -134,11 +134,11 @@ fn partition(
         .with_isr_nodes(broker_ids(listed.in_sync.iter()))
         .with_eligible_leader_replicas(Some(Vec::new()))
         .with_last_known_elr(Some(Vec::new()))
-        .with_offline_replicas(view.offline(&listed.replicas))
+        .with_offline_replicas(view.offline_replicas(&listed.replicas))
 }
 
 /// If the cursor is negative or names an unrequested topic, every topic gets INVALID_REQUEST.
-fn invalid_cursor(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+fn invalid_cursor_response(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let topics = request.topics.iter().map(|topic| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_error_code(ResponseError::InvalidRequest.code())

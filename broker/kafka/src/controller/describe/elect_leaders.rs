@@ -92,7 +92,8 @@ fn elect_leader(
         ),
         Some((topic, partition, leader)) => {
             let preferred = partition.replicas.first().copied().unwrap_or(NO_BROKER);
-            let is_in_sync = || view.is_alive(preferred) && view.in_sync(topic, index, partition).contains(&preferred);
+            let is_in_sync =
+                || view.is_alive(preferred) && view.in_sync_replicas(topic, index, partition).contains(&preferred);
             match election {
                 PREFERRED if leader != preferred && leader != NO_BROKER && is_in_sync() => {
                     let election = Election {

@@ -26,14 +26,14 @@ impl View<'_> {
         leader: i32,
     ) -> ListedReplicas<'p> {
         let mut replicas = Cow::Borrowed(&*partition.replicas);
-        let mut in_sync = self.in_sync(topic, index, partition);
+        let mut in_sync = self.in_sync_replicas(topic, index, partition);
         if !self.image.has_any_tie_breakers() || !self.image.has_tie_breakers(topic.id) {
             return ListedReplicas { replicas, in_sync };
         }
         replicas = self.image.listed_replicas(GroupId::new(topic.id, index), partition);
         if partition.replicas.contains(&leader) {
             if !replicas.contains(&leader) {
-                show_leader(replicas.to_mut(), &in_sync, leader);
+                insert_tie_breaker_leader(replicas.to_mut(), &in_sync, leader);
             }
             // A local replica learns of a new leader before that leader has reported its ISR.
             if !in_sync.contains(&leader) {
@@ -57,7 +57,7 @@ impl View<'_> {
                 continue;
             };
             let mut state = TieBreakerState::new(placement.tie_breaker, placement.listed);
-            let in_sync = self.in_sync(topic, group.partition, partition);
+            let in_sync = self.in_sync_replicas(topic, group.partition, partition);
             state.is_in_sync = shown.leader_id.0 >= 0 && state.broker.is_some_and(|node| in_sync.contains(&node));
             state.counts = !self.image.tie_breaker_shares_rack(group);
             state.is_moving = partition.is_changing();
@@ -68,7 +68,7 @@ impl View<'_> {
 
 /// Adds a leading tie-breaker to the list, never as the preferred replica. It replaces a replica, except during a
 /// reassignment, when the list is longer anyway.
-fn show_leader(replicas: &mut Vec<i32>, in_sync: &[i32], leader: i32) {
+fn insert_tie_breaker_leader(replicas: &mut Vec<i32>, in_sync: &[i32], leader: i32) {
     if replicas.len() == 2 {
         let successor = replicas.iter().rposition(|node| in_sync.contains(node));
         replicas.remove(successor.unwrap_or(1));

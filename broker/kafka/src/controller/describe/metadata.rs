@@ -16,8 +16,8 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use super::authorized_operations::{NOT_REQUESTED, ON_CLUSTER, ON_TOPIC};
-use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, broker_ids, text, topic_name};
+use super::authorized_operations::{ALL_CLUSTER_OPERATIONS, ALL_TOPIC_OPERATIONS, NOT_REQUESTED};
+use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, broker_ids, to_str_bytes, topic_name};
 use node::metadata::image::{Broker, Image, Partition, Topic};
 use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic, validate_topic_name};
 
@@ -94,7 +94,7 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
             .collect(),
         RequestedTopics::Ids(ids) => ids.into_iter().map(|id| topic_by_id(view, id, version)).collect(),
         RequestedTopics::Malformed(topics) => {
-            return MetadataResponse::default().with_topics(topics.iter().map(malformed).collect());
+            return MetadataResponse::default().with_topics(topics.iter().map(invalid_request_result).collect());
         }
     };
     if request.unknown_tagged_fields.contains_key(&TIE_BREAKER_TAG) {
@@ -111,7 +111,7 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
         |(broker, _): &(&Broker, _)| runs(broker) || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
     let brokers: Vec<_> = view.brokers(true).filter(is_listed).collect();
     let operations = if request.include_topic_authorized_operations {
-        ON_TOPIC
+        ALL_TOPIC_OPERATIONS
     } else {
         NOT_REQUESTED
     };
@@ -123,18 +123,18 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
     let brokers = brokers.into_iter().map(|(broker, endpoint)| {
         MetadataResponseBroker::default()
             .with_node_id(BrokerId(broker.id))
-            .with_host(text(&endpoint.host))
+            .with_host(to_str_bytes(&endpoint.host))
             .with_port(i32::from(endpoint.port))
-            .with_rack(broker.rack.as_deref().map(text))
+            .with_rack(broker.rack.as_deref().map(to_str_bytes))
     });
     let cluster_operations = if request.include_cluster_authorized_operations {
-        ON_CLUSTER
+        ALL_CLUSTER_OPERATIONS
     } else {
         NOT_REQUESTED
     };
     MetadataResponse::default()
         .with_brokers(brokers.collect())
-        .with_cluster_id(Some(text(view.image.cluster_id())))
+        .with_cluster_id(Some(to_str_bytes(view.image.cluster_id())))
         .with_controller_id(view.controller())
         .with_topics(topics.collect())
         .with_cluster_authorized_operations(cluster_operations)
@@ -165,7 +165,7 @@ fn topic_by_id(view: &View<'_>, id: Uuid, version: i16) -> MetadataResponseTopic
 }
 
 /// Kafka returns INVALID_REQUEST for each topic of a malformed request, with null names as empty strings.
-fn malformed(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
+fn invalid_request_result(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_error_code(ResponseError::InvalidRequest.code())
         .with_name(Some(topic.name.clone().unwrap_or_default()))
@@ -181,12 +181,12 @@ fn known_topic(view: &View<'_>, described: &TopicDescription<'_>, version: i16) 
         .with_partitions(
             described
                 .partitions()
-                .map(|(index, known, leadership)| partition(view, (topic, index), known, leadership, version))
+                .map(|(index, known, leadership)| describe_partition(view, (topic, index), known, leadership, version))
                 .collect(),
         )
 }
 
-fn partition(
+fn describe_partition(
     view: &View<'_>,
     (topic, index): (&Topic, i32),
     partition: &Partition,
@@ -217,5 +217,5 @@ fn partition(
         .with_leader_epoch(leadership.epoch)
         .with_replica_nodes(replicas)
         .with_isr_nodes(isr)
-        .with_offline_replicas(view.offline(&listed.replicas))
+        .with_offline_replicas(view.offline_replicas(&listed.replicas))
 }

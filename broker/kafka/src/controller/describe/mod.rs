@@ -164,14 +164,14 @@ impl<'a> View<'a> {
     }
 
     /// The replicas of a partition that are in sync.
-    fn in_sync<'p>(&self, topic: &Topic, index: i32, partition: &'p Partition) -> Cow<'p, [i32]> {
+    fn in_sync_replicas<'p>(&self, topic: &Topic, index: i32, partition: &'p Partition) -> Cow<'p, [i32]> {
         let reported = self.leaders.in_sync(topic, index);
         reported.map_or(Cow::Borrowed(&partition.isr), |reported| {
             Cow::Owned(reported.into_vec())
         })
     }
 
-    fn offline(&self, replicas: &[i32]) -> Vec<BrokerId> {
+    fn offline_replicas(&self, replicas: &[i32]) -> Vec<BrokerId> {
         broker_ids(replicas.iter().filter(|id| !self.is_alive(**id)))
     }
 }
@@ -184,6 +184,6 @@ fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-fn text(text: &str) -> StrBytes {
+fn to_str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

@@ -10,10 +10,10 @@ use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUser
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::image::Image;
 
-use super::text;
+use super::to_str_bytes;
 
-const NO_CREDENTIALS: &str = "The user does not exist: it has no SCRAM credentials.";
-const NAMED_TWICE: &str = "The request names the same user twice.";
+const NO_CREDENTIALS_MESSAGE: &str = "The user does not exist: it has no SCRAM credentials.";
+const DUPLICATE_USER_MESSAGE: &str = "The request names the same user twice.";
 
 /// Describes the named users, or all if none is named, sorted by name.
 pub fn describe_users(
@@ -29,7 +29,7 @@ pub fn describe_users(
         counts.extend(credentials.users().map(|user| (user, 1)));
     }
     let results = counts.into_iter().map(|(user, count)| {
-        let result = DescribeUserScramCredentialsResult::default().with_user(text(user));
+        let result = DescribeUserScramCredentialsResult::default().with_user(to_str_bytes(user));
         let infos = credentials.of_user(user).map(|it| {
             CredentialInfo::default()
                 .with_mechanism(it.mechanism)
@@ -37,9 +37,9 @@ pub fn describe_users(
         });
         let infos: Vec<_> = infos.collect();
         let (error, message) = match count {
-            1 if infos.is_empty() => (ResponseError::ResourceNotFound, NO_CREDENTIALS),
+            1 if infos.is_empty() => (ResponseError::ResourceNotFound, NO_CREDENTIALS_MESSAGE),
             1 => return result.with_credential_infos(infos),
-            _ => (ResponseError::DuplicateResource, NAMED_TWICE),
+            _ => (ResponseError::DuplicateResource, DUPLICATE_USER_MESSAGE),
         };
         let message = StrBytes::from_static_str(message);
         result.with_error_code(error.code()).with_error_message(Some(message))

@@ -4,19 +4,19 @@ use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::{Budget, Charge};
+use super::{Budget, MemoryCharge};
 
 /// A memory reservation; released on drop.
 #[derive(Debug)]
 pub struct Held {
-    charge: Charge,
+    charge: MemoryCharge,
 }
 
 impl Budget {
     /// Waits for memory for a request of `bytes`.
     pub async fn hold(self: &Arc<Self>, address: IpAddr, bytes: usize) -> Held {
         let mut held = Held {
-            charge: Charge::new(&self.large, address),
+            charge: MemoryCharge::new(&self.large, address),
         };
         held.grow(bytes).await;
         held
@@ -27,7 +27,7 @@ impl Held {
     /// Waits until the reservation has grown to `bytes` in total.
     pub async fn grow(&mut self, bytes: usize) {
         let charge = &mut self.charge;
-        let cap = charge.pool().frame_cap(bytes);
+        let cap = charge.pool().max_frame_charge(bytes);
         let more = cap.saturating_sub(charge.bytes());
         if !charge.is_overdrawn() && more > 0 && !charge.try_take(more) {
             wait(charge, Some(more)).await;
@@ -39,7 +39,7 @@ impl Held {
 }
 
 /// Waits for `bytes`, or for the overdraft if that is `None`.
-async fn wait(charge: &mut Charge, bytes: Option<usize>) {
+async fn wait(charge: &mut MemoryCharge, bytes: Option<usize>) {
     if let Some(mut wait) = charge.wait(bytes) {
         let grant = poll_fn(|cx| wait.poll(cx)).await;
         charge.add_grant(grant);
@@ -54,7 +54,7 @@ mod tests {
     async fn reservation_blocks_others_until_dropped() {
         let budget = Budget::new(1 << 20);
         let address = |last: u8| IpAddr::from([127, 0, 0, last]);
-        let cap = budget.large.frame_cap(300 << 10);
+        let cap = budget.large.max_frame_charge(300 << 10);
         let (one, other) = (budget.hold(address(1), cap).await, budget.hold(address(2), cap).await);
         assert_eq!(budget.in_use(), 2 * cap);
         let third = tokio::spawn({

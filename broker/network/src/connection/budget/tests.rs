@@ -1,7 +1,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::task::{Context, Poll, Waker};
 
-use super::{Charge, Grant, Pool};
+use super::{Grant, MemoryCharge, Pool};
 
 const IP_A: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 const IP_B: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
@@ -13,9 +13,9 @@ fn cx() -> Context<'static> {
 #[test]
 fn waiters_are_served_in_order() {
     let pool = Pool::new(100, 100);
-    let (mut first, mut returned) = (Charge::new(&pool, IP_A), Charge::new(&pool, IP_A));
-    let mut second = Charge::new(&pool, IP_A);
-    let mut third = Charge::new(&pool, IP_A);
+    let (mut first, mut returned) = (MemoryCharge::new(&pool, IP_A), MemoryCharge::new(&pool, IP_A));
+    let mut second = MemoryCharge::new(&pool, IP_A);
+    let mut third = MemoryCharge::new(&pool, IP_A);
     assert!(first.try_take(60) && returned.try_take(30));
     let mut large = second.wait(Some(50)).unwrap();
     assert!(!third.try_take(5), "barged past a waiter");
@@ -33,9 +33,9 @@ fn waiters_are_served_in_order() {
 #[test]
 fn cancelled_waiter_does_not_block_others() {
     let pool = Pool::new(100, 100);
-    let mut holder = Charge::new(&pool, IP_A);
+    let mut holder = MemoryCharge::new(&pool, IP_A);
     assert!(holder.try_take(60));
-    let mut waiting = Charge::new(&pool, IP_A);
+    let mut waiting = MemoryCharge::new(&pool, IP_A);
     let large = waiting.wait(Some(100)).unwrap();
     let mut small = waiting.wait(Some(40)).unwrap();
     assert_eq!(small.poll(&mut cx()), Poll::Pending);
@@ -45,7 +45,7 @@ fn cancelled_waiter_does_not_block_others() {
     };
     waiting.add_grant(grant);
     // A grant that is dropped without being polled releases its bytes.
-    let mut other = Charge::new(&pool, IP_A);
+    let mut other = MemoryCharge::new(&pool, IP_A);
     let granted = other.wait(Some(1)).unwrap();
     drop(holder);
     assert_eq!(pool.in_use(), 41);
@@ -58,7 +58,7 @@ fn cancelled_waiter_does_not_block_others() {
 #[test]
 fn only_one_partial_frame_may_exceed_the_budget() {
     let pool = Pool::new(100, 100);
-    let (mut first, mut second) = (Charge::new(&pool, IP_A), Charge::new(&pool, IP_A));
+    let (mut first, mut second) = (MemoryCharge::new(&pool, IP_A), MemoryCharge::new(&pool, IP_A));
     assert!(first.try_take(50) && second.try_take(50));
     assert!(first.wait(Some(25)).is_none() && first.is_overdrawn());
     let mut wait_second = second.wait(Some(25)).unwrap();
@@ -73,11 +73,11 @@ fn only_one_partial_frame_may_exceed_the_budget() {
 #[test]
 fn next_overdraft_waits_until_pool_is_within_limit() {
     let pool = Pool::new(100, 100);
-    let mut whole = Charge::new(&pool, IP_A);
+    let mut whole = MemoryCharge::new(&pool, IP_A);
     assert!(whole.wait(None).is_none() && whole.is_overdrawn());
     whole.finalize(150, false);
     assert_eq!(pool.in_use(), 150);
-    let mut next = Charge::new(&pool, IP_B).wait(None).unwrap();
+    let mut next = MemoryCharge::new(&pool, IP_B).wait(None).unwrap();
     assert_eq!(next.poll(&mut cx()), Poll::Pending);
     drop(whole);
     assert_eq!(next.poll(&mut cx()), Poll::Ready(Grant::Overdraft));
@@ -89,9 +89,9 @@ fn next_overdraft_waits_until_pool_is_within_limit() {
 fn address_at_its_limit_does_not_block_others() {
     let pool = Pool::new(100, 50);
     let (mut mine, mut more, mut yours) = (
-        Charge::new(&pool, IP_A),
-        Charge::new(&pool, IP_A),
-        Charge::new(&pool, IP_B),
+        MemoryCharge::new(&pool, IP_A),
+        MemoryCharge::new(&pool, IP_A),
+        MemoryCharge::new(&pool, IP_B),
     );
     assert!(mine.try_take(40) && !more.try_take(20));
     let mut wait_more = more.wait(Some(20)).unwrap();
@@ -109,13 +109,15 @@ fn address_at_its_limit_does_not_block_others() {
 #[test]
 fn grants_rotate_between_addresses() {
     let pool = Pool::new(100, 90);
-    let mut charges: Vec<_> = vec![Charge::new(&pool, IP_A)];
-    let mut yours = Charge::new(&pool, IP_B);
-    let mut holder = Charge::new(&pool, IP_B);
+    let mut charges: Vec<_> = vec![MemoryCharge::new(&pool, IP_A)];
+    let mut yours = MemoryCharge::new(&pool, IP_B);
+    let mut holder = MemoryCharge::new(&pool, IP_B);
     assert!(holder.try_take(60) && charges[0].try_take(40));
     // IP_A gets the overdraft first, so IP_B must get it next.
     assert!(charges[0].wait(Some(1)).is_none() && charges[0].is_overdrawn());
-    let mut mine: Vec<_> = (0..3).map(|_| Charge::new(&pool, IP_A).wait(None).unwrap()).collect();
+    let mut mine: Vec<_> = (0..3)
+        .map(|_| MemoryCharge::new(&pool, IP_A).wait(None).unwrap())
+        .collect();
     let mut your = yours.wait(None).unwrap();
     drop(charges);
     assert_eq!(mine[0].poll(&mut cx()), Poll::Pending);
@@ -132,13 +134,13 @@ fn grants_rotate_between_addresses() {
 #[test]
 fn every_reservation_path_sets_low_memory_flag() {
     let pool = Pool::new(100, 100);
-    let ways: [fn(&mut Charge); 3] = [
+    let ways: [fn(&mut MemoryCharge); 3] = [
         |charge| assert!(charge.try_take(80)),
         |charge| assert!(charge.wait(Some(80)).is_none()),
         |charge| charge.finalize(80, false),
     ];
     for take in ways {
-        let mut charge = Charge::new(&pool, IP_A);
+        let mut charge = MemoryCharge::new(&pool, IP_A);
         take(&mut charge);
         assert!(pool.is_low());
         drop(charge);
@@ -152,7 +154,11 @@ fn produce_shards_total_an_eighth_of_the_budget() {
         let budget = super::Budget::new(total);
         let shards = budget.produce.iter().count();
         assert_eq!(shards > 1, is_sharded);
-        let mut charges: Vec<_> = budget.produce.iter().map(|pool| Charge::new(pool, IP_A)).collect();
+        let mut charges: Vec<_> = budget
+            .produce
+            .iter()
+            .map(|pool| MemoryCharge::new(pool, IP_A))
+            .collect();
         for charge in &mut charges {
             assert!(charge.try_take(total / 8 / shards) && !charge.try_take(1));
         }

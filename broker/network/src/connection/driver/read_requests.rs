@@ -12,12 +12,12 @@ use kafka_protocol::messages::ApiKey;
 use weir_metrics::Limit;
 use weir_wire::{RequestHeader, versions};
 
-use super::super::budget::{Charge, Grant, Pool};
+use super::super::budget::{Grant, MemoryCharge, Pool};
 use super::super::frames::FrameError;
 use super::super::limits::{DECODED_MULTIPLE, FRAME_STEP, FREE_BYTES, SMALL_FRAME, WAITING_BYTES};
-use super::super::response_memory::{POLL_INTERVAL, may_be_large};
+use super::super::response_memory::{POLL_INTERVAL, may_have_large_response};
 use super::super::service::{Outcome, Request, Service};
-use super::{Connection, Ended, Pending, defer_if_large, ready_bytes};
+use super::{Connection, Ended, PendingResponse, defer_if_large, ready_response_bytes};
 use crate::connection::limits::LARGE_REQUEST;
 
 impl<S: Service> Connection<S> {
@@ -26,7 +26,7 @@ impl<S: Service> Connection<S> {
         let limits = &self.shared.limits;
         if self.pending.len() >= limits.max_pipelined || self.uncharged_bytes >= WAITING_BYTES {
             Some(Limit::MaxPipelinedRequests)
-        } else if self.output.memory() + self.ready_memory >= limits.max_connection_response_bytes {
+        } else if self.output.buffered_bytes() + self.ready_memory >= limits.max_connection_response_bytes {
             Some(Limit::MaxConnectionResponseBytes)
         } else if self.responses.must_drain() {
             Some(Limit::MaxResponseBytes)
@@ -41,7 +41,7 @@ impl<S: Service> Connection<S> {
             && let Some(limit) = blocking
         {
             self.shared.metrics.limits.reached(limit);
-            self.tick_soon();
+            self.schedule_early_timeout_check();
         }
         self.paused_by = blocking;
     }
@@ -67,12 +67,12 @@ impl<S: Service> Connection<S> {
                 },
             };
             match complete {
-                Some(frame) if may_be_large(api_key(&frame)) && !self.responses.room().is_available() => {
+                Some(frame) if may_have_large_response(api_key(&frame)) && !self.responses.room().is_available() => {
                     self.parked_frame = Some(frame);
                     self.wait_for_response_memory(is_new);
                     return Ok(dispatched);
                 }
-                Some(frame) if self.must_wait(&frame) => {
+                Some(frame) if self.awaits_earlier_request(&frame) => {
                     // The frame is complete, so stop its timeout.
                     self.step_started = None;
                     self.parked_frame = Some(frame);
@@ -100,8 +100,8 @@ impl<S: Service> Connection<S> {
     /// Whether this frame must wait for an earlier request. Only produces may overtake a produce, so that later
     /// requests see its effect, as in Kafka, which handles one request per connection at a time. Nothing overtakes a
     /// deferred large request, which has not even been decoded yet.
-    fn must_wait(&self, frame: &Bytes) -> bool {
-        let is_later = |pending: &Pending| matches!(pending.outcome, Outcome::Later(_));
+    fn awaits_earlier_request(&self, frame: &Bytes) -> bool {
+        let is_later = |pending: &PendingResponse| matches!(pending.outcome, Outcome::Later(_));
         let last = self.pending.back();
         last.is_some_and(|last| last.is_barrier && is_later(last))
             || !is_produce(frame)
@@ -134,7 +134,7 @@ impl<S: Service> Connection<S> {
             charge.add_grant(grant);
         }
         if grant == Grant::Overdraft {
-            self.tick_soon();
+            self.schedule_early_timeout_check();
         }
         let now = Instant::now();
         self.frame_started += now.duration_since(self.wait_since);
@@ -151,7 +151,7 @@ impl<S: Service> Connection<S> {
         if len > SMALL_FRAME {
             let multiple = if is_produce { 1 } else { DECODED_MULTIPLE };
             let total = len.saturating_mul(multiple);
-            return self.charge_to(&budget.large.clone(), total, total);
+            return self.raise_frame_charge(&budget.large.clone(), total, total);
         }
         if !is_produce {
             self.charge = None;
@@ -163,22 +163,22 @@ impl<S: Service> Connection<S> {
             .as_ref()
             .is_none_or(|charge| !Arc::ptr_eq(charge.pool(), pool))
         {
-            let mut charge = Charge::new(pool, self.address);
-            if charge.try_take(pool.frame_cap(len)) {
+            let mut charge = MemoryCharge::new(pool, self.address);
+            if charge.try_take(pool.max_frame_charge(len)) {
                 self.charge = Some(charge);
                 return true;
             }
-            let mut charge = Charge::new(&budget.large, self.address);
+            let mut charge = MemoryCharge::new(&budget.large, self.address);
             if charge.try_take(len) {
                 self.charge = Some(charge);
                 return true;
             }
         }
-        self.charge_to(&pool.clone(), len, len)
+        self.raise_frame_charge(&pool.clone(), len, len)
     }
 
     /// Raises the current frame's charge to `total`; `needed` is its eventual charge. Returns false if it must wait.
-    fn charge_to(&mut self, pool: &Arc<Pool>, total: usize, needed: usize) -> bool {
+    fn raise_frame_charge(&mut self, pool: &Arc<Pool>, total: usize, needed: usize) -> bool {
         let address = self.address;
         // Drop the charge that the frame had in another pool while it was incomplete.
         if self
@@ -188,12 +188,12 @@ impl<S: Service> Connection<S> {
         {
             self.charge = None;
         }
-        let charge = self.charge.get_or_insert_with(|| Charge::new(pool, address));
+        let charge = self.charge.get_or_insert_with(|| MemoryCharge::new(pool, address));
         if charge.is_overdrawn() || charge.bytes() >= total {
             return true;
         }
         let is_large = Arc::ptr_eq(pool, &self.shared.budget.large);
-        let cap = pool.frame_cap(needed);
+        let cap = pool.max_frame_charge(needed);
         let more = match total.min(cap).saturating_sub(charge.bytes()) {
             _ if is_large && total > cap => None,
             0 => return true,
@@ -207,7 +207,7 @@ impl<S: Service> Connection<S> {
         self.budget_wait = charge.wait(more.map(|more| rest.min(pool.max_grant_bytes()).max(more)));
         if self.budget_wait.is_none() {
             if charge.is_overdrawn() {
-                self.tick_soon();
+                self.schedule_early_timeout_check();
             }
             return true;
         }
@@ -236,19 +236,19 @@ impl<S: Service> Connection<S> {
             // Charge each step before reading it. Only the first read, up to SMALL_FRAME, is uncharged.
             let step_end = (self.frames.buffered() / FRAME_STEP + 1) * FRAME_STEP;
             let end = step_end.min(frame_len);
-            let charged = self.charge.as_ref().map_or(0, Charge::bytes);
+            let charged = self.charge.as_ref().map_or(0, MemoryCharge::bytes);
             if self.charge.is_none() || self.step_end != end {
-                self.begin_step();
+                self.restart_frame_step_timer();
                 self.step_end = end;
             }
-            let is_charged = charged >= end || self.charge.as_ref().is_some_and(Charge::is_overdrawn);
-            if !is_charged && !self.charge_to(&self.shared.budget.large.clone(), end, frame_len) {
+            let is_charged = charged >= end || self.charge.as_ref().is_some_and(MemoryCharge::is_overdrawn);
+            if !is_charged && !self.raise_frame_charge(&self.shared.budget.large.clone(), end, frame_len) {
                 return Ok(true);
             }
             limit = end - self.frames.buffered();
         } else if frame_len > FREE_BYTES && self.charge.is_none() {
-            self.begin_step();
-            if !self.charge_to(&self.shared.budget.arriving.clone(), frame_len, frame_len) {
+            self.restart_frame_step_timer();
+            if !self.raise_frame_charge(&self.shared.budget.arriving.clone(), frame_len, frame_len) {
                 return Ok(true);
             }
         }
@@ -282,11 +282,11 @@ impl<S: Service> Connection<S> {
     }
 
     /// Restarts the timeout for the next charged step of a frame.
-    fn begin_step(&mut self) {
+    fn restart_frame_step_timer(&mut self) {
         let now = Instant::now();
         if self.charge.is_none() {
             self.frame_started = self.step_started.unwrap_or(now);
-            self.tick_soon();
+            self.schedule_early_timeout_check();
         }
         self.step_started = Some(now);
     }
@@ -306,7 +306,7 @@ impl<S: Service> Connection<S> {
         let (outcome, api) = match RequestHeader::decode(&mut frame) {
             Ok(header) => {
                 let api = versions::position(header.api.key).unwrap_or(usize::MAX);
-                let is_barrier = len > LARGE_REQUEST && may_be_large(header.api.key);
+                let is_barrier = len > LARGE_REQUEST && may_have_large_response(header.api.key);
                 let request = Request {
                     header,
                     body: frame,
@@ -340,10 +340,10 @@ impl<S: Service> Connection<S> {
             }
         }
         self.uncharged_bytes += uncharged_bytes;
-        let response_bytes = ready_bytes(&outcome);
+        let response_bytes = ready_response_bytes(&outcome);
         self.ready_memory += response_bytes;
-        self.responses.set(self.output.memory() + self.ready_memory);
-        self.pending.push_back(Pending {
+        self.responses.set(self.output.buffered_bytes() + self.ready_memory);
+        self.pending.push_back(PendingResponse {
             outcome,
             api,
             received_at,
@@ -376,7 +376,7 @@ impl<S: Service> Connection<S> {
         }
         self.refused = true;
         self.charge = None;
-        self.pending.push_back(Pending {
+        self.pending.push_back(PendingResponse {
             outcome: Outcome::Close(error.to_string().into()),
             api: usize::MAX,
             received_at: self.received_at,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::io::Interest;
 use weir_metrics::Limit;
 
-use super::super::budget::Charge;
+use super::super::budget::MemoryCharge;
 use super::super::limits::{CONTENDED, LEAST_READ, Limits, OVERDRAFT, SLOWEST_BYTES_PER_SECOND};
 use super::super::service::Service;
 use super::{Connection, Ended};
@@ -35,8 +35,8 @@ impl<S: Service> Connection<S> {
             if is_idle && (nothing_pending || !self.output.is_empty()) {
                 return Some(Ended::Idle);
             }
-            self.frames.release();
-            let next = tick_interval(limits, self.tick_divisor());
+            self.frames.free_empty_buffer();
+            let next = tick_interval(limits, self.frame_timeout_divisor());
             let next = match limits.idle_timeout {
                 Some(timeout) if !is_idle => next.min(timeout - inactive),
                 _ => next,
@@ -63,7 +63,7 @@ impl<S: Service> Connection<S> {
 
     /// Whether response memory is exhausted and this connection holds a significant amount.
     fn hogs_response_memory(&self) -> bool {
-        self.responses.must_drain() && self.output.memory() + self.ready_memory >= LEAST_READ
+        self.responses.must_drain() && self.output.buffered_bytes() + self.ready_memory >= LEAST_READ
     }
 
     /// Schedules an early timer check if this client's unread responses hold memory that others need.
@@ -143,18 +143,18 @@ impl<S: Service> Connection<S> {
     }
 
     /// The next timer interval is the frame timeout divided by this value.
-    fn tick_divisor(&self) -> u32 {
+    fn frame_timeout_divisor(&self) -> u32 {
         match &self.charge {
             Some(charge) if charge.is_overdrawn() => OVERDRAFT.0,
-            _ if self.output.memory() + self.ready_memory >= LEAST_READ => CONTENDED.0,
+            _ if self.output.buffered_bytes() + self.ready_memory >= LEAST_READ => CONTENDED.0,
             _ if self.step_started.is_some() || self.paused_by.is_some() || self.budget_wait.is_some() => CONTENDED.0,
             _ => 1,
         }
     }
 
     /// Moves the timer forward, because a frame that holds memory has a shorter timeout under contention.
-    pub(super) fn tick_soon(&mut self) {
-        let is_overdrawn = self.charge.as_ref().is_some_and(Charge::is_overdrawn);
+    pub(super) fn schedule_early_timeout_check(&mut self) {
+        let is_overdrawn = self.charge.as_ref().is_some_and(MemoryCharge::is_overdrawn);
         let divisor = if is_overdrawn { OVERDRAFT.0 } else { CONTENDED.0 };
         let soon = Instant::now() + tick_interval(&self.shared.limits, divisor);
         if self.timer.deadline() > soon.into() {

@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use storage::journal::GroupId;
 use weir_wire::produce::ProducePartition;
 
-use super::{BatchSequence, MAX_FOLLOWING};
+use super::{BatchSequence, MAX_FOLLOWING_BATCHES};
 use crate::connection::MAX_TRACKED_PARTITIONS;
 
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl AcceptedBatches {
         if entries.len() >= MAX_TRACKED_PARTITIONS && !entries.contains_key(&partition) {
             entries.clear();
         }
-        let remaining = MAX_FOLLOWING;
+        let remaining = MAX_FOLLOWING_BATCHES;
         entries.insert(
             partition,
             LastAccepted {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::error::ResponseError;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
-use super::{BatchSequence, MAX_FOLLOWING};
+use super::{BatchSequence, MAX_FOLLOWING_BATCHES};
 use crate::connection::MAX_TRACKED_PARTITIONS;
 
 /// This long after the last rejection, no affected batch is still in flight.
@@ -81,7 +81,7 @@ impl RejectedBatches {
         match error {
             Some(error) if earliest.is_some() || entries.by_partition.len() < MAX_TRACKED_PARTITIONS => {
                 let batch = earliest.filter(|earliest| batch.follows(*earliest)).unwrap_or(batch);
-                let remaining = MAX_FOLLOWING;
+                let remaining = MAX_FOLLOWING_BATCHES;
                 entries.by_partition.insert(
                     key,
                     Rejection {

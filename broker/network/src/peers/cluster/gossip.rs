@@ -25,7 +25,7 @@ impl Cluster {
                     node.hear_of(node_id, led);
                 }
             }
-            self.pause(GOSSIP_INTERVAL);
+            self.sleep_unless_stopping(GOSSIP_INTERVAL);
         }
     }
 
@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     /// Handles [`PeerRequest::LedBy`].
-    pub(super) fn handle_led_by(&self, node_id: i32) -> PeerResponse {
+    pub(super) fn handle_leader_query(&self, node_id: i32) -> PeerResponse {
         match self.node().and_then(|node| node.led_by(node_id)) {
             Some(led) => PeerResponse::Leads(led.into_iter().map(LedPartition::from).collect()),
             None => PeerResponse::Later("the node is not reachable from here".to_owned()),

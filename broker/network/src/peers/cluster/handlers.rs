@@ -22,7 +22,7 @@ impl Cluster {
     pub(in crate::peers) fn handle_request(&self, request: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
         let response = match request {
             PeerRequest::State => {
-                let state = self.own_state();
+                let state = self.own_bootstrap_state();
                 PeerResponse::State {
                     node_id: state.node_id,
                     cluster_id: state.cluster_id,
@@ -30,7 +30,7 @@ impl Cluster {
                     life: self.incarnation,
                 }
             }
-            PeerRequest::Join { node_id, directory } => self.runtime.block_on(self.admit(node_id, directory)),
+            PeerRequest::Join { node_id, directory } => self.runtime.block_on(self.admit_node(node_id, directory)),
             PeerRequest::Register {
                 node_id,
                 directory: (id, epoch),
@@ -73,7 +73,7 @@ impl Cluster {
             PeerRequest::AllocateProducerIds { node_id } => self.allocate_producer_ids(node_id),
             PeerRequest::ShareProducerIds => self.share_producer_ids(),
             PeerRequest::DiskUsage => return self.report_disk_usage(),
-            PeerRequest::LedBy { node_id } => self.handle_led_by(node_id),
+            PeerRequest::LedBy { node_id } => self.handle_leader_query(node_id),
             PeerRequest::Stopping { node_id, life } => self.handle_stopping(node_id, life),
             // The listener handles these, because it owns the connection.
             PeerRequest::OfLevel2(_) | PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     /// The node and `service`, if both have started and this node is the controller; otherwise the response to send.
-    pub(super) fn as_controller<T>(&self, service: Option<T>) -> Result<(Arc<Node>, T), PeerResponse> {
+    pub(super) fn require_controller<T>(&self, service: Option<T>) -> Result<(Arc<Node>, T), PeerResponse> {
         let starting = || PeerResponse::Later("the node is still starting".to_owned());
         let (node, service) = self.node().zip(service).ok_or_else(starting)?;
         if !node.is_controller() {
@@ -102,7 +102,7 @@ impl Cluster {
     }
 
     async fn handle_table_change(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
-        let (node, tables) = match self.as_controller(self.services.tables.get()) {
+        let (node, tables) = match self.require_controller(self.services.tables.get()) {
             Ok(ready) => ready,
             Err(response) => return (response, Bytes::new()),
         };
@@ -120,7 +120,7 @@ impl Cluster {
         }
     }
 
-    async fn admit(&self, node_id: i32, directory: Uuid) -> PeerResponse {
+    async fn admit_node(&self, node_id: i32, directory: Uuid) -> PeerResponse {
         // Before the bootstrap node has registered, voters would be chosen without it and regardless of roles.
         if self
             .controller_image()
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     fn handle_forwarded(&self, origin: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
-        let (node, api) = match self.as_controller(self.api.get()) {
+        let (node, api) = match self.require_controller(self.api.get()) {
             Ok(ready) => ready,
             Err(response) => return (response, Bytes::new()),
         };
@@ -184,7 +184,7 @@ impl Cluster {
 
     /// Proposes a metadata change as the controller, and waits until it is committed and applied.
     async fn propose_and_wait<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> (Option<R>, PeerResponse) {
-        let (node, ()) = match self.as_controller(Some(())) {
+        let (node, ()) = match self.require_controller(Some(())) {
             Ok(ready) => ready,
             Err(response) => return (None, response),
         };

@@ -70,7 +70,7 @@ impl Cluster {
         let mut warn_at = Some(Instant::now() + UNREACHABLE_GRACE);
         loop {
             let (responses, is_listed) = self.poll_bootstrap_nodes();
-            let reason = match decide(&self.own_state(), is_listed, &responses) {
+            let reason = match decide(&self.own_bootstrap_state(), is_listed, &responses) {
                 Decision::Bootstrap if seeded.is_some() => {
                     "no node in --cluster has the metadata of this node's adopted or restored partitions".to_owned()
                 }
@@ -118,7 +118,7 @@ impl Cluster {
                 tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");
                 logged = reason;
             }
-            self.pause(RETRY_INTERVAL);
+            self.sleep_unless_stopping(RETRY_INTERVAL);
         }
     }
 
@@ -164,7 +164,7 @@ impl Cluster {
 
         let register = move || {
             _ = sender.send(cluster.register_with_controller(&own, &wanted));
-            cluster.declare_after_upgrade(&own, &wanted);
+            cluster.reregister_after_upgrade(&own, &wanted);
         };
         spawn("weir-register", register).map_err(ClusterError::Threads)?;
         let started = Instant::now();
@@ -218,7 +218,7 @@ impl Cluster {
                     "waiting for all nodes in --cluster to register and become voters; remove any node that has left from the list"
                 );
             }
-            self.pause(RETRY_INTERVAL);
+            self.sleep_unless_stopping(RETRY_INTERVAL);
         }
     }
 
@@ -249,14 +249,14 @@ impl Cluster {
             if !std::mem::replace(&mut logged, true) {
                 tracing::info!(target: LOG_TARGET, "waiting for the controller");
             }
-            self.pause(RETRY_INTERVAL);
+            self.sleep_unless_stopping(RETRY_INTERVAL);
         }
     }
 
     /// Registers again after the upgrade to `weir.version` 2, which first stores the node's declared settings.
-    fn declare_after_upgrade(&self, node: &Node, registration: &Registration) {
+    fn reregister_after_upgrade(&self, node: &Node, registration: &Registration) {
         while !self.is_stopping() && !has_level_2(&node.image()) {
-            self.pause(RETRY_INTERVAL);
+            self.sleep_unless_stopping(RETRY_INTERVAL);
         }
         if !self.is_stopping() && !self.declaration().records(&node.image(), self.node_id).is_empty() {
             self.register_with_controller(node, registration);
@@ -275,7 +275,7 @@ impl Cluster {
                 tracing::info!(target: LOG_TARGET, ?brokers, "waiting for brokers to join with their adopted or restored partitions");
                 logged = brokers;
             }
-            self.pause(RETRY_INTERVAL);
+            self.sleep_unless_stopping(RETRY_INTERVAL);
         }
     }
 
@@ -283,7 +283,7 @@ impl Cluster {
     fn await_leaders(&self, node: &Node) {
         let started = Instant::now();
         while !node.has_heard_all_leaders() && started.elapsed() < LEADER_WAIT_TIMEOUT && !self.is_stopping() {
-            self.pause(LEADER_POLL_INTERVAL);
+            self.sleep_unless_stopping(LEADER_POLL_INTERVAL);
         }
     }
 
@@ -301,7 +301,7 @@ impl Cluster {
                     "no address in --cluster leads to this node, so the other nodes cannot reach it: set --peer-listen HOST:PORT"
                 );
             }
-            self.pause(RETRY_INTERVAL);
+            self.sleep_unless_stopping(RETRY_INTERVAL);
         }
     }
 }

@@ -49,7 +49,7 @@ impl Cluster {
 
     /// Records that a peer's process has exited.
     pub(in crate::peers) fn record_exit(&self, node: &Node, peer: i32, incarnation: Uuid) {
-        let crashed_as_leader = leads_replicated(node, peer) && !self.has_announced_stop(peer, incarnation);
+        let crashed_as_leader = leads_replicated_partition(node, peer) && !self.has_announced_stop(peer, incarnation);
         let mut departures = self.departures.lock();
         match crashed_as_leader {
             true => departures.crashed_leaders.insert(peer),
@@ -69,7 +69,7 @@ impl Cluster {
     pub fn leave(self: &Arc<Self>) {
         if let Some(node) = self.node() {
             // New leaders announce themselves at their next tick. Until then clients would find no leader.
-            wait_until(|| !leads_replicated(&node, self.node_id));
+            wait_until(|| !leads_replicated_partition(&node, self.node_id));
             self.announce_stop(&node);
         }
         self.end();
@@ -110,7 +110,7 @@ impl Cluster {
 }
 
 /// Whether a node is the known leader of a partition that keeps a quorum without it.
-fn leads_replicated(node: &Node, node_id: i32) -> bool {
+fn leads_replicated_partition(node: &Node, node_id: i32) -> bool {
     let leads = |topic_id, partition| {
         let known = node.peers().leaders().of(GroupId { topic_id, partition });
         known.is_some_and(|it| it.node_id == node_id)

@@ -23,7 +23,7 @@ impl Cluster {
     pub fn holds_back(&self, image: &Image, level: i16) -> Option<String> {
         let is_given_up = |broker: &Broker| broker.directory.is_some_and(|it| it.is_given_up());
         let others = image.brokers().filter(|it| it.id != self.node_id && !is_given_up(it));
-        let reasons = others.filter_map(|Broker { id, .. }| match self.streams.level_of(*id) {
+        let reasons = others.filter_map(|Broker { id, .. }| match self.streams.feature_level_of(*id) {
             None => Some(format!(
                 "node {id} is unreachable: start it, or remove it from the cluster"
             )),

@@ -49,17 +49,17 @@ pub(super) fn open(config: &ClusterConfig, node_id: i32) -> Result<(TcpListener,
 }
 
 /// Refers to the listener, which the accepting thread owns.
-pub(super) struct Handle {
+pub(super) struct ListenerHandle {
     pub(super) address: SocketAddr,
     /// Only Linux can shut down a listener. Elsewhere a duplicate would keep the port open.
     duplicate: Option<TcpListener>,
 }
 
-impl Handle {
+impl ListenerHandle {
     const WAKE_TIMEOUT: Duration = Duration::from_millis(100);
 
     pub(super) fn new(listener: &TcpListener) -> std::io::Result<Self> {
-        Ok(Handle {
+        Ok(ListenerHandle {
             address: listener.local_addr()?,
             duplicate: storage::host::IS_LINUX.then(|| listener.try_clone()).transpose()?,
         })
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn interrupt_wakes_accept_thread() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let handle = Handle::new(&listener).unwrap();
+        let handle = ListenerHandle::new(&listener).unwrap();
         let (woke, has_woken) = std::sync::mpsc::channel();
         std::thread::spawn(move || woke.send(listener.accept().is_ok()));
         handle.interrupt();

@@ -15,7 +15,8 @@ impl Cluster {
     /// Asks the controller for a new block of producer ids.
     pub async fn request_producer_ids(self: &Arc<Self>) -> Option<Range<i64>> {
         let (cluster, node_id) = (self.clone(), self.node_id);
-        let request = move || ids_of(cluster.send_to_controller(&PeerRequest::AllocateProducerIds { node_id })?);
+        let request =
+            move || ids_from_response(cluster.send_to_controller(&PeerRequest::AllocateProducerIds { node_id })?);
         tokio::task::spawn_blocking(request).await.ok()?
     }
 
@@ -24,7 +25,7 @@ impl Cluster {
         let (cluster, peers) = (self.clone(), self.node()?.peers().connected());
         let borrow = move |peer| {
             let request = (&PeerRequest::ShareProducerIds, &[][..]);
-            ids_of(
+            ids_from_response(
                 call_peer(cluster.dial(peer, Purpose::Call), request, BORROW_TIMEOUT)
                     .ok()?
                     .0,
@@ -37,26 +38,26 @@ impl Cluster {
 
     /// The response to [`PeerRequest::AllocateProducerIds`].
     pub(super) fn allocate_producer_ids(&self, node_id: i32) -> PeerResponse {
-        match self.as_controller(self.api.get()) {
-            Ok((_, api)) => response_with(self.runtime.block_on(api.allocate_producer_ids(node_id))),
+        match self.require_controller(self.api.get()) {
+            Ok((_, api)) => ids_to_response(self.runtime.block_on(api.allocate_producer_ids(node_id))),
             Err(response) => response,
         }
     }
 
     /// The response to [`PeerRequest::ShareProducerIds`].
     pub(super) fn share_producer_ids(&self) -> PeerResponse {
-        response_with(self.api.get().and_then(|api| api.share_producer_ids()))
+        ids_to_response(self.api.get().and_then(|api| api.share_producer_ids()))
     }
 }
 
-fn response_with(ids: Option<Range<i64>>) -> PeerResponse {
+fn ids_to_response(ids: Option<Range<i64>>) -> PeerResponse {
     ids.map_or_else(
         || PeerResponse::Later("no producer ids are available".to_owned()),
         PeerResponse::ProducerIds,
     )
 }
 
-fn ids_of(response: PeerResponse) -> Option<Range<i64>> {
+fn ids_from_response(response: PeerResponse) -> Option<Range<i64>> {
     match response {
         PeerResponse::ProducerIds(ids) if ids.start >= 0 => Some(ids),
         _ => None,

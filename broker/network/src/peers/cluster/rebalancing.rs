@@ -15,12 +15,12 @@ use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
 use crate::peers::handshake::Purpose;
 
 /// The interval between passes while a rebalance runs.
-const BUSY_PAUSE: Duration = Duration::from_millis(200);
-const IDLE_PAUSE: Duration = Duration::from_secs(1);
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a broker may take to report its disk usage.
-const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+const DISK_USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum concurrent disk usage requests.
-const MAX_CALLS: usize = 8;
+const MAX_CONCURRENT_USAGE_REQUESTS: usize = 8;
 
 impl Cluster {
     /// Runs until this node stops.
@@ -32,7 +32,11 @@ impl Cluster {
             // Dynamic settings take effect only once the node serves requests.
             let is_busy = self.api.get().is_some()
                 && node.rebalance(&self.rebalance_settings(), &|ids| self.disk_usage_of(node, ids));
-            self.pause(if is_busy { BUSY_PAUSE } else { IDLE_PAUSE });
+            self.sleep_unless_stopping(if is_busy {
+                ACTIVE_POLL_INTERVAL
+            } else {
+                IDLE_POLL_INTERVAL
+            });
         }
     }
 
@@ -60,7 +64,7 @@ impl Cluster {
             }
         };
         scope(|scope| {
-            for _ in 1..ids.len().min(MAX_CALLS) {
+            for _ in 1..ids.len().min(MAX_CONCURRENT_USAGE_REQUESTS) {
                 // If a thread cannot be started, the others do its work.
                 _ = Builder::new()
                     .name("weir-usage".to_owned())
@@ -75,7 +79,7 @@ impl Cluster {
         match call_peer(
             self.dial(id, Purpose::Call),
             (&PeerRequest::DiskUsage, &[]),
-            USAGE_TIMEOUT,
+            DISK_USAGE_TIMEOUT,
         ) {
             Ok((PeerResponse::Done { .. }, body)) => decode(&body),
             _ => None,

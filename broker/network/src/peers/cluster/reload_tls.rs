@@ -47,7 +47,7 @@ impl Cluster {
         let (cluster, mut last_error) = (self.clone(), None);
         let reload = move || {
             while !cluster.is_stopping() {
-                cluster.pause(RELOAD_INTERVAL);
+                cluster.sleep_unless_stopping(RELOAD_INTERVAL);
                 let config = cluster.api.get().map(|api| api.config());
                 let wanted = config.as_ref().and_then(|config| config.cluster.as_ref()?.tls.as_ref());
                 let changed = wanted.map(|it| &it.properties).filter(|it| !tls.goes_by(it));

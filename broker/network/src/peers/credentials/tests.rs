@@ -88,7 +88,7 @@ pub(in crate::peers) fn tls_pair() -> (PeerSocket, PeerSocket) {
 fn secret_is_required_with_and_without_tls() {
     for tls in [None, Some(&self_signed_tls())] {
         let (wire, _) = connect_pair(&peer_auth("the same", tls), &peer_auth("the same", tls)).unwrap();
-        assert_eq!(wire.plain().is_none(), tls.is_some());
+        assert_eq!(wire.plaintext_socket().is_none(), tls.is_some());
         let refusal = connect_pair(&peer_auth("guessed", tls), &peer_auth("the same", tls)).unwrap_err();
         assert!(refusal.contains("does not know this cluster's secret"), "{refusal}");
     }
@@ -128,7 +128,7 @@ fn tls_node_accepts_plaintext_only_if_allowed() {
     let (plain, strict) = (peer_auth("the same", None), peer_auth("the same", Some(&tls)));
     tls.allows_plaintext = true;
     let moving = peer_auth("the same", Some(&tls));
-    let is_encrypted = |one, other| connect_pair(one, other).map(|(wire, _)| wire.plain().is_none());
+    let is_encrypted = |one, other| connect_pair(one, other).map(|(wire, _)| wire.plaintext_socket().is_none());
     for (one, other, expected) in [
         (&plain, &moving, false),
         (&moving, &moving, true),
@@ -160,7 +160,10 @@ fn channel_binding_rejects_man_in_the_middle() {
             keys.accept(&mut PeerSocket::new(listener.accept().unwrap().0), &identity(2), true)
                 .unwrap_err()
         });
-        let (mut back, mut bytes) = (keys.open(&|| super::connect(&address), &address).unwrap(), [0; 1024]);
+        let (mut back, mut bytes) = (
+            keys.open_transport(&|| super::connect(&address), &address).unwrap(),
+            [0; 1024],
+        );
         let mut pass = |from: &mut PeerSocket, to: &mut PeerSocket| {
             let length = from.read(&mut bytes).unwrap();
             to.write_all(&bytes[..length]).unwrap();
@@ -195,7 +198,7 @@ async fn tls_session_survives_switch_to_async() {
     dialled.write_all(b"early").unwrap();
     assert_eq!(accepted.peek().unwrap(), Some(b'e'));
     let mut dialled = keys.make_async(dialled).await.unwrap();
-    let (socket, session) = keys.split_accepted(accepted);
+    let (socket, session) = keys.split_accepted_socket(accepted);
     socket.set_nonblocking(true).unwrap();
     let socket = tokio::net::TcpStream::from_std(socket).unwrap();
     let (mut accepted, mut read) = (session.unwrap().over(socket).await.unwrap(), [0; 5]);

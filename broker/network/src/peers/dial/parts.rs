@@ -15,7 +15,7 @@ pub(in crate::peers) fn send(stream: &mut PeerSocket, bytes: &[u8], slices: &[(u
     let mut sent = 0;
     for (at, slice) in slices {
         let mut rest = slice.clone();
-        let before = match stream.plain() {
+        let before = match stream.plaintext_socket() {
             Some(socket) => send_uncopied(socket, &bytes[sent..*at], &mut rest)?,
             None => &bytes[sent..*at],
         };

@@ -28,7 +28,7 @@ pub(super) enum Side {
 
 impl Side {
     /// Whether the topic's `*.replication.throttled.replicas` for this side includes the replica on `node_id`.
-    pub(super) fn throttles(self, node: &Node, group: GroupId, node_id: i32) -> bool {
+    pub(super) fn is_replica_throttled(self, node: &Node, group: GroupId, node_id: i32) -> bool {
         let list = match self {
             Side::Leader => "leader.replication.throttled.replicas",
             Side::Follower => "follower.replication.throttled.replicas",
@@ -70,9 +70,9 @@ impl TransferLimiter {
                 .iter()
                 .filter_map(|(limiter, rate)| limiter.lock().wait(Instant::now(), *rate));
             match waits.max() {
-                Some(wait) => cluster.pause(wait),
+                Some(wait) => cluster.sleep_unless_stopping(wait),
                 None => {
-                    return Ok(limits.iter().map(|(_, rate)| burst(*rate)).fold(wanted, u64::min));
+                    return Ok(limits.iter().map(|(_, rate)| burst_bytes(*rate)).fold(wanted, u64::min));
                 }
             }
         }
@@ -95,7 +95,7 @@ impl TransferLimiter {
     fn is_throttled(&self, cluster: &Cluster, group: GroupId) -> bool {
         cluster
             .node()
-            .is_some_and(|node| self.side.throttles(&node, group, cluster.node_id))
+            .is_some_and(|node| self.side.is_replica_throttled(&node, group, cluster.node_id))
     }
 
     /// The limiters that apply to a partition, with their rates in bytes per second.
@@ -120,7 +120,7 @@ impl TransferLimiter {
 }
 
 /// The bytes of one request at `rate` bytes a second.
-fn burst(rate: f64) -> u64 {
+fn burst_bytes(rate: f64) -> u64 {
     RateLimiter::step(rate).min(MIN_BURST_BYTES.max((rate / BURSTS_PER_SECOND) as u64))
 }
 
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn throttled_transfers_go_in_small_bursts() {
         let rates = [0.0, 1_000.0, (50 << 20) as f64, 2e8, f64::INFINITY];
-        assert_eq!(rates.map(burst), [1, 100, 512 << 10, 2_000_000, 4 << 20]);
+        assert_eq!(rates.map(burst_bytes), [1, 100, 512 << 10, 2_000_000, 4 << 20]);
     }
 
     #[test]

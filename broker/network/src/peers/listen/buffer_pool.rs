@@ -7,9 +7,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 /// The allocator already caches smaller buffers.
-const MIN_POOLED: usize = 64 << 10;
+const MIN_POOLED_BYTES: usize = 64 << 10;
 /// Also the maximum preallocation: a larger buffer grows as bytes arrive.
-const MAX_POOLED: usize = 2 << 20;
+const MAX_POOLED_BYTES: usize = 2 << 20;
 const MAX_BUFFERS: usize = 16;
 /// The pool is emptied after this long without a large frame.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,14 +30,14 @@ struct PooledBuffer(Vec<u8>, Buffers);
 impl BufferPool {
     /// An empty buffer for a frame of this length, at most twice as large.
     pub(super) fn take(&mut self, len: usize) -> Vec<u8> {
-        if !(MIN_POOLED..=MAX_POOLED).contains(&len) {
+        if !(MIN_POOLED_BYTES..=MAX_POOLED_BYTES).contains(&len) {
             if self
                 .last_used
                 .is_some_and(|last_used| last_used.elapsed() > IDLE_TIMEOUT)
             {
                 *self = BufferPool::default();
             }
-            return Vec::with_capacity(len.min(MAX_POOLED));
+            return Vec::with_capacity(len.min(MAX_POOLED_BYTES));
         }
         self.last_used = Some(Instant::now());
         let (mut buffers, capacity) = (self.buffers.lock(), len.next_power_of_two());
@@ -49,7 +49,7 @@ impl BufferPool {
 
     /// Converts a filled buffer into `Bytes` that return it to the pool when dropped.
     pub(super) fn freeze(&self, buffer: Vec<u8>) -> Bytes {
-        match (MIN_POOLED..=MAX_POOLED).contains(&buffer.len()) {
+        match (MIN_POOLED_BYTES..=MAX_POOLED_BYTES).contains(&buffer.len()) {
             true => Bytes::from_owner(PooledBuffer(buffer, self.buffers.clone())),
             false => buffer.into(),
         }
@@ -94,7 +94,7 @@ mod tests {
         drop(batch);
         assert_ne!(frame(100_000).as_ptr(), address);
         assert_eq!(frame(900_000).as_ptr(), address);
-        drop(Vec::from_iter((0..2 * MAX_BUFFERS).map(|_| frame(MIN_POOLED))));
+        drop(Vec::from_iter((0..2 * MAX_BUFFERS).map(|_| frame(MIN_POOLED_BYTES))));
         assert_eq!(pool.buffers.lock().len(), MAX_BUFFERS);
     }
 }

@@ -2,50 +2,56 @@
 
 use std::collections::BTreeSet;
 
-use super::{Comparison, View, incompatible, require};
-use crate::json::outline::LIMITS;
+use super::{Comparison, NodeView, incompatible, require_compatible};
+use crate::json::outline::LIMIT_KEYWORDS;
 use crate::json::value::is_multiple;
-use crate::json::{ANY, Id, NEVER, Types};
+use crate::json::{ACCEPT_ALL_NODE, NodeIndex, REJECT_ALL_NODE, TypeSet};
 use crate::validation_error::Result;
 
 impl Comparison<'_> {
-    pub(super) fn keywords(&mut self, reader: View<'_>, writer: View<'_>, wanted: Types, written: Types) -> Result<()> {
+    pub(super) fn compare_keywords(
+        &mut self,
+        reader: NodeView<'_>,
+        writer: NodeView<'_>,
+        wanted: TypeSet,
+        written: TypeSet,
+    ) -> Result<()> {
         let (reads, writes) = (reader.node(), writer.node());
-        require(written.without(wanted) == Types::NONE, "TYPE_NARROWED", "type")?;
+        require_compatible(written.without(wanted) == TypeSet::NONE, "TYPE_NARROWED", "type")?;
         for (index, limit) in reads
             .outline
             .limits
             .iter()
-            .filter(|it| LIMITS[it.0].0.intersects(wanted))
+            .filter(|it| LIMIT_KEYWORDS[it.0].0.intersects(wanted))
         {
-            let (_, keyword, kind) = LIMITS[*index];
+            let (_, keyword, kind) = LIMIT_KEYWORDS[*index];
             let is_lower = keyword.starts_with("min") || keyword.ends_with("Minimum");
             let before = writes.outline.limits.iter().find(|it| it.0 == *index);
-            require(
+            require_compatible(
                 before.is_some_and(|(_, it)| if is_lower { it >= limit } else { it <= limit }),
                 kind,
                 keyword,
             )?;
         }
         match wanted {
-            Types::INTEGER | Types::NUMBER => {
+            TypeSet::INTEGER | TypeSet::NUMBER => {
                 let divides = |of| writes.multiple_of.as_ref().is_some_and(|step| is_multiple(step, of));
-                require(
+                require_compatible(
                     reads.multiple_of.as_ref().is_none_or(divides),
                     "MULTIPLE_OF_CHANGED",
                     "multipleOf",
                 )
             }
-            Types::STRING => {
+            TypeSet::STRING => {
                 let [wanted, written] = [reader, writer].map(|it| Some(&it.schema.patterns[it.node().pattern?].text));
-                require(wanted.is_none() || wanted == written, "PATTERN_CHANGED", "pattern")
+                require_compatible(wanted.is_none() || wanted == written, "PATTERN_CHANGED", "pattern")
             }
-            Types::ARRAY => self.items(reader, writer),
-            Types::OBJECT => {
-                self.properties(reader, writer)?;
-                self.dependencies(reader, writer)?;
+            TypeSet::ARRAY => self.compare_items(reader, writer),
+            TypeSet::OBJECT => {
+                self.compare_properties(reader, writer)?;
+                self.compare_dependencies(reader, writer)?;
                 let rest = [reads, writes].map(|it| it.object.rest.or(it.object.unevaluated));
-                self.additional(
+                self.compare_additional_schemas(
                     reader,
                     writer,
                     rest,
@@ -57,9 +63,9 @@ impl Comparison<'_> {
         }
     }
 
-    fn items(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+    fn compare_items(&mut self, reader: NodeView<'_>, writer: NodeView<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().list, &writer.node().list);
-        require(
+        require_compatible(
             writes.is_unique || !reads.is_unique,
             "UNIQUE_ITEMS_ADDED",
             "uniqueItems",
@@ -68,63 +74,63 @@ impl Comparison<'_> {
         for position in 0..reads.prefix.len().max(writes.prefix.len()) {
             let [wanted, written] = [(reads, rest[0]), (writes, rest[1])].map(|(list, rest)| {
                 // `items` for all elements says nothing about the positions of a tuple.
-                let rest = rest.filter(|id| !list.prefix.is_empty() || *id == NEVER);
-                list.prefix.get(position).copied().or(rest).unwrap_or(ANY)
+                let rest = rest.filter(|id| !list.prefix.is_empty() || *id == REJECT_ALL_NODE);
+                list.prefix.get(position).copied().or(rest).unwrap_or(ACCEPT_ALL_NODE)
             });
-            let outcome = self.compare(reader.at(wanted), writer.at(written));
+            let outcome = self.compare(reader.with_node(wanted), writer.with_node(written));
             outcome.map_err(|it| it.in_field(&position.to_string()).in_field("items"))?;
         }
-        let is_comparable = reads.prefix.is_empty() == writes.prefix.is_empty() || rest[1] == Some(NEVER);
+        let is_comparable = reads.prefix.is_empty() == writes.prefix.is_empty() || rest[1] == Some(REJECT_ALL_NODE);
         let rest = [rest[0], rest[1].filter(|_| is_comparable)];
-        self.additional(reader, writer, rest, "ADDITIONAL_ITEMS_NARROWED", "items")
+        self.compare_additional_schemas(reader, writer, rest, "ADDITIONAL_ITEMS_NARROWED", "items")
     }
 
     /// Compares the schemas for unlisted items or properties.
-    fn additional(
+    fn compare_additional_schemas(
         &mut self,
-        reader: View<'_>,
-        writer: View<'_>,
-        rest: [Option<Id>; 2],
+        reader: NodeView<'_>,
+        writer: NodeView<'_>,
+        rest: [Option<NodeIndex>; 2],
         kind: &str,
         keyword: &str,
     ) -> Result<()> {
-        match rest.map(|id| id.unwrap_or(ANY)) {
-            [ANY, _] | [_, NEVER] => Ok(()),
-            [NEVER, _] | [_, ANY] => require(false, kind, keyword),
+        match rest.map(|id| id.unwrap_or(ACCEPT_ALL_NODE)) {
+            [ACCEPT_ALL_NODE, _] | [_, REJECT_ALL_NODE] => Ok(()),
+            [REJECT_ALL_NODE, _] | [_, ACCEPT_ALL_NODE] => require_compatible(false, kind, keyword),
             [wanted, written] => self
-                .compare(reader.at(wanted), writer.at(written))
+                .compare(reader.with_node(wanted), writer.with_node(written))
                 .map_err(|it| it.in_field(keyword)),
         }
     }
 
-    fn properties(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+    fn compare_properties(&mut self, reader: NodeView<'_>, writer: NodeView<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().object, &writer.node().object);
         for name in BTreeSet::from_iter(reads.properties.keys().chain(writes.properties.keys())) {
             self.budget.spend_bytes(name.len())?;
-            let (wanted, written) = (self.property(reader, name)?, self.property(writer, name)?);
+            let (wanted, written) = (self.property_schema(reader, name)?, self.property_schema(writer, name)?);
             let is_new = !writes.properties.contains_key(name);
             let is_required = reads.required.contains(name)
                 && reads.properties.contains_key(name)
                 && if is_new {
-                    written != ANY
+                    written != ACCEPT_ALL_NODE
                 } else {
                     !writes.required.contains(name)
                 };
             let outcome = match (wanted, written) {
-                _ if is_required && !reader.at(wanted).node().has_default => Err(incompatible(
+                _ if is_required && !reader.with_node(wanted).node().has_default => Err(incompatible(
                     "REQUIRED_ATTRIBUTE_ADDED",
                     "the reader requires it and has no default, but the writer may omit it",
                 )),
-                (_, NEVER) => Ok(()),
-                (NEVER, _) => Err(incompatible(
+                (_, REJECT_ALL_NODE) => Ok(()),
+                (REJECT_ALL_NODE, _) => Err(incompatible(
                     "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
                     "the writer may have this property, but the reader does not allow it",
                 )),
-                (_, ANY) if is_new && !reader.at(wanted).is_empty() => Err(incompatible(
+                (_, ACCEPT_ALL_NODE) if is_new && !reader.with_node(wanted).is_empty() => Err(incompatible(
                     "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
                     "the writer allows any value under this name: properties can be added only if additionalProperties was false",
                 )),
-                _ => self.compare(reader.at(wanted), writer.at(written)),
+                _ => self.compare(reader.with_node(wanted), writer.with_node(written)),
             };
             outcome.map_err(|it| it.in_field(name))?;
         }
@@ -132,7 +138,7 @@ impl Comparison<'_> {
     }
 
     /// The schema of a property. An object with `patternProperties` counts as closed to other names.
-    fn property(&mut self, of: View<'_>, name: &str) -> Result<Id> {
+    fn property_schema(&mut self, of: NodeView<'_>, name: &str) -> Result<NodeIndex> {
         let object = &of.node().object;
         if let Some(id) = object.properties.get(name) {
             return Ok(*id);
@@ -142,29 +148,33 @@ impl Comparison<'_> {
                 return Ok(*id);
             }
         }
-        let rest = object.rest.or(object.unevaluated).filter(|id| *id != ANY);
-        Ok(rest.unwrap_or(if object.by_pattern.is_empty() { ANY } else { NEVER }))
+        let rest = object.rest.or(object.unevaluated).filter(|id| *id != ACCEPT_ALL_NODE);
+        Ok(rest.unwrap_or(if object.by_pattern.is_empty() {
+            ACCEPT_ALL_NODE
+        } else {
+            REJECT_ALL_NODE
+        }))
     }
 
-    fn dependencies(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+    fn compare_dependencies(&mut self, reader: NodeView<'_>, writer: NodeView<'_>) -> Result<()> {
         let written = &writer.node().object.dependent;
         for (name, wanted) in &reader.node().object.dependent {
             self.budget.spend(written.len() as u64)?;
             // A list of names is a node that has `required` and no parts.
-            let is_list = |it: View<'_>| it.is_empty() && !it.node().object.required.is_empty();
-            let wanted = reader.at(*wanted);
+            let is_list = |it: NodeView<'_>| it.is_empty() && !it.node().object.required.is_empty();
+            let wanted = reader.with_node(*wanted);
             let mut same = written
                 .iter()
                 .filter(|(of, _)| of == name)
-                .map(|(_, id)| writer.at(*id));
+                .map(|(_, id)| writer.with_node(*id));
             let outcome = match same.find(|it| is_list(*it) == is_list(wanted)) {
                 Some(written) if is_list(wanted) => {
                     let [wanted, written] = [wanted, written].map(|it| &it.node().object.required);
                     self.budget.spend(wanted.len() as u64)?;
-                    require(wanted.is_subset(written), "DEPENDENCY_ARRAY_EXTENDED", "dependency")
+                    require_compatible(wanted.is_subset(written), "DEPENDENCY_ARRAY_EXTENDED", "dependency")
                 }
                 Some(written) => self.compare(wanted, written),
-                None => require(false, "DEPENDENCY_ADDED", "dependency"),
+                None => require_compatible(false, "DEPENDENCY_ADDED", "dependency"),
             };
             outcome.map_err(|it| it.in_field(name).in_field("dependencies"))?;
         }

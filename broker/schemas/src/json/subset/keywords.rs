@@ -2,65 +2,77 @@
 
 use std::cmp::Ordering;
 
-use super::{Comparison, NodeRef, holds, incompatible, require};
+use super::{Comparison, NodeRef, incompatible, is_proved, require_compatible};
 use crate::ValidationError;
 use crate::json::value::{cmp_numbers, is_multiple};
-use crate::json::{ANY, Bound, CountRange, Id, NEVER, Node, Types};
+use crate::json::{ACCEPT_ALL_NODE, Bound, CountRange, Node, NodeIndex, REJECT_ALL_NODE, TypeSet};
 use crate::validation_error::Result;
 
 impl Comparison<'_> {
-    pub(super) fn own_keywords(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+    pub(super) fn compare_own_keywords(
+        &mut self,
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        types: TypeSet,
+    ) -> Result<()> {
         let (reads, writes) = (reader.node(), writer.node());
         let rejected = types.without(reads.types);
-        if rejected != Types::NONE {
+        if rejected != TypeSet::NONE {
             return Err(incompatible(
                 "TYPE_NARROWED",
                 format!("the reader does not accept {rejected}"),
             ));
         }
-        require(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
-        if types.intersects(Types::NUMBER) {
+        require_compatible(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
+        if types.intersects(TypeSet::NUMBER) {
             compare_numbers(reads, writes, types)?;
         }
-        if types.intersects(Types::STRING) {
+        if types.intersects(TypeSet::STRING) {
             compare_counts(reads.length, writes.length, "Length")?;
             let written = writes.pattern.map(|index| writer.pattern(index));
             let is_same = reads.pattern.is_none_or(|index| Some(reader.pattern(index)) == written);
-            require(is_same, "PATTERN_CHANGED", "pattern")?;
+            require_compatible(is_same, "PATTERN_CHANGED", "pattern")?;
         }
-        if types.intersects(Types::ARRAY) {
-            self.list(reader, writer)?;
+        if types.intersects(TypeSet::ARRAY) {
+            self.compare_arrays(reader, writer)?;
         }
-        if types.intersects(Types::OBJECT) {
-            self.object(reader, writer)?;
-            self.properties(reader, writer)?;
+        if types.intersects(TypeSet::OBJECT) {
+            self.compare_objects(reader, writer)?;
+            self.compare_properties(reader, writer)?;
         }
         if let Some(ruled_out) = reads.not {
-            let proof = self.accepts_types(writer.at(writes.not.unwrap_or(NEVER)), reader.at(ruled_out), types);
-            require(holds(&proof)?, "NOT_TYPE_EXTENDED", "not")?;
+            let proof = self.accepts_types(
+                writer.with_node(writes.not.unwrap_or(REJECT_ALL_NODE)),
+                reader.with_node(ruled_out),
+                types,
+            );
+            require_compatible(is_proved(&proof)?, "NOT_TYPE_EXTENDED", "not")?;
         }
         if let Some([test, then, otherwise]) = reads.condition {
-            let [written_if, written, else_written] = writes.condition.unwrap_or([ANY; 3]).map(|id| writer.at(id));
-            let test = reader.at(test);
-            let is_same = holds(&self.accepts(test, written_if))? && holds(&self.accepts(written_if, test))?;
-            require(is_same, "CONDITION_CHANGED", "if")?;
-            self.accepts(reader.at(then), written)?;
-            self.accepts(reader.at(otherwise), else_written)?;
+            let [written_if, written, else_written] = writes
+                .condition
+                .unwrap_or([ACCEPT_ALL_NODE; 3])
+                .map(|id| writer.with_node(id));
+            let test = reader.with_node(test);
+            let is_same = is_proved(&self.accepts(test, written_if))? && is_proved(&self.accepts(written_if, test))?;
+            require_compatible(is_same, "CONDITION_CHANGED", "if")?;
+            self.accepts(reader.with_node(then), written)?;
+            self.accepts(reader.with_node(otherwise), else_written)?;
         }
-        self.unevaluated(reader, writer, types)
+        self.compare_unevaluated(reader, writer, types)
     }
 
-    fn list(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+    fn compare_arrays(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().list, &writer.node().list);
         compare_counts(reads.count, writes.count, "Items")?;
         let stays_unique = writes.is_unique || !reads.is_unique;
-        require(stays_unique, "UNIQUE_ITEMS_ADDED", "uniqueItems")?;
+        require_compatible(stays_unique, "UNIQUE_ITEMS_ADDED", "uniqueItems")?;
         // The position after the listed ones stands for all further items.
         for index in 0..=reads.prefix.len().max(writes.prefix.len()) {
             let [wanted, written] =
-                [reads, writes].map(|list| list.prefix.get(index).copied().or(list.rest).unwrap_or(ANY));
+                [reads, writes].map(|list| list.prefix.get(index).copied().or(list.rest).unwrap_or(ACCEPT_ALL_NODE));
             if writes.count.max.is_none_or(|max| (index as u64) < max) {
-                self.accepts(reader.at(wanted), writer.at(written))
+                self.accepts(reader.with_node(wanted), writer.with_node(written))
                     .map_err(|it| it.in_field("items"))?;
             }
         }
@@ -68,13 +80,16 @@ impl Comparison<'_> {
             return Ok(());
         };
         let written = writes.contains.filter(|(_, written)| count.includes(*written));
-        require(written.is_some(), "CONTAINS_NARROWED", "contains")?;
-        let (wanted, written) = (reader.at(wanted), writer.at(written.unwrap_or_default().0));
+        require_compatible(written.is_some(), "CONTAINS_NARROWED", "contains")?;
+        let (wanted, written) = (
+            reader.with_node(wanted),
+            writer.with_node(written.unwrap_or_default().0),
+        );
         self.accepts(wanted, written)?;
         count.max.map_or(Ok(()), |_| self.accepts(written, wanted))
     }
 
-    fn object(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+    fn compare_objects(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().object, &writer.node().object);
         compare_counts(reads.count, writes.count, "Properties")?;
         self.budget
@@ -83,7 +98,7 @@ impl Comparison<'_> {
             reads
                 .properties
                 .get(*name)
-                .is_some_and(|id| reader.at(*id).node().has_default)
+                .is_some_and(|id| reader.with_node(*id).node().has_default)
         };
         if let Some(name) = reads
             .required
@@ -93,19 +108,19 @@ impl Comparison<'_> {
             let reason = "the reader requires it and has no default, but the writer may omit it";
             return Err(incompatible("REQUIRED_ATTRIBUTE_ADDED", reason).in_field(name));
         }
-        let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ANY));
-        let names = self.accepts_types(reader.at(wanted), writer.at(written), Types::STRING);
+        let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ACCEPT_ALL_NODE));
+        let names = self.accepts_types(reader.with_node(wanted), writer.with_node(written), TypeSet::STRING);
         names.map_err(|it| it.in_field("propertyNames"))?;
         for (name, wanted) in &reads.dependent {
             self.budget.spend(writes.dependent.len() as u64)?;
             let written = writes.dependent.iter().filter(|(of, _)| of == name).map(|(_, id)| *id);
-            let proof = self.accepts_any(reader.at(*wanted), writer, written.collect(), Types::OBJECT);
+            let proof = self.accepts_any(reader.with_node(*wanted), writer, written.collect(), TypeSet::OBJECT);
             proof.map_err(|it| it.in_field(name).in_field("dependencies"))?;
         }
         Ok(())
     }
 
-    fn properties(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+    fn compare_properties(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().object, &writer.node().object);
         if reads.properties.is_empty() && reads.by_pattern.is_empty() && reads.rest.is_none() {
             return Ok(());
@@ -116,16 +131,16 @@ impl Comparison<'_> {
             .filter(|name| !reads.properties.contains_key(*name));
         for name in reads.properties.keys().chain(only_written) {
             self.budget.spend_bytes(name.len())?;
-            let written = self.checker(writer).schemas_of(writes, name)?;
-            let is_open = written.iter().all(|id| *id == ANY);
-            for wanted in self.checker(reader).schemas_of(reads, name)? {
-                let proof = self.accepts_any(reader.at(wanted), writer, written.clone(), Types::default());
-                holds(&proof)?;
-                proof.map_err(|error| specific_error(wanted, is_open).unwrap_or(error).in_field(name))?;
+            let written = self.validator_for(writer).property_schemas(writes, name)?;
+            let is_open = written.iter().all(|id| *id == ACCEPT_ALL_NODE);
+            for wanted in self.validator_for(reader).property_schemas(reads, name)? {
+                let proof = self.accepts_any(reader.with_node(wanted), writer, written.clone(), TypeSet::default());
+                is_proved(&proof)?;
+                proof.map_err(|error| content_model_error(wanted, is_open).unwrap_or(error).in_field(name))?;
             }
         }
         // Properties that neither side lists.
-        let rest = writes.rest.unwrap_or(ANY);
+        let rest = writes.rest.unwrap_or(ACCEPT_ALL_NODE);
         let patterns = |at: NodeRef<'_>| {
             let by_pattern = at.node().object.by_pattern.iter();
             Vec::from_iter(by_pattern.map(|it| (at.pattern(it.0).to_owned(), it.1)))
@@ -134,8 +149,12 @@ impl Comparison<'_> {
         self.budget.spend(((wanted.len() + 1) * (written.len() + 1)) as u64)?;
         for (pattern, id) in &wanted {
             let proof = match written.iter().find(|(same, _)| same == pattern) {
-                Some((_, same)) => self.accepts(reader.at(*id), writer.at(*same)),
-                None => self.accepts_all(reader.at(*id), writer, written.iter().map(|it| it.1).chain([rest])),
+                Some((_, same)) => self.accepts(reader.with_node(*id), writer.with_node(*same)),
+                None => self.accepts_all(
+                    reader.with_node(*id),
+                    writer,
+                    written.iter().map(|it| it.1).chain([rest]),
+                ),
             };
             proof.map_err(|it| it.in_field(pattern))?;
         }
@@ -143,20 +162,30 @@ impl Comparison<'_> {
             .iter()
             .filter(|(pattern, _)| !wanted.iter().any(|(same, _)| same == pattern));
         let proof = self.accepts_all(
-            reader.at(reads.rest.unwrap_or(ANY)),
+            reader.with_node(reads.rest.unwrap_or(ACCEPT_ALL_NODE)),
             writer,
             others.map(|it| it.1).chain([rest]),
         );
-        require(holds(&proof)?, "ADDITIONAL_PROPERTIES_NARROWED", "additionalProperties")
+        require_compatible(
+            is_proved(&proof)?,
+            "ADDITIONAL_PROPERTIES_NARROWED",
+            "additionalProperties",
+        )
     }
 
     /// The writer's value satisfies all of `ids`, so a proof for one is enough.
-    fn accepts_any(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: Vec<Id>, types: Types) -> Result<()> {
-        let mut proof = self.accepts_types(reader, writer.at(ids.pop().unwrap_or(ANY)), types);
+    fn accepts_any(
+        &mut self,
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        mut ids: Vec<NodeIndex>,
+        types: TypeSet,
+    ) -> Result<()> {
+        let mut proof = self.accepts_types(reader, writer.with_node(ids.pop().unwrap_or(ACCEPT_ALL_NODE)), types);
         while let Some(id) = ids.pop()
-            && !holds(&proof)?
+            && !is_proved(&proof)?
         {
-            proof = self.accepts_types(reader, writer.at(id), types);
+            proof = self.accepts_types(reader, writer.with_node(id), types);
         }
         proof
     }
@@ -165,15 +194,15 @@ impl Comparison<'_> {
         &mut self,
         reader: NodeRef<'_>,
         writer: NodeRef<'_>,
-        mut ids: impl Iterator<Item = Id>,
+        mut ids: impl Iterator<Item = NodeIndex>,
     ) -> Result<()> {
-        ids.try_for_each(|id| self.accepts(reader, writer.at(id)))
+        ids.try_for_each(|id| self.accepts(reader, writer.with_node(id)))
     }
 }
 
 /// Specific reasons for the two most common mistakes.
-fn specific_error(wanted: Id, is_open: bool) -> Option<ValidationError> {
-    if wanted == NEVER {
+fn content_model_error(wanted: NodeIndex, is_open: bool) -> Option<ValidationError> {
+    if wanted == REJECT_ALL_NODE {
         let reason = "the writer may have this property, but the reader does not allow it";
         return Some(incompatible("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
     }
@@ -188,19 +217,19 @@ fn compare_counts(reads: CountRange, writes: CountRange, name: &str) -> Result<(
         return Ok(());
     }
     let kind = format!("{}_NARROWED", name.to_uppercase());
-    require(false, &kind, &format!("min{name} or max{name}"))
+    require_compatible(false, &kind, &format!("min{name} or max{name}"))
 }
 
-fn compare_numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
+fn compare_numbers(reads: &Node, writes: &Node, types: TypeSet) -> Result<()> {
     let has_minimum = bound_includes(&reads.minimum, &writes.minimum, Ordering::Greater);
-    require(has_minimum, "MINIMUM_INCREASED", "minimum")?;
+    require_compatible(has_minimum, "MINIMUM_INCREASED", "minimum")?;
     let has_maximum = bound_includes(&reads.maximum, &writes.maximum, Ordering::Less);
-    require(has_maximum, "MAXIMUM_DECREASED", "maximum")?;
-    let whole = (types.and(Types::NUMBER) == Types::INTEGER).then(|| 1.into());
+    require_compatible(has_maximum, "MAXIMUM_DECREASED", "maximum")?;
+    let whole = (types.and(TypeSet::NUMBER) == TypeSet::INTEGER).then(|| 1.into());
     let mut steps = writes.multiple_of.iter().chain(&whole);
     let divides = |of| steps.any(|step| is_multiple(step, of));
     let is_divisor = reads.multiple_of.as_ref().is_none_or(divides);
-    require(is_divisor, "MULTIPLE_OF_CHANGED", "multipleOf")
+    require_compatible(is_divisor, "MULTIPLE_OF_CHANGED", "multipleOf")
 }
 
 fn bound_includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {

@@ -3,36 +3,44 @@
 //! The reader must evaluate every item or property that the writer may evaluate, and accept the others if the writer does.
 //! A conditional subschema of the reader counts only where it is certain to apply.
 
-use super::{Comparison, NodeRef, holds, require};
-use crate::json::{ANY, Id, Node, Types};
+use super::{Comparison, NodeRef, is_proved, require_compatible};
+use crate::json::{ACCEPT_ALL_NODE, Node, NodeIndex, TypeSet};
 use crate::validation_error::Result;
 
 /// Subschemas of the reader that are certain to apply to a value.
 #[derive(Clone)]
 struct AppliedSchemas<'c> {
     root: NodeRef<'c>,
-    ids: Vec<Id>,
+    ids: Vec<NodeIndex>,
     /// `ARRAY` or `OBJECT`.
-    kind: Types,
+    kind: TypeSet,
 }
 
 impl<'c> AppliedSchemas<'c> {
     fn nodes(&self) -> impl Iterator<Item = &'c Node> {
-        self.ids.iter().map(|id| self.root.at(*id).node())
+        self.ids.iter().map(|id| self.root.with_node(*id).node())
     }
 
     fn evaluates_everything(&self) -> bool {
         // The root's own keyword is the one being compared.
-        self.nodes().any(|node| additional(node, self.kind).is_some())
-            || self.nodes().skip(1).any(|node| unevaluated(node, self.kind).is_some())
+        self.nodes().any(|node| additional_schema(node, self.kind).is_some())
+            || self
+                .nodes()
+                .skip(1)
+                .any(|node| unevaluated_schema(node, self.kind).is_some())
     }
 }
 
 impl Comparison<'_> {
-    pub(super) fn unevaluated(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
-        for kind in [Types::ARRAY, Types::OBJECT] {
-            let Some(wanted) =
-                unevaluated(reader.node(), kind).filter(|wanted| *wanted != ANY && types.intersects(kind))
+    pub(super) fn compare_unevaluated(
+        &mut self,
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        types: TypeSet,
+    ) -> Result<()> {
+        for kind in [TypeSet::ARRAY, TypeSet::OBJECT] {
+            let Some(wanted) = unevaluated_schema(reader.node(), kind)
+                .filter(|wanted| *wanted != ACCEPT_ALL_NODE && types.intersects(kind))
             else {
                 continue;
             };
@@ -41,14 +49,15 @@ impl Comparison<'_> {
                 ids: Vec::new(),
                 kind,
             };
-            let applied = self.apply(&none, vec![reader.id])?;
-            let is_accepted = match unevaluated(writer.node(), kind) {
+            let applied = self.extend_applied_schemas(&none, vec![reader.id])?;
+            let is_accepted = match unevaluated_schema(writer.node(), kind) {
                 Some(written) => {
-                    self.covers(&applied, writer)? && holds(&self.accepts(reader.at(wanted), writer.at(written)))?
+                    self.covers_evaluated_members(&applied, writer)?
+                        && is_proved(&self.accepts(reader.with_node(wanted), writer.with_node(written)))?
                 }
                 None => false,
             };
-            require(
+            require_compatible(
                 is_accepted,
                 "UNEVALUATED_NARROWED",
                 "unevaluatedProperties or unevaluatedItems",
@@ -58,32 +67,39 @@ impl Comparison<'_> {
     }
 
     /// Returns `applied` extended with the `pending` subschemas and, transitively, their `allOf`.
-    fn apply<'c>(&mut self, applied: &AppliedSchemas<'c>, mut pending: Vec<Id>) -> Result<AppliedSchemas<'c>> {
+    fn extend_applied_schemas<'c>(
+        &mut self,
+        applied: &AppliedSchemas<'c>,
+        mut pending: Vec<NodeIndex>,
+    ) -> Result<AppliedSchemas<'c>> {
         self.budget.spend(applied.ids.len() as u64)?;
         let mut applied = applied.clone();
         while let Some(id) = pending.pop() {
             self.budget.spend(1 + applied.ids.len() as u64)?;
             if !applied.ids.contains(&id) {
                 applied.ids.push(id);
-                pending.extend(&applied.root.at(id).node().all_of);
+                pending.extend(&applied.root.with_node(id).node().all_of);
             }
         }
         Ok(applied)
     }
 
     /// Whether the reader evaluates all that `writer` may evaluate, apart from the writer's own `unevaluated` keyword.
-    fn covers(&mut self, reader: &AppliedSchemas<'_>, writer: NodeRef<'_>) -> Result<bool> {
+    fn covers_evaluated_members(&mut self, reader: &AppliedSchemas<'_>, writer: NodeRef<'_>) -> Result<bool> {
         if reader.evaluates_everything() {
             return Ok(true);
         }
-        if additional(writer.node(), reader.kind).is_some() || !self.covers_keywords(reader, writer)? {
+        if additional_schema(writer.node(), reader.kind).is_some() || !self.covers_keywords(reader, writer)? {
             return Ok(false);
         }
-        for (id, counterparts) in self.subschemas(reader, writer)? {
-            let (reader, writer) = (self.apply(reader, counterparts)?, writer.at(id));
+        for (id, counterparts) in self.pair_subschemas(reader, writer)? {
+            let (reader, writer) = (self.extend_applied_schemas(reader, counterparts)?, writer.with_node(id));
             let mut is_covered = reader.evaluates_everything();
-            if !is_covered && unevaluated(writer.node(), reader.kind).is_none() {
-                self.recurse(|this| this.covers(&reader, writer).map(|found| is_covered = found))?;
+            if !is_covered && unevaluated_schema(writer.node(), reader.kind).is_none() {
+                self.recurse(|this| {
+                    this.covers_evaluated_members(&reader, writer)
+                        .map(|found| is_covered = found)
+                })?;
             }
             if !is_covered {
                 return Ok(false);
@@ -94,11 +110,12 @@ impl Comparison<'_> {
 
     fn covers_keywords(&mut self, reader: &AppliedSchemas<'_>, writer: NodeRef<'_>) -> Result<bool> {
         let Node { list, object, .. } = writer.node();
-        if reader.kind == Types::ARRAY {
+        if reader.kind == TypeSet::ARRAY {
             let mut is_covered = list.contains.is_none();
             if let Some((written, _)) = list.contains {
                 for (wanted, _) in reader.nodes().filter_map(|node| node.list.contains) {
-                    is_covered = is_covered || holds(&self.accepts(reader.root.at(wanted), writer.at(written)))?;
+                    is_covered = is_covered
+                        || is_proved(&self.accepts(reader.root.with_node(wanted), writer.with_node(written)))?;
                 }
             }
             return Ok(is_covered && reader.nodes().any(|node| node.list.prefix.len() >= list.prefix.len()));
@@ -113,13 +130,17 @@ impl Comparison<'_> {
     }
 
     /// Pairs each of the writer's in-place subschemas with the reader's subschemas that apply whenever it does.
-    fn subschemas(&mut self, reader: &AppliedSchemas<'_>, writer: NodeRef<'_>) -> Result<Vec<(Id, Vec<Id>)>> {
+    fn pair_subschemas(
+        &mut self,
+        reader: &AppliedSchemas<'_>,
+        writer: NodeRef<'_>,
+    ) -> Result<Vec<(NodeIndex, Vec<NodeIndex>)>> {
         let (node, at) = (writer.node(), reader.root);
         let mut all = Vec::from_iter(node.all_of.iter().map(|id| (*id, Vec::new())));
         for written in node.any_of.iter().chain(&node.one_of) {
             let mut counterparts = Vec::new();
             for branch in reader.nodes().flat_map(|node| node.any_of.iter().chain(&node.one_of)) {
-                if holds(&self.accepts_types(at.at(*branch), writer.at(*written), reader.kind))? {
+                if is_proved(&self.accepts_types(at.with_node(*branch), writer.with_node(*written), reader.kind))? {
                     counterparts.push(*branch);
                 }
             }
@@ -128,14 +149,14 @@ impl Comparison<'_> {
         if let Some(written) = node.condition {
             let mut equivalent = Vec::new();
             for condition in reader.nodes().filter_map(|node| node.condition) {
-                let (one, other) = (at.at(condition[0]), writer.at(written[0]));
-                if holds(&self.accepts(one, other))? && holds(&self.accepts(other, one))? {
+                let (one, other) = (at.with_node(condition[0]), writer.with_node(written[0]));
+                if is_proved(&self.accepts(one, other))? && is_proved(&self.accepts(other, one))? {
                     equivalent.push(condition);
                 }
             }
             all.extend((0..3).map(|part| (written[part], equivalent.iter().map(|ids| ids[part]).collect())));
         }
-        for (name, written) in node.object.dependent.iter().filter(|_| reader.kind == Types::OBJECT) {
+        for (name, written) in node.object.dependent.iter().filter(|_| reader.kind == TypeSet::OBJECT) {
             let dependent = Vec::from_iter(reader.nodes().flat_map(|node| &node.object.dependent));
             self.budget.spend((reader.ids.len() + dependent.len()) as u64)?;
             let same_name = dependent.iter().filter(|(other, _)| other == name);
@@ -145,16 +166,16 @@ impl Comparison<'_> {
     }
 }
 
-fn additional(node: &Node, kind: Types) -> Option<Id> {
+fn additional_schema(node: &Node, kind: TypeSet) -> Option<NodeIndex> {
     match kind {
-        Types::ARRAY => node.list.rest,
+        TypeSet::ARRAY => node.list.rest,
         _ => node.object.rest,
     }
 }
 
-fn unevaluated(node: &Node, kind: Types) -> Option<Id> {
+fn unevaluated_schema(node: &Node, kind: TypeSet) -> Option<NodeIndex> {
     match kind {
-        Types::ARRAY => node.list.unevaluated,
+        TypeSet::ARRAY => node.list.unevaluated,
         _ => node.object.unevaluated,
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::Proof;
 use crate::sasl::Login;
-use crate::sasl::login::sanitize;
+use crate::sasl::login::sanitize_for_log;
 
 /// The claims that a token must have.
 #[derive(Debug)]
@@ -32,18 +32,18 @@ impl ExpectedClaims {
         if let Some(issuer) = &self.issuer
             && claims["iss"].as_str() != Some(issuer)
         {
-            let found = sanitize(&claims["iss"].to_string());
+            let found = sanitize_for_log(&claims["iss"].to_string());
             return Err(format!(
                 "the token's issuer is {found}, but sasl.oauthbearer.expected.issuer is {issuer}"
             ));
         }
         if !self.allows_any_audience && !self.matches_audience(&claims["aud"]) {
-            let found = sanitize(&claims["aud"].to_string());
+            let found = sanitize_for_log(&claims["aud"].to_string());
             return Err(format!(
                 "the token's audience is {found}, which is not in sasl.oauthbearer.expected.audience"
             ));
         }
-        let expires_ms = time(claims, "exp")?.ok_or("the token has no exp claim")?;
+        let expires_ms = timestamp_claim_ms(claims, "exp")?.ok_or("the token has no exp claim")?;
         let last_ms = expires_ms.saturating_add(self.skew_ms);
         if now_ms >= last_ms {
             return Err(format!(
@@ -51,7 +51,7 @@ impl ExpectedClaims {
                 now_ms.saturating_sub(expires_ms) / 1000
             ));
         }
-        if let Some(first_ms) = time(claims, "nbf")?
+        if let Some(first_ms) = timestamp_claim_ms(claims, "nbf")?
             && now_ms.saturating_add(self.skew_ms) < first_ms
         {
             let early = first_ms.saturating_sub(now_ms) / 1000;
@@ -77,7 +77,7 @@ impl ExpectedClaims {
 }
 
 /// Reads a timestamp claim, converting seconds to milliseconds.
-fn time(claims: &Value, name: &str) -> Result<Option<i64>, String> {
+fn timestamp_claim_ms(claims: &Value, name: &str) -> Result<Option<i64>, String> {
     let Some(value) = claims.get(name) else {
         return Ok(None);
     };

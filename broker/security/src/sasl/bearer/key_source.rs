@@ -16,13 +16,13 @@ use super::keys::KeySet;
 use crate::Properties;
 use crate::sasl::SaslError;
 use crate::sasl::endpoint::Endpoint;
-use crate::sasl::mechanism::number;
+use crate::sasl::mechanism::parse_number_setting;
 
-const RESOURCE: &str = "the OAUTHBEARER signing keys";
+const RESOURCE_DESCRIPTION: &str = "the OAUTHBEARER signing keys";
 /// Rate-limits refreshes triggered by tokens, which unauthenticated clients can send.
 const REFRESH_COOLDOWN: Duration = Duration::from_secs(10);
 /// How often a key file is re-read.
-const FILE_INTERVAL: Duration = Duration::from_secs(1);
+const FILE_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_WAIT: Duration = Duration::from_millis(10);
 
 pub(in crate::sasl) struct KeySource {
@@ -39,11 +39,11 @@ impl KeySource {
     /// Blocks until the keys are loaded, retrying for up to the maximum backoff.
     pub(super) fn new(endpoint: Endpoint, settings: &Properties) -> Result<Self, SaslError> {
         let time = |name: &str, default: u64| {
-            let millis = number(settings, &format!("sasl.oauthbearer.jwks.endpoint.{name}"), default)?;
+            let millis = parse_number_setting(settings, &format!("sasl.oauthbearer.jwks.endpoint.{name}"), default)?;
             Ok::<_, SaslError>(Duration::from_millis(millis).max(MIN_WAIT))
         };
         let max_interval = if endpoint.is_file() {
-            FILE_INTERVAL
+            FILE_RELOAD_INTERVAL
         } else {
             Duration::MAX
         };
@@ -54,7 +54,7 @@ impl KeySource {
         if keys.len() == 0 {
             let problem =
                 "the key set has no supported signing key: RSA of 2048 bits or more, P-256, P-384, P-521 or Ed25519";
-            return Err(endpoint.error(RESOURCE, problem));
+            return Err(endpoint.error(RESOURCE_DESCRIPTION, problem));
         }
         Ok(KeySource {
             endpoint,
@@ -101,15 +101,15 @@ impl KeySource {
             backoff = backoff.saturating_mul(2).min(self.max_backoff);
         };
         if last_error.is_some() || keys != *self.current() {
-            tracing::info!(keys = keys.len(), from = %self.endpoint, "reloaded {RESOURCE}");
+            tracing::info!(keys = keys.len(), from = %self.endpoint, "reloaded {RESOURCE_DESCRIPTION}");
             self.keys.store(Arc::new(keys));
         }
     }
 }
 
 async fn fetch_keys(endpoint: &Endpoint) -> Result<KeySet, SaslError> {
-    let json = endpoint.fetch(RESOURCE, None).await?;
-    KeySet::read(&json).map_err(|problem| endpoint.error(RESOURCE, problem))
+    let json = endpoint.fetch(RESOURCE_DESCRIPTION, None).await?;
+    KeySet::read(&json).map_err(|problem| endpoint.error(RESOURCE_DESCRIPTION, problem))
 }
 
 /// Uses its own thread and runtime, because the caller may or may not be inside a runtime.
@@ -127,7 +127,7 @@ fn wait_for_keys(endpoint: &Endpoint, mut backoff: Duration, max_wait: Duration)
     let run = || {
         let runtime = Builder::new_current_thread().enable_all().build();
         runtime
-            .map_err(|error| endpoint.error(RESOURCE, error.to_string()))?
+            .map_err(|error| endpoint.error(RESOURCE_DESCRIPTION, error.to_string()))?
             .block_on(attempts)
     };
     thread::scope(|scope| scope.spawn(run).join()).unwrap_or_else(|cause| panic::resume_unwind(cause))

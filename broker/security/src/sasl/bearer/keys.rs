@@ -8,14 +8,14 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::sasl::login::sanitize;
+use crate::sasl::login::sanitize_for_log;
 
 /// Bounded because a token without a `kid` is tried against every key.
 const MAX_KEYS: usize = 256;
 /// A 2048-bit modulus.
 const MIN_RSA_BYTES: usize = 256;
 
-const RSA: [(&str, &RsaParameters); 6] = [
+const RSA_ALGORITHMS: [(&str, &RsaParameters); 6] = [
     ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
     ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
     ("RS512", &signature::RSA_PKCS1_2048_8192_SHA512),
@@ -24,7 +24,7 @@ const RSA: [(&str, &RsaParameters); 6] = [
     ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
 ];
 /// (JWS algorithm, curve, verifier)
-const CURVES: [(&str, &str, &dyn VerificationAlgorithm); 5] = [
+const CURVE_ALGORITHMS: [(&str, &str, &dyn VerificationAlgorithm); 5] = [
     ("ES256", "P-256", &signature::ECDSA_P256_SHA256_FIXED),
     ("ES384", "P-384", &signature::ECDSA_P384_SHA384_FIXED),
     ("ES512", "P-521", &signature::ECDSA_P521_SHA512_FIXED),
@@ -95,23 +95,23 @@ impl KeySet {
     pub(in crate::sasl) fn verify(&self, token: &str) -> Result<Vec<u8>, VerifyError> {
         let (signed, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
         let (header, payload) = signed.split_once('.').ok_or(VerifyError::Malformed)?;
-        let header = decode(header).and_then(|json| serde_json::from_slice(&json).ok());
+        let header = decode_base64url(header).and_then(|json| serde_json::from_slice(&json).ok());
         let Header { alg, kid, crit } = header.ok_or(VerifyError::Malformed)?;
-        if !RSA.iter().any(|it| it.0 == alg) && !CURVES.iter().any(|it| it.0 == alg) {
-            return Err(VerifyError::Algorithm(sanitize(&alg)));
+        if !RSA_ALGORITHMS.iter().any(|it| it.0 == alg) && !CURVE_ALGORITHMS.iter().any(|it| it.0 == alg) {
+            return Err(VerifyError::Algorithm(sanitize_for_log(&alg)));
         }
         if crit.is_some() {
             return Err(VerifyError::Critical);
         }
-        let signature = decode(signature).ok_or(VerifyError::Malformed)?;
+        let signature = decode_base64url(signature).ok_or(VerifyError::Malformed)?;
         let mut named = self.0.iter().filter(|key| kid.is_none() || key.id == kid).peekable();
         if let (None, Some(id)) = (named.peek(), &kid) {
-            return Err(VerifyError::UnknownKey(sanitize(id)));
+            return Err(VerifyError::UnknownKey(sanitize_for_log(id)));
         }
-        if !named.any(|key| key.has_signed(&alg, signed.as_bytes(), &signature)) {
+        if !named.any(|key| key.verify_signature(&alg, signed.as_bytes(), &signature)) {
             return Err(VerifyError::Signature);
         }
-        decode(payload).ok_or(VerifyError::Malformed)
+        decode_base64url(payload).ok_or(VerifyError::Malformed)
     }
 }
 
@@ -119,7 +119,7 @@ impl Key {
     fn read(key: &Value) -> Option<Self> {
         let text = |name: &str| key[name].as_str();
         // Some providers add base64 padding, although they should not.
-        let bytes = |name: &str| decode(text(name)?.trim_end_matches('='));
+        let bytes = |name: &str| decode_base64url(text(name)?.trim_end_matches('='));
         let number = |name: &str| Some(Vec::from_iter(bytes(name)?.into_iter().skip_while(|byte| *byte == 0)));
         let may_verify = |operations: &Vec<Value>| operations.iter().any(|it| it == "verify");
         if text("use").is_some_and(|it| it != "sig") || !key["key_ops"].as_array().is_none_or(may_verify) {
@@ -127,7 +127,7 @@ impl Key {
         }
         let on_curve = |point: Vec<u8>| {
             let curve = text("crv")
-                .filter(|curve| CURVES.iter().any(|it| it.1 == *curve))?
+                .filter(|curve| CURVE_ALGORITHMS.iter().any(|it| it.1 == *curve))?
                 .to_owned();
             Some(PublicKey::Point { curve, point })
         };
@@ -147,18 +147,18 @@ impl Key {
         })
     }
 
-    fn has_signed(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
+    fn verify_signature(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
         if self.algorithm.as_deref().is_some_and(|only| only != algorithm) {
             return false;
         }
         match &self.public {
-            PublicKey::Rsa { n, e } => RSA.iter().any(|(name, parameters)| {
+            PublicKey::Rsa { n, e } => RSA_ALGORITHMS.iter().any(|(name, parameters)| {
                 *name == algorithm
                     && RsaPublicKeyComponents { n, e }
                         .verify(parameters, signed, signature)
                         .is_ok()
             }),
-            PublicKey::Point { curve, point } => CURVES.iter().any(|(name, its_curve, check)| {
+            PublicKey::Point { curve, point } => CURVE_ALGORITHMS.iter().any(|(name, its_curve, check)| {
                 (*name, *its_curve) == (algorithm, curve)
                     && UnparsedPublicKey::new(*check, point).verify(signed, signature).is_ok()
             }),
@@ -166,6 +166,6 @@ impl Key {
     }
 }
 
-fn decode(text: &str) -> Option<Vec<u8>> {
+fn decode_base64url(text: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(text).ok()
 }

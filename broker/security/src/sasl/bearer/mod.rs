@@ -19,7 +19,7 @@ use super::{Login, Mechanism, Refusal};
 const SEPARATOR: char = '\x01';
 
 /// Encodes the client's initial response.
-pub(super) fn message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
+pub(super) fn encode_initial_response(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
     let mut message = format!("n,,{SEPARATOR}auth=Bearer {token}{SEPARATOR}");
     for (name, value) in extensions {
         message.extend([name, "=", value]);
@@ -30,9 +30,12 @@ pub(super) fn message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
 }
 
 /// Parses the client's message and validates its token.
-pub(super) fn check(message: &[u8], validate: impl FnOnce(&str) -> Result<Login, Refusal>) -> Result<Login, Refusal> {
-    let malformed = || Refusal::invalid(Mechanism::Bearer.name(), "malformed OAUTHBEARER message");
-    let (authzid, given) = parse(message).ok_or_else(malformed)?;
+pub(super) fn authenticate(
+    message: &[u8],
+    validate: impl FnOnce(&str) -> Result<Login, Refusal>,
+) -> Result<Login, Refusal> {
+    let malformed = || Refusal::invalid_credentials(Mechanism::Bearer.name(), "malformed OAUTHBEARER message");
+    let (authzid, given) = parse_initial_response(message).ok_or_else(malformed)?;
     let login = validate(given)?;
     let user = &login.identity.principal.name;
     match authzid {
@@ -42,7 +45,7 @@ pub(super) fn check(message: &[u8], validate: impl FnOnce(&str) -> Result<Login,
 }
 
 /// Returns the authorization id and the token.
-pub(super) fn parse(message: &[u8]) -> Option<(Option<String>, &str)> {
+pub(super) fn parse_initial_response(message: &[u8]) -> Option<(Option<String>, &str)> {
     let (authzid, rest) = parse_gs2_header(str::from_utf8(message).ok()?)?;
     let pairs = rest.strip_prefix(SEPARATOR)?.strip_suffix("\x01\x01")?;
     let mut given = pairs.split(SEPARATOR).filter_map(|pair| pair.strip_prefix("auth="));

@@ -8,7 +8,7 @@ use super::keys::VerifyError;
 use crate::Properties;
 use crate::sasl::endpoint::{Endpoint, Timeouts};
 use crate::sasl::jaas::Jaas;
-use crate::sasl::mechanism::{check_class, number};
+use crate::sasl::mechanism::{check_class, parse_number_setting};
 use crate::sasl::{Login, Refusal, SaslError};
 
 const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -38,7 +38,11 @@ impl Validator {
             issuer: settings.get(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
             allows_any_audience,
-            skew_ms: i64::from(number(settings, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
+            skew_ms: i64::from(parse_number_setting(
+                settings,
+                "sasl.oauthbearer.clock.skew.seconds",
+                30_u32,
+            )?) * 1000,
             subject: settings
                 .get("sasl.oauthbearer.sub.claim.name")
                 .unwrap_or("sub")
@@ -51,14 +55,14 @@ impl Validator {
                     "is not set, so tokens of any issuer that shares the provider's keys would be accepted: set it to the \"iss\" of \
                      your tokens, or set {UNVERIFIED_ISSUER}=true"
                 );
-                return Err(SaslError::setting(ISSUER, problem));
+                return Err(SaslError::invalid_setting(ISSUER, problem));
             }
             if expected.audiences.is_empty() && !allows_any_audience {
                 let problem = format!(
                     "is not set, so tokens issued for other services would be accepted: set it to the \"aud\" of your tokens, or, if \
                      they have none, set {UNVERIFIED_AUDIENCE}=true"
                 );
-                return Err(SaslError::setting(AUDIENCE, problem));
+                return Err(SaslError::invalid_setting(AUDIENCE, problem));
             }
         }
         if allows_any_issuer {
@@ -81,7 +85,7 @@ impl Validator {
         Endpoint::from_setting(settings, JWKS_URL, jaas, Timeouts::default())?.ok_or_else(|| {
             let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
                  https://HOST/PATH or file:/PATH";
-            SaslError::setting(JWKS_URL, problem)
+            SaslError::invalid_setting(JWKS_URL, problem)
         })
     }
 

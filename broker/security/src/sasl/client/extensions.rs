@@ -12,11 +12,11 @@ const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
 /// Java's `extension_NAME` options of the login module, overridden by librdkafka's list of `NAME=VALUE`.
 pub(super) fn read(properties: &Properties, jaas: &Jaas) -> Result<Vec<(String, String)>, SaslError> {
     let listed = split(properties.get(EXTENSIONS).unwrap_or_default());
-    let mut extensions: BTreeMap<_, _> = jaas.with_prefix("extension_").collect();
+    let mut extensions: BTreeMap<_, _> = jaas.options_with_prefix("extension_").collect();
     for entry in listed.iter().map(|it| it.trim()).filter(|it| !it.is_empty()) {
         let pair = entry.split_once('=').filter(|(name, value)| is_valid(name, value));
         let problem = "must be a comma-separated list of NAME=VALUE, with names of letters other than auth, and printable ASCII values";
-        extensions.extend([pair.ok_or_else(|| SaslError::setting(EXTENSIONS, problem))?]);
+        extensions.extend([pair.ok_or_else(|| SaslError::invalid_setting(EXTENSIONS, problem))?]);
     }
     let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     Ok(extensions.into_iter().map(owned).collect())

@@ -45,14 +45,14 @@ impl Client {
         ] {
             check_class(properties, name, &[class])?;
         }
-        let jaas = Jaas::of(properties)?;
+        let jaas = Jaas::from_properties(properties)?;
         let mechanism = match properties.get(MECHANISM).or(properties.get("sasl.mechanisms")) {
             Some(name) => Mechanism::parse(MECHANISM, name)?,
             None => jaas.mechanism.unwrap_or(Mechanism::Scram(Hash::Sha512)),
         };
         let secret = Arc::new(match mechanism {
             Mechanism::Bearer => Secret::Bearer(Box::new(TokenSource::new(properties, &jaas)?)),
-            _ => password(properties, &jaas)?,
+            _ => read_password_secret(properties, &jaas)?,
         });
         Ok(Client { mechanism, secret })
     }
@@ -65,7 +65,10 @@ impl Client {
     /// Starts an exchange and returns the first message. OAUTHBEARER may have to fetch a token.
     pub async fn begin(&self) -> Result<(ClientExchange, Vec<u8>), SaslError> {
         let (scram, first) = match (&*self.secret, self.mechanism) {
-            (Secret::Bearer(tokens), _) => (None, bearer::message(&tokens.get().await?, &tokens.extensions)),
+            (Secret::Bearer(tokens), _) => (
+                None,
+                bearer::encode_initial_response(&tokens.get().await?, &tokens.extensions),
+            ),
             (
                 Secret::Password {
                     user,
@@ -77,7 +80,7 @@ impl Client {
                 let (scram, first) = ScramClient::new(hash, user, password, *is_token, new_nonce());
                 (Some(scram), first)
             }
-            (Secret::Password { user, password, .. }, _) => (None, plain::message(user, password)),
+            (Secret::Password { user, password, .. }, _) => (None, plain::encode_message(user, password)),
         };
         Ok((ClientExchange(scram), first))
     }
@@ -86,7 +89,7 @@ impl Client {
     pub async fn authorization(&self) -> Result<String, SaslError> {
         match &*self.secret {
             Secret::Bearer(tokens) => Ok(format!("Bearer {}", *tokens.get().await?)),
-            Secret::Password { user, password, .. } => Ok(basic(user, password)),
+            Secret::Password { user, password, .. } => Ok(basic_auth_header(user, password)),
         }
     }
 }
@@ -120,7 +123,7 @@ impl fmt::Debug for ClientExchange {
     }
 }
 
-fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
+fn read_password_secret(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
     let given = |option: &str| {
         let value = jaas
             .options
@@ -131,7 +134,7 @@ fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
                 "has no {option}: use org.apache.kafka.common.security.scram.ScramLoginModule required username=\"NAME\" \
                  password=\"PASSWORD\"; or set sasl.username and sasl.password"
             );
-            SaslError::setting(JAAS, problem)
+            SaslError::invalid_setting(JAAS, problem)
         })
     };
     Ok(Secret::Password {
@@ -141,6 +144,6 @@ fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
     })
 }
 
-fn basic(user: &str, password: &str) -> String {
+fn basic_auth_header(user: &str, password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }

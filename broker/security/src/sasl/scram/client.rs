@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
 
-use super::messages::{ServerFirst, escape, server_final};
+use super::messages::{ServerFirst, escape, parse_server_final};
 use super::{Credential, Hash};
 use crate::sasl::{SaslError, same_secret};
 
@@ -48,9 +48,9 @@ impl ScramClient {
     /// Returns the next message, or `None` after the server's signature was verified.
     pub(in crate::sasl) fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         let Some(expected) = &self.server_signature else {
-            return self.prove(message).map(Some);
+            return self.build_client_final(message).map(Some);
         };
-        match server_final(message) {
+        match parse_server_final(message) {
             Some(signature) if same_secret(&signature, expected) => Ok(None),
             _ => Err(SaslError::Server(
                 "the server did not prove that it knows this user's credential: it may be an impostor",
@@ -58,7 +58,7 @@ impl ScramClient {
         }
     }
 
-    fn prove(&mut self, message: &[u8]) -> Result<Vec<u8>, SaslError> {
+    fn build_client_final(&mut self, message: &[u8]) -> Result<Vec<u8>, SaslError> {
         let first =
             ServerFirst::read(message).ok_or(SaslError::Server("the server sent a malformed SCRAM challenge"))?;
         if first.nonce.strip_prefix(&self.nonce).is_none_or(str::is_empty) {

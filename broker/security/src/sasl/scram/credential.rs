@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use zeroize::Zeroizing;
 
-use crate::sasl::{Credentials, random, same_secret};
+use crate::sasl::{Credentials, random_bytes, same_secret};
 
 /// The iterations that a stored credential may have.
 pub const ITERATIONS: RangeInclusive<u32> = 4096..=16384;
@@ -144,7 +144,7 @@ impl fmt::Debug for Credential {
 
 /// A salt for a new credential.
 pub fn new_salt() -> Vec<u8> {
-    salt_of(&random::<SALT_LENGTH>())
+    salt_of(&random_bytes::<SALT_LENGTH>())
 }
 
 fn salt_of(bytes: &[u8]) -> Vec<u8> {

@@ -21,11 +21,11 @@ pub(super) struct ClientFirst<'a> {
 
 impl<'a> ClientFirst<'a> {
     pub(super) fn read(message: &'a [u8]) -> Option<Self> {
-        let message = text(message)?;
+        let message = message_as_str(message)?;
         let (authzid, bare) = parse_gs2_header(message)?;
         let mut attributes = bare.split(',');
         let user = unescape(attributes.next()?.strip_prefix("n=")?)?;
-        let nonce = nonce(attributes.next()?)?;
+        let nonce = parse_nonce(attributes.next()?)?;
         let mut is_token = false;
         for extension in attributes {
             let (name, value) = extension.split_once('=')?;
@@ -52,12 +52,12 @@ pub(super) struct ServerFirst<'a> {
 
 impl<'a> ServerFirst<'a> {
     pub(super) fn read(message: &'a [u8]) -> Option<Self> {
-        let raw = text(message)?;
+        let raw = message_as_str(message)?;
         let mut attributes = raw.split(',');
         Some(ServerFirst {
             raw,
-            nonce: nonce(attributes.next()?)?,
-            salt: bytes(attributes.next()?, "s=")?,
+            nonce: parse_nonce(attributes.next()?)?,
+            salt: decode_base64_attribute(attributes.next()?, "s=")?,
             iterations: attributes.next()?.strip_prefix("i=")?.parse().ok()?,
         })
     }
@@ -74,20 +74,20 @@ pub(super) struct ClientFinal<'a> {
 
 impl<'a> ClientFinal<'a> {
     pub(super) fn read(message: &'a [u8]) -> Option<Self> {
-        let (signed, proof) = text(message)?.rsplit_once(',')?;
+        let (signed, proof) = message_as_str(message)?.rsplit_once(',')?;
         let mut attributes = signed.split(',');
         Some(ClientFinal {
             signed,
-            header: bytes(attributes.next()?, "c=")?,
-            nonce: nonce(attributes.next()?)?,
-            proof: bytes(proof, "p=")?,
+            header: decode_base64_attribute(attributes.next()?, "c=")?,
+            nonce: parse_nonce(attributes.next()?)?,
+            proof: decode_base64_attribute(proof, "p=")?,
         })
     }
 }
 
 /// The signature in `v=SIGNATURE`.
-pub(super) fn server_final(message: &[u8]) -> Option<Vec<u8>> {
-    bytes(text(message)?.split(',').next()?, "v=")
+pub(super) fn parse_server_final(message: &[u8]) -> Option<Vec<u8>> {
+    decode_base64_attribute(message_as_str(message)?.split(',').next()?, "v=")
 }
 
 /// Parses a GS2 header (RFC 5801), also used by OAUTHBEARER. Returns the authorization id and the rest. `y` means that
@@ -126,15 +126,15 @@ fn unescape(name: &str) -> Option<String> {
     (!plain.is_empty() && !plain.contains('\0')).then_some(plain)
 }
 
-fn text(message: &[u8]) -> Option<&str> {
+fn message_as_str(message: &[u8]) -> Option<&str> {
     str::from_utf8(message).ok().filter(|it| it.len() <= MAX_MESSAGE_BYTES)
 }
 
-fn nonce(attribute: &str) -> Option<&str> {
+fn parse_nonce(attribute: &str) -> Option<&str> {
     let is_printable = |nonce: &&str| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
     attribute.strip_prefix("r=").filter(is_printable)
 }
 
-fn bytes(attribute: &str, name: &str) -> Option<Vec<u8>> {
+fn decode_base64_attribute(attribute: &str, name: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(attribute.strip_prefix(name)?).ok()
 }

@@ -9,7 +9,7 @@ use crate::Proof;
 use crate::sasl::{Credentials, Login, Mechanism, Refusal, Step, same_secret};
 
 /// The GS2 header without an authorization id.
-const DEFAULT_HEADER: &[u8] = b"n,,";
+const DEFAULT_GS2_HEADER: &[u8] = b"n,,";
 
 /// The server's state after sending its challenge.
 pub(in crate::sasl) struct ScramServer {
@@ -76,10 +76,10 @@ impl ScramServer {
         }
         // Some clients always send the default header here. That is safe, because an authorization id must equal the
         // user.
-        if last.header != self.header.as_bytes() && last.header != DEFAULT_HEADER {
+        if last.header != self.header.as_bytes() && last.header != DEFAULT_GS2_HEADER {
             return Err("the GS2 header differs from that of the client-first message");
         }
-        let (credential, login) = self.look_up(stored, now_ms);
+        let (credential, login) = self.look_up_credential(stored, now_ms);
         let auth_message = format!("{},{}", self.transcript, last.signed);
         let client_key = self
             .hash
@@ -95,7 +95,7 @@ impl ScramServer {
     }
 
     /// The credential to verify the proof against, and the login result if it matches.
-    fn look_up(&self, stored: &dyn Credentials, now_ms: i64) -> (Credential, Result<Login, &'static str>) {
+    fn look_up_credential(&self, stored: &dyn Credentials, now_ms: i64) -> (Credential, Result<Login, &'static str>) {
         let decoy = Credential::decoy(stored, self.hash, &self.user);
         if self.is_token {
             let token = stored.delegation_token(&self.user);
@@ -115,5 +115,5 @@ impl ScramServer {
 }
 
 fn refusal(hash: Hash, reason: &str) -> Refusal {
-    Refusal::invalid(Mechanism::Scram(hash).name(), reason)
+    Refusal::invalid_credentials(Mechanism::Scram(hash).name(), reason)
 }

@@ -7,7 +7,7 @@ use tempfile::NamedTempFile;
 
 use super::*;
 use crate::Proof;
-use crate::sasl::bearer::{KeySet, VerifyError, message, parse};
+use crate::sasl::bearer::{KeySet, VerifyError, encode_initial_response, parse_initial_response};
 
 const NOW: i64 = NOW_MS / 1000;
 
@@ -96,10 +96,10 @@ fn message_format_matches_rfc_7628() {
         "vF9dft4qmTc2Nvb3RlckBhbHRhdmlzdGEuY29tCg==",
     );
     assert_eq!(
-        parse(&BASE64_STANDARD.decode(example).unwrap()),
+        parse_initial_response(&BASE64_STANDARD.decode(example).unwrap()),
         Some((Some(user), token))
     );
-    let ours = message("t", &[("a".to_owned(), "b".to_owned())]);
+    let ours = encode_initial_response("t", &[("a".to_owned(), "b".to_owned())]);
     assert_eq!(ours, b"n,,\x01auth=Bearer t\x01a=b\x01\x01");
     for bad in [
         "\x01",
@@ -107,7 +107,7 @@ fn message_format_matches_rfc_7628() {
         "n,,\x01auth=Basic t\x01\x01",
         "n,,\x01auth=Bearer t\x01auth=Bearer u\x01\x01",
     ] {
-        assert_eq!(parse(bad.as_bytes()), None, "{bad:?}");
+        assert_eq!(parse_initial_response(bad.as_bytes()), None, "{bad:?}");
     }
 }
 
@@ -170,7 +170,7 @@ fn rejects_tokens_not_signed_by_the_provider() {
         ),
         ("opaque".to_owned(), "not a signed"),
     ] {
-        let refusal = authenticate(&server, "OAUTHBEARER", &message(&token, &[])).unwrap_err();
+        let refusal = authenticate(&server, "OAUTHBEARER", &encode_initial_response(&token, &[])).unwrap_err();
         assert!(
             refusal.reason.contains(reason) && refusal.user.is_none(),
             "{reason}: {refusal:?}"

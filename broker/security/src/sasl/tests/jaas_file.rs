@@ -52,5 +52,5 @@ fn options_round_trip() {
     let module = LoginModule::new(Mechanism::Plain, options.clone());
     assert_eq!(LoginModule::parse(&module.to_config()).unwrap(), module);
     let setting = properties(&[("sasl.jaas.config", &module.to_config())]);
-    assert_eq!(Jaas::of(&setting).unwrap().options, options);
+    assert_eq!(Jaas::from_properties(&setting).unwrap().options, options);
 }

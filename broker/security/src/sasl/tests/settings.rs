@@ -4,7 +4,7 @@ use crate::sasl::jaas::Jaas;
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 fn jaas(text: &str) -> Result<Jaas, SaslError> {
-    Jaas::of(&properties(&[("sasl.jaas.config", text)]))
+    Jaas::from_properties(&properties(&[("sasl.jaas.config", text)]))
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
-use super::rejection::{REJECTED, restore_message};
+use super::rejection::{REJECTED, restore_rejection_details};
 use super::{Server, client_config, explain, server_name};
 use crate::Properties;
 
@@ -123,7 +123,10 @@ fn receive(mut bytes: &[u8], to: &mut Connection, message: &mut String) {
     while !bytes.is_empty() && message.is_empty() {
         to.read_tls(&mut bytes).unwrap();
         if let Err(error) = to.process_new_packets() {
-            *message = explain(&restore_message(io::Error::new(io::ErrorKind::InvalidData, error)));
+            *message = explain(&restore_rejection_details(io::Error::new(
+                io::ErrorKind::InvalidData,
+                error,
+            )));
         }
     }
 }

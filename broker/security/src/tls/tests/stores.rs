@@ -157,9 +157,9 @@ proptest! {
             false => bytes[at] ^= flip,
         }
         let password = |text| Password { name: "", text };
-        prop_assert!(jks::trusted(&bytes, password(Some("store-secret"))).is_err());
+        prop_assert!(jks::read_trusted_certificates(&bytes, password(Some("store-secret"))).is_err());
         // Without the integrity check parsing may succeed, but it must not panic.
-        let _ = jks::entry(&bytes, password(None), password(Some("key-secret")));
-        let _ = (pem::entry(&bytes, None), name::to_rfc2253(&bytes[at..]));
+        let _ = jks::read_key_entry(&bytes, password(None), password(Some("key-secret")));
+        let _ = (pem::read_key_entry(&bytes, None), name::to_rfc2253(&bytes[at..]));
     }
 }

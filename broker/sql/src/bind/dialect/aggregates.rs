@@ -5,11 +5,11 @@ use datafusion::sql::sqlparser::ast::{self, FunctionArguments};
 use values::{Type, Value};
 
 use crate::Result;
-use crate::bind::call::positional;
+use crate::bind::call::positional_argument;
 use crate::bind::{Binder, invalid, unsupported};
-use crate::tree::{Direction, Reducer, Scalar};
+use crate::tree::{AggregateImpl, Scalar, SortDirection};
 
-pub(in crate::bind) const PERCENTILES: [&str; 3] = [
+pub(in crate::bind) const PERCENTILE_FUNCTIONS: [&str; 3] = [
     "percentile_cont",
     "approx_percentile_cont",
     "approx_percentile_cont_with_weight",
@@ -24,8 +24,8 @@ impl Binder<'_> {
         name: &str,
         mut arguments: Vec<Scalar>,
         keys: &[Scalar],
-        order: &[Direction],
-    ) -> Result<(Type, Reducer, Vec<Scalar>)> {
+        order: &[SortDirection],
+    ) -> Result<(Type, AggregateImpl, Vec<Scalar>)> {
         let invalid = || invalid("42883", format!("function {name} has other arguments"));
         let fraction = if name.ends_with("weight") { 2 } else { 1 };
         match keys {
@@ -39,12 +39,12 @@ impl Binder<'_> {
             .map(|it| self.float_argument(name, it.clone()))
             .collect::<Result<Vec<_>>>()?;
         if order.iter().any(|it| it.is_descending) {
-            operands[fraction] = self.call(
+            operands[fraction] = self.bind_call(
                 "-",
                 vec![Scalar::constant(Type::Float8, 1.0), operands[fraction].clone()],
             )?;
         }
-        match centroids.iter().map(Scalar::value).collect::<Vec<_>>()[..] {
+        match centroids.iter().map(Scalar::as_constant).collect::<Vec<_>>()[..] {
             [] => {}
             [Some(Value::Int(count))] => operands.push(Scalar::constant(Type::Int8, MAX_CENTROIDS.min(*count))),
             _ => return Err(invalid()),
@@ -52,7 +52,11 @@ impl Binder<'_> {
         let function = all_default_aggregate_functions()
             .into_iter()
             .find(|it| it.name() == name);
-        Ok((Type::Float8, Reducer::Native(function.ok_or_else(invalid)?), operands))
+        Ok((
+            Type::Float8,
+            AggregateImpl::Native(function.ok_or_else(invalid)?),
+            operands,
+        ))
     }
 
     /// Binds the aggregate `nth_value` as an element of `array_agg`. A negative position counts from the end.
@@ -63,16 +67,16 @@ impl Binder<'_> {
             _ => return Err(unsupported(function)),
         };
         let (all, mut position) = (
-            self.aggregate_call("array_agg", &all)?,
-            self.expression(positional(&position)?)?,
+            self.bind_aggregate_call("array_agg", &all)?,
+            self.bind_expr(positional_argument(&position)?)?,
         );
-        if let Some(Value::Int(back @ ..0)) = position.value() {
+        if let Some(Value::Int(back @ ..0)) = position.as_constant() {
             let operands = vec![
-                self.call("cardinality", vec![all.clone()])?,
+                self.bind_call("cardinality", vec![all.clone()])?,
                 Scalar::constant(Type::Int8, back + 1),
             ];
-            position = self.call("+", operands)?;
+            position = self.bind_call("+", operands)?;
         }
-        self.call("[]", vec![all, position])
+        self.bind_call("[]", vec![all, position])
     }
 }

@@ -9,7 +9,7 @@ use values::{Coercion, Resolved, Signature, Type, Value};
 
 use crate::Result;
 use crate::bind::{Binder, invalid};
-use crate::execute::LibraryCall;
+use crate::execute::DataFusionCall;
 use crate::tree::Scalar;
 
 /// Whether DataFusion treats this type as a string.
@@ -29,10 +29,10 @@ impl Binder<'_> {
         let is_arithmetic = matches!(name, "+" | "-" | "*" | "/" | "%");
         let takes_any = name.starts_with("json_extract_path")
             || matches!(name, "string_agg" | "quote_ident")
-            || LibraryCall::bind(name, operands.to_vec(), &self.runtime.session).is_ok();
+            || DataFusionCall::bind(name, operands.to_vec(), &self.runtime.session).is_ok();
         let time = if name == "timezone" { TimestampTz } else { Timestamp };
         let conversion = |operand: &Scalar, to: Type| {
-            let is_literal = operand.of == Unknown && operand.value().is_some_and(|it| !it.is_null());
+            let is_literal = operand.of == Unknown && operand.as_constant().is_some_and(|it| !it.is_null());
             let cost = match (if is_literal { Text } else { operand.of }, to) {
                 (from, Any | AnyElement | AnyNonArray) | (from @ Array(_), AnyArray) => return Some((1, from)),
                 (Text, AnyArray) if name == "[]" || name.starts_with("array_") => return Some((3, Array(&Text))),
@@ -73,7 +73,7 @@ impl Binder<'_> {
     }
 
     /// Converts an operand for [`Self::nearest_overload`].
-    pub(in crate::bind) fn nearest_argument(&mut self, operand: Scalar, to: Type) -> Result<Scalar> {
+    pub(in crate::bind) fn coerce_for_nearest_overload(&mut self, operand: Scalar, to: Type) -> Result<Scalar> {
         match (operand.of, to) {
             (Text, Bytea) | (Bytea | Timestamp | TimestampTz, Text) => self.arrow_cast(operand, to, false),
             (Unknown, Timestamp) | (_, Json) if operand.of != to => self
@@ -100,8 +100,8 @@ impl Binder<'_> {
                 if to.category() == 'N'
                     && let DataType::Duration(unit) = self.arrow_type(&value) =>
             {
-                let seconds = self.call("extract", vec![Scalar::constant(Text, "epoch"), value])?;
-                let count = self.call("*", vec![seconds, Scalar::constant(Int8, 1_000_i64.pow(unit as u32))])?;
+                let seconds = self.bind_call("extract", vec![Scalar::constant(Text, "epoch"), value])?;
+                let count = self.bind_call("*", vec![seconds, Scalar::constant(Int8, 1_000_i64.pow(unit as u32))])?;
                 return cast(self, count, to, Vec::new());
             }
             // Integers are seconds since 1970.
@@ -117,8 +117,8 @@ impl Binder<'_> {
             (_, Numeric) => vec![self.arrow_type(&value), DataType::Int64],
             _ => vec![self.arrow_type(&value), target],
         };
-        let call = LibraryCall::cast(value, steps, to, is_try, &self.runtime.session).ok_or_else(missing)?;
-        Ok(self.fold_library_call(call))
+        let call = DataFusionCall::cast(value, steps, to, is_try, &self.runtime.session).ok_or_else(missing)?;
+        Ok(self.fold_datafusion_call(call))
     }
 
     /// The type in which to compare a string with a value of another type.
@@ -134,8 +134,13 @@ impl Binder<'_> {
     }
 
     /// The common type for a mix of strings and other values, or `None` if all literals are valid for `pg_type`.
-    pub(in crate::bind) fn mixed_type(&self, scalars: &[Scalar], pg_type: Option<Type>, context: &str) -> Option<Type> {
-        let fits = |scalar: &Scalar, to| match scalar.value() {
+    pub(in crate::bind) fn common_type_with_strings(
+        &self,
+        scalars: &[Scalar],
+        pg_type: Option<Type>,
+        context: &str,
+    ) -> Option<Type> {
+        let fits = |scalar: &Scalar, to| match scalar.as_constant() {
             Some(Value::Text(text)) if scalar.of == Unknown => {
                 values::from_text(to, text, &self.runtime.session).is_ok()
             }

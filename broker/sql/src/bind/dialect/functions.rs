@@ -4,9 +4,9 @@ use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArg, FunctionArguments
 use values::{Type, Value};
 
 use crate::Result;
-use crate::bind::names::normalized;
+use crate::bind::names::normalize_ident;
 use crate::bind::{Binder, invalid};
-use crate::execute::LibraryCall;
+use crate::execute::DataFusionCall;
 use crate::tree::{Kind, Scalar};
 
 /// Rewrites named arguments as positional ones. Returns `None` if the call has none.
@@ -30,7 +30,7 @@ pub(in crate::bind) fn with_positional_arguments(name: &str, function: &ast::Fun
                 name: Expr::Identifier(name),
                 arg,
                 ..
-            } => (parameters.iter().position(|it| *it == normalized(&name))?, arg),
+            } => (parameters.iter().position(|it| *it == normalize_ident(&name))?, arg),
             FunctionArg::ExprNamed { .. } => return None,
         };
         *ordered.get_mut(at)? = Some(FunctionArg::Unnamed(value));
@@ -51,18 +51,18 @@ impl Binder<'_> {
                 return self.make_struct(names, operands.into_iter().skip(1).step_by(2).collect());
             }
             ("get_field", [record, names @ ..]) => {
-                return names
-                    .iter()
-                    .try_fold(record.clone(), |record, name| self.field(record, &field_name(name)?));
+                return names.iter().try_fold(record.clone(), |record, name| {
+                    self.bind_field_access(record, &field_name(name)?)
+                });
             }
-            ("nvl" | "ifnull", [_, _]) => operands = self.unify(operands, "NVL")?.1,
+            ("nvl" | "ifnull", [_, _]) => operands = self.coerce_to_common_type(operands, "NVL")?.1,
             ("uuid", []) => {
                 return self
-                    .call("gen_random_uuid", operands)
+                    .bind_call("gen_random_uuid", operands)
                     .and_then(|it| self.convert(it, Type::Text));
             }
             ("cast_to_type" | "try_cast_to_type", [value, like]) => {
-                let to = self.typed(like.clone())?.of;
+                let to = self.coerce_unknown_to_text(like.clone())?.of;
                 let cast = if name == "cast_to_type" {
                     Self::cast
                 } else {
@@ -70,13 +70,13 @@ impl Binder<'_> {
                 };
                 return cast(self, value.clone(), to, Vec::new());
             }
-            ("array_has", [array, value]) => return self.quantified_array(value.clone(), "=", false, array.clone()),
+            ("array_has", [array, value]) => return self.bind_any_all_array(value.clone(), "=", false, array.clone()),
             ("date_bin", [stride, time, ..]) if time.of == Type::Time => {
                 operands[0] = self.convert(stride.clone(), Type::Interval)?;
-                return self.library_call(name, &operands);
+                return self.bind_datafusion_udf(name, &operands);
             }
             ("make_date" | "make_time", _) if operands.iter().any(|it| it.of == Type::Text) => {
-                return self.library_call(name, &operands);
+                return self.bind_datafusion_udf(name, &operands);
             }
             ("regexp_instr", [_, _, _, _, flags, ..]) if flags.of.category() != 'N' => operands.insert(4, integer(0)),
             ("array_length" | "array_upper", [_]) => operands.push(integer(1)),
@@ -84,14 +84,14 @@ impl Binder<'_> {
             ("current_schemas", []) => operands.push(Scalar::boolean(false)),
             _ => {}
         }
-        self.named_call(crate::bind::extensions::function_alias(name), operands)
+        self.bind_call_by_name(crate::bind::extensions::function_alias(name), operands)
     }
 
     fn make_struct(&mut self, names: Vec<String>, fields: Vec<Scalar>) -> Result<Scalar> {
         self.has_structs = true;
         Ok(Scalar {
             kind: Kind::Record(names),
-            ..self.record(fields)?
+            ..self.make_record(fields)?
         })
     }
 
@@ -102,7 +102,7 @@ impl Binder<'_> {
 
     pub(in crate::bind) fn format_struct(&self, value: Scalar) -> Scalar {
         match self.is_struct(value.of) {
-            true => LibraryCall::display(value, &self.runtime.session),
+            true => DataFusionCall::display(value, &self.runtime.session),
             false => value,
         }
     }
@@ -121,7 +121,7 @@ impl Binder<'_> {
 }
 
 fn field_name(name: &Scalar) -> Result<String> {
-    match name.value() {
+    match name.as_constant() {
         Some(Value::Text(name)) => Ok(name.clone()),
         _ => Err(invalid("42804", "the name of a field must be a constant string")),
     }

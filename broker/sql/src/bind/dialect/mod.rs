@@ -9,7 +9,7 @@ mod conversions;
 mod functions;
 mod types;
 
-pub(super) use aggregates::PERCENTILES;
+pub(super) use aggregates::PERCENTILE_FUNCTIONS;
 pub(super) use functions::with_positional_arguments;
 pub(super) use types::unsigned_type;
 
@@ -23,7 +23,7 @@ pub(crate) enum Dialect {
 }
 
 /// Whether this is a 32-bit overflow, which 64-bit literals may avoid.
-pub(crate) fn is_overflow(error: &Error) -> bool {
+pub(crate) fn is_int4_overflow(error: &Error) -> bool {
     error.code == "22003" && error.message.starts_with("integer out of range")
 }
 

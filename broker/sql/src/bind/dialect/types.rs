@@ -6,7 +6,7 @@ use values::{Type, Value};
 
 use crate::Result;
 use crate::bind::{Binder, names};
-use crate::execute::arrays::layout;
+use crate::execute::arrays::storage_type;
 use crate::tree::{Kind, Scalar};
 
 /// Maps an unsigned SQL type to its Arrow type and the signed type that stores its values.
@@ -23,18 +23,21 @@ pub(in crate::bind) fn unsigned_type(written: &ast::DataType) -> Option<(DataTyp
 
 impl Binder<'_> {
     pub(in crate::bind) fn arrow_typeof(&mut self, argument: &Expr) -> Result<Scalar> {
-        let value = self.expression(argument)?;
+        let value = self.bind_expr(argument)?;
         let of = match argument {
             Expr::Cast {
                 data_type: ast::DataType::TinyInt(_),
                 ..
             } => DataType::Int8,
-            Expr::Cast { data_type, .. } if value.of == Type::Numeric => decimal(&names::data_type(data_type)?.1),
+            Expr::Cast { data_type, .. } if value.of == Type::Numeric => decimal_type(&names::data_type(data_type)?.1),
             _ => self.arrow_type(&value),
         };
         // Keep the argument in the tree, because it may be an aggregate.
-        let operands = [self.typed(value)?, Scalar::constant(Type::Text, of.to_string())];
-        Ok(self.fold(Type::Text, Kind::Let, operands))
+        let operands = [
+            self.coerce_unknown_to_text(value)?,
+            Scalar::constant(Type::Text, of.to_string()),
+        ];
+        Ok(self.build_and_fold(Type::Text, Kind::Let, operands))
     }
 
     pub(in crate::bind) fn arrow_type(&self, scalar: &Scalar) -> DataType {
@@ -43,9 +46,9 @@ impl Binder<'_> {
             (Kind::Column(id), _) if self.arrow_types.contains_key(id) => self.arrow_types[id].clone(),
             (Kind::Column(_), Type::TimestampTz) => DataType::Timestamp(TimeUnit::Millisecond, zone),
             (Kind::Subquery(query), of) if query.relation.columns.first().is_some_and(|it| it.of == of) => {
-                self.arrow_type(&query.relation.columns[0].read())
+                self.arrow_type(&query.relation.columns[0].to_scalar())
             }
-            (Kind::Library(call), _) => call.returns(),
+            (Kind::Library(call), _) => call.return_type(),
             (Kind::Constant(Value::Null), Type::Unknown) => DataType::Null,
             (Kind::Record(names), _) => {
                 let fields = names.iter().zip(&scalar.operands);
@@ -59,7 +62,7 @@ impl Binder<'_> {
                 };
                 DataType::Struct(fields.map(|(name, it)| Field::new(name, of(it), true)).collect())
             }
-            (Kind::Cast(modifiers), Type::Numeric) => decimal(modifiers),
+            (Kind::Cast(modifiers), Type::Numeric) => decimal_type(modifiers),
             (Kind::Aggregate(call), Type::Numeric) if call.reducer.name() == "sum" => DataType::Decimal128(30, 0),
             (Kind::Function(call), _) if call.function.name == "date_bin" => {
                 DataType::Timestamp(TimeUnit::Nanosecond, zone)
@@ -85,12 +88,12 @@ impl Binder<'_> {
             (_, Type::Time) => DataType::Time64(TimeUnit::Nanosecond),
             (_, Type::Record) => DataType::Struct(Default::default()),
             (_, Type::Array(element)) => DataType::new_list(self.arrow_type(&Scalar::null(*element)), true),
-            (_, of) => layout(of),
+            (_, of) => storage_type(of),
         }
     }
 }
 
-fn decimal(modifiers: &[i64]) -> DataType {
+fn decimal_type(modifiers: &[i64]) -> DataType {
     match *modifiers {
         [precision @ 1..=38] => DataType::Decimal128(precision as u8, 0),
         [precision @ 1..=38, scale @ 0..=38] => DataType::Decimal128(precision as u8, scale as i8),

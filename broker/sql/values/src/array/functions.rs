@@ -4,7 +4,7 @@ use super::{collect, lower_bound_error, multidimensional_error};
 use crate::Type::{AnyArray, AnyElement, AnyNonArray, Bool, Int4, Record, Text};
 use crate::{Accumulator, Aggregate, Call, Error, Function, Result, Type, Value, to_text};
 
-const INTS: Type = Type::Array(&Int4);
+const INT4_ARRAY: Type = Type::Array(&Int4);
 
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -12,12 +12,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("[:]", &[AnyArray, Int4, Int4], AnyArray, slice),
     Function::new("||", &[AnyArray, AnyElement], AnyArray, append).accepts_null(),
     Function::new("||", &[AnyElement, AnyArray], AnyArray, prepend).accepts_null(),
-    Function::new("||", &[AnyArray, AnyArray], AnyArray, cat).accepts_null(),
+    Function::new("||", &[AnyArray, AnyArray], AnyArray, array_cat).accepts_null(),
     Function::new("array_append", &[AnyArray, AnyElement], AnyArray, append).accepts_null(),
     Function::new("array_prepend", &[AnyElement, AnyArray], AnyArray, prepend).accepts_null(),
-    Function::new("array_cat", &[AnyArray, AnyArray], AnyArray, cat).accepts_null(),
-    Function::new("array_fill", &[AnyElement, INTS], AnyArray, fill).accepts_null(),
-    Function::new("array_fill", &[AnyElement, INTS, INTS], AnyArray, fill).accepts_null(),
+    Function::new("array_cat", &[AnyArray, AnyArray], AnyArray, array_cat).accepts_null(),
+    Function::new("array_fill", &[AnyElement, INT4_ARRAY], AnyArray, fill).accepts_null(),
+    Function::new("array_fill", &[AnyElement, INT4_ARRAY, INT4_ARRAY], AnyArray, fill).accepts_null(),
     Function::new("trim_array", &[AnyArray, Int4], AnyArray, trim),
     Function::new("cardinality", &[AnyArray], Int4, |it, _| Ok(length(it).unwrap_or(0).into())),
     Function::new("array_length", &[AnyArray, Int4], Int4, |it, _| Ok(length(it).into())),
@@ -30,7 +30,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("unnest", &[AnyArray], AnyElement, |it, _| Ok(it[0].clone())).set(&[]),
     Function::new("generate_subscripts", &[AnyArray, Int4], Int4, subscripts).set(&[]),
     Function::new("generate_subscripts", &[AnyArray, Int4, Bool], Int4, subscripts).set(&[]),
-    Function::new("_pg_expandarray", &[AnyArray], Record, expand).set(&[("x", AnyElement), ("n", Int4)]),
+    Function::new("_pg_expandarray", &[AnyArray], Record, expand_with_ordinality).set(&[("x", AnyElement), ("n", Int4)]),
 ];
 
 pub(crate) static AGGREGATES: &[Aggregate] = &[
@@ -58,7 +58,7 @@ fn prepend(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     concat(&arguments[..1], or_empty(&arguments[1]), call)
 }
 
-fn cat(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn array_cat(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     match arguments {
         [Value::Null, Value::Null] => Ok(Value::Null),
         _ => concat(or_empty(&arguments[0]), or_empty(&arguments[1]), call),
@@ -138,7 +138,7 @@ fn subscripts(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(rows.into())
 }
 
-fn expand(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn expand_with_ordinality(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let numbered = arguments[0].array().iter().zip(1..);
     collect(
         numbered.map(|(it, at)| Ok(vec![it.clone(), Value::Int(at)].into())),

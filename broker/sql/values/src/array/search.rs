@@ -64,7 +64,7 @@ fn cannot_match(arguments: &[Value]) -> bool {
 
 fn matching_positions<'a>(arguments: &'a [Value], call: &Call<'_>) -> Result<impl Iterator<Item = i64> + use<'a>> {
     let (matches, numbered) = (
-        equals(element_type(call)?, &arguments[1]),
+        equality_predicate(element_type(call)?, &arguments[1]),
         (1..).zip(arguments[0].array()),
     );
     Ok(numbered.filter_map(move |(at, it)| matches(it).then_some(at)))
@@ -75,13 +75,16 @@ fn replace(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     if arguments[0].is_null() || arguments[0].array().is_empty() {
         return Ok(arguments[0].clone());
     }
-    let (matches, elements) = (equals(element_type(call)?, &arguments[1]), arguments[0].array().iter());
+    let (matches, elements) = (
+        equality_predicate(element_type(call)?, &arguments[1]),
+        arguments[0].array().iter(),
+    );
     let replaced = elements.filter_map(|it| if matches(it) { arguments.get(2) } else { Some(it) });
     collect(replaced.cloned().map(Ok), call.session)
 }
 
 /// Returns a predicate for equality with `wanted`, in which NULL equals NULL.
-fn equals(of: Type, wanted: &Value) -> impl Fn(&Value) -> bool {
+fn equality_predicate(of: Type, wanted: &Value) -> impl Fn(&Value) -> bool {
     let wanted_key = (!is_canonical(of)).then(|| key(of, wanted));
     move |it| {
         wanted_key

@@ -85,7 +85,7 @@ pub(crate) fn to_text(of: Type, value: &Value, session: &Session) -> Result<Stri
             out.extend((at > 0).then_some(','));
             if !field.value.is_null() {
                 let text = crate::to_text(field.of, &field.value, session)?;
-                write(&text, needs_quotes(&text, ['(', ')']), |special| special, &mut out);
+                write_element(&text, needs_quotes(&text, ['(', ')']), |special| special, &mut out);
             }
             // Each level of nesting doubles the quotes.
             session.check_size(out.len())?;
@@ -99,7 +99,7 @@ pub(crate) fn to_text(of: Type, value: &Value, session: &Session) -> Result<Stri
         } else {
             let text = crate::to_text(of, element, session)?;
             let is_quoted = needs_quotes(&text, ['{', '}']) || text.eq_ignore_ascii_case("null");
-            write(&text, is_quoted, |_| '\\', &mut out);
+            write_element(&text, is_quoted, |_| '\\', &mut out);
         }
         session.check_size(out.len())?;
     }
@@ -112,7 +112,7 @@ fn needs_quotes(text: &str, brackets: [char; 2]) -> bool {
 }
 
 /// Writes an element, optionally quoted. `escape` returns the escape character for a quote or backslash.
-fn write(text: &str, is_quoted: bool, escape: fn(char) -> char, out: &mut String) {
+fn write_element(text: &str, is_quoted: bool, escape: fn(char) -> char, out: &mut String) {
     if !is_quoted {
         return out.push_str(text);
     }

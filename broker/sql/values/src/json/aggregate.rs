@@ -1,7 +1,7 @@
 //! Aggregates that collect rows into a JSON array or object.
 
 use super::build::{write_member, write_value};
-use super::finish;
+use super::into_json_value;
 use crate::Type::{Any, Array, Json, Jsonb, Record};
 use crate::{Accumulator, Aggregate, Call, Result, Value};
 
@@ -35,8 +35,8 @@ impl Accumulator for JsonAgg {
     fn result(&self, call: &Call<'_>) -> Result<Value> {
         match (self.0.as_str(), call.types.len()) {
             ("", _) => Ok(Value::Null),
-            (elements, 1) => finish(call.returns, format!("[{elements}]"), call.session),
-            (members, _) => finish(call.returns, format!("{{ {members} }}"), call.session),
+            (elements, 1) => into_json_value(call.returns, format!("[{elements}]"), call.session),
+            (members, _) => into_json_value(call.returns, format!("{{ {members} }}"), call.session),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Converts SQL values to JSON. Each function writes `json`'s format; the `jsonb` variant then makes it canonical.
 
 use super::scan::quote;
-use super::{TEXT_ARRAY, finish};
+use super::{TEXT_ARRAY, into_json_value};
 use crate::Type::{Any, AnyArray, Bool, Json, Jsonb, Record, Text};
 use crate::{Call, Error, Function, Result, Session, Type, Value, to_iso, to_text};
 
@@ -34,8 +34,8 @@ fn to_json(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         ","
     };
     let mut out = String::new();
-    write_separated((call.types[0], &arguments[0]), comma, call.session, &mut out)?;
-    finish(call.returns, out, call.session)
+    write_with_separator((call.types[0], &arguments[0]), comma, call.session, &mut out)?;
+    into_json_value(call.returns, out, call.session)
 }
 
 fn build_array(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -44,14 +44,14 @@ fn build_array(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         out.extend((at > 0).then_some(", "));
         write_value(element, call.session, &mut out)?;
     }
-    finish(call.returns, out + "]", call.session)
+    into_json_value(call.returns, out + "]", call.session)
 }
 
 fn build_object(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     if !arguments.len().is_multiple_of(2) {
         return Err(Error::invalid("argument list must have even number of elements"));
     }
-    object(call.types.iter().copied().zip(arguments), call)
+    object_from_alternating(call.types.iter().copied().zip(arguments), call)
 }
 
 fn object_of_pairs(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -59,7 +59,7 @@ fn object_of_pairs(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     if !texts.len().is_multiple_of(2) {
         return Err(Error::new("2202E", "array must have even number of elements"));
     }
-    object(texts.iter().map(|it| (Text, it)), call)
+    object_from_alternating(texts.iter().map(|it| (Text, it)), call)
 }
 
 fn object_of_arrays(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -68,11 +68,11 @@ fn object_of_arrays(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         return Err(Error::new("2202E", "mismatched array dimensions"));
     }
     let pairs = keys.iter().zip(values);
-    object(pairs.flat_map(|(key, value)| [(Text, key), (Text, value)]), call)
+    object_from_alternating(pairs.flat_map(|(key, value)| [(Text, key), (Text, value)]), call)
 }
 
 /// An object from alternating keys and values.
-fn object<'a>(mut parts: impl Iterator<Item = Typed<'a>>, call: &Call<'_>) -> Result<Value> {
+fn object_from_alternating<'a>(mut parts: impl Iterator<Item = TypedValue<'a>>, call: &Call<'_>) -> Result<Value> {
     let mut out = String::from('{');
     while let (Some(key), Some(value)) = (parts.next(), parts.next()) {
         if key.1.is_null() && call.types[0] == TEXT_ARRAY {
@@ -81,12 +81,17 @@ fn object<'a>(mut parts: impl Iterator<Item = Typed<'a>>, call: &Call<'_>) -> Re
         out.extend((out.len() > 1).then_some(", "));
         write_member(key, value, call.session, &mut out)?;
     }
-    finish(call.returns, out + "}", call.session)
+    into_json_value(call.returns, out + "}", call.session)
 }
 
-type Typed<'a> = (Type, &'a Value);
+type TypedValue<'a> = (Type, &'a Value);
 
-pub(super) fn write_member(key: Typed<'_>, value: Typed<'_>, session: &Session, out: &mut String) -> Result<()> {
+pub(super) fn write_member(
+    key: TypedValue<'_>,
+    value: TypedValue<'_>,
+    session: &Session,
+    out: &mut String,
+) -> Result<()> {
     match key {
         (_, Value::Null) => return Err(Error::invalid("key must not be null")),
         (Json | Jsonb | Record | Type::Array(_), _) => {
@@ -100,12 +105,12 @@ pub(super) fn write_member(key: Typed<'_>, value: Typed<'_>, session: &Session, 
     write_value(value, session, out)
 }
 
-pub(super) fn write_value(value: Typed<'_>, session: &Session, out: &mut String) -> Result<()> {
-    write_separated(value, ",", session, out)
+pub(super) fn write_value(value: TypedValue<'_>, session: &Session, out: &mut String) -> Result<()> {
+    write_with_separator(value, ",", session, out)
 }
 
 /// `comma` separates the parts of the outermost array or record.
-fn write_separated((of, value): Typed<'_>, comma: &str, session: &Session, out: &mut String) -> Result<()> {
+fn write_with_separator((of, value): TypedValue<'_>, comma: &str, session: &Session, out: &mut String) -> Result<()> {
     match (of, value) {
         (_, Value::Null) => out.push_str("null"),
         (Json | Jsonb, _) => out.push_str(value.text()),

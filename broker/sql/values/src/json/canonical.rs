@@ -26,7 +26,7 @@ pub(super) fn canonical(json: &str, session: &Session) -> Result<String> {
         members: Vec::with_capacity(16),
         out: String::with_capacity(json.len() + json.len() / 4),
     };
-    writer.value(0)?;
+    writer.write_value(0)?;
     writer.scanner.end().ok_or_else(syntax_error)?;
     Ok(writer.out)
 }
@@ -48,17 +48,17 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    fn value(&mut self, depth: usize) -> Result<()> {
+    fn write_value(&mut self, depth: usize) -> Result<()> {
         match self.scanner.peek() {
-            Some(b'{') => self.object(depth),
-            Some(b'[') => self.array(depth),
-            Some(b'"') => self.string().map(drop),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            _ => self.token().map(|word| self.out.push_str(word)),
+            Some(b'{') => self.write_object(depth),
+            Some(b'[') => self.write_array(depth),
+            Some(b'"') => self.write_string().map(drop),
+            Some(b'-' | b'0'..=b'9') => self.write_number(),
+            _ => self.next_token().map(|word| self.out.push_str(word)),
         }
     }
 
-    fn object(&mut self, depth: usize) -> Result<()> {
+    fn write_object(&mut self, depth: usize) -> Result<()> {
         check_depth(depth)?;
         self.out.push('{');
         let (first, start) = (self.members.len(), self.out.len());
@@ -67,15 +67,15 @@ impl<'a> Writer<'a> {
             if self.scanner.peek() != Some(b'"') {
                 return Err(syntax_error());
             }
-            let (at, key) = (self.out.len(), self.string()?);
+            let (at, key) = (self.out.len(), self.write_string()?);
             self.scanner.word(b":").ok_or_else(syntax_error)?;
             self.out.push_str(": ");
-            self.value(depth + 1)?;
+            self.write_value(depth + 1)?;
             self.members.push((key, at..self.out.len()));
-            has_more = self.comma(b'}')?;
+            has_more = self.copy_comma_if_more(b'}')?;
         }
         if !self.members[first..].is_sorted_by(|one, next| key_order(&one.0) < key_order(&next.0)) {
-            self.reorder(first, start);
+            self.sort_and_dedup_members(first, start);
         }
         self.members.truncate(first);
         self.out.push('}');
@@ -83,7 +83,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Sorts and deduplicates `members[first..]`, which begin at byte `start` of the output.
-    fn reorder(&mut self, first: usize, start: usize) {
+    fn sort_and_dedup_members(&mut self, first: usize, start: usize) {
         let (members, written) = (&mut self.members[first..], self.out.split_off(start));
         members.sort_by(|one, other| key_order(&one.0).cmp(&key_order(&other.0)));
         for equal in members.chunk_by(|one, next| one.0 == next.0) {
@@ -95,20 +95,20 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn array(&mut self, depth: usize) -> Result<()> {
+    fn write_array(&mut self, depth: usize) -> Result<()> {
         check_depth(depth)?;
         self.out.push('[');
         let mut has_more = self.scanner.open(b'[', b']') == Some(true);
         while has_more {
-            self.value(depth + 1)?;
-            has_more = self.comma(b']')?;
+            self.write_value(depth + 1)?;
+            has_more = self.copy_comma_if_more(b']')?;
         }
         self.out.push(']');
         Ok(())
     }
 
     /// Copies a comma and returns `true`, or consumes the closing bracket and returns `false`.
-    fn comma(&mut self, close: u8) -> Result<bool> {
+    fn copy_comma_if_more(&mut self, close: u8) -> Result<bool> {
         let has_more = self.scanner.has_next(close).ok_or_else(syntax_error)?;
         if has_more {
             self.out.push_str(", ");
@@ -117,8 +117,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Copies a string, and returns its contents.
-    fn string(&mut self) -> Result<Cow<'a, str>> {
-        let string = self.token()?;
+    fn write_string(&mut self) -> Result<Cow<'a, str>> {
+        let string = self.next_token()?;
         if !self.has_escapes || !string.contains('\\') {
             self.out.push_str(string);
             return Ok(Cow::Borrowed(&string[1..string.len() - 1]));
@@ -129,8 +129,8 @@ impl<'a> Writer<'a> {
         Ok(contents)
     }
 
-    fn number(&mut self) -> Result<()> {
-        let number = self.token()?;
+    fn write_number(&mut self) -> Result<()> {
+        let number = self.next_token()?;
         let has_exponent = number.bytes().any(|byte| matches!(byte, b'e' | b'E'));
         let is_negative_zero = number.starts_with('-') && number.bytes().all(|byte| byte <= b'0');
         if has_exponent || is_negative_zero || number.len() >= SHORT_NUMBER_BYTES {
@@ -148,7 +148,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn token(&mut self) -> Result<&'a str> {
+    fn next_token(&mut self) -> Result<&'a str> {
         next_value(self.json, &mut self.scanner).ok_or_else(syntax_error)
     }
 }

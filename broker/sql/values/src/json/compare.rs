@@ -31,10 +31,10 @@ const MAX_SCANNED_BYTES: usize = 1 << 28;
 pub(crate) fn sort_key(jsonb: &str, out: &mut Vec<u8>) {
     // At the top level only, the empty array comes before all scalars.
     out.push(u8::from(jsonb != "[]"));
-    value_key(jsonb, out);
+    append_sort_key(jsonb, out);
 }
 
-fn value_key(jsonb: &str, out: &mut Vec<u8>) {
+fn append_sort_key(jsonb: &str, out: &mut Vec<u8>) {
     let kind = Kind::of(jsonb);
     out.push(kind as u8);
     match kind {
@@ -50,7 +50,7 @@ fn value_key(jsonb: &str, out: &mut Vec<u8>) {
                 if kind == Kind::Object {
                     bytes_key(unquote(key).as_bytes(), out);
                 }
-                value_key(value, out);
+                append_sort_key(value, out);
             }
         }
     }
@@ -60,7 +60,9 @@ fn contains(whole: &Value, part: &Value, call: &Call<'_>) -> Result<Value> {
     let (whole, part) = (whole.text(), part.text());
     // At the top level only, an array contains its scalars.
     if Kind::of(whole) == Kind::Array && Kind::of(part).is_scalar() {
-        return Ok(values(whole).any(|it| normalized(it) == normalized(part)).into());
+        return Ok(values(whole)
+            .any(|it| trim_fraction_zeros(it) == trim_fraction_zeros(part))
+            .into());
     }
     Containment {
         scanned: 0,
@@ -85,7 +87,7 @@ impl Containment<'_> {
         match (Kind::of(whole), Kind::of(part)) {
             (Kind::Object, Kind::Object) => self.object_contains(whole, part),
             (Kind::Array, Kind::Array) => self.array_contains(whole, part),
-            _ => Ok(normalized(whole) == normalized(part)),
+            _ => Ok(trim_fraction_zeros(whole) == trim_fraction_zeros(part)),
         }
     }
 
@@ -103,12 +105,13 @@ impl Containment<'_> {
     }
 
     fn array_contains(&mut self, whole: &str, part: &str) -> Result<bool> {
-        let (mut scalars, containers): (Vec<_>, Vec<_>) =
-            values(whole).map(normalized).partition(|it| Kind::of(it).is_scalar());
+        let (mut scalars, containers): (Vec<_>, Vec<_>) = values(whole)
+            .map(trim_fraction_zeros)
+            .partition(|it| Kind::of(it).is_scalar());
         scalars.sort_unstable();
         for wanted in values(part) {
             let is_found = match Kind::of(wanted).is_scalar() {
-                true => scalars.binary_search(&normalized(wanted)).is_ok(),
+                true => scalars.binary_search(&trim_fraction_zeros(wanted)).is_ok(),
                 false => {
                     let mut results = containers.iter().map(|it| self.contains(it, wanted));
                     results.find(|it| *it != Ok(false)).unwrap_or(Ok(false))?
@@ -123,7 +126,7 @@ impl Containment<'_> {
 }
 
 /// Removes trailing zeros from a number, so that equal scalars have the same text.
-fn normalized(jsonb: &str) -> &str {
+fn trim_fraction_zeros(jsonb: &str) -> &str {
     match jsonb.ends_with('0') && jsonb.contains('.') {
         true => jsonb.trim_end_matches('0').trim_end_matches('.'),
         false => jsonb,
@@ -135,14 +138,14 @@ fn exists(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 fn exists_any(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(each_exists(arguments).any(|exists| exists).into())
+    Ok(each_key_exists(arguments).any(|exists| exists).into())
 }
 
 fn exists_all(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(each_exists(arguments).all(|exists| exists).into())
+    Ok(each_key_exists(arguments).all(|exists| exists).into())
 }
 
-fn each_exists(arguments: &[Value]) -> impl Iterator<Item = bool> {
+fn each_key_exists(arguments: &[Value]) -> impl Iterator<Item = bool> {
     let keys: HashSet<_> = keys(arguments[0].text()).collect();
     let wanted = arguments[1].array().iter().filter(|it| !it.is_null());
     wanted.map(move |it| keys.contains(it.text()))

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use super::scan::{Kind, check_escapes, children, join, parse_index, position, quote, unquote};
-use super::{TEXT_ARRAY, check_depth, finish};
+use super::scan::{Kind, build_container, check_escapes, children, parse_index, quote, resolve_array_index, unquote};
+use super::{TEXT_ARRAY, check_depth, into_json_value};
 use crate::Type::{Bool, Int4, Json, Jsonb, Text};
 use crate::{Call, Error, Function, Result, Value};
 
@@ -43,7 +43,7 @@ fn concat(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
             false => all.push(("", jsonb)),
         }
     }
-    finish(Jsonb, join(kind, all), call.session)
+    into_json_value(Jsonb, build_container(kind, all), call.session)
 }
 
 fn delete_keys(jsonb: &str, keys: &[Value]) -> Result<Value> {
@@ -53,7 +53,7 @@ fn delete_keys(jsonb: &str, keys: &[Value]) -> Result<Value> {
         let name = if kind == Kind::Object { key } else { value };
         !(name.starts_with('"') && keys.contains(&*unquote(name)))
     });
-    Ok(join(kind, kept).into())
+    Ok(build_container(kind, kept).into())
 }
 
 fn delete_element(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -61,9 +61,9 @@ fn delete_element(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     if require_container(jsonb, "delete from")? == Kind::Object {
         return Err(Error::invalid("cannot delete from object using integer index"));
     }
-    let deleted = position(jsonb, arguments[1].int());
+    let deleted = resolve_array_index(jsonb, arguments[1].int());
     let kept = children(jsonb).enumerate().filter(|(at, _)| Some(*at) != deleted);
-    Ok(join(Kind::Array, kept.map(|(_, child)| child)).into())
+    Ok(build_container(Kind::Array, kept.map(|(_, child)| child)).into())
 }
 
 fn set(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -85,7 +85,7 @@ fn edit(arguments: &[Value], edit: Edit<'_>, call: &Call<'_>) -> Result<Value> {
     if path.is_empty() || (matches!(jsonb, "[]" | "{}") && matches!(edit, Edit::Delete | Edit::Replace(_))) {
         return Ok(jsonb.into());
     }
-    finish(Jsonb, edit_at(jsonb, path, 0, edit)?, call.session)
+    into_json_value(Jsonb, edit_at(jsonb, path, 0, edit)?, call.session)
 }
 
 /// Follows the path from `path[depth]` on. A new key is appended; the caller restores the order.
@@ -104,7 +104,7 @@ fn edit_at(jsonb: &str, path: &[Value], depth: usize, edit: Edit<'_>) -> Result<
         }
         Kind::Array => {
             let index = parse_index(step).ok_or_else(|| invalid("22P02", &format!("not an integer: \"{step}\"")))?;
-            match position(jsonb, index) {
+            match resolve_array_index(jsonb, index) {
                 Some(at) if at < children.len() => Ok(at),
                 Some(_) => Err(children.len()),
                 None => Err(0),
@@ -130,7 +130,7 @@ fn edit_at(jsonb: &str, path: &[Value], depth: usize, edit: Edit<'_>) -> Result<
         }
         (Err(_), _) => {}
     }
-    Ok(join(kind, children))
+    Ok(build_container(kind, children))
 }
 
 fn require_container(jsonb: &str, action: &str) -> Result<Kind> {
@@ -142,7 +142,7 @@ fn strip_nulls(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let (json, mut out) = (arguments[0].text().trim_ascii(), String::new());
     check_escapes(json)?;
     write_without_nulls(json, 0, &mut out)?;
-    finish(call.returns, out, call.session)
+    into_json_value(call.returns, out, call.session)
 }
 
 fn write_without_nulls(json: &str, depth: usize, out: &mut String) -> Result<()> {

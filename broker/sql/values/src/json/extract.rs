@@ -1,6 +1,6 @@
 //! Reads parts of a document: fields, elements and paths, and its contents as rows.
 
-use super::scan::{Kind, check_escapes, children, parse_index, position, unquote, values};
+use super::scan::{Kind, check_escapes, children, parse_index, resolve_array_index, unquote, values};
 use super::{TEXT_ARRAY, check_depth};
 use crate::Type::{Int4, Json, Jsonb, Record, Text};
 use crate::{Call, Error, Function, Result, Type, Value};
@@ -15,26 +15,26 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("->", &[Jsonb, Int4], Jsonb, element),
     Function::new("->>", &[Json, Int4], Text, element),
     Function::new("->>", &[Jsonb, Int4], Text, element),
-    Function::new("#>", &[Json, TEXT_ARRAY], Json, path_array),
-    Function::new("#>", &[Jsonb, TEXT_ARRAY], Jsonb, path_array),
-    Function::new("#>>", &[Json, TEXT_ARRAY], Text, path_array),
-    Function::new("#>>", &[Jsonb, TEXT_ARRAY], Text, path_array),
-    Function::new("[]", &[Jsonb, Text], Jsonb, path_arguments),
-    Function::new("[]", &[Jsonb, Int4], Jsonb, |it, call| path(&it[0], &[it[1].int().to_string().into()], call)),
-    Function::new("json_extract_path", &[Json, Text], Json, path_arguments).variadic(),
-    Function::new("jsonb_extract_path", &[Jsonb, Text], Jsonb, path_arguments).variadic(),
-    Function::new("json_extract_path_text", &[Json, Text], Text, path_arguments).variadic(),
-    Function::new("jsonb_extract_path_text", &[Jsonb, Text], Text, path_arguments).variadic(),
+    Function::new("#>", &[Json, TEXT_ARRAY], Json, extract_path_array),
+    Function::new("#>", &[Jsonb, TEXT_ARRAY], Jsonb, extract_path_array),
+    Function::new("#>>", &[Json, TEXT_ARRAY], Text, extract_path_array),
+    Function::new("#>>", &[Jsonb, TEXT_ARRAY], Text, extract_path_array),
+    Function::new("[]", &[Jsonb, Text], Jsonb, extract_path_variadic),
+    Function::new("[]", &[Jsonb, Int4], Jsonb, |it, call| extract_path(&it[0], &[it[1].int().to_string().into()], call)),
+    Function::new("json_extract_path", &[Json, Text], Json, extract_path_variadic).variadic(),
+    Function::new("jsonb_extract_path", &[Jsonb, Text], Jsonb, extract_path_variadic).variadic(),
+    Function::new("json_extract_path_text", &[Json, Text], Text, extract_path_variadic).variadic(),
+    Function::new("jsonb_extract_path_text", &[Jsonb, Text], Text, extract_path_variadic).variadic(),
     Function::new("json_typeof", &[Json], Text, type_of),
     Function::new("jsonb_typeof", &[Jsonb], Text, type_of),
     Function::new("json_array_length", &[Json], Int4, array_length),
     Function::new("jsonb_array_length", &[Jsonb], Int4, array_length),
     Function::new("json_object_keys", &[Json], Text, object_keys).set(&[]),
     Function::new("jsonb_object_keys", &[Jsonb], Text, object_keys).set(&[]),
-    Function::new("json_each", &[Json], Record, |it, call| each(it, Json, call)).set(&[("key", Text), ("value", Json)]),
-    Function::new("jsonb_each", &[Jsonb], Record, |it, call| each(it, Jsonb, call)).set(&[("key", Text), ("value", Jsonb)]),
-    Function::new("json_each_text", &[Json], Record, |it, call| each(it, Text, call)).set(&[("key", Text), ("value", Text)]),
-    Function::new("jsonb_each_text", &[Jsonb], Record, |it, call| each(it, Text, call)).set(&[("key", Text), ("value", Text)]),
+    Function::new("json_each", &[Json], Record, |it, call| json_each(it, Json, call)).set(&[("key", Text), ("value", Json)]),
+    Function::new("jsonb_each", &[Jsonb], Record, |it, call| json_each(it, Jsonb, call)).set(&[("key", Text), ("value", Jsonb)]),
+    Function::new("json_each_text", &[Json], Record, |it, call| json_each(it, Text, call)).set(&[("key", Text), ("value", Text)]),
+    Function::new("jsonb_each_text", &[Jsonb], Record, |it, call| json_each(it, Text, call)).set(&[("key", Text), ("value", Text)]),
     Function::new("json_array_elements", &[Json], Json, array_elements).set(&[("value", Json)]),
     Function::new("jsonb_array_elements", &[Jsonb], Jsonb, array_elements).set(&[("value", Jsonb)]),
     Function::new("json_array_elements_text", &[Json], Text, array_elements).set(&[("value", Text)]),
@@ -42,7 +42,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
 ];
 
 fn field(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    let mut matches = fields(document(&arguments[0], call)?, arguments[1].text());
+    let mut matches = values_for_key(validated_json_text(&arguments[0], call)?, arguments[1].text());
     let found = if call.types[0] == Json {
         matches.last()
     } else {
@@ -52,28 +52,28 @@ fn field(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn element(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (json, index) = (document(&arguments[0], call)?, arguments[1].int());
+    let (json, index) = (validated_json_text(&arguments[0], call)?, arguments[1].int());
     let found = match Kind::of(json) {
-        Kind::Array => position(json, index).and_then(|at| values(json).nth(at)),
+        Kind::Array => resolve_array_index(json, index).and_then(|at| values(json).nth(at)),
         // For this operator alone, a `jsonb` scalar is an array of one element.
         kind => (kind.is_scalar() && call.types[0] == Jsonb && matches!(index, 0 | -1)).then_some(json),
     };
     Ok(found.map(|it| to_value(it, call.returns)).into())
 }
 
-fn path_array(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    path(&arguments[0], arguments[1].array(), call)
+fn extract_path_array(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    extract_path(&arguments[0], arguments[1].array(), call)
 }
 
-fn path_arguments(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    path(&arguments[0], &arguments[1..], call)
+fn extract_path_variadic(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    extract_path(&arguments[0], &arguments[1..], call)
 }
 
-fn path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value> {
+fn extract_path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value> {
     if steps.iter().any(Value::is_null) {
         return Ok(Value::Null);
     }
-    let json = document(json, call)?.trim_ascii_end();
+    let json = validated_json_text(json, call)?.trim_ascii_end();
     // With an empty path, a scalar keeps its leading white space unless it is converted.
     let is_trimmed = match Kind::of(json) {
         Kind::Null | Kind::String => call.returns == Text,
@@ -85,12 +85,14 @@ fn path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value> {
         check_depth(depth)?;
         let mut index = parse_index(step);
         if call.types[0] == Json {
-            index = index.map(|index| json_index(json, depth, index));
+            index = index.map(|index| resolve_negative_index(json, depth, index));
         }
         for parent in std::mem::take(&mut matches) {
             match Kind::of(parent) {
-                Kind::Array => matches.extend(index.and_then(|it| values(parent).nth(position(parent, it)?))),
-                _ => matches.extend(fields(parent, step)),
+                Kind::Array => {
+                    matches.extend(index.and_then(|it| values(parent).nth(resolve_array_index(parent, it)?)))
+                }
+                _ => matches.extend(values_for_key(parent, step)),
             }
         }
         if matches.is_empty() {
@@ -102,14 +104,16 @@ fn path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value> {
 
 /// In a path into `json`, PostgreSQL counts a negative index from the end of the first array at that depth that is long enough,
 /// even if that array is not on the path.
-fn json_index(json: &str, depth: usize, index: i64) -> i64 {
-    fn first(json: &str, depth: usize, index: i64) -> Option<usize> {
+fn resolve_negative_index(json: &str, depth: usize, index: i64) -> i64 {
+    fn position_in_first_array(json: &str, depth: usize, index: i64) -> Option<usize> {
         match depth {
-            0 => position(json, index).filter(|_| Kind::of(json) == Kind::Array),
-            _ => values(json).find_map(|child| first(child, depth - 1, index)),
+            0 => resolve_array_index(json, index).filter(|_| Kind::of(json) == Kind::Array),
+            _ => values(json).find_map(|child| position_in_first_array(child, depth - 1, index)),
         }
     }
-    let resolved = (index < 0).then(|| first(json, depth, index)).flatten();
+    let resolved = (index < 0)
+        .then(|| position_in_first_array(json, depth, index))
+        .flatten();
     resolved.map_or(index, |at| at as i64)
 }
 
@@ -125,28 +129,28 @@ fn array_length(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
 
 fn object_keys(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     require_kind(Kind::Object, arguments[0].text(), "get the keys of")?;
-    let json = document(&arguments[0], call)?;
-    rows(children(json).map(|(key, _)| to_value(key, Text)), call)
+    let json = validated_json_text(&arguments[0], call)?;
+    collect_rows(children(json).map(|(key, _)| to_value(key, Text)), call)
 }
 
-fn each(arguments: &[Value], of: Type, call: &Call<'_>) -> Result<Value> {
+fn json_each(arguments: &[Value], of: Type, call: &Call<'_>) -> Result<Value> {
     require_kind(Kind::Object, arguments[0].text(), "deconstruct")?;
-    let json = document(&arguments[0], call)?;
+    let json = validated_json_text(&arguments[0], call)?;
     let row = |(key, value)| Value::Array(vec![to_value(key, Text), to_value(value, of)]);
-    rows(children(json).map(row), call)
+    collect_rows(children(json).map(row), call)
 }
 
 fn array_elements(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     require_kind(Kind::Array, arguments[0].text(), "extract elements from")?;
     let json = match call.returns {
-        Text => document(&arguments[0], call)?,
+        Text => validated_json_text(&arguments[0], call)?,
         _ => arguments[0].text(),
     };
-    rows(values(json).map(|it| to_value(it, call.returns)), call)
+    collect_rows(values(json).map(|it| to_value(it, call.returns)), call)
 }
 
 /// Returns the JSON text. PostgreSQL decodes every string of a `json` value, so any invalid escape is an error.
-fn document<'a>(value: &'a Value, call: &Call<'_>) -> Result<&'a str> {
+fn validated_json_text<'a>(value: &'a Value, call: &Call<'_>) -> Result<&'a str> {
     if call.types[0] == Json {
         check_escapes(value.text())?;
     }
@@ -154,7 +158,7 @@ fn document<'a>(value: &'a Value, call: &Call<'_>) -> Result<&'a str> {
 }
 
 /// Returns the values of all members named `key`.
-fn fields<'a>(json: &'a str, key: &str) -> impl Iterator<Item = &'a str> {
+fn values_for_key<'a>(json: &'a str, key: &str) -> impl Iterator<Item = &'a str> {
     // The length check is a safe shortcut, because escapes can only lengthen a key.
     let matches = children(json).filter(move |(it, _)| it.len() >= key.len() + 2 && unquote(it) == key);
     matches.map(|(_, value)| value)
@@ -177,6 +181,6 @@ fn require_kind(kind: Kind, json: &str, action: &str) -> Result<()> {
     }
 }
 
-fn rows(rows: impl Iterator<Item = Value>, call: &Call<'_>) -> Result<Value> {
+fn collect_rows(rows: impl Iterator<Item = Value>, call: &Call<'_>) -> Result<Value> {
     crate::array::collect(rows.map(Ok), call.session)
 }

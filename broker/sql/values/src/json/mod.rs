@@ -71,7 +71,7 @@ pub(crate) fn cast(value: &Value, _: Type, to: Type, session: &Session) -> Resul
 }
 
 /// Converts the valid JSON that a function has built to a `json` or `jsonb` value.
-fn finish(of: Type, json: String, session: &Session) -> Result<Value> {
+fn into_json_value(of: Type, json: String, session: &Session) -> Result<Value> {
     session.check_size(json.len())?;
     match of {
         Type::Jsonb => canonical(&json, session).map(Value::Text),

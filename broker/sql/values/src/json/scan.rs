@@ -72,7 +72,7 @@ pub(super) fn next_value<'a>(json: &'a str, scanner: &mut Scanner<'a>) -> Option
 }
 
 /// The inverse of [`children`], in `jsonb`'s format.
-pub(super) fn join<'a>(kind: Kind, children: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+pub(super) fn build_container<'a>(kind: Kind, children: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let is_object = kind == Kind::Object;
     let mut out = String::from(if is_object { '{' } else { '[' });
     for (key, value) in children {
@@ -129,7 +129,7 @@ pub(super) fn parse_index(step: &str) -> Option<i64> {
 }
 
 /// Resolves an array index. A negative index counts from the end; returns `None` if it falls before the start.
-pub(super) fn position(array: &str, index: i64) -> Option<usize> {
+pub(super) fn resolve_array_index(array: &str, index: i64) -> Option<usize> {
     let from_start = usize::try_from(index).ok();
     from_start.or_else(|| values(array).count().checked_add_signed(index as isize))
 }

@@ -11,7 +11,7 @@ use crate::{Error, Result, Type};
 /// The maximum scale of an inexact result.
 pub(super) const MAX_RESULT_SCALE: i64 = 1000;
 /// The minimum number of significant digits of an inexact result.
-pub(super) const MIN_DIGITS: i64 = 16;
+pub(super) const MIN_SIGNIFICANT_DIGITS: i64 = 16;
 
 #[derive(Clone, Copy)]
 pub(super) enum Rounding {
@@ -39,7 +39,7 @@ impl Rounding {
 impl Numeric {
     /// `self + other`.
     pub fn add(&self, other: &Self) -> Result<Self> {
-        self.sum(other).checked()
+        self.sum(other).check_overflow()
     }
 
     /// `self - other`.
@@ -51,15 +51,15 @@ impl Numeric {
     pub fn multiply(&self, other: &Self) -> Result<Self> {
         let product = self.product(other);
         match product.scale() > MAX_SCALE {
-            true => product.round(MAX_SCALE.into(), Rounding::Nearest).checked(),
-            false => product.checked(),
+            true => product.round(MAX_SCALE.into(), Rounding::Nearest).check_overflow(),
+            false => product.check_overflow(),
         }
     }
 
     /// `self / other`, with at least 16 significant digits.
     pub fn divide(&self, other: &Self) -> Result<Self> {
-        let ((one, first), (two, second)) = (self.leading_group(), other.leading_group());
-        let scale = MIN_DIGITS - 4 * (one - two - i64::from(first <= second));
+        let ((one, first), (two, second)) = (self.leading_base10000_digit(), other.leading_base10000_digit());
+        let scale = MIN_SIGNIFICANT_DIGITS - 4 * (one - two - i64::from(first <= second));
         let scale = scale.max(self.scale().max(other.scale()).into());
         self.quotient(other, scale.min(MAX_RESULT_SCALE), Rounding::Nearest)
     }
@@ -90,14 +90,14 @@ impl Numeric {
 
     /// Adds without checking `numeric`'s size limits.
     pub(super) fn sum(&self, other: &Self) -> Self {
-        if let Some((left, right, scale)) = self.align_small(other)
+        if let Some((left, right, scale)) = self.align_scales_i128(other)
             && let Some(sum) = left.checked_add(right)
         {
             return Numeric::new(sum, scale);
         }
         match (self.is_finite(), other.is_finite()) {
             (true, true) => {
-                let (left, right, scale) = self.align_big(other);
+                let (left, right, scale) = self.align_scales_bigint(other);
                 Numeric::from_big(left + right, scale)
             }
             (true, false) => other.clone(),
@@ -142,7 +142,7 @@ impl Numeric {
         }
         let dividend = self.unscaled() * pow10(shift.max(0));
         let divisor = other.unscaled() * pow10((-shift).max(0));
-        Numeric::from_big(rounding.divide(&dividend, &divisor), scale).checked()
+        Numeric::from_big(rounding.divide(&dividend, &divisor), scale).check_overflow()
     }
 
     pub(super) fn remainder(&self, other: &Self) -> Result<Self> {
@@ -152,10 +152,10 @@ impl Numeric {
             Ok(Numeric::NAN)
         } else if !other.is_finite() {
             Ok(self.clone())
-        } else if let Some((left, right, scale)) = self.align_small(other) {
+        } else if let Some((left, right, scale)) = self.align_scales_i128(other) {
             Ok(Numeric::new(left.wrapping_rem(right), scale))
         } else {
-            let (left, right, scale) = self.align_big(other);
+            let (left, right, scale) = self.align_scales_bigint(other);
             Ok(Numeric::from_big(left % right, scale))
         }
     }
@@ -181,7 +181,7 @@ impl Numeric {
     }
 
     /// The position and value of the first digit in base 10,000, in which PostgreSQL estimates the size of results.
-    pub(super) fn leading_group(&self) -> (i64, i64) {
+    pub(super) fn leading_base10000_digit(&self) -> (i64, i64) {
         let exponent = self.exponent();
         let (weight, width) = (exponent.div_euclid(4), exponent.rem_euclid(4) as u32 + 1);
         let group = match self.0 {

@@ -9,8 +9,8 @@ use crate::Type::{Bool, Float4, Float8, Int4, Int8, Oid};
 use crate::{Error, Result, Session, Type, Value};
 
 /// The sign field of `numeric`'s binary format.
-const NEGATIVE: u16 = 0x4000;
-const SPECIAL: [(u16, Numeric); 3] = [
+const NEGATIVE_SIGN_CODE: u16 = 0x4000;
+const NON_FINITE_SIGN_CODES: [(u16, Numeric); 3] = [
     (0xC000, Numeric::NAN),
     (0xD000, Numeric::infinity(false)),
     (0xF000, Numeric::infinity(true)),
@@ -31,7 +31,7 @@ pub(crate) fn from_text(of: Type, text: &str, session: &Session) -> Result<Value
 pub(crate) fn to_text(of: Type, value: &Value, session: &Session) -> Result<String> {
     Ok(match of {
         Bool => if value.bool() { "t" } else { "f" }.to_owned(),
-        Float4 | Float8 => float_format::show(value.float(), of, session.objects.options().extra_float_digits),
+        Float4 | Float8 => float_format::format_float(value.float(), of, session.objects.options().extra_float_digits),
         Type::Numeric => value.numeric().to_string(),
         _ if of.is_integer() || of == Oid => value.int().to_string(),
         _ if value.int() == 0 => "-".to_owned(),
@@ -49,8 +49,8 @@ pub(crate) fn from_binary(of: Type, bytes: &[u8], _: &Session) -> Result<Value> 
     let bits = bytes.iter().fold(0, |bits, byte| (bits << 8) | u64::from(*byte));
     Ok(match of {
         Bool => (bits != 0).into(),
-        Float4 => float_format::positive_nan(f32::from_bits(bits as u32).into()).into(),
-        Float8 => float_format::positive_nan(f64::from_bits(bits)).into(),
+        Float4 => float_format::normalize_nan(f32::from_bits(bits as u32).into()).into(),
+        Float8 => float_format::normalize_nan(f64::from_bits(bits)).into(),
         _ => integer::wrap(bits.cast_signed(), of).into(),
     })
 }
@@ -132,14 +132,14 @@ fn parse_bool(text: &str) -> Option<bool> {
 
 /// The format is 16-bit words: digit count, position of the first digit, sign, scale, and the digits in base 10,000.
 fn write_numeric(number: &Numeric, out: &mut Vec<u8>) {
-    if let Some((sign, _)) = SPECIAL.iter().find(|it| it.1 == *number) {
+    if let Some((sign, _)) = NON_FINITE_SIGN_CODES.iter().find(|it| it.1 == *number) {
         let scale = if number.is_nan() { 0 } else { 32 };
         return out.extend([0, 0, *sign, scale].into_iter().flat_map(u16::to_be_bytes));
     }
     let (exponent, digits) = (number.exponent(), number.digits());
     let padded = "0".repeat(3 - exponent.rem_euclid(4) as usize) + &digits;
     let groups = padded.trim_end_matches('0').as_bytes().chunks(4);
-    let sign = if number.sign() < 0 { NEGATIVE } else { 0 };
+    let sign = if number.sign() < 0 { NEGATIVE_SIGN_CODE } else { 0 };
     let header = [
         groups.len() as u16,
         exponent.div_euclid(4) as u16,
@@ -162,8 +162,8 @@ fn read_numeric(bytes: &[u8]) -> Option<Numeric> {
     }
     let sign = match sign {
         0 => Sign::Plus,
-        NEGATIVE => Sign::Minus,
-        _ => return SPECIAL.into_iter().find(|it| it.0 == sign).map(|it| it.1),
+        NEGATIVE_SIGN_CODE => Sign::Minus,
+        _ => return NON_FINITE_SIGN_CODES.into_iter().find(|it| it.0 == sign).map(|it| it.1),
     };
     let digits: Vec<_> = groups
         .iter()

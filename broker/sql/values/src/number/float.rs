@@ -2,7 +2,7 @@
 
 use std::f64::consts::PI;
 
-use super::float_format::positive_nan;
+use super::float_format::normalize_nan;
 use super::{division_by_zero, invalid_logarithm, invalid_power, negative_root};
 use crate::Type::{Float4, Float8};
 use crate::{Call, Error, Function, Result, Type, Value};
@@ -17,7 +17,7 @@ macro_rules! operators {
         Function::new("/", &[$left, $right], $returns, |a, call| divide(a[0].float(), a[1].float(), call.returns)),
     )* $(
         Function::new("+", &[$of], $of, |a, _| Ok(a[0].clone())),
-        Function::new("-", &[$of], $of, |a, _| Ok(positive_nan(-a[0].float()).into())),
+        Function::new("-", &[$of], $of, |a, _| Ok(normalize_nan(-a[0].float()).into())),
         Function::new("@", &[$of], $of, |a, _| Ok(a[0].float().abs().into())),
         Function::new("abs", &[$of], $of, |a, _| Ok(a[0].float().abs().into())),
     )*]};
@@ -65,7 +65,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("^", &[Float8, Float8], Float8, power),
     Function::new("pow", &[Float8, Float8], Float8, power),
     Function::new("power", &[Float8, Float8], Float8, power),
-    Function::new("atan2", &[Float8, Float8], Float8, |a, _| Ok(positive_nan(a[0].float().atan2(a[1].float())).into())),
+    Function::new("atan2", &[Float8, Float8], Float8, |a, _| Ok(normalize_nan(a[0].float().atan2(a[1].float())).into())),
     Function::new("pi", &[], Float8, |_, _| Ok(PI.into())),
     Function::new("random", &[], Float8, |_, _| Ok(rand::random::<f64>().into())).volatile(),
 ];
@@ -82,7 +82,7 @@ pub(super) fn checked(number: f64, may_be_infinite: bool, may_be_zero: bool) -> 
     } else if number == 0.0 && !may_be_zero {
         Err(Error::new("22003", "value out of range: underflow"))
     } else {
-        Ok(positive_nan(number))
+        Ok(normalize_nan(number))
     }
 }
 
@@ -111,7 +111,7 @@ fn power(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 fn apply(x: f64, compute: impl Fn(f64) -> Result<f64>) -> Result<Value> {
-    Ok(positive_nan(compute(x)?).into())
+    Ok(normalize_nan(compute(x)?).into())
 }
 
 fn logarithm(x: f64, compute: fn(f64) -> f64) -> Result<f64> {

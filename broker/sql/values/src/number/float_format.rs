@@ -6,7 +6,7 @@ use crate::{Error, Result, Type};
 
 pub(super) fn parse(text: &str, of: Type) -> Result<f64> {
     let trimmed = trim(text);
-    let Some(number) = read(trimmed, of) else {
+    let Some(number) = parse_unchecked(trimmed, of) else {
         let unsigned = trimmed.trim_start_matches(['+', '-']).to_ascii_lowercase();
         return Err(match unsigned.starts_with("0x") || unsigned.starts_with("nan(") {
             true => Error::unsupported(format!("the notation \"{text}\" for type {of}")),
@@ -18,12 +18,12 @@ pub(super) fn parse(text: &str, of: Type) -> Result<f64> {
         let message = format!("\"{text}\" is out of range for type {of}");
         return Err(Error::new("22003", message));
     }
-    Ok(positive_nan(number))
+    Ok(normalize_nan(number))
 }
 
 /// Formats a float with the shortest digits that round-trip or, if `extra_digits` is set, with the type's precision
 /// plus that many digits.
-pub(super) fn show(number: f64, of: Type, extra_digits: Option<i32>) -> String {
+pub(super) fn format_float(number: f64, of: Type, extra_digits: Option<i32>) -> String {
     let sign = if number.is_sign_negative() { "-" } else { "" };
     if number.is_nan() {
         return "NaN".to_owned();
@@ -33,7 +33,7 @@ pub(super) fn show(number: f64, of: Type, extra_digits: Option<i32>) -> String {
     let precision = (extra_digits.unwrap_or(0) + if of == Type::Float4 { 6 } else { 15 }).max(1);
     let scientific = match extra_digits {
         Some(_) => format!("{:.*e}", precision as usize - 1, number.abs()),
-        None => shortest(number.abs(), of),
+        None => shortest_round_trip(number.abs(), of),
     };
     let (mut mantissa, exponent) = split_exponent(&scientific);
     if mantissa.contains('.') {
@@ -57,11 +57,11 @@ pub(super) fn split_exponent(scientific: &str) -> (&str, i32) {
 }
 
 /// Normalizes NaN to one bit pattern, because the executor orders floats by their bits.
-pub(super) fn positive_nan(number: f64) -> f64 {
+pub(super) fn normalize_nan(number: f64) -> f64 {
     if number.is_nan() { f64::NAN.abs() } else { number }
 }
 
-fn read(text: &str, of: Type) -> Option<f64> {
+fn parse_unchecked(text: &str, of: Type) -> Option<f64> {
     match of {
         Type::Float4 => text.parse::<f32>().ok().map(f64::from),
         _ => text.parse().ok(),
@@ -69,7 +69,7 @@ fn read(text: &str, of: Type) -> Option<f64> {
 }
 
 /// Unlike Rust, PostgreSQL breaks a tie between two candidates toward the even one, and never prints the midpoint of two floats.
-fn shortest(size: f64, of: Type) -> String {
+fn shortest_round_trip(size: f64, of: Type) -> String {
     let (text, precise_digits, sparse_from) = match of {
         Type::Float4 => (format!("{:e}", size as f32), 6, 16_777_216.0),
         _ => (format!("{size:e}"), 15, 9_007_199_254_740_992.0),
@@ -83,9 +83,9 @@ fn shortest(size: f64, of: Type) -> String {
         // changes the parsed float.
         let is_stable = |step| {
             let moved = Numeric::parse(candidate).map(|it| it.sum(&Numeric::new(step, 1)));
-            moved.is_ok_and(|it| read(&it.to_string(), of) == Some(size))
+            moved.is_ok_and(|it| parse_unchecked(&it.to_string(), of) == Some(size))
         };
-        read(candidate, of) == Some(size) && (size < sparse_from || (is_stable(1) && is_stable(-1)))
+        parse_unchecked(candidate, of) == Some(size) && (size < sparse_from || (is_stable(1) && is_stable(-1)))
     };
     let rounded = |decimals: usize| format!("{size:.decimals$e}");
     let longer = (decimals + 1..17).map(rounded);

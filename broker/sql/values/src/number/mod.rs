@@ -45,7 +45,7 @@ fn trim(text: &str) -> &str {
     text.trim_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c'])
 }
 
-fn require_order(of: Type) -> Result<()> {
+fn require_sortable(of: Type) -> Result<()> {
     match crate::is_ordered(of) {
         true => Ok(()),
         false => Err(Error::new(

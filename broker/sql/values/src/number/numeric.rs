@@ -76,13 +76,13 @@ impl Numeric {
 
     /// Compares by value. NaN is greater than all numbers.
     pub fn compare(&self, other: &Self) -> Ordering {
-        if let Some((left, right, _)) = self.align_small(other) {
+        if let Some((left, right, _)) = self.align_scales_i128(other) {
             left.cmp(&right)
         } else if self.is_finite() && other.is_finite() {
-            let (left, right, _) = self.align_big(other);
+            let (left, right, _) = self.align_scales_bigint(other);
             left.cmp(&right)
         } else {
-            self.sign_class().cmp(&other.sign_class())
+            self.sign_sort_rank().cmp(&other.sign_sort_rank())
         }
     }
 
@@ -102,7 +102,7 @@ impl Numeric {
     /// Appends an order-preserving key: the sign class, the exponent, and the digits without trailing zeros. The last
     /// two are inverted for negative numbers.
     pub(crate) fn sort_key(&self, out: &mut Vec<u8>) {
-        out.push(self.sign_class());
+        out.push(self.sign_sort_rank());
         if self.is_finite() && self.sign() != 0 {
             let (digits, start) = (self.digits(), out.len());
             out.extend((digits.len() as u32 + (1 << 30) - self.scale()).to_be_bytes());
@@ -124,7 +124,7 @@ impl Numeric {
         Numeric(Repr::Infinity { is_negative })
     }
 
-    /// A negative scale appends zeros. The limits are not checked; see [`Numeric::checked`].
+    /// A negative scale appends zeros. The limits are not checked; see [`Numeric::check_overflow`].
     pub(super) fn from_big(unscaled: BigInt, scale: i64) -> Self {
         if scale < 0 {
             return Numeric::from_big(unscaled * pow10(-scale), 0);
@@ -136,7 +136,7 @@ impl Numeric {
     }
 
     /// Fails if it has too many digits before the decimal point.
-    pub(super) fn checked(self) -> Result<Self> {
+    pub(super) fn check_overflow(self) -> Result<Self> {
         match &self.0 {
             Repr::Big(unscaled, _) if unscaled.bits() > 3 * MAX_DIGITS as u64 && self.exponent() >= MAX_DIGITS => {
                 Err(overflow())
@@ -187,7 +187,7 @@ impl Numeric {
     }
 
     /// Both values as integers at the larger scale, if they fit.
-    pub(super) fn align_small(&self, other: &Self) -> Option<(i128, i128, u32)> {
+    pub(super) fn align_scales_i128(&self, other: &Self) -> Option<(i128, i128, u32)> {
         let (&Repr::Small(left, one), &Repr::Small(right, two)) = (&self.0, &other.0) else {
             return None;
         };
@@ -199,13 +199,13 @@ impl Numeric {
     }
 
     /// Both values as integers at the larger scale.
-    pub(super) fn align_big(&self, other: &Self) -> (BigInt, BigInt, i64) {
+    pub(super) fn align_scales_bigint(&self, other: &Self) -> (BigInt, BigInt, i64) {
         let scale = self.scale().max(other.scale());
         let widen = |it: &Self| it.unscaled() * pow10((scale - it.scale()).into());
         (widen(self), widen(other), scale.into())
     }
 
-    fn sign_class(&self) -> u8 {
+    fn sign_sort_rank(&self) -> u8 {
         match self.0 {
             Repr::NaN => 5,
             Repr::Infinity { .. } => (2 + 2 * self.sign()) as u8,

@@ -12,15 +12,15 @@ const MAX_FACTORIAL: i64 = 32_177;
 
 #[rustfmt::skip]
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("+", &[N, N], N, |a, _| binary(a, Numeric::add)),
-    Function::new("-", &[N, N], N, |a, _| binary(a, Numeric::subtract)),
-    Function::new("*", &[N, N], N, |a, _| binary(a, Numeric::multiply)),
-    Function::new("/", &[N, N], N, |a, _| binary(a, Numeric::divide)),
-    Function::new("%", &[N, N], N, |a, _| binary(a, Numeric::remainder)),
-    Function::new("mod", &[N, N], N, |a, _| binary(a, Numeric::remainder)),
-    Function::new("div", &[N, N], N, |a, _| binary(a, |x, y| x.quotient(y, 0, TowardZero))),
-    Function::new("gcd", &[N, N], N, |a, _| binary(a, |x, y| gcd_or_lcm(x, y, Integer::gcd))),
-    Function::new("lcm", &[N, N], N, |a, _| binary(a, |x, y| gcd_or_lcm(x, y, Integer::lcm))),
+    Function::new("+", &[N, N], N, |a, _| apply_binary_op(a, Numeric::add)),
+    Function::new("-", &[N, N], N, |a, _| apply_binary_op(a, Numeric::subtract)),
+    Function::new("*", &[N, N], N, |a, _| apply_binary_op(a, Numeric::multiply)),
+    Function::new("/", &[N, N], N, |a, _| apply_binary_op(a, Numeric::divide)),
+    Function::new("%", &[N, N], N, |a, _| apply_binary_op(a, Numeric::remainder)),
+    Function::new("mod", &[N, N], N, |a, _| apply_binary_op(a, Numeric::remainder)),
+    Function::new("div", &[N, N], N, |a, _| apply_binary_op(a, |x, y| x.quotient(y, 0, TowardZero))),
+    Function::new("gcd", &[N, N], N, |a, _| apply_binary_op(a, |x, y| gcd_or_lcm(x, y, Integer::gcd))),
+    Function::new("lcm", &[N, N], N, |a, _| apply_binary_op(a, |x, y| gcd_or_lcm(x, y, Integer::lcm))),
     Function::new("+", &[N], N, |a, _| Ok(a[0].clone())),
     Function::new("-", &[N], N, |a, _| Ok(a[0].numeric().negate().into())),
     Function::new("@", &[N], N, |a, _| Ok(a[0].numeric().abs().into())),
@@ -39,13 +39,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("factorial", &[Int8], N, factorial),
 ];
 
-pub(super) fn binary(a: &[Value], compute: impl Fn(&Numeric, &Numeric) -> Result<Numeric>) -> Result<Value> {
+pub(super) fn apply_binary_op(a: &[Value], compute: impl Fn(&Numeric, &Numeric) -> Result<Numeric>) -> Result<Value> {
     compute(a[0].numeric(), a[1].numeric()).map(Value::Numeric)
 }
 
 fn round(a: &[Value], rounding: Rounding) -> Result<Value> {
     let scale = a.get(1).map_or(0, Value::int).clamp(-MAX_DIGITS - 1, MAX_SCALE.into());
-    Ok(a[0].numeric().round(scale, rounding).checked()?.into())
+    Ok(a[0].numeric().round(scale, rounding).check_overflow()?.into())
 }
 
 fn sign(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -67,7 +67,7 @@ fn gcd_or_lcm(
     if !x.is_finite() || !y.is_finite() {
         return Ok(Numeric::NAN);
     }
-    let (x, y, scale) = x.align_big(y);
+    let (x, y, scale) = x.align_scales_bigint(y);
     // The library's binary algorithm is quadratic in the number of bits.
     if x.bits().max(y.bits()) > 1 << 15 {
         return Err(Error::unsupported(

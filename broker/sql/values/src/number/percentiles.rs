@@ -1,21 +1,21 @@
 //! The ordered-set aggregates. Their rows arrive sorted.
 
-use super::float_format::positive_nan;
+use super::float_format::normalize_nan;
 use crate::Type::{AnyArray, AnyElement, Array, Float8, Interval};
 use crate::{Accumulator, Aggregate, Call, Error, Result, Type, Value, compare};
 
 #[rustfmt::skip]
 pub(super) const AGGREGATES: &[Aggregate] = &[
-    ordered("percentile_cont", &[Float8, Float8], Float8, || start(continuous)),
-    ordered("percentile_cont", &[Float8, Interval], Interval, || start(continuous)),
-    ordered("percentile_cont", &[Array(&Float8), Float8], Array(&Float8), || start(continuous)),
-    ordered("percentile_cont", &[Array(&Float8), Interval], Array(&Interval), || start(continuous)),
-    ordered("percentile_disc", &[Float8, AnyElement], AnyElement, || start(discrete)),
-    ordered("percentile_disc", &[Array(&Float8), AnyElement], AnyArray, || start(discrete)),
-    ordered("mode", &[AnyElement], AnyElement, || Box::<Mode>::default()),
+    ordered_set_aggregate("percentile_cont", &[Float8, Float8], Float8, || new_accumulator(percentile_cont)),
+    ordered_set_aggregate("percentile_cont", &[Float8, Interval], Interval, || new_accumulator(percentile_cont)),
+    ordered_set_aggregate("percentile_cont", &[Array(&Float8), Float8], Array(&Float8), || new_accumulator(percentile_cont)),
+    ordered_set_aggregate("percentile_cont", &[Array(&Float8), Interval], Array(&Interval), || new_accumulator(percentile_cont)),
+    ordered_set_aggregate("percentile_disc", &[Float8, AnyElement], AnyElement, || new_accumulator(percentile_disc)),
+    ordered_set_aggregate("percentile_disc", &[Array(&Float8), AnyElement], AnyArray, || new_accumulator(percentile_disc)),
+    ordered_set_aggregate("mode", &[AnyElement], AnyElement, || Box::<Mode>::default()),
 ];
 
-const fn ordered(
+const fn ordered_set_aggregate(
     name: &'static str,
     arguments: &'static [Type],
     returns: Type,
@@ -36,7 +36,7 @@ struct Percentile {
     pick: PercentileFn,
 }
 
-fn start(pick: PercentileFn) -> Box<dyn Accumulator> {
+fn new_accumulator(pick: PercentileFn) -> Box<dyn Accumulator> {
     Box::new(Percentile {
         fractions: Value::Null,
         rows: Vec::new(),
@@ -80,7 +80,7 @@ impl Accumulator for Percentile {
     }
 
     fn result(&self, call: &Call<'_>) -> Result<Value> {
-        super::require_order(call.types[1])?;
+        super::require_sortable(call.types[1])?;
         self.at(&self.fractions, call)
     }
 
@@ -89,15 +89,15 @@ impl Accumulator for Percentile {
     }
 }
 
-fn discrete(rows: &[Value], fraction: f64, _: &Call<'_>) -> Result<Value> {
+fn percentile_disc(rows: &[Value], fraction: f64, _: &Call<'_>) -> Result<Value> {
     Ok(rows[((fraction * rows.len() as f64).ceil() as usize).saturating_sub(1)].clone())
 }
 
-fn continuous(rows: &[Value], fraction: f64, call: &Call<'_>) -> Result<Value> {
+fn percentile_cont(rows: &[Value], fraction: f64, call: &Call<'_>) -> Result<Value> {
     let position = fraction * (rows.len() - 1) as f64;
     match (&rows[position.floor() as usize], &rows[position.ceil() as usize]) {
         (exact, _) if position.fract() == 0.0 => Ok(exact.clone()),
-        (Value::Float(low), Value::Float(high)) => Ok(positive_nan(low + position.fract() * (high - low)).into()),
+        (Value::Float(low), Value::Float(high)) => Ok(normalize_nan(low + position.fract() * (high - low)).into()),
         (low, high) => {
             let operate = |name: &str, right: Type, arguments: [Value; 2]| {
                 let (types, returns) = (&[Interval, right][..], Interval);
@@ -143,7 +143,7 @@ impl Accumulator for Mode {
     }
 
     fn result(&self, call: &Call<'_>) -> Result<Value> {
-        super::require_order(call.returns)?;
+        super::require_sortable(call.returns)?;
         Ok(self.best.0.clone())
     }
 

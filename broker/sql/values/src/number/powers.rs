@@ -9,9 +9,9 @@ use num_bigint::BigInt;
 use num_traits::{Signed, Zero};
 
 use super::arithmetic::Rounding::{Nearest, TowardZero};
-use super::arithmetic::{MAX_RESULT_SCALE, MIN_DIGITS};
+use super::arithmetic::{MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS};
 use super::numeric::{MAX_DIGITS, Numeric, overflow, pow10};
-use super::numeric_functions::binary;
+use super::numeric_functions::apply_binary_op;
 use super::{invalid_logarithm, invalid_power, negative_root};
 use crate::Type::{Int4, Numeric as N};
 use crate::{Error, Function, Result};
@@ -20,7 +20,7 @@ const GUARD_DIGITS: i64 = 20;
 /// The maximum working precision of a series expansion, in digits.
 const MAX_PRECISION: i64 = 5000;
 /// `exp` overflows, or underflows to zero, for arguments of at least this magnitude.
-const MAX_EXPONENT: f64 = 6000.0;
+const MAX_EXP_ARGUMENT: f64 = 6000.0;
 /// Deliberately rounded to 15 digits: the rounding affects the scale of results near a power of ten.
 #[expect(clippy::approx_constant)]
 const LOG10_E: f64 = 0.434294481903252;
@@ -33,10 +33,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("ln", &[N], N, |a, _| Ok(ln(a[0].numeric())?.into())),
     Function::new("log", &[N], N, |a, _| Ok(log(&TEN, a[0].numeric())?.into())),
     Function::new("log10", &[N], N, |a, _| Ok(log(&TEN, a[0].numeric())?.into())),
-    Function::new("log", &[N, N], N, |a, _| binary(a, log)),
-    Function::new("^", &[N, N], N, |a, _| binary(a, power)),
-    Function::new("pow", &[N, N], N, |a, _| binary(a, power)),
-    Function::new("power", &[N, N], N, |a, _| binary(a, power)),
+    Function::new("log", &[N, N], N, |a, _| apply_binary_op(a, log)),
+    Function::new("^", &[N, N], N, |a, _| apply_binary_op(a, power)),
+    Function::new("pow", &[N, N], N, |a, _| apply_binary_op(a, power)),
+    Function::new("power", &[N, N], N, |a, _| apply_binary_op(a, power)),
 ];
 
 /// The square root of a finite number that is not negative.
@@ -49,7 +49,10 @@ fn sqrt(x: &Numeric) -> Result<Numeric> {
     match x.sign() {
         ..0 => Err(negative_root()),
         _ if !x.is_finite() => Ok(x.clone()),
-        _ => Ok(sqrt_with_scale(x, result_scale(2 * x.leading_group().0 + 1, [x]))),
+        _ => Ok(sqrt_with_scale(
+            x,
+            result_scale(2 * x.leading_base10000_digit().0 + 1, [x]),
+        )),
     }
 }
 
@@ -64,7 +67,7 @@ fn ln(x: &Numeric) -> Result<Numeric> {
     match x.sign() {
         sign @ ..=0 => Err(invalid_logarithm(sign == 0)),
         _ if !x.is_finite() => Ok(x.clone()),
-        _ => ln_with_scale(x, result_scale(ln_exponent(x), [x])),
+        _ => ln_with_scale(x, result_scale(estimate_ln_magnitude(x), [x])),
     }
 }
 
@@ -77,9 +80,9 @@ fn log(base: &Numeric, x: &Numeric) -> Result<Numeric> {
         (false, true) => Ok(Numeric::ZERO),
         (true, false) => Ok(x.clone()),
         (true, true) => {
-            let exponent = ln_exponent(x) - ln_exponent(base);
+            let exponent = estimate_ln_magnitude(x) - estimate_ln_magnitude(base);
             let scale = result_scale(exponent, [base, x]);
-            let precision = scale + exponent.max(0) - ln_exponent(base).min(0) + GUARD_DIGITS;
+            let precision = scale + exponent.max(0) - estimate_ln_magnitude(base).min(0) + GUARD_DIGITS;
             ln_with_scale(x, precision)?.quotient(&ln_with_scale(base, precision)?, scale, Nearest)
         }
     }
@@ -121,17 +124,17 @@ fn integer_power(x: &Numeric, count: i64) -> Result<Numeric> {
     let exact = Numeric::from_big(unscaled, i64::from(x.scale()) * count.abs());
     match count {
         ..0 => Numeric::ONE.quotient(&exact, scale, Nearest),
-        _ => exact.round(scale, Nearest).checked(),
+        _ => exact.round(scale, Nearest).check_overflow(),
     }
 }
 
 fn real_power(x: &Numeric, y: &Numeric) -> Result<Numeric> {
     if x.sign() == 0 {
-        return Ok(Numeric::new(0, MIN_DIGITS as u32));
+        return Ok(Numeric::new(0, MIN_SIGNIFICANT_DIGITS as u32));
     }
-    let rough = (8 - ln_exponent(x)).max(0);
+    let rough = (8 - estimate_ln_magnitude(x)).max(0);
     let exponent = approx_f64(&ln_with_scale(x, rough)?.product(y).round(rough, Nearest)) * LOG10_E;
-    if exponent > MAX_EXPONENT * LOG10_E {
+    if exponent > MAX_EXP_ARGUMENT * LOG10_E {
         return Err(overflow());
     }
     power_with_scale(x, y, result_scale(exponent as i32 as i64, [x, y]))
@@ -142,7 +145,7 @@ fn power_with_scale(x: &Numeric, y: &Numeric, scale: i64) -> Result<Numeric> {
     let digits = approx_f64(&ln_with_scale(x, extra)?.product(y)) * LOG10_E;
     if digits > MAX_DIGITS as f64 {
         return Err(overflow());
-    } else if digits > MAX_EXPONENT * LOG10_E {
+    } else if digits > MAX_EXP_ARGUMENT * LOG10_E {
         return Err(too_precise());
     }
     exp_with_scale(
@@ -154,7 +157,9 @@ fn power_with_scale(x: &Numeric, y: &Numeric, scale: i64) -> Result<Numeric> {
 /// Enough decimals for 16 digits of a result near `10^exponent`, and no fewer than the arguments have.
 fn result_scale<const N: usize>(exponent: i64, arguments: [&Numeric; N]) -> i64 {
     let scales = arguments.iter().map(|it| i64::from(it.scale()));
-    scales.fold(MIN_DIGITS - exponent, i64::max).min(MAX_RESULT_SCALE)
+    scales
+        .fold(MIN_SIGNIFICANT_DIGITS - exponent, i64::max)
+        .min(MAX_RESULT_SCALE)
 }
 
 fn approx_f64(x: &Numeric) -> f64 {
@@ -162,12 +167,12 @@ fn approx_f64(x: &Numeric) -> f64 {
 }
 
 /// Estimates the decimal exponent of `ln(x)` from the first two base-10,000 digits of `x`.
-fn ln_exponent(x: &Numeric) -> i64 {
+fn estimate_ln_magnitude(x: &Numeric) -> i64 {
     let distance = x.sum(&Numeric::new(-1, 0));
     if distance.abs().compare(&Numeric::new(1, 1)).is_le() {
         return distance.exponent();
     }
-    let last = 4 * (x.leading_group().0 - 1);
+    let last = 4 * (x.leading_base10000_digit().0 - 1);
     let leading = x.digits().into_bytes().into_iter().chain(std::iter::repeat(b'0'));
     let leading = leading.take((x.exponent() - last + 1) as usize);
     let leading = leading.fold(0.0, |sum, digit| sum * 10.0 + f64::from(digit - b'0'));
@@ -206,9 +211,9 @@ fn ln_series(mut x: BigInt, one: &BigInt) -> BigInt {
 /// Sums the series for `x / 2^n`, and squares the sum `n` times.
 fn exp_with_scale(x: &Numeric, scale: i64) -> Result<Numeric> {
     let size = approx_f64(x);
-    if size >= MAX_EXPONENT {
+    if size >= MAX_EXP_ARGUMENT {
         return Err(overflow());
-    } else if size <= -MAX_EXPONENT {
+    } else if size <= -MAX_EXP_ARGUMENT {
         return Ok(Numeric::new(0, scale as u32));
     }
     let precision = scale + (size * LOG10_E).max(0.0) as i64 + GUARD_DIGITS;

@@ -16,9 +16,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("generate_series", &[Int8, Int8, Int8], Int8, integer_series).set(&[]),
     Function::new("generate_series", &[N, N], N, numeric_series).set(&[]),
     Function::new("generate_series", &[N, N, N], N, numeric_series).set(&[]),
-    Function::new("width_bucket", &[Float8, Float8, Float8, Int4], Int4, float_bucket),
-    Function::new("width_bucket", &[N, N, N, Int4], Int4, numeric_bucket),
-    Function::new("width_bucket", &[AnyElement, AnyArray], Int4, threshold_bucket),
+    Function::new("width_bucket", &[Float8, Float8, Float8, Int4], Int4, width_bucket_float),
+    Function::new("width_bucket", &[N, N, N, Int4], Int4, width_bucket_numeric),
+    Function::new("width_bucket", &[AnyElement, AnyArray], Int4, width_bucket_array),
     Function::new("pg_size_pretty", &[Int8], Text, |a, _| pretty_size(&a[0].int().into())),
     Function::new("pg_size_pretty", &[N], Text, |a, _| pretty_size(a[0].numeric())),
     Function::new("num_nulls", &[Any], Int4, |a, _| Ok(count_nulls(a).into())).variadic().accepts_null(),
@@ -27,7 +27,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 fn integer_series(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let [start, stop, step] = [a[0].int(), a[1].int(), a.get(2).map_or(1, Value::int)].map(i128::from);
-    let count = (stop - start + step).checked_div(step).ok_or_else(zero_step)?.max(0);
+    let count = (stop - start + step)
+        .checked_div(step)
+        .ok_or_else(zero_step_error)?
+        .max(0);
     let bytes = usize::try_from(count * size_of::<Value>() as i128);
     call.session.check_size(bytes.unwrap_or(usize::MAX))?;
     Ok(Value::Array(
@@ -42,7 +45,7 @@ fn numeric_series(a: &[Value], call: &Call<'_>) -> Result<Value> {
             "start value, stop value and step size cannot be NaN or infinity",
         ));
     } else if step.sign() == 0 {
-        return Err(zero_step());
+        return Err(zero_step_error());
     }
     let (mut next, mut rows, mut bytes) = (a[0].numeric().clone(), Vec::new(), 0);
     while next.compare(a[1].numeric()) as i32 != step.sign() {
@@ -54,13 +57,13 @@ fn numeric_series(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(Value::Array(rows))
 }
 
-fn zero_step() -> Error {
+fn zero_step_error() -> Error {
     Error::invalid("step size cannot equal zero")
 }
 
-fn float_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
+fn width_bucket_float(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let [x, low, high] = [0, 1, 2].map(|at| a[at].float());
-    bucket(a, call, !x.is_nan() && low.is_finite() && high.is_finite(), || {
+    width_bucket(a, call, !x.is_nan() && low.is_finite() && high.is_finite(), || {
         let position = a[3].int() as f64 * (x - low) / (high - low);
         match position < f64::from(i32::MAX) && (high - low).is_finite() {
             true => Ok((position + 1.0) as i64),
@@ -69,9 +72,9 @@ fn float_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
     })
 }
 
-fn numeric_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
+fn width_bucket_numeric(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let [x, low, high] = [0, 1, 2].map(|at| a[at].numeric());
-    bucket(a, call, !x.is_nan() && low.is_finite() && high.is_finite(), || {
+    width_bucket(a, call, !x.is_nan() && low.is_finite() && high.is_finite(), || {
         let position = x
             .subtract(low)?
             .product(&a[3].int().into())
@@ -81,7 +84,7 @@ fn numeric_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 /// `inside` computes the bucket of a value between the bounds.
-fn bucket(a: &[Value], call: &Call<'_>, is_valid: bool, inside: impl Fn() -> Result<i64>) -> Result<Value> {
+fn width_bucket(a: &[Value], call: &Call<'_>, is_valid: bool, inside: impl Fn() -> Result<i64>) -> Result<Value> {
     let order = |left: usize, right: usize| compare(call.types[0], &a[left], &a[right]);
     let invalid = |message| Err(Error::new("2201G", message));
     let bucket = match order(1, 2) {
@@ -96,12 +99,12 @@ fn bucket(a: &[Value], call: &Call<'_>, is_valid: bool, inside: impl Fn() -> Res
 }
 
 /// The binary search is written out because its probe order determines the result for an unsorted array.
-fn threshold_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
+fn width_bucket_array(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let thresholds = a[1].array();
     if count_nulls(thresholds) > 0 {
         return Err(Error::new("22004", "thresholds array must not contain NULLs"));
     }
-    super::require_order(call.types[0])?;
+    super::require_sortable(call.types[0])?;
     let mut range = 0..thresholds.len();
     while !range.is_empty() {
         let middle = range.start.midpoint(range.end);

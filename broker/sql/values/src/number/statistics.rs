@@ -3,7 +3,7 @@
 //! The order of operations affects rounding in the last digits, so the formulas must not be rearranged.
 
 use super::float::checked;
-use super::float_format::positive_nan;
+use super::float_format::normalize_nan;
 use crate::Type::{Float4, Float8, Int8};
 use crate::{Accumulator, Aggregate, Call, Result, Value};
 
@@ -87,7 +87,7 @@ impl Accumulator for Statistic {
 
     fn result(&self, _: &Call<'_>) -> Result<Value> {
         let moments = Some(&self.moments).filter(|it| it.n > 0.0);
-        Ok(moments.and_then(self.finish).map(positive_nan).into())
+        Ok(moments.and_then(self.finish).map(normalize_nan).into())
     }
 }
 

@@ -38,17 +38,17 @@ pub(super) const AGGREGATES: &[Aggregate] = aggregates![
 ];
 
 /// An accumulator that starts with the first row and combines each later row with the running result.
-struct Fold {
+struct FoldAccumulator {
     value: Value,
     combine: fn(&Value, &Value, Type) -> Result<Value>,
 }
 
 fn fold(combine: fn(&Value, &Value, Type) -> Result<Value>) -> Box<dyn Accumulator> {
     let value = Value::Null;
-    Box::new(Fold { value, combine })
+    Box::new(FoldAccumulator { value, combine })
 }
 
-impl Accumulator for Fold {
+impl Accumulator for FoldAccumulator {
     fn add(&mut self, a: &[Value], call: &Call<'_>) -> Result<()> {
         self.value = match &self.value {
             Value::Null => a[0].clone(),
@@ -85,7 +85,7 @@ fn sums(needs_squares: bool, finish: fn(&Sums) -> Result<Option<Numeric>>) -> Bo
 
 impl Sums {
     fn total(&self) -> Result<Option<Numeric>> {
-        self.total.clone().checked().map(Some)
+        self.total.clone().check_overflow().map(Some)
     }
 
     /// `correction` is 1 for a sample, and 0 for a population.

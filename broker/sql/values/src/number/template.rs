@@ -60,7 +60,7 @@ impl Template {
         let (mut template, mut is_quoted) = (Template::default(), false);
         loop {
             let mut chars = text.chars();
-            match (chars.next(), keyword(text).filter(|_| !is_quoted)) {
+            match (chars.next(), parse_keyword(text).filter(|_| !is_quoted)) {
                 (None, _) => return Ok(template),
                 (_, Some((item, length))) => {
                     template.push(item)?;
@@ -119,7 +119,7 @@ impl Template {
 }
 
 /// The pattern that the text starts with, all in upper or all in lower case, and its length.
-fn keyword(text: &str) -> Option<(Item, usize)> {
+fn parse_keyword(text: &str) -> Option<(Item, usize)> {
     use Item::{Anchored, Brackets, Comma, Compact, Currency, Exponent, Ignored, Minus, Nine, Ordinal, Plus, Point};
     let is_upper = text.starts_with(|it: char| it.is_ascii_uppercase());
     #[rustfmt::skip]

@@ -20,9 +20,9 @@ fn to_char(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if template.has(Item::Roman) {
         return Err(Error::unsupported("the pattern RN"));
     } else if template.has(Item::Exponent) {
-        return scientific(&a[0], call.types[0], &template).map(Value::Text);
+        return format_scientific(&a[0], call.types[0], &template).map(Value::Text);
     }
-    let text = decimal(&a[0], call.types[0], &mut template)?;
+    let text = format_decimal(&a[0], call.types[0], &mut template)?;
     let digits = text.trim_start_matches('-');
     let (whole, available) = (
         digits.find('.').unwrap_or(digits.len()),
@@ -40,7 +40,7 @@ fn to_char(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 /// Rounds the number to the template's decimals. For a float, those are first capped at its significant digits.
-fn decimal(value: &Value, of: Type, template: &mut Template) -> Result<String> {
+fn format_decimal(value: &Value, of: Type, template: &mut Template) -> Result<String> {
     let factor = Numeric::from_big(pow10(template.shift as i64), 0);
     let exact = match value {
         Value::Float(number) => {
@@ -50,17 +50,22 @@ fn decimal(value: &Value, of: Type, template: &mut Template) -> Result<String> {
             template.decimals = template.decimals.min(significant.saturating_sub(whole));
             return Ok(format!("{shifted:.*}", template.decimals).replace("inf", "Infinity"));
         }
-        Value::Int(number) => Numeric::from(factor.product(&(*number).into()).to_integer(of).map_err(too_large)?),
+        Value::Int(number) => Numeric::from(
+            factor
+                .product(&(*number).into())
+                .to_integer(of)
+                .map_err(shift_overflow_error)?,
+        ),
         _ => value.numeric().product(&factor),
     };
     Ok(exact.round(template.decimals as i64, Nearest).to_string())
 }
 
-fn too_large(_: Error) -> Error {
+fn shift_overflow_error(_: Error) -> Error {
     Error::unsupported("the pattern V with a result beyond the integer type")
 }
 
-fn scientific(value: &Value, of: Type, template: &Template) -> Result<String> {
+fn format_scientific(value: &Value, of: Type, template: &Template) -> Result<String> {
     let decimals = template.decimals;
     let exact = match value {
         Value::Float(number) if number.is_finite() => {
@@ -69,7 +74,7 @@ fn scientific(value: &Value, of: Type, template: &Template) -> Result<String> {
             return Ok(with_exponent(mantissa, exponent.into()));
         }
         Value::Float(_) => Numeric::NAN,
-        Value::Int(number) if of == Int4 => return scientific(&Value::Float(*number as f64), Float8, template),
+        Value::Int(number) if of == Int4 => return format_scientific(&Value::Float(*number as f64), Float8, template),
         Value::Int(number) => Numeric::from(*number),
         _ => value.numeric().clone(),
     };
@@ -132,7 +137,7 @@ impl<'a> Writer<'a> {
     fn write(mut self) -> Result<String> {
         for item in &self.template.items {
             match item {
-                Item::Nine | Item::Zero | Item::Point => self.write_slot(*item),
+                Item::Nine | Item::Zero | Item::Point => self.write_digit_or_point(*item),
                 Item::Comma if self.is_in_number => self.out.push(','),
                 Item::Minus if self.is_negative => self.out.push('-'),
                 Item::Plus if !self.is_negative => self.out.push('+'),
@@ -149,7 +154,7 @@ impl<'a> Writer<'a> {
         Ok(self.out)
     }
 
-    fn write_slot(&mut self, item: Item) {
+    fn write_digit_or_point(&mut self, item: Item) {
         let (template, at) = (self.template, self.slot.saturating_sub(self.padding));
         let (is_padding, digit) = (self.slot < self.padding, self.digits.get(at).copied().unwrap_or(0));
         let is_zero_filled = template.zeros_from.is_some_and(|from| from <= self.slot);

@@ -42,20 +42,22 @@ impl Reader<'_> {
     fn read(&mut self, item: Item) {
         match (item, self.rest.first()) {
             (Item::Nine | Item::Zero | Item::Point, _) => {
-                self.read_slot(item);
+                self.read_digit_or_point(item);
                 self.skip(1);
             }
             (Item::Comma, Some(b',')) if !self.template.has(Item::Compact) => self.skip(1),
             (Item::Minus | Item::Sign, Some(b'-')) | (Item::Plus | Item::Sign, Some(b'+')) => self.take_sign(),
-            (Item::Minus | Item::Plus | Item::Sign | Item::Currency, _) => self.skip_text(),
-            (Item::Ordinal { .. }, _) if !self.template.has(Item::Point) => (0..2).for_each(|_| self.skip_text()),
+            (Item::Minus | Item::Plus | Item::Sign | Item::Currency, _) => self.skip_non_numeric_char(),
+            (Item::Ordinal { .. }, _) if !self.template.has(Item::Point) => {
+                (0..2).for_each(|_| self.skip_non_numeric_char())
+            }
             (Item::Literal(_), _) => self.skip_character(),
             _ => {}
         }
     }
 
     /// Reads a digit or decimal point and any adjacent sign. Leaves the last byte read for the caller to skip.
-    fn read_slot(&mut self, item: Item) {
+    fn read_digit_or_point(&mut self, item: Item) {
         let template = self.template;
         self.skip(usize::from(self.rest.starts_with(b" ")));
         if self.sign.is_none() && item != Item::Point && !self.has_digits() {
@@ -98,7 +100,7 @@ impl Reader<'_> {
     }
 
     /// Skips a character that cannot be part of a number.
-    fn skip_text(&mut self) {
+    fn skip_non_numeric_char(&mut self) {
         if self.rest.first().is_some_and(|it| !b"0123456789.,+-".contains(it)) {
             self.skip_character();
         }

@@ -2,7 +2,7 @@
 
 /// The code point of zero in each non-ASCII set of decimal digits. The locale classifies these digits as letters.
 #[rustfmt::skip]
-const DIGIT_ZEROS: &[u32] = &[
+const UNICODE_ZERO_DIGITS: &[u32] = &[
     0x660, 0x6f0, 0x7c0, 0x966, 0x9e6, 0xa66, 0xae6, 0xb66, 0xbe6, 0xc66, 0xce6, 0xd66, 0xde6, 0xe50, 0xed0, 0xf20, 0x1040, 0x1090,
     0x17e0, 0x1810, 0x1946, 0x19d0, 0x1a80, 0x1a90, 0x1b50, 0x1bb0, 0x1c40, 0x1c50, 0xa620, 0xa8d0, 0xa900, 0xa9d0, 0xa9f0, 0xaa50,
     0xabf0, 0xff10, 0x104a0, 0x10d30, 0x11066, 0x110f0, 0x11136, 0x111d0, 0x112f0, 0x11450, 0x114d0, 0x11650, 0x116c0, 0x11730,
@@ -55,7 +55,7 @@ pub(super) fn is_space(c: char) -> bool {
 }
 
 /// The class `[:name:]` of regular expressions.
-pub(super) fn class(name: &str) -> Option<fn(char) -> bool> {
+pub(super) fn posix_class(name: &str) -> Option<fn(char) -> bool> {
     Some(match name {
         "alnum" => is_alphanumeric,
         "alpha" => is_letter,
@@ -77,7 +77,11 @@ pub(super) fn class(name: &str) -> Option<fn(char) -> bool> {
 
 fn is_letter(c: char) -> bool {
     c.is_alphabetic()
-        || (!c.is_ascii() && c.is_numeric() && DIGIT_ZEROS.iter().any(|zero| (*zero..zero + 10).contains(&c.into())))
+        || (!c.is_ascii()
+            && c.is_numeric()
+            && UNICODE_ZERO_DIGITS
+                .iter()
+                .any(|zero| (*zero..zero + 10).contains(&c.into())))
 }
 
 fn is_printable(c: char) -> bool {

@@ -56,15 +56,15 @@ fn format(a: &[Value], call: &Call<'_>) -> Result<Value> {
     };
     while let Some((before, after)) = rest.split_once('%') {
         (out, rest) = (out + before, after);
-        if take(&mut rest, '%') {
+        if consume_char(&mut rest, '%') {
             out.push('%');
             continue;
         }
-        let position = take_position(&mut rest);
+        let position = take_argument_position(&mut rest);
         let is_left = rest.starts_with('-');
         rest = rest.trim_start_matches('-');
-        let width = match take(&mut rest, '*') {
-            true => argument(take_position(&mut rest))?,
+        let width = match consume_char(&mut rest, '*') {
+            true => argument(take_argument_position(&mut rest))?,
             false => Some(take_digits(&mut rest).to_owned()).filter(|it| !it.is_empty()),
         };
         let width = from_text(Int4, width.as_deref().unwrap_or("0"), call.session)?.int();
@@ -96,7 +96,7 @@ fn null_identifier() -> Error {
     Error::new("22004", "null values cannot be formatted as an SQL identifier")
 }
 
-fn take(rest: &mut &str, c: char) -> bool {
+fn consume_char(rest: &mut &str, c: char) -> bool {
     rest.strip_prefix(c).map(|after| *rest = after).is_some()
 }
 
@@ -106,7 +106,7 @@ fn take_digits<'a>(rest: &mut &'a str) -> &'a str {
     digits
 }
 
-fn take_position(rest: &mut &str) -> Option<usize> {
+fn take_argument_position(rest: &mut &str) -> Option<usize> {
     let mut after = *rest;
     let position = take_digits(&mut after).parse().ok()?;
     *rest = after.strip_prefix('$')?;

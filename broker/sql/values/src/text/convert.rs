@@ -2,8 +2,8 @@
 //!
 //! A `"char"` is one byte. It is held as the character with that code, which keeps the order; zero is the empty string.
 
-use super::encoding::{from_escaped, from_hex, to_hex, utf8};
-use super::prefix;
+use super::encoding::{from_escaped, from_hex, to_hex, validate_utf8};
+use super::take_chars;
 use crate::Type::{Bpchar, Bytea, Char, Name, Uuid};
 use crate::{Error, Result, Session, Type, Value};
 
@@ -43,7 +43,7 @@ pub(crate) fn from_binary(of: Type, bytes: &[u8], _: &Session) -> Result<Value> 
             format!("incorrect binary data format for type {of}"),
         )),
         (Name, length) if length > MAX_NAME_BYTES => Err(Error::new("42622", "identifier too long")),
-        _ => Ok(utf8(bytes)?.into()),
+        _ => Ok(validate_utf8(bytes)?.into()),
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn apply_modifiers(value: &Value, to: Type, modifiers: &[i64], sessio
         let message = format!("length for type {to} must be between 1 and {MAX_DECLARED_LENGTH}");
         return Err(Error::invalid(message));
     };
-    let kept = prefix(value.text(), length);
+    let kept = take_chars(value.text(), length);
     let padding = if to == Bpchar {
         length as usize - kept.chars().count()
     } else {

@@ -13,7 +13,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 /// The number of input bytes per line of base64 output.
-const LINE_BYTES: usize = 57;
+const BASE64_LINE_INPUT_BYTES: usize = 57;
 const SPACES: [char; 4] = [' ', '\t', '\n', '\r'];
 
 #[rustfmt::skip]
@@ -69,7 +69,7 @@ pub(super) fn from_escaped(text: &str) -> Result<Vec<u8>> {
 }
 
 /// Validates UTF-8 and rejects NUL, which `text` cannot contain.
-pub(super) fn utf8(bytes: &[u8]) -> Result<&str> {
+pub(super) fn validate_utf8(bytes: &[u8]) -> Result<&str> {
     let byte = match str::from_utf8(bytes) {
         Ok(text) if !text.contains('\0') => return Ok(text),
         Ok(_) => 0,
@@ -83,9 +83,9 @@ fn encode(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (bytes, mut text) = (a[0].bytes(), String::new());
     match &*a[1].text().to_ascii_lowercase() {
         "hex" => text = to_hex(bytes),
-        "base64" => bytes.chunks(LINE_BYTES).for_each(|line| {
+        "base64" => bytes.chunks(BASE64_LINE_INPUT_BYTES).for_each(|line| {
             BASE64.encode_string(line, &mut text);
-            text.extend((line.len() == LINE_BYTES).then_some('\n'));
+            text.extend((line.len() == BASE64_LINE_INPUT_BYTES).then_some('\n'));
         }),
         "escape" => bytes.iter().for_each(|byte| match byte {
             0 | 128.. => text += &format!("\\{byte:03o}"),
@@ -137,7 +137,7 @@ fn is_latin1(name: &Value) -> Result<bool> {
 fn convert_from(a: &[Value]) -> Result<String> {
     match a[0].bytes() {
         bytes if is_latin1(&a[1])? && !bytes.contains(&0) => Ok(bytes.iter().copied().map(char::from).collect()),
-        bytes => utf8(bytes).map(str::to_owned),
+        bytes => validate_utf8(bytes).map(str::to_owned),
     }
 }
 

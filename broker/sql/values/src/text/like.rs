@@ -1,6 +1,6 @@
 //! `LIKE`, `ILIKE`, and the translation of `SIMILAR TO` into a regular expression.
 
-use super::Budget;
+use super::MatchBudget;
 use super::characters::lowercase;
 use crate::Type::{Bool, Bpchar, Bytea, Name, Text};
 use crate::{Call, Error, Function, Result, Type, Value};
@@ -21,7 +21,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("~~", &[Bytea, Bytea], Bool, |a, call| Ok(matches(a[0].bytes(), a[1].bytes(), false, call)?.into())),
     Function::new("!~~", &[Bytea, Bytea], Bool, |a, call| Ok((!matches(a[0].bytes(), a[1].bytes(), false, call)?).into())),
     Function::new("like_escape", &[Text, Text], Text, like_escape),
-    Function::new("like_escape", &[Bytea, Bytea], Bytea, |a, _| Ok(with_backslashes(a[0].bytes().iter().copied(), a[1].bytes().iter().copied())?.into())),
+    Function::new("like_escape", &[Bytea, Bytea], Bytea, |a, _| Ok(to_backslash_escapes(a[0].bytes().iter().copied(), a[1].bytes().iter().copied())?.into())),
     Function::new("similar_to_escape", &[Text], Text, |a, _| Ok(similar_to_regex(a[0].text(), "\\")?.into())),
     Function::new("similar_to_escape", &[Text, Text], Text, |a, _| Ok(similar_to_regex(a[0].text(), a[1].text())?.into())),
 ];
@@ -45,7 +45,7 @@ fn matches(mut text: &[u8], mut pattern: &[u8], is_utf8: bool, call: &Call<'_>) 
             1
         }
     };
-    let (mut retry, mut budget) = (None::<(&[u8], &[u8])>, Budget::new(text.len(), call.session));
+    let (mut retry, mut budget) = (None::<(&[u8], &[u8])>, MatchBudget::new(text.len(), call.session));
     while let Some(&next) = text.first() {
         budget.spend(1)?;
         (text, pattern) = match pattern {
@@ -72,15 +72,15 @@ fn matches(mut text: &[u8], mut pattern: &[u8], is_utf8: bool, call: &Call<'_>) 
 }
 
 fn like_escape(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(String::from_iter(with_backslashes(a[0].text().chars(), a[1].text().chars())?).into())
+    Ok(String::from_iter(to_backslash_escapes(a[0].text().chars(), a[1].text().chars())?).into())
 }
 
 /// Rewrites a pattern so that its escape character is the backslash.
-fn with_backslashes<T: Copy + PartialEq + From<u8>>(
+fn to_backslash_escapes<T: Copy + PartialEq + From<u8>>(
     pattern: impl Iterator<Item = T>,
     escape: impl Iterator<Item = T>,
 ) -> Result<Vec<T>> {
-    let (escape, backslash) = (at_most_one(escape)?, T::from(b'\\'));
+    let (escape, backslash) = (single_escape_char(escape)?, T::from(b'\\'));
     let (mut out, mut is_escaped) = (Vec::new(), false);
     for c in pattern {
         let is_escape = Some(c) == escape && !is_escaped;
@@ -91,7 +91,7 @@ fn with_backslashes<T: Copy + PartialEq + From<u8>>(
     Ok(out)
 }
 
-fn at_most_one<T>(mut escape: impl Iterator<Item = T>) -> Result<Option<T>> {
+fn single_escape_char<T>(mut escape: impl Iterator<Item = T>) -> Result<Option<T>> {
     match (escape.next(), escape.next()) {
         (only, None) => Ok(only),
         _ => Err(Error::new("22025", "invalid escape string")),
@@ -100,7 +100,7 @@ fn at_most_one<T>(mut escape: impl Iterator<Item = T>) -> Result<Option<T>> {
 
 /// Two escaped double quotes enclose the part that `substring` returns. The part before them is as short as possible.
 pub(super) fn similar_to_regex(pattern: &str, escape: &str) -> Result<String> {
-    let (escape, mut chars, mut out) = (at_most_one(escape.chars())?, pattern.chars(), "^(?:".to_owned());
+    let (escape, mut chars, mut out) = (single_escape_char(escape.chars())?, pattern.chars(), "^(?:".to_owned());
     let mut separators = ["){1,1}?(", "){1,1}(?:"].into_iter();
     // In brackets, `]` is an ordinary character at the start or after a leading `^`.
     let (mut depth, mut opening) = (0, "");

@@ -29,19 +29,22 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 pub(crate) static AGGREGATES: &[Aggregate] = concat::AGGREGATES;
 
 /// The remaining work budget of a pattern match, in steps.
-struct Budget<'a>(usize, &'a Session);
+struct MatchBudget<'a>(usize, &'a Session);
 
-impl<'a> Budget<'a> {
-    const STEPS_PER_CHECK: usize = 1 << 12;
-    const STEPS: usize = 50_000_000;
+impl<'a> MatchBudget<'a> {
+    const STEPS_PER_CANCEL_CHECK: usize = 1 << 12;
+    const BASE_STEPS: usize = 50_000_000;
     const STEPS_PER_BYTE: usize = 50;
 
     fn new(text_bytes: usize, session: &'a Session) -> Self {
-        Budget(Budget::STEPS + Budget::STEPS_PER_BYTE * text_bytes, session)
+        MatchBudget(
+            MatchBudget::BASE_STEPS + MatchBudget::STEPS_PER_BYTE * text_bytes,
+            session,
+        )
     }
 
     fn spend(&mut self, steps: usize) -> Result<()> {
-        if steps > self.0 % Budget::STEPS_PER_CHECK {
+        if steps > self.0 % MatchBudget::STEPS_PER_CANCEL_CHECK {
             self.1.check_canceled()?;
         }
         let left = self.0.checked_sub(steps);
@@ -55,7 +58,7 @@ fn length(text: &str) -> i64 {
 }
 
 /// The first `count` characters, or as many as there are.
-fn prefix(text: &str, count: i64) -> &str {
+fn take_chars(text: &str, count: i64) -> &str {
     match count.max(0) as usize {
         count if count >= text.len() => text,
         count => text.char_indices().nth(count).map_or(text, |(end, _)| &text[..end]),
@@ -63,8 +66,8 @@ fn prefix(text: &str, count: i64) -> &str {
 }
 
 /// Returns the text after the first `count` characters.
-fn suffix(text: &str, count: i64) -> &str {
-    &text[prefix(text, count).len()..]
+fn skip_chars(text: &str, count: i64) -> &str {
+    &text[take_chars(text, count).len()..]
 }
 
 /// How many characters or bytes `substring` skips, and how many it takes.

@@ -63,7 +63,7 @@ fn parse_ident(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let invalid = || Error::invalid(format!("string is not a valid identifier: \"{}\"", a[0].text()));
     let mut next = Some(a[0].text());
     let names = std::iter::from_fn(|| {
-        let Some((name, rest)) = leading_name(next.take()?.trim_start_matches(SPACES)) else {
+        let Some((name, rest)) = split_leading_identifier(next.take()?.trim_start_matches(SPACES)) else {
             return Some(Err(invalid()));
         };
         let rest = rest.trim_start_matches(SPACES);
@@ -75,7 +75,7 @@ fn parse_ident(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 /// The identifier that the text starts with, and what follows it.
-fn leading_name(text: &str) -> Option<(String, &str)> {
+fn split_leading_identifier(text: &str) -> Option<(String, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let is_start = |c: char| c == '_' || c.is_ascii_alphabetic() || !c.is_ascii();
         let rest = text.trim_start_matches(|c: char| is_start(c) || c.is_ascii_digit() || c == '$');

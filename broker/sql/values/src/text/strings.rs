@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::characters::{is_alphanumeric, lower, lowercase, upper, uppercase};
-use super::{length, prefix, substring_span, suffix};
+use super::{length, skip_chars, substring_span, take_chars};
 use crate::Type::{AnyNonArray, Array, Bool, Bpchar, Int4, Text};
 use crate::{Call, Error, Function, Result, Value, cast};
 
@@ -27,9 +27,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("btrim", &[Text], Text, |a, _| Ok(a[0].text().trim_matches(' ').into())),
     Function::new("ltrim", &[Text], Text, |a, _| Ok(a[0].text().trim_start_matches(' ').into())),
     Function::new("rtrim", &[Text], Text, |a, _| Ok(a[0].text().trim_end_matches(' ').into())),
-    Function::new("btrim", &[Text, Text], Text, |a, _| Ok(a[0].text().trim_matches(one_of(&a[1])).into())),
-    Function::new("ltrim", &[Text, Text], Text, |a, _| Ok(a[0].text().trim_start_matches(one_of(&a[1])).into())),
-    Function::new("rtrim", &[Text, Text], Text, |a, _| Ok(a[0].text().trim_end_matches(one_of(&a[1])).into())),
+    Function::new("btrim", &[Text, Text], Text, |a, _| Ok(a[0].text().trim_matches(char_set_predicate(&a[1])).into())),
+    Function::new("ltrim", &[Text, Text], Text, |a, _| Ok(a[0].text().trim_start_matches(char_set_predicate(&a[1])).into())),
+    Function::new("rtrim", &[Text, Text], Text, |a, _| Ok(a[0].text().trim_end_matches(char_set_predicate(&a[1])).into())),
     Function::new("lpad", &[Text, Int4], Text, |a, call| pad(a, call, true)),
     Function::new("lpad", &[Text, Int4, Text], Text, |a, call| pad(a, call, true)),
     Function::new("rpad", &[Text, Int4], Text, |a, call| pad(a, call, false)),
@@ -83,14 +83,14 @@ fn initcap(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(String::from_iter(chars).into())
 }
 
-fn one_of(characters: &Value) -> impl Fn(char) -> bool {
+fn char_set_predicate(characters: &Value) -> impl Fn(char) -> bool {
     let mut sorted: Vec<_> = characters.text().chars().collect();
     sorted.sort_unstable();
     move |c| sorted.binary_search(&c).is_ok()
 }
 
 fn pad(a: &[Value], call: &Call<'_>, is_left: bool) -> Result<Value> {
-    let (kept, fill) = (prefix(a[0].text(), a[1].int()), a.get(2).map_or(" ", Value::text));
+    let (kept, fill) = (take_chars(a[0].text(), a[1].int()), a.get(2).map_or(" ", Value::text));
     let missing = (a[1].int() - length(kept)).max(0);
     // PostgreSQL reserves four bytes for each character, and allocates less than 1 GiB.
     if a[1].int() >= (1 << 28) - 1 && !fill.is_empty() {
@@ -98,23 +98,23 @@ fn pad(a: &[Value], call: &Call<'_>, is_left: bool) -> Result<Value> {
     }
     let copies = missing.checked_div(length(fill)).unwrap_or(0);
     call.session.check_size(copies as usize * fill.len())?;
-    let padding = fill.repeat(copies as usize) + prefix(fill, missing - copies * length(fill));
+    let padding = fill.repeat(copies as usize) + take_chars(fill, missing - copies * length(fill));
     join(&if is_left { [&padding, kept] } else { [kept, &padding] }, call)
 }
 
 fn substring(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let (skipped, count) = substring_span(a)?;
-    Ok(prefix(suffix(a[0].text(), skipped), count).into())
+    Ok(take_chars(skip_chars(a[0].text(), skipped), count).into())
 }
 
 fn overlay(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (text, (before, after)) = (a[0].text(), super::overlay_span(a, length(a[1].text()))?);
-    join(&[prefix(text, before), a[1].text(), suffix(text, after)], call)
+    join(&[take_chars(text, before), a[1].text(), skip_chars(text, after)], call)
 }
 
 fn left(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let (text, count) = (a[0].text(), a[1].int());
-    Ok(prefix(text, if count < 0 { length(text) + count } else { count }).into())
+    Ok(take_chars(text, if count < 0 { length(text) + count } else { count }).into())
 }
 
 /// The negation wraps as PostgreSQL's does, so the smallest integer skips nothing.
@@ -125,7 +125,7 @@ fn right(a: &[Value], _: &Call<'_>) -> Result<Value> {
     } else {
         length(text) - count
     };
-    Ok(suffix(text, skipped).into())
+    Ok(skip_chars(text, skipped).into())
 }
 
 fn position(a: &[Value], _: &Call<'_>) -> Result<Value> {

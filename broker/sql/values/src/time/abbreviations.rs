@@ -2,7 +2,7 @@
 
 /// Abbreviations with a fixed offset, in minutes east of UTC.
 #[rustfmt::skip]
-pub(super) static FIXED: &[(&str, i16)] = &[
+pub(super) static FIXED_OFFSETS: &[(&str, i16)] = &[
     ("acdt", 630), ("acsst", 630), ("acst", 570), ("act", -300), ("acwst", 525), ("adt", -180), ("aedt", 660),
     ("aesst", 660), ("aest", 600), ("aft", 270), ("akdt", -480), ("akst", -540), ("almst", 420), ("almt", 360),
     ("amt", -240), ("ast", -240), ("awsst", 540), ("awst", 480), ("azost", 0), ("azot", -60), ("bdst", 120),
@@ -27,7 +27,7 @@ pub(super) static FIXED: &[(&str, i16)] = &[
 
 /// Abbreviations whose offset has changed over time, each with the zone that defines it.
 #[rustfmt::skip]
-pub(super) static HISTORICAL: &[(&str, &str)] = &[
+pub(super) static VARIABLE_OFFSET_ZONES: &[(&str, &str)] = &[
     ("amst", "Asia/Yerevan"), ("anast", "Asia/Anadyr"), ("anat", "Asia/Anadyr"),
     ("arst", "America/Argentina/Buenos_Aires"), ("art", "America/Argentina/Buenos_Aires"), ("azst", "Asia/Baku"),
     ("azt", "Asia/Baku"), ("ckt", "Pacific/Rarotonga"), ("clt", "America/Santiago"), ("davt", "Antarctica/Davis"),

@@ -13,7 +13,7 @@ pub(super) const JULIAN_1970: i64 = 2_440_588;
 pub(super) const DAYS_TO_2000: i64 = 10_957;
 pub(super) const MICROS_TO_2000: i128 = (DAYS_TO_2000 * DAY) as i128;
 /// The calendar and the weekdays repeat after 400 years.
-pub(super) const DAYS_PER_ERA: i64 = 146_097;
+pub(super) const DAYS_PER_400_YEARS: i64 = 146_097;
 
 #[rustfmt::skip]
 pub(super) const MONTHS: [&str; 12] = [
@@ -24,24 +24,24 @@ pub(super) const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesda
 
 /// A local date and time without a time zone.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Civil {
+pub(super) struct LocalDateTime {
     /// Days since 1970-01-01.
     pub(super) days: i64,
     /// Microseconds since midnight.
     pub(super) time: i64,
 }
 
-impl Civil {
+impl LocalDateTime {
     /// Converts a finite timestamp to local time at `offset` seconds east of UTC.
-    pub(super) fn at(timestamp: i64, offset: i64) -> Self {
+    pub(super) fn from_timestamp(timestamp: i64, offset: i64) -> Self {
         let time = timestamp.rem_euclid(DAY) + offset * SECOND;
-        Civil {
+        LocalDateTime {
             days: timestamp.div_euclid(DAY) + time.div_euclid(DAY),
             time: time.rem_euclid(DAY),
         }
     }
 
-    /// The inverse of [`Civil::at`].
+    /// The inverse of [`LocalDateTime::at`].
     pub(super) fn timestamp(self, offset: i64) -> Result<i64> {
         checked_timestamp(i128::from(self.days) * i128::from(DAY) + i128::from(self.time - offset * SECOND))
     }
@@ -52,8 +52,8 @@ pub(super) fn is_finite(value: i64) -> bool {
 }
 
 pub(super) fn checked_timestamp(micros: i128) -> Result<i64> {
-    const END: i128 = days_from_date(294_277, 1, 1) as i128 * DAY as i128;
-    if !(i128::from(-JULIAN_1970 * DAY)..END).contains(&micros) {
+    const TIMESTAMP_RANGE_END: i128 = days_from_date(294_277, 1, 1) as i128 * DAY as i128;
+    if !(i128::from(-JULIAN_1970 * DAY)..TIMESTAMP_RANGE_END).contains(&micros) {
         return Err(overflow("timestamp out of range"));
     }
     let fitting = i64::try_from(micros).ok().filter(|it| is_finite(*it));
@@ -61,8 +61,8 @@ pub(super) fn checked_timestamp(micros: i128) -> Result<i64> {
 }
 
 pub(super) fn checked_date(days: i64) -> Result<i64> {
-    const END: i64 = days_from_date(5_874_898, 1, 1);
-    let is_valid = (-JULIAN_1970..END).contains(&days);
+    const DATE_RANGE_END: i64 = days_from_date(5_874_898, 1, 1);
+    let is_valid = (-JULIAN_1970..DATE_RANGE_END).contains(&days);
     is_valid.then_some(days).ok_or_else(|| overflow("date out of range"))
 }
 
@@ -81,8 +81,8 @@ pub(super) const fn days_from_date(year: i64, month: i64, day: i64) -> i64 {
 /// Converts days since 1970 to year, month and day.
 pub(super) fn date_from_days(days: i64) -> (i64, i64, i64) {
     let quarter_days = 4 * (days + 719_468) + 3;
-    let century = quarter_days.div_euclid(DAYS_PER_ERA);
-    let in_century = quarter_days.rem_euclid(DAYS_PER_ERA) | 3;
+    let century = quarter_days.div_euclid(DAYS_PER_400_YEARS);
+    let in_century = quarter_days.rem_euclid(DAYS_PER_400_YEARS) | 3;
     let (year, in_year) = (century * 100 + in_century / 1461, in_century % 1461 / 4);
     let month = (5 * in_year + 2) / 153;
     let day = in_year - (153 * month + 2) / 5 + 1;
@@ -119,7 +119,7 @@ pub(super) fn iso_week(days: i64) -> (i64, i64) {
 }
 
 /// Numbers `length`-year periods, such as centuries. Period 1 starts in 1 AD, and the preceding period is -1.
-pub(super) fn period(year: i64, length: i64) -> i64 {
+pub(super) fn period_number_of_year(year: i64, length: i64) -> i64 {
     (year - 1).div_euclid(length) + i64::from(year > 0)
 }
 

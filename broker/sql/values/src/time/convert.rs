@@ -1,13 +1,13 @@
 //! Casts, precision modifiers and the binary formats.
 
-use super::calendar::{Civil, DAY, DAYS_TO_2000, MICROS_TO_2000, checked_date, checked_timestamp, is_finite};
-use super::{Interval, overflow, wraparound};
+use super::calendar::{DAY, DAYS_TO_2000, LocalDateTime, MICROS_TO_2000, checked_date, checked_timestamp, is_finite};
+use super::{Interval, overflow, wraparound_error};
 use crate::Type::{Date, Time, Timestamp, TimestampTz};
 use crate::{Error, Result, Session, Type, Value};
 
 pub(crate) fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Result<Value> {
     let value = match (from, to) {
-        (Type::Interval, _) if value.interval().micros < i64::MIN + DAY => return Err(wraparound()),
+        (Type::Interval, _) if value.interval().micros < i64::MIN + DAY => return Err(wraparound_error()),
         (Type::Interval, _) => return Ok(value.interval().micros.rem_euclid(DAY).into()),
         (_, Type::Interval) => return Ok(Interval::from_micros(value.int()).into()),
         _ => value.int(),
@@ -15,7 +15,7 @@ pub(crate) fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Re
     if !is_finite(value) {
         return Ok((to != Time).then_some(value).into());
     }
-    let local = local(value, from, session);
+    let local = to_local_time(value, from, session);
     let converted = match to {
         Date => local.days,
         Time => local.time,
@@ -26,11 +26,11 @@ pub(crate) fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Re
 }
 
 /// Converts a finite date or timestamp to local time in the session's zone.
-pub(super) fn local(value: i64, of: Type, session: &Session) -> Civil {
+pub(super) fn to_local_time(value: i64, of: Type, session: &Session) -> LocalDateTime {
     match of {
-        Date => Civil { days: value, time: 0 },
-        TimestampTz => session.zone.rules().local(value),
-        _ => Civil::at(value, 0),
+        Date => LocalDateTime { days: value, time: 0 },
+        TimestampTz => session.zone.rules().to_local_time(value),
+        _ => LocalDateTime::from_timestamp(value, 0),
     }
 }
 
@@ -40,9 +40,9 @@ pub(crate) fn apply_modifiers(value: &Value, of: Type, modifiers: &[i64]) -> Res
     };
     Ok(match of {
         Type::Interval => {
-            let (months, days, micros) = value.interval().wide();
-            i64::try_from(micros.abs() + rounding_step(digits) / 2).map_err(|_| wraparound())?;
-            Interval::checked(months, days, round(micros, digits))?.into()
+            let (months, days, micros) = value.interval().to_i128_parts();
+            i64::try_from(micros.abs() + rounding_step(digits) / 2).map_err(|_| wraparound_error())?;
+            Interval::try_from_parts(months, days, round(micros, digits))?.into()
         }
         Time => (round(value.int().into(), digits) as i64).into(),
         _ => round_timestamp(value.int(), digits)?.into(),

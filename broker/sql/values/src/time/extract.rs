@@ -1,6 +1,6 @@
 //! `extract` and `date_part`.
 
-use super::calendar::{self, Civil, DAY, JULIAN_1970, SECOND, is_finite, period, split_time};
+use super::calendar::{self, DAY, JULIAN_1970, LocalDateTime, SECOND, is_finite, period_number_of_year, split_time};
 use super::unit::{self, Unit};
 use super::{Interval, convert};
 use crate::Type::{Date, Float8, Text, Time, Timestamp, TimestampTz};
@@ -30,11 +30,11 @@ enum Part {
     /// Microseconds since 1970, or since midnight for a `time`.
     Epoch(i64),
     Length(Interval),
-    Julian(Civil),
+    Julian(LocalDateTime),
 }
 
 fn extract(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    let number = match part(arguments[0].text(), &arguments[1], call.types[1], call)? {
+    let number = match extract_part(arguments[0].text(), &arguments[1], call.types[1], call)? {
         Part::Null => return Ok(Value::Null),
         Part::Infinity(sign) => Numeric::parse(if sign < 0.0 { "-Infinity" } else { "Infinity" })?,
         Part::Whole(number) => number.into(),
@@ -50,8 +50,8 @@ fn extract(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 fn date_part(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let (name, value) = (arguments[0].text(), &arguments[1]);
     let part = match call.types[1] {
-        Date => part(name, &cast(value, Date, Timestamp, call.session)?, Timestamp, call)?,
-        of => part(name, value, of, call)?,
+        Date => extract_part(name, &cast(value, Date, Timestamp, call.session)?, Timestamp, call)?,
+        of => extract_part(name, value, of, call)?,
     };
     let seconds = |micros: i64, per_second: f64| {
         (micros / SECOND) as f64 * per_second + (micros % SECOND) as f64 / (1e6 / per_second)
@@ -76,15 +76,15 @@ fn date_part(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     }))
 }
 
-fn part(name: &str, value: &Value, of: Type, call: &Call<'_>) -> Result<Part> {
-    let unit = Unit::by_field(name).ok_or_else(|| unit::unknown(name, of))?;
+fn extract_part(name: &str, value: &Value, of: Type, call: &Call<'_>) -> Result<Part> {
+    let unit = Unit::by_extract_field(name).ok_or_else(|| unit::unknown_unit_error(name, of))?;
     let part = match of {
         Type::Interval => interval_part(unit, value.interval()),
         Time if unit == Unit::Epoch => Some(Part::Epoch(value.int())),
         Time => time_part(unit, value.int()),
         _ => timestamp_part(unit, value.int(), of, call),
     };
-    part.ok_or_else(|| unit::inapplicable(name, of))
+    part.ok_or_else(|| unit::unsupported_unit_error(name, of))
 }
 
 fn time_part(unit: Unit, micros: i64) -> Option<Part> {
@@ -124,7 +124,7 @@ fn timestamp_part(unit: Unit, value: i64, of: Type, call: &Call<'_>) -> Option<P
             Part::Null
         });
     }
-    let local @ Civil { days, time } = convert::local(value, of, call.session);
+    let local @ LocalDateTime { days, time } = convert::to_local_time(value, of, call.session);
     let (year, month, day) = calendar::date_from_days(days);
     let offset = || (of == TimestampTz).then(|| call.session.zone.rules().offset_at(value));
     Some(Part::Whole(match unit {
@@ -136,14 +136,14 @@ fn timestamp_part(unit: Unit, value: i64, of: Type, call: &Call<'_>) -> Option<P
         Unit::Week => calendar::iso_week(days).1,
         Unit::Month => month,
         Unit::Quarter => (month + 2) / 3,
-        Unit::Year => period(year, 1),
+        Unit::Year => period_number_of_year(year, 1),
         Unit::Decade => year.div_euclid(10),
-        Unit::Century => period(year, 100),
-        Unit::Millennium => period(year, 1000),
+        Unit::Century => period_number_of_year(year, 100),
+        Unit::Millennium => period_number_of_year(year, 1000),
         Unit::Weekday => calendar::iso_weekday(days) % 7,
         Unit::IsoWeekday => calendar::iso_weekday(days),
         Unit::DayOfYear => days - calendar::days_from_date(year, 1, 0),
-        Unit::IsoYear => period(calendar::iso_week(days).0, 1),
+        Unit::IsoYear => period_number_of_year(calendar::iso_week(days).0, 1),
         Unit::Timezone => offset()?,
         Unit::TimezoneHour => offset()? / 3600,
         Unit::TimezoneMinute => offset()? / 60 % 60,

@@ -1,12 +1,12 @@
 //! Collects the fields that `to_date` and `to_timestamp` parse, and resolves them to a date and time.
 
-use super::calendar::{self, Civil, HOUR, MINUTE, SECOND, days_from_date};
+use super::calendar::{self, HOUR, LocalDateTime, MINUTE, SECOND, days_from_date};
 use super::pattern::{Field, Key};
-use super::tokens::{Fault, Parsed, require};
+use super::tokens::{Fault, ParseResult, require};
 use crate::{Error, Result};
 
 /// PostgreSQL's arithmetic wraps around on larger fields.
-const MAX_FIELD: i64 = 100_000_000;
+const MAX_FIELD_VALUE: i64 = 100_000_000;
 
 /// As in PostgreSQL, a field that is zero counts as absent.
 #[derive(Default)]
@@ -44,13 +44,13 @@ impl ParsedFields {
         if field.key == Key::Quarter {
             return Ok(());
         }
-        if value.abs() > MAX_FIELD {
+        if value.abs() > MAX_FIELD_VALUE {
             return Err(Error::unsupported(format_args!(
                 "the value {value} for \"{}\"",
                 field.name
             )));
         }
-        let slot = self.slot(field, value)?;
+        let slot = self.checked_field_mut(field, value)?;
         *slot = match field.key {
             Key::Fraction(_) => {
                 let digits: usize = if field.name == "MS" { 3 } else { 6 };
@@ -75,11 +75,11 @@ impl ParsedFields {
     }
 
     pub(super) fn set(&mut self, field: &Field, value: i64) -> Result<()> {
-        self.slot(field, value).map(|slot| *slot = value)
+        self.checked_field_mut(field, value).map(|slot| *slot = value)
     }
 
     /// Returns the storage for a field. Fails if the value conflicts with earlier fields.
-    fn slot(&mut self, field: &Field, value: i64) -> Result<&mut i64> {
+    fn checked_field_mut(&mut self, field: &Field, value: i64) -> Result<&mut i64> {
         self.is_twelve_hour |= matches!(field.key, Key::Hour12 | Key::Meridiem);
         let (slot, is_iso) = match field.key {
             Key::Year => (&mut self.year, Some(false)),
@@ -119,8 +119,8 @@ impl ParsedFields {
     }
 
     /// The local time, and the offset if one was given.
-    pub(super) fn resolve(&self) -> Parsed<(Civil, Option<i64>)> {
-        let (time, days) = (self.time()?, self.days()?);
+    pub(super) fn to_local_and_offset(&self) -> ParseResult<(LocalDateTime, Option<i64>)> {
+        let (time, days) = (self.micros_of_day()?, self.days_since_epoch()?);
         require(
             (0..16).contains(&self.zone_hour) && (0..60).contains(&self.zone_minute),
             Fault::Offset,
@@ -128,10 +128,10 @@ impl ParsedFields {
         let offset = self
             .zone_sign
             .map(|sign| sign * (self.zone_hour * 3600 + self.zone_minute * 60));
-        Ok((Civil { days, time }, offset))
+        Ok((LocalDateTime { days, time }, offset))
     }
 
-    fn time(&self) -> Parsed<i64> {
+    fn micros_of_day(&self) -> ParseResult<i64> {
         let mut hour = nonzero_or(self.hour, self.second_of_day / 3600);
         if self.is_twelve_hour {
             if !(1..=12).contains(&hour) {
@@ -152,7 +152,7 @@ impl ParsedFields {
         Ok(hour * HOUR + minute * MINUTE + second * SECOND + micros)
     }
 
-    fn days(&self) -> Parsed<i64> {
+    fn days_since_epoch(&self) -> ParseResult<i64> {
         let from_days = |days: i64| (calendar::date_from_days(days), true);
         let is_iso = self.is_iso == Some(true);
         let year = if self.is_bc == 1 { -self.year } else { self.year };

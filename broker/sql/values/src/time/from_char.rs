@@ -24,7 +24,7 @@ fn from_char(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     reader.read(&pattern::compile(arguments[1].text(), call.session)?)?;
     let (local, offset) = reader
         .fields
-        .resolve()
+        .to_local_and_offset()
         .map_err(|fault| fault.error(call.returns, input))?;
     let timestamp = match offset {
         _ if call.returns == Date => return checked_date(local.days).map(Value::Int),
@@ -47,7 +47,7 @@ fn malformed(message: String) -> Error {
 }
 
 /// Whether the field before this node ends where its digits end, instead of having a fixed width.
-fn is_boundary(next: Option<&Node>) -> bool {
+fn delimits_previous_field(next: Option<&Node>) -> bool {
     use Key::{Era, Exact, Meridiem, MonthName, Offset, RomanMonth, WeekdayName, Zone, ZoneHour};
     match next {
         Some(Node::Field(field)) => {
@@ -75,9 +75,9 @@ impl Reader<'_> {
             }
             match node {
                 Node::Field(field) => {
-                    self.field(
+                    self.read_field(
                         field,
-                        field.is_compact || field.ordinal.is_some() || is_boundary(nodes.get(at + 1)),
+                        field.is_compact || field.ordinal.is_some() || delimits_previous_field(nodes.get(at + 1)),
                     )?;
                     if !is_exact {
                         self.skipped = 0;
@@ -102,7 +102,7 @@ impl Reader<'_> {
         self.rest = &self.rest[self.rest.chars().next().map_or(0, char::len_utf8)..];
     }
 
-    fn field(&mut self, field: &Field, is_delimited: bool) -> Result<()> {
+    fn read_field(&mut self, field: &Field, is_delimited: bool) -> Result<()> {
         let (key, has_dots) = (field.key, field.name.contains('.'));
         let length = if matches!(field.name, "MON" | "Mon" | "DY" | "Dy") {
             3
@@ -122,18 +122,18 @@ impl Reader<'_> {
                     field.name
                 )));
             }
-            Key::Meridiem => self.word(field, if has_dots { &["a.m.", "p.m."] } else { &["am", "pm"] })?,
-            Key::Era => self.word(field, if has_dots { &["a.d.", "b.c."] } else { &["ad", "bc"] })?,
-            Key::MonthName => self.word(field, &MONTHS.map(shorten))? + 1,
-            Key::RomanMonth => self.word(field, &ROMAN_MONTHS)? + 1,
-            Key::WeekdayName => self.word(field, &WEEKDAYS.map(shorten))? + 1,
-            _ => return self.number_field(field, is_delimited),
+            Key::Meridiem => self.read_one_of(field, if has_dots { &["a.m.", "p.m."] } else { &["am", "pm"] })?,
+            Key::Era => self.read_one_of(field, if has_dots { &["a.d.", "b.c."] } else { &["ad", "bc"] })?,
+            Key::MonthName => self.read_one_of(field, &MONTHS.map(shorten))? + 1,
+            Key::RomanMonth => self.read_one_of(field, &ROMAN_MONTHS)? + 1,
+            Key::WeekdayName => self.read_one_of(field, &WEEKDAYS.map(shorten))? + 1,
+            _ => return self.read_number_field(field, is_delimited),
         };
         self.fields.set(field, value)
     }
 
     /// Consumes the longest of `words` that matches the input, and returns its index.
-    fn word(&mut self, field: &Field, words: &[&str]) -> Result<i64> {
+    fn read_one_of(&mut self, field: &Field, words: &[&str]) -> Result<i64> {
         let matches = |word: &str| {
             self.rest
                 .get(..word.len())
@@ -149,7 +149,7 @@ impl Reader<'_> {
         Ok(at)
     }
 
-    fn number_field(&mut self, field: &Field, is_delimited: bool) -> Result<()> {
+    fn read_number_field(&mut self, field: &Field, is_delimited: bool) -> Result<()> {
         let width = match field.key {
             Key::Hour12 | Key::Hour24 | Key::ZoneHour | Key::ZoneMinute => 2,
             Key::Fraction(length) => length as usize,
@@ -166,7 +166,7 @@ impl Reader<'_> {
             self.rest = unsigned.unwrap_or(self.rest);
         }
         let before = self.rest.len();
-        let value = self.number(field, width, is_delimited)?;
+        let value = self.read_number(field, width, is_delimited)?;
         self.fields.set_number(field, value, before - self.rest.len())?;
         if field.ordinal.is_some() && !matches!(field.key, Key::ZoneHour | Key::ZoneMinute) {
             self.skip_char();
@@ -175,7 +175,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn number(&mut self, field: &Field, width: usize, is_delimited: bool) -> Result<i64> {
+    fn read_number(&mut self, field: &Field, width: usize, is_delimited: bool) -> Result<i64> {
         let text = self.rest.trim_start_matches(is_space);
         if !is_delimited && text.len() < width {
             return Err(malformed(format!(

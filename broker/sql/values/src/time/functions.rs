@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::calendar::{self, Civil, DAY, SECOND, is_finite};
+use super::calendar::{self, DAY, LocalDateTime, SECOND, is_finite};
 use super::zone::Rules;
 use super::{Interval, convert, operators};
 use crate::Type::{Bool, Date, Interval as Span, Text, Time, Timestamp, TimestampTz};
@@ -40,15 +40,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("overlaps", &[TimestampTz, Span, TimestampTz, TimestampTz], Bool, overlaps).accepts_null(),
     Function::new("overlaps", &[TimestampTz, TimestampTz, TimestampTz, Span], Bool, overlaps).accepts_null(),
     Function::new("overlaps", &[TimestampTz, Span, TimestampTz, Span], Bool, overlaps).accepts_null(),
-    Function::new("generate_series", &[Timestamp, Timestamp, Span], Timestamp, series).set(&[]),
-    Function::new("generate_series", &[TimestampTz, TimestampTz, Span], TimestampTz, series).set(&[]),
+    Function::new("generate_series", &[Timestamp, Timestamp, Span], Timestamp, generate_series).set(&[]),
+    Function::new("generate_series", &[TimestampTz, TimestampTz, Span], TimestampTz, generate_series).set(&[]),
 ];
 
 fn timezone(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let value = arguments[1].int();
     let zone = match &arguments[0] {
         _ if !is_finite(value) => return Ok(value.into()),
-        Value::Text(name) => Rules::by_argument(name)?,
+        Value::Text(name) => Rules::by_abbreviation_or_name(name)?,
         Value::Interval(Interval {
             months: 0,
             days: 0,
@@ -65,13 +65,13 @@ fn timezone(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         }
     };
     match call.returns {
-        Timestamp => zone.local(value).timestamp(0).map(Value::Int),
-        _ => zone.timestamp(Civil::at(value, 0)).map(Value::Int),
+        Timestamp => zone.to_local_time(value).timestamp(0).map(Value::Int),
+        _ => zone.timestamp(LocalDateTime::from_timestamp(value, 0)).map(Value::Int),
     }
 }
 
 fn age_today(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
-    let today = call.session.zone.rules().local(call.session.now).days;
+    let today = call.session.zone.rules().to_local_time(call.session.now).days;
     let midnight = cast(&today.into(), Date, call.types[0], call.session)?;
     age(midnight.int(), arguments[0].int(), call)
 }
@@ -81,7 +81,8 @@ fn age(left: i64, right: i64, call: &Call<'_>) -> Result<Value> {
     if !is_finite(left) || !is_finite(right) {
         return Err(Error::unsupported("the age of an infinite timestamp"));
     }
-    let [early, late] = [left.min(right), left.max(right)].map(|it| convert::local(it, call.types[0], call.session));
+    let [early, late] =
+        [left.min(right), left.max(right)].map(|it| convert::to_local_time(it, call.types[0], call.session));
     let (from, to) = (
         calendar::date_from_days(early.days),
         calendar::date_from_days(late.days),
@@ -95,7 +96,7 @@ fn age(left: i64, right: i64, call: &Call<'_>) -> Result<Value> {
         (months, days) = (months - 1, days + calendar::days_in_month(from.0, from.1));
     }
     let signed = |field: i64| i128::from(if left < right { -field } else { field });
-    Interval::checked(signed(months), signed(days), signed(micros.rem_euclid(DAY))).map(Value::from)
+    Interval::try_from_parts(signed(months), signed(days), signed(micros.rem_euclid(DAY))).map(Value::from)
 }
 
 /// Carries whole multiples of `factor` from `small` into `large`, and gives both the same sign.
@@ -105,20 +106,20 @@ fn carry(large: i128, small: i128, factor: i128) -> (i128, i128) {
 }
 
 fn justify_hours(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (months, days, micros) = arguments[0].interval().wide();
+    let (months, days, micros) = arguments[0].interval().to_i128_parts();
     let (days, micros) = carry(days, micros, DAY.into());
-    Interval::checked(months, days, micros).map(Value::from)
+    Interval::try_from_parts(months, days, micros).map(Value::from)
 }
 
 fn justify_days(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (months, days, micros) = arguments[0].interval().wide();
+    let (months, days, micros) = arguments[0].interval().to_i128_parts();
     let (months, days) = carry(months, days, 30);
-    Interval::checked(months, days, micros).map(Value::from)
+    Interval::try_from_parts(months, days, micros).map(Value::from)
 }
 
 fn justify_interval(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     let (days, micros) = carry(0, arguments[0].interval().length(), DAY.into());
-    Interval::checked(days / 30, days % 30, micros).map(Value::from)
+    Interval::try_from_parts(days / 30, days % 30, micros).map(Value::from)
 }
 
 fn overlaps(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -145,7 +146,7 @@ fn overlaps(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     })
 }
 
-fn series(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn generate_series(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let (mut next, last, step) = (arguments[0].int(), arguments[1].int(), arguments[2].interval());
     let (mut rows, beyond) = (Vec::new(), step.length().cmp(&0));
     if beyond == Ordering::Equal {

@@ -7,8 +7,8 @@ use crate::{Accumulator, Aggregate, Call, Error, Result, Type, Value};
 
 #[rustfmt::skip]
 pub(super) static AGGREGATES: &[Aggregate] = &[
-    Aggregate::new("sum", &[Type::Interval], Type::Interval, || Box::new(Total::<false>::default())),
-    Aggregate::new("avg", &[Type::Interval], Type::Interval, || Box::new(Total::<true>::default())),
+    Aggregate::new("sum", &[Type::Interval], Type::Interval, || Box::new(SumAccumulator::<false>::default())),
+    Aggregate::new("avg", &[Type::Interval], Type::Interval, || Box::new(SumAccumulator::<true>::default())),
 ];
 
 /// An `interval`.
@@ -33,7 +33,7 @@ impl Interval {
         }
     }
 
-    pub(super) fn checked(months: i128, days: i128, micros: i128) -> Result<Self> {
+    pub(super) fn try_from_parts(months: i128, days: i128, micros: i128) -> Result<Self> {
         match (months.try_into(), days.try_into(), micros.try_into()) {
             (Ok(months), Ok(days), Ok(micros)) => Ok(Interval { months, days, micros }),
             _ => Err(out_of_range()),
@@ -41,14 +41,14 @@ impl Interval {
     }
 
     /// Months, days and microseconds, wide enough for arithmetic without overflow.
-    pub(super) fn wide(self) -> (i128, i128, i128) {
+    pub(super) fn to_i128_parts(self) -> (i128, i128, i128) {
         (self.months.into(), self.days.into(), self.micros.into())
     }
 
     /// `self + sign * other`
     pub(super) fn add(self, other: Self, sign: i128) -> Result<Self> {
-        let (this, other) = (self.wide(), other.wide());
-        Interval::checked(
+        let (this, other) = (self.to_i128_parts(), other.to_i128_parts());
+        Interval::try_from_parts(
             this.0 + sign * other.0,
             this.1 + sign * other.1,
             this.2 + sign * other.2,
@@ -79,7 +79,7 @@ impl Interval {
             return Err(out_of_range());
         }
         let days = days.trunc() + whole_days + spilled_days.trunc();
-        Interval::checked(months as i128, days as i128, micros.round_ties_even() as i128)
+        Interval::try_from_parts(months as i128, days as i128, micros.round_ties_even() as i128)
     }
 
     /// Truncates to a multiple of `unit`, which must not be a week.
@@ -99,12 +99,12 @@ pub(super) fn out_of_range() -> Error {
 }
 
 #[derive(Default)]
-struct Total<const IS_AVERAGE: bool> {
+struct SumAccumulator<const IS_AVERAGE: bool> {
     sum: Interval,
     count: u64,
 }
 
-impl<const IS_AVERAGE: bool> Accumulator for Total<IS_AVERAGE> {
+impl<const IS_AVERAGE: bool> Accumulator for SumAccumulator<IS_AVERAGE> {
     fn add(&mut self, arguments: &[Value], _: &Call<'_>) -> Result<()> {
         self.sum = self.sum.add(arguments[0].interval(), 1)?;
         self.count += 1;

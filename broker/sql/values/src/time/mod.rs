@@ -42,7 +42,7 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 pub(crate) static AGGREGATES: &[Aggregate] = interval::AGGREGATES;
 
 /// The error for an overflow that PostgreSQL 15 does not detect, and for which it returns a wrong result.
-fn wraparound() -> Error {
+fn wraparound_error() -> Error {
     Error::unsupported("date and time arithmetic that overflows")
 }
 

@@ -1,8 +1,8 @@
 //! The arithmetic operators.
 
-use super::calendar::{self, Civil, DAY, MICROS_TO_2000, checked_date, checked_timestamp, is_finite};
+use super::calendar::{self, DAY, LocalDateTime, MICROS_TO_2000, checked_date, checked_timestamp, is_finite};
 use super::zone::Rules;
-use super::{Interval, overflow, wraparound};
+use super::{Interval, overflow, wraparound_error};
 use crate::Type::{Date, Float8, Int4, Interval as Span, Time, Timestamp, TimestampTz};
 use crate::{Call, Error, Function, Result, Session, Type, Value};
 
@@ -11,20 +11,20 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("+", &[Date, Int4], Date, |it, _| add_days(it[0].int(), it[1].int())),
     Function::new("+", &[Int4, Date], Date, |it, _| add_days(it[1].int(), it[0].int())),
     Function::new("-", &[Date, Int4], Date, |it, _| add_days(it[0].int(), -it[1].int())),
-    Function::new("+", &[Date, Time], Timestamp, |it, _| at_time(it[0].int(), it[1].int()).map(Value::Int)),
-    Function::new("+", &[Time, Date], Timestamp, |it, _| at_time(it[1].int(), it[0].int()).map(Value::Int)),
-    Function::new("+", &[Date, Span], Timestamp, shift::<0, 1>),
-    Function::new("+", &[Span, Date], Timestamp, shift::<1, 1>),
-    Function::new("-", &[Date, Span], Timestamp, shift::<0, -1>),
-    Function::new("+", &[Time, Span], Time, shift::<0, 1>),
-    Function::new("+", &[Span, Time], Time, shift::<1, 1>),
-    Function::new("-", &[Time, Span], Time, shift::<0, -1>),
-    Function::new("+", &[Timestamp, Span], Timestamp, shift::<0, 1>),
-    Function::new("+", &[Span, Timestamp], Timestamp, shift::<1, 1>),
-    Function::new("-", &[Timestamp, Span], Timestamp, shift::<0, -1>),
-    Function::new("+", &[TimestampTz, Span], TimestampTz, shift::<0, 1>),
-    Function::new("+", &[Span, TimestampTz], TimestampTz, shift::<1, 1>),
-    Function::new("-", &[TimestampTz, Span], TimestampTz, shift::<0, -1>),
+    Function::new("+", &[Date, Time], Timestamp, |it, _| date_plus_time(it[0].int(), it[1].int()).map(Value::Int)),
+    Function::new("+", &[Time, Date], Timestamp, |it, _| date_plus_time(it[1].int(), it[0].int()).map(Value::Int)),
+    Function::new("+", &[Date, Span], Timestamp, shift_by_interval::<0, 1>),
+    Function::new("+", &[Span, Date], Timestamp, shift_by_interval::<1, 1>),
+    Function::new("-", &[Date, Span], Timestamp, shift_by_interval::<0, -1>),
+    Function::new("+", &[Time, Span], Time, shift_by_interval::<0, 1>),
+    Function::new("+", &[Span, Time], Time, shift_by_interval::<1, 1>),
+    Function::new("-", &[Time, Span], Time, shift_by_interval::<0, -1>),
+    Function::new("+", &[Timestamp, Span], Timestamp, shift_by_interval::<0, 1>),
+    Function::new("+", &[Span, Timestamp], Timestamp, shift_by_interval::<1, 1>),
+    Function::new("-", &[Timestamp, Span], Timestamp, shift_by_interval::<0, -1>),
+    Function::new("+", &[TimestampTz, Span], TimestampTz, shift_by_interval::<0, 1>),
+    Function::new("+", &[Span, TimestampTz], TimestampTz, shift_by_interval::<1, 1>),
+    Function::new("-", &[TimestampTz, Span], TimestampTz, shift_by_interval::<0, -1>),
     Function::new("-", &[Date, Date], Int4, subtract),
     Function::new("-", &[Time, Time], Span, subtract),
     Function::new("-", &[Timestamp, Timestamp], Span, subtract),
@@ -46,16 +46,16 @@ fn add_days(date: i64, days: i64) -> Result<Value> {
     .into())
 }
 
-fn at_time(days: i64, time: i64) -> Result<i64> {
+fn date_plus_time(days: i64, time: i64) -> Result<i64> {
     if is_finite(days) {
-        Civil { days, time }.timestamp(0)
+        LocalDateTime { days, time }.timestamp(0)
     } else {
         Ok(days)
     }
 }
 
 /// Adds the interval to the argument at position `AT`, or subtracts it.
-fn shift<const AT: usize, const SIGN: i64>(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+fn shift_by_interval<const AT: usize, const SIGN: i64>(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     let (value, interval) = (arguments[AT].int(), arguments[1 - AT].interval());
     add(value, call.types[AT], interval, SIGN, call.session).map(Value::Int)
 }
@@ -65,15 +65,15 @@ pub(super) fn add(value: i64, of: Type, interval: Interval, sign: i64, session: 
     let (mut value, zone) = match of {
         Time => {
             let sum = interval.micros.checked_mul(sign).and_then(|it| it.checked_add(value));
-            return Ok(sum.ok_or_else(wraparound)?.rem_euclid(DAY));
+            return Ok(sum.ok_or_else(wraparound_error)?.rem_euclid(DAY));
         }
         _ if !is_finite(value) => return Ok(value),
-        Date => (at_time(value, 0)?, &Rules::Fixed(0)),
+        Date => (date_plus_time(value, 0)?, &Rules::Fixed(0)),
         Timestamp => (value, &Rules::Fixed(0)),
         _ => (value, session.zone.rules()),
     };
     if interval.months != 0 {
-        let mut local = zone.local(value);
+        let mut local = zone.to_local_time(value);
         let (year, month, day) = calendar::date_from_days(local.days);
         let months = year * 12 + month - 1 + sign * i64::from(interval.months);
         let (year, month) = (months.div_euclid(12), months.rem_euclid(12) + 1);
@@ -81,12 +81,12 @@ pub(super) fn add(value: i64, of: Type, interval: Interval, sign: i64, session: 
         value = zone.timestamp(local)?;
     }
     if interval.days != 0 {
-        let mut local = zone.local(value);
+        let mut local = zone.to_local_time(value);
         local.days += sign * i64::from(interval.days);
         value = zone.timestamp(local)?;
     }
     let sum = i128::from(value) + i128::from(sign) * i128::from(interval.micros);
-    i64::try_from(sum - MICROS_TO_2000).map_err(|_| wraparound())?;
+    i64::try_from(sum - MICROS_TO_2000).map_err(|_| wraparound_error())?;
     checked_timestamp(sum)
 }
 
@@ -96,10 +96,10 @@ fn subtract(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         let what = if of == Date { "dates" } else { "timestamps" };
         return Err(overflow(format!("cannot subtract infinite {what}")));
     }
-    let difference = left.checked_sub(right).ok_or_else(wraparound)?;
+    let difference = left.checked_sub(right).ok_or_else(wraparound_error)?;
     Ok(match of {
         Date => i32::try_from(difference).map_err(|_| Error::out_of_range(Int4))?.into(),
         Time => Interval::from_micros(difference).into(),
-        _ => Interval::checked(0, (difference / DAY).into(), (difference % DAY).into())?.into(),
+        _ => Interval::try_from_parts(0, (difference / DAY).into(), (difference % DAY).into())?.into(),
     })
 }

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write};
 
 use super::Interval;
-use super::calendar::{Civil, SECOND, date_from_days, split_time, year_of_era};
+use super::calendar::{LocalDateTime, SECOND, date_from_days, split_time, year_of_era};
 use crate::{Result, Session, Type, Value};
 
 pub(crate) fn to_text(of: Type, value: &Value, session: &Session) -> Result<String> {
@@ -30,7 +30,7 @@ fn format(of: Type, value: &Value, session: &Session, is_json: bool) -> String {
 
 fn write_timestamp(out: &mut String, of: Type, value: i64, session: &Session, is_json: bool) -> fmt::Result {
     let offset = (of == Type::TimestampTz).then(|| session.zone.rules().offset_at(value));
-    let local = Civil::at(value, offset.unwrap_or(0));
+    let local = LocalDateTime::from_timestamp(value, offset.unwrap_or(0));
     let (year, month, day) = date_from_days(if of == Type::Date { value } else { local.days });
     write!(out, "{:04}-{month:02}-{day:02}", year_of_era(year))?;
     if of != Type::Date {

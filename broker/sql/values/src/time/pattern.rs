@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::{Result, Session};
 
-const MAX_CACHED: usize = 16;
+const MAX_CACHED_TEMPLATES: usize = 16;
 const MAX_CACHED_BYTES: usize = 256;
 
 #[rustfmt::skip]
@@ -50,7 +50,7 @@ pub(super) enum Key {
 
 /// The template keywords, also valid in lower case. Each precedes its own prefixes, so that the longest match wins.
 #[rustfmt::skip]
-static KEYS: &[(&str, Key)] = &[
+static TEMPLATE_KEYWORDS: &[(&str, Key)] = &[
     ("HH24", Key::Hour24), ("HH12", Key::Hour12), ("HH", Key::Hour12), ("MI", Key::Minute),
     ("SSSSS", Key::SecondOfDay), ("SSSS", Key::SecondOfDay), ("SS", Key::Second), ("MS", Key::Fraction(3)), ("US", Key::Fraction(6)),
     ("FF1", Key::Fraction(1)), ("FF2", Key::Fraction(2)), ("FF3", Key::Fraction(3)),
@@ -78,7 +78,7 @@ pub(super) enum Node {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Field {
     pub(super) key: Key,
-    /// The keyword as it is spelled in [`KEYS`].
+    /// The keyword as it is spelled in [`TEMPLATE_KEYWORDS`].
     pub(super) name: &'static str,
     pub(super) is_lower_case: bool,
     /// `FM`: no padding.
@@ -102,7 +102,7 @@ pub(super) fn compile(template: &str, session: &Session) -> Result<Rc<[Node]>> {
             return Ok(nodes.clone());
         }
         let nodes: Rc<[Node]> = parse(template).into();
-        cache.truncate(MAX_CACHED - 1);
+        cache.truncate(MAX_CACHED_TEMPLATES - 1);
         cache.insert(0, (template.to_owned(), nodes.clone()));
         Ok(nodes)
     })
@@ -115,18 +115,18 @@ pub(super) fn is_separator(it: char) -> bool {
 fn parse(mut rest: &str) -> Vec<Node> {
     let mut nodes = Vec::new();
     while !rest.is_empty() {
-        let prefix = take(&mut rest, &["FM", "fm", "TM", "tm"]);
+        let prefix = take_any_prefix(&mut rest, &["FM", "fm", "TM", "tm"]);
         let starts_in_lower_case = |name: &str| {
             let lower = name.bytes().map(|it| it.to_ascii_lowercase());
             rest.bytes().take(name.len()).eq(lower)
         };
-        if let Some(&(name, key)) = KEYS
+        if let Some(&(name, key)) = TEMPLATE_KEYWORDS
             .iter()
             .find(|it| rest.starts_with(it.0) || starts_in_lower_case(it.0))
         {
             let is_lower_case = !rest.starts_with(name);
             rest = &rest[name.len()..];
-            let suffix = take(&mut rest, &["TH", "th", "SP"]);
+            let suffix = take_any_prefix(&mut rest, &["TH", "th", "SP"]);
             nodes.push(Node::Field(Field {
                 key,
                 name,
@@ -154,7 +154,7 @@ fn parse(mut rest: &str) -> Vec<Node> {
 }
 
 /// Removes and returns the option that the text starts with, or an empty string.
-fn take(rest: &mut &str, options: &[&'static str]) -> &'static str {
+fn take_any_prefix(rest: &mut &str, options: &[&'static str]) -> &'static str {
     let found = options.iter().copied().find(|it| rest.starts_with(it)).unwrap_or("");
     *rest = &rest[found.len()..];
     found

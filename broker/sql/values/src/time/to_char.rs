@@ -15,7 +15,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("to_char", &[Interval, Text], Text, to_char),
 ];
 
-struct Source<'a> {
+struct DateTimeParts<'a> {
     year: i64,
     month: i64,
     day: i64,
@@ -32,7 +32,7 @@ fn to_char(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     if template.is_empty() || matches!(value, Value::Int(it) if !is_finite(*it)) {
         return Ok(Value::Null);
     }
-    let (source, mut out) = (Source::new(value, call), String::with_capacity(32));
+    let (source, mut out) = (DateTimeParts::new(value, call), String::with_capacity(32));
     for node in pattern::compile(template, call.session)?.iter() {
         match node {
             Node::Separator(it) | Node::Literal(it) => out.push(*it),
@@ -42,11 +42,11 @@ fn to_char(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(out.into())
 }
 
-impl<'a> Source<'a> {
+impl<'a> DateTimeParts<'a> {
     fn new(value: &Value, call: &Call<'a>) -> Self {
         if let Value::Interval(interval) = value {
             let (months, day) = (i64::from(interval.months), i64::from(interval.days));
-            return Source {
+            return DateTimeParts {
                 year: months / 12,
                 month: months % 12,
                 day,
@@ -56,9 +56,9 @@ impl<'a> Source<'a> {
                 zone: None,
             };
         }
-        let local = convert::local(value.int(), call.types[0], call.session);
+        let local = convert::to_local_time(value.int(), call.types[0], call.session);
         let (year, month, day) = calendar::date_from_days(local.days);
-        Source {
+        DateTimeParts {
             year,
             month,
             day,
@@ -69,7 +69,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn days(&self) -> Result<i64> {
+    fn days_since_epoch(&self) -> Result<i64> {
         self.days
             .ok_or_else(|| Error::new("22007", "invalid format specification for an interval value"))
     }
@@ -84,11 +84,19 @@ impl<'a> Source<'a> {
                 out.push_str([["AM", "PM"], ["A.M.", "P.M."]][usize::from(has_dots)][usize::from(is_pm)]);
             }
             Key::Era => {
-                self.days()?;
+                self.days_since_epoch()?;
                 out.push_str([["AD", "BC"], ["A.D.", "B.C."]][usize::from(has_dots)][usize::from(self.year <= 0)]);
             }
-            Key::MonthName => write_name(self.days().map(|_| MONTHS[self.month as usize - 1])?, field, out),
-            Key::WeekdayName => write_name(WEEKDAYS[calendar::iso_weekday(self.days()?) as usize % 7], field, out),
+            Key::MonthName => write_name(
+                self.days_since_epoch().map(|_| MONTHS[self.month as usize - 1])?,
+                field,
+                out,
+            ),
+            Key::WeekdayName => write_name(
+                WEEKDAYS[calendar::iso_weekday(self.days_since_epoch()?) as usize % 7],
+                field,
+                out,
+            ),
             Key::RomanMonth if (self.year, self.month) == (0, 0) => {}
             Key::RomanMonth => {
                 let is_negative = self.month < 0 || (self.month == 0 && self.year < 0);
@@ -96,12 +104,12 @@ impl<'a> Source<'a> {
                 pad(out, start, if field.is_compact { 0 } else { 4 });
             }
             Key::Zone => {
-                self.days()?;
+                self.days_since_epoch()?;
                 out.extend(self.zone.map(|(zone, at)| zone.describe(at).0));
             }
-            Key::ZoneMinute => write_digits(self.days().map(|_| offset().abs() / 60 % 60)?, 2, out),
+            Key::ZoneMinute => write_digits(self.days_since_epoch().map(|_| offset().abs() / 60 % 60)?, 2, out),
             Key::ZoneHour | Key::Offset => {
-                let (offset, is_full) = (self.days().map(|_| offset())?, field.key == Key::Offset);
+                let (offset, is_full) = (self.days_since_epoch().map(|_| offset())?, field.key == Key::Offset);
                 out.push(if offset < 0 { '-' } else { '+' });
                 write_digits(
                     offset.abs() / 3600,
@@ -164,7 +172,7 @@ impl<'a> Source<'a> {
                 (year % 1000, 3)
             }
             Key::Century if self.days.is_none() => signed(year / 100, 2),
-            Key::Century => signed(calendar::period(self.year, 100), 2),
+            Key::Century => signed(calendar::period_number_of_year(self.year, 100), 2),
             Key::Quarter => ((self.month - 1) / 3 + 1, 0),
             Key::Month => signed(self.month, 2),
             Key::WeekOfYear | Key::DayOfYear if self.day_of_year.abs() > i32::MAX.into() => (date()?, 0),
@@ -177,8 +185,8 @@ impl<'a> Source<'a> {
                 (calendar::iso_week(date()?).1 - 1) * 7 + calendar::iso_weekday(date()?),
                 3,
             ),
-            Key::Weekday => (calendar::iso_weekday(self.days()?) % 7 + 1, 0),
-            Key::IsoWeekday => (calendar::iso_weekday(self.days()?), 0),
+            Key::Weekday => (calendar::iso_weekday(self.days_since_epoch()?) % 7 + 1, 0),
+            Key::IsoWeekday => (calendar::iso_weekday(self.days_since_epoch()?), 0),
             Key::Julian => (date()? + JULIAN_1970, 0),
             key => unreachable!("{key:?} is not written as a plain number"),
         };

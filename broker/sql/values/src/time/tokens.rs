@@ -38,7 +38,7 @@ pub(super) enum Fault {
     Other(Error),
 }
 
-pub(super) type Parsed<T> = Result<T, Fault>;
+pub(super) type ParseResult<T> = Result<T, Fault>;
 
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
@@ -63,7 +63,7 @@ impl Fault {
     }
 }
 
-pub(super) fn require(condition: bool, fault: Fault) -> Parsed<()> {
+pub(super) fn require(condition: bool, fault: Fault) -> ParseResult<()> {
     if condition { Ok(()) } else { Err(fault) }
 }
 
@@ -117,7 +117,7 @@ pub(super) fn is_space(it: char) -> bool {
 }
 
 /// Tokenizes lower-case text. `max_bytes` limits the tokens' total length, counting one byte between them.
-pub(super) fn split(mut rest: &str, max_bytes: usize) -> Parsed<Vec<Token<'_>>> {
+pub(super) fn split(mut rest: &str, max_bytes: usize) -> ParseResult<Vec<Token<'_>>> {
     let (mut tokens, mut bytes) = (Vec::new(), 0);
     loop {
         rest = rest.trim_start_matches(|it: char| is_space(it) || (it.is_ascii_punctuation() && !"+-.".contains(it)));
@@ -128,7 +128,7 @@ pub(super) fn split(mut rest: &str, max_bytes: usize) -> Parsed<Vec<Token<'_>>> 
         if is_signed {
             rest = rest[1..].trim_start_matches(is_space);
         }
-        let (kind, length) = scan(rest, is_signed)?;
+        let (kind, length) = scan_token(rest, is_signed)?;
         // Only `-infinity` is a word with a sign.
         require(
             kind != Kind::Word || !is_signed || (is_negative && &rest[..length] == "infinity"),
@@ -150,7 +150,7 @@ pub(super) fn split(mut rest: &str, max_bytes: usize) -> Parsed<Vec<Token<'_>>> 
 }
 
 /// The kind and length of the first token.
-fn scan(text: &str, is_signed: bool) -> Parsed<(Kind, usize)> {
+fn scan_token(text: &str, is_signed: bool) -> ParseResult<(Kind, usize)> {
     let at = |index: usize| text.as_bytes().get(index).copied().unwrap_or(0);
     let skip = |from: usize, class: fn(&u8) -> bool, others: &[u8]| {
         from + text
@@ -193,7 +193,7 @@ fn scan(text: &str, is_signed: bool) -> Parsed<(Kind, usize)> {
 }
 
 /// Parses the leading digits (0 if there are none), and returns their value and the remaining text.
-pub(super) fn leading_number(text: &str) -> Parsed<(i128, &str)> {
+pub(super) fn leading_number(text: &str) -> ParseResult<(i128, &str)> {
     let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     match digits {
         "" => Ok((0, rest)),
@@ -202,7 +202,7 @@ pub(super) fn leading_number(text: &str) -> Parsed<(i128, &str)> {
 }
 
 /// Reads `.5`, `.` or nothing.
-pub(super) fn fraction(text: &str) -> Parsed<f64> {
+pub(super) fn parse_fraction(text: &str) -> ParseResult<f64> {
     match text.strip_prefix('.') {
         _ if matches!(text, "" | ".") => Ok(0.0),
         Some(digits) if digits.bytes().all(|it| it.is_ascii_digit()) => text.parse().map_err(|_| Fault::Syntax),
@@ -210,12 +210,12 @@ pub(super) fn fraction(text: &str) -> Parsed<f64> {
     }
 }
 
-pub(super) fn fraction_in_micros(text: &str) -> Parsed<i64> {
-    Ok((fraction(text)? * 1e6).round_ties_even() as i64)
+pub(super) fn fraction_in_micros(text: &str) -> ParseResult<i64> {
+    Ok((parse_fraction(text)? * 1e6).round_ties_even() as i64)
 }
 
 /// Reads `h:m`, `h:m:s.f` or `m:s.f`, and returns the hours and the remaining microseconds.
-pub(super) fn clock(text: &str, prefers_seconds: bool) -> Parsed<(i128, i64)> {
+pub(super) fn parse_clock_time(text: &str, prefers_seconds: bool) -> ParseResult<(i128, i64)> {
     let (first, rest) = leading_number(text)?;
     let (second, rest) = leading_number(rest.strip_prefix(':').ok_or(Fault::Syntax)?)?;
     let (hours, minutes, (seconds, rest)) = match rest.strip_prefix(':') {
@@ -229,7 +229,7 @@ pub(super) fn clock(text: &str, prefers_seconds: bool) -> Parsed<(i128, i64)> {
 }
 
 /// Reads `h`, `hmm`, `h:m` or `h:m:s`, and returns seconds east of Greenwich.
-pub(super) fn offset(text: &str, is_negative: bool) -> Parsed<i64> {
+pub(super) fn parse_utc_offset(text: &str, is_negative: bool) -> ParseResult<i64> {
     let (mut parts, mut rest) = ([0; 3], text);
     for (at, part) in parts.iter_mut().enumerate() {
         if let Some(digits) = if at == 0 { Some(rest) } else { rest.strip_prefix(':') } {

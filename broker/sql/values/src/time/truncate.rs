@@ -1,6 +1,6 @@
 //! `date_trunc` and `date_bin`.
 
-use super::calendar::{self, Civil, checked_timestamp, is_finite};
+use super::calendar::{self, LocalDateTime, checked_timestamp, is_finite};
 use super::unit::{self, Unit};
 use super::zone::Rules;
 use super::{interval, overflow};
@@ -13,15 +13,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("date_trunc", &[Text, TimestampTz], TimestampTz, |it, call| truncate(it, call.session.zone.rules(), call)),
     Function::new("date_trunc", &[Text, TimestampTz, Text], TimestampTz, truncate_in_zone),
     Function::new("date_trunc", &[Text, Interval], Interval, truncate_interval),
-    Function::new("date_bin", &[Interval, Timestamp, Timestamp], Timestamp, bin),
-    Function::new("date_bin", &[Interval, TimestampTz, TimestampTz], TimestampTz, bin),
+    Function::new("date_bin", &[Interval, Timestamp, Timestamp], Timestamp, date_bin),
+    Function::new("date_bin", &[Interval, TimestampTz, TimestampTz], TimestampTz, date_bin),
 ];
 
-fn unit(name: &str, call: &Call<'_>) -> Result<Unit> {
+fn parse_unit(name: &str, call: &Call<'_>) -> Result<Unit> {
     match Unit::by_name(name) {
-        None => Err(unit::unknown(name, call.returns)),
+        None => Err(unit::unknown_unit_error(name, call.returns)),
         Some(unit) if unit > Unit::Millennium || (unit, call.returns) == (Unit::Week, Interval) => {
-            Err(unit::inapplicable(name, call.returns))
+            Err(unit::unsupported_unit_error(name, call.returns))
         }
         Some(unit) => Ok(unit),
     }
@@ -30,7 +30,7 @@ fn unit(name: &str, call: &Call<'_>) -> Result<Unit> {
 fn truncate_interval(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(arguments[1]
         .interval()
-        .truncate(unit(arguments[0].text(), call)?)
+        .truncate(parse_unit(arguments[0].text(), call)?)
         .into())
 }
 
@@ -38,7 +38,7 @@ fn truncate_in_zone(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     if !is_finite(arguments[1].int()) {
         return Ok(arguments[1].clone());
     }
-    match Rules::by_argument(arguments[2].text())? {
+    match Rules::by_abbreviation_or_name(arguments[2].text())? {
         Rules::MoscowStandard(zone) => truncate(arguments, &Rules::Changing(zone), call),
         zone => truncate(arguments, &zone, call),
     }
@@ -49,7 +49,7 @@ fn truncate(arguments: &[Value], zone: &Rules, call: &Call<'_>) -> Result<Value>
     if !is_finite(value) {
         return Ok(value.into());
     }
-    let (unit, Civil { days, time }) = (unit(arguments[0].text(), call)?, zone.local(value));
+    let (unit, LocalDateTime { days, time }) = (parse_unit(arguments[0].text(), call)?, zone.to_local_time(value));
     let days = match (unit, unit.micros(), unit.months()) {
         (Unit::Day, ..) => days,
         // Keep the UTC offset, so that the two occurrences of an hour that daylight saving time repeats stay distinct.
@@ -66,10 +66,10 @@ fn truncate(arguments: &[Value], zone: &Rules, call: &Call<'_>) -> Result<Value>
         }
         _ => days + 1 - calendar::iso_weekday(days),
     };
-    zone.timestamp(Civil { days, time: 0 }).map(Value::Int)
+    zone.timestamp(LocalDateTime { days, time: 0 }).map(Value::Int)
 }
 
-fn bin(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
+fn date_bin(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     let (stride, value, origin) = (arguments[0].interval(), arguments[1].int(), arguments[2].int());
     if !is_finite(value) {
         return Ok(value.into());

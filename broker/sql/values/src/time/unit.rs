@@ -59,7 +59,7 @@ impl Unit {
     }
 
     /// A unit, or another field that `extract` knows.
-    pub(super) fn by_field(name: &str) -> Option<Unit> {
+    pub(super) fn by_extract_field(name: &str) -> Option<Unit> {
         Unit::by_name(name).or_else(|| match &*name.to_ascii_lowercase() {
             "epoch" => Some(Unit::Epoch),
             "dow" => Some(Unit::Weekday),
@@ -84,14 +84,14 @@ impl Unit {
     }
 }
 
-pub(super) fn unknown(name: &str, of: Type) -> Error {
+pub(super) fn unknown_unit_error(name: &str, of: Type) -> Error {
     Error::invalid(format!(
         "unit \"{}\" not recognized for type {of}",
         name.to_ascii_lowercase()
     ))
 }
 
-pub(super) fn inapplicable(name: &str, of: Type) -> Error {
+pub(super) fn unsupported_unit_error(name: &str, of: Type) -> Error {
     Error::new(
         "0A000",
         format!("unit \"{}\" not supported for type {of}", name.to_ascii_lowercase()),

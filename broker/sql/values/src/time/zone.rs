@@ -7,13 +7,13 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-use super::abbreviations::{FIXED, HISTORICAL};
-use super::calendar::{Civil, DAY, DAYS_PER_ERA, SECOND};
+use super::abbreviations::{FIXED_OFFSETS, VARIABLE_OFFSET_ZONES};
+use super::calendar::{DAY, DAYS_PER_400_YEARS, LocalDateTime, SECOND};
 use crate::{Error, Result};
 
 const MAX_NAME_BYTES: usize = 255;
 /// POSIX allows offsets of less than a week.
-const MAX_HOURS: i64 = 167;
+const MAX_OFFSET_HOURS: i64 = 167;
 const MOSCOW_STANDARD_OFFSET: i64 = 3 * 3600;
 
 /// A time zone. The default is UTC.
@@ -49,7 +49,9 @@ impl Zone {
     /// Reads a value of the `TimeZone` setting: a name, a POSIX specification, or hours east of Greenwich.
     pub fn parse(name: &str) -> Result<Self> {
         let zone = match name.trim_start().parse::<f64>() {
-            Ok(hours) if hours.abs() < (MAX_HOURS + 1) as f64 => Some(Zone::from_offset((hours * 3600.0) as i64)),
+            Ok(hours) if hours.abs() < (MAX_OFFSET_HOURS + 1) as f64 => {
+                Some(Zone::from_offset((hours * 3600.0) as i64))
+            }
             Ok(_) => None,
             Err(_) => Zone::find(name)?.filter(|zone| zone.rules.offset_at(946_684_800 * SECOND) % 60 == 0),
         };
@@ -69,7 +71,7 @@ impl Zone {
                 (abbreviation.to_owned(), *offset, false)
             }
             Rules::Changing(zone) | Rules::MoscowStandard(zone) => {
-                let info = zone.to_offset_info(instant(timestamp.div_euclid(SECOND)));
+                let info = zone.to_offset_info(equivalent_instant(timestamp.div_euclid(SECOND)));
                 let offset = info.offset().seconds().into();
                 (info.abbreviation().to_owned(), offset, info.dst().is_dst())
             }
@@ -135,7 +137,7 @@ fn split_posix(name: &str) -> Option<(&str, i64, &str)> {
     let (digits, rest) = rest.split_at(end.unwrap_or(rest.len()));
     let mut seconds = 0;
     for (at, part) in digits.split(':').enumerate() {
-        let (unit, max) = *[(3600, MAX_HOURS), (60, 59), (1, 60)].get(at)?;
+        let (unit, max) = *[(3600, MAX_OFFSET_HOURS), (60, 59), (1, 60)].get(at)?;
         seconds += unit * part.parse().ok().filter(|it: &i64| *it <= max)?;
     }
     Some((abbreviation, sign * seconds, rest))
@@ -144,11 +146,11 @@ fn split_posix(name: &str) -> Option<(&str, i64, &str)> {
 impl Rules {
     /// Looks up a lower-case zone abbreviation.
     pub(super) fn by_abbreviation(word: &str) -> Option<Self> {
-        if let Ok(at) = FIXED.binary_search_by_key(&word, |it| it.0) {
-            return Some(Rules::Fixed(i64::from(FIXED[at].1) * 60));
+        if let Ok(at) = FIXED_OFFSETS.binary_search_by_key(&word, |it| it.0) {
+            return Some(Rules::Fixed(i64::from(FIXED_OFFSETS[at].1) * 60));
         }
-        let at = HISTORICAL.binary_search_by_key(&word, |it| it.0).ok()?;
-        Some(match Zone::find(HISTORICAL[at].1).ok()??.rules {
+        let at = VARIABLE_OFFSET_ZONES.binary_search_by_key(&word, |it| it.0).ok()?;
+        Some(match Zone::find(VARIABLE_OFFSET_ZONES[at].1).ok()??.rules {
             Rules::Changing(zone) if word == "msk" => Rules::MoscowStandard(zone),
             rules => rules,
         })
@@ -161,35 +163,38 @@ impl Rules {
     }
 
     /// Resolves a time zone argument. Abbreviations take precedence, so `CET` has no daylight saving time here.
-    pub(super) fn by_argument(name: &str) -> Result<Self> {
+    pub(super) fn by_abbreviation_or_name(name: &str) -> Result<Self> {
         Rules::by_abbreviation(&name.to_ascii_lowercase()).map_or_else(|| Rules::by_name(name), Ok)
     }
 
-    pub(super) fn is_constant(&self) -> bool {
+    pub(super) fn has_fixed_offset(&self) -> bool {
         !matches!(self, Rules::Changing(zone) if zone.following(Timestamp::MIN).next().is_some())
     }
 
     pub(super) fn offset_at(&self, timestamp: i64) -> i64 {
         match self {
             Rules::Fixed(offset) => *offset,
-            Rules::Changing(zone) => zone.to_offset(instant(timestamp.div_euclid(SECOND))).seconds().into(),
-            Rules::MoscowStandard(zone) => moscow_standard(zone, timestamp.div_euclid(SECOND)),
+            Rules::Changing(zone) => zone
+                .to_offset(equivalent_instant(timestamp.div_euclid(SECOND)))
+                .seconds()
+                .into(),
+            Rules::MoscowStandard(zone) => moscow_standard_offset(zone, timestamp.div_euclid(SECOND)),
         }
     }
 
-    pub(super) fn local(&self, timestamp: i64) -> Civil {
-        Civil::at(timestamp, self.offset_at(timestamp))
+    pub(super) fn to_local_time(&self, timestamp: i64) -> LocalDateTime {
+        LocalDateTime::from_timestamp(timestamp, self.offset_at(timestamp))
     }
 
     /// A skipped local time has the offset from before the transition, and a repeated one the offset from after it.
-    pub(super) fn timestamp(&self, local: Civil) -> Result<i64> {
+    pub(super) fn timestamp(&self, local: LocalDateTime) -> Result<i64> {
         let zone = match self {
             Rules::Fixed(offset) => return local.timestamp(*offset),
             Rules::Changing(zone) | Rules::MoscowStandard(zone) => zone,
         };
         let seconds = local.days * (DAY / SECOND) + local.time / SECOND;
         let offset = match zone
-            .to_ambiguous_timestamp(Offset::UTC.to_datetime(instant(seconds)))
+            .to_ambiguous_timestamp(Offset::UTC.to_datetime(equivalent_instant(seconds)))
             .offset()
         {
             AmbiguousOffset::Unambiguous { offset }
@@ -197,14 +202,14 @@ impl Rules {
             | AmbiguousOffset::Fold { after: offset, .. } => i64::from(offset.seconds()),
         };
         match self {
-            Rules::MoscowStandard(_) => local.timestamp(moscow_standard(zone, seconds - offset)),
+            Rules::MoscowStandard(_) => local.timestamp(moscow_standard_offset(zone, seconds - offset)),
             _ => local.timestamp(offset),
         }
     }
 }
 
-fn moscow_standard(zone: &TimeZone, seconds: i64) -> i64 {
-    let info = zone.to_offset_info(instant(seconds));
+fn moscow_standard_offset(zone: &TimeZone, seconds: i64) -> i64 {
+    let info = zone.to_offset_info(equivalent_instant(seconds));
     match info.abbreviation() {
         "MSK" => info.offset().seconds().into(),
         _ => MOSCOW_STANDARD_OFFSET,
@@ -212,12 +217,12 @@ fn moscow_standard(zone: &TimeZone, seconds: i64) -> i64 {
 }
 
 /// Maps Unix seconds to an instant within jiff's range that has the same offset in every zone.
-fn instant(seconds: i64) -> Timestamp {
-    const ERA: i64 = DAYS_PER_ERA * (DAY / SECOND);
-    let seconds = if seconds > 2 * ERA {
-        ERA + seconds % ERA
+fn equivalent_instant(seconds: i64) -> Timestamp {
+    const SECONDS_PER_400_YEARS: i64 = DAYS_PER_400_YEARS * (DAY / SECOND);
+    let seconds = if seconds > 2 * SECONDS_PER_400_YEARS {
+        SECONDS_PER_400_YEARS + seconds % SECONDS_PER_400_YEARS
     } else {
-        seconds.max(-ERA)
+        seconds.max(-SECONDS_PER_400_YEARS)
     };
     Timestamp::from_second(seconds).expect("within 800 years of 1970")
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::journal::GroupId;
 
-use super::{await_broker, target_replicas_record};
+use super::{awaited_broker_record, target_replicas_record};
 use crate::record::Record;
 
 /// The nodes of a seeded cluster.
@@ -90,7 +90,7 @@ impl SeedLayout {
         let others = self.nodes.brokers.iter().filter(|node| **node != self.nodes.founder);
         let moved = (self.partitions.iter()).filter(|(_, (source, replicas))| replicas[..] != [*source]);
         others
-            .map(|node| await_broker(*node, fingerprint))
+            .map(|node| awaited_broker_record(*node, fingerprint))
             .chain(moved.map(|(group, (_, replicas))| target_replicas_record(*group, replicas)))
             .collect()
     }

@@ -22,8 +22,8 @@ fn seeded() -> Image {
         on(3, 1),
         target_replicas_record(GroupId::new(TOPIC, 0), &[3, 2, 1]),
         target_replicas_record(GroupId::new(TOPIC, 1), &[3, 1]),
-        await_broker(2, PLAN),
-        await_broker(3, PLAN),
+        awaited_broker_record(2, PLAN),
+        awaited_broker_record(3, PLAN),
     ];
     apply(&Image::empty("c"), &records)
 }

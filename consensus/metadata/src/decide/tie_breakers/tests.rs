@@ -191,7 +191,7 @@ proptest! {
                     asked = listed;
                 }
                 // Without a tie-breaker on either side, a cancellation keeps the replicas of abandoned targets, as in Kafka.
-                Step::Cancel if cluster.0.origin(GROUP, &before).is_some() => {
+                Step::Cancel if cluster.0.original_placement(GROUP, &before).is_some() => {
                     let has_origin = settled.tie_breaker.is_some();
                     cluster.apply(cancel_move(&cluster.0, GROUP).unwrap());
                     let placement = cluster.0.placement(GROUP).unwrap();

@@ -2,13 +2,13 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::Health::*;
-use super::Preference::*;
+use super::VoterPreference::*;
 use super::*;
 
 type Cluster = Vec<Candidate<'static>>;
 
 /// Up to nine nodes, of which the first is the leader.
-fn clusters(preferences: &[Preference], healths: &[Health]) -> impl Strategy<Value = Cluster> + use<> {
+fn clusters(preferences: &[VoterPreference], healths: &[Health]) -> impl Strategy<Value = Cluster> + use<> {
     let racks = select(vec![
         None,
         Some("a"),
@@ -25,18 +25,18 @@ fn clusters(preferences: &[Preference], healths: &[Health]) -> impl Strategy<Val
         any::<bool>(),
     );
     proptest::collection::vec(node, 1..10).prop_map(|nodes| {
-        let candidate = |((rack, preference, health, votes), member): ((_, Preference, Health, bool), u64)| match member
-        {
-            2.. if preference == Lost => Candidate::lost(member),
-            _ => Candidate {
-                member,
-                rack,
-                preference: preference.min(Barred),
-                health: if member == 1 { InSync } else { health },
-                is_voter: votes || member == 1,
-                is_leader: member == 1,
-            },
-        };
+        let candidate =
+            |((rack, preference, health, votes), member): ((_, VoterPreference, Health, bool), u64)| match member {
+                2.. if preference == Lost => Candidate::lost(member),
+                _ => Candidate {
+                    member,
+                    rack,
+                    preference: preference.min(Barred),
+                    health: if member == 1 { InSync } else { health },
+                    is_voter: votes || member == 1,
+                    is_leader: member == 1,
+                },
+            };
         nodes.into_iter().zip(1..).map(candidate).collect()
     })
 }
@@ -48,10 +48,10 @@ fn any_cluster() -> impl Strategy<Value = Cluster> {
     )
 }
 
-fn sizes() -> impl Strategy<Value = Size> {
+fn sizes() -> impl Strategy<Value = QuorumSize> {
     prop_oneof![
-        select(vec![1, 3, 5]).prop_map(Size::Odd),
-        (1..8_usize).prop_map(Size::Exact)
+        select(vec![1, 3, 5]).prop_map(QuorumSize::Odd),
+        (1..8_usize).prop_map(QuorumSize::Exact)
     ]
 }
 
@@ -64,7 +64,7 @@ fn members(cluster: &Cluster) -> Vec<u64> {
 }
 
 /// The cluster after one change. `turn` selects the next leader.
-fn step(cluster: &Cluster, size: Size, turn: usize) -> Cluster {
+fn step(cluster: &Cluster, size: QuorumSize, turn: usize) -> Cluster {
     let next = choose(cluster, size);
     let leader = next[turn % next.len()];
     let after = |it: &Candidate<'static>| Candidate {
@@ -75,7 +75,7 @@ fn step(cluster: &Cluster, size: Size, turn: usize) -> Cluster {
     cluster.iter().map(after).collect()
 }
 
-fn converged(cluster: &Cluster, size: Size) -> Cluster {
+fn converged(cluster: &Cluster, size: QuorumSize) -> Cluster {
     (0..6).fold(cluster.clone(), |cluster, turn| step(&cluster, size, turn))
 }
 
@@ -93,14 +93,14 @@ proptest! {
     fn quorum_size_only_moves_towards_target(cluster in any_cluster(), size in sizes()) {
         let (before, after) = (voters(&cluster).len(), choose(&cluster, size).len());
         prop_assert!((before.min(size.count())..=before.max(size.count())).contains(&after));
-        prop_assert!(after == before || after % 2 == 1 || matches!(size, Size::Exact(_)));
+        prop_assert!(after == before || after % 2 == 1 || matches!(size, QuorumSize::Exact(_)));
     }
 
     #[test]
     fn changes_never_reduce_fault_tolerance(cluster in any_cluster(), size in sizes()) {
         let (before, after) = (voters(&cluster), voters(&step(&cluster, size, 0)));
         let is_whole = after.iter().all(|it| it.health == InSync);
-        prop_assert!(tolerance(&after) >= tolerance(&before) || (after.len() < before.len() && is_whole));
+        prop_assert!(failure_tolerance(&after) >= failure_tolerance(&before) || (after.len() < before.len() && is_whole));
     }
 
     #[test]
@@ -109,7 +109,7 @@ proptest! {
         size in sizes(),
     ) {
         let (before, after) = (voters(&cluster), voters(&step(&cluster, size, 0)));
-        prop_assert!(after.len() < before.len() || !survives_any_rack(&before) || survives_any_rack(&after));
+        prop_assert!(after.len() < before.len() || !survives_rack_loss(&before) || survives_rack_loss(&after));
     }
 
     #[test]

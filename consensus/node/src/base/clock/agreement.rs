@@ -46,7 +46,7 @@ pub(crate) struct Members {
 
 /// The time that a node is to use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Time {
+pub(super) enum ClusterTime {
     Agreed(i64),
     /// The latest of the known clocks, so that nothing stamped with it expires early.
     Unconfirmed(i64),
@@ -66,7 +66,7 @@ pub(super) struct Agreement {
 
 impl Agreement {
     /// `own` is this node's system clock.
-    pub(super) fn update(&mut self, own: i64, now_ms: u64) -> Time {
+    pub(super) fn update(&mut self, own: i64, now_ms: u64) -> ClusterTime {
         self.has_waited = now_ms >= *self.started_ms.get_or_insert(now_ms) + STARTUP_WAIT_MS;
         let fresh = self.reports.iter().filter(|(_, it)| now_ms < it.1 + REPORT_VALID_MS);
         let fresh: BTreeMap<_, _> = fresh.map(|(id, it)| (*id, it.0)).collect();
@@ -87,23 +87,23 @@ impl Agreement {
                 .or_else(|| fresh.values().filter_map(|it| it.agreed_ms).min()),
         };
         match clocks.len() >= majority.max(2) {
-            true => self.follow(clocks[clocks.len() - majority], clocks[majority - 1], now_ms),
+            true => self.adjust_agreed_time(clocks[clocks.len() - majority], clocks[majority - 1], now_ms),
             false => self.behind = None,
         }
         if let Some(agreed) = self.agreed {
-            return Time::Agreed(agreed);
+            return ClusterTime::Agreed(agreed);
         }
         // The majority may be this node alone, or include earlier releases. Its time holds only while no report contradicts it.
         let (earliest, latest) = (clocks[0], clocks[clocks.len() - 1]);
         let has_waited = !self.members.has_unreachable || self.has_waited;
         match has_waited && reachable.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {
-            true => Time::Agreed(earliest),
-            false => Time::Unconfirmed(latest),
+            true => ClusterTime::Agreed(earliest),
+            false => ClusterTime::Unconfirmed(latest),
         }
     }
 
     /// A majority has reached `earliest`, and a majority has not passed `latest`.
-    fn follow(&mut self, earliest: i64, latest: i64, now_ms: u64) {
+    fn adjust_agreed_time(&mut self, earliest: i64, latest: i64, now_ms: u64) {
         let (since_ms, allowed) = self.behind.take().unwrap_or((now_ms, latest));
         let allowed = allowed.max(latest);
         match self.agreed {

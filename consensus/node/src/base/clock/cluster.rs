@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use parking_lot::Mutex;
 
 use super::Clock;
-use super::agreement::{Agreement, Members, Report, Time};
+use super::agreement::{Agreement, ClusterTime, Members, Report};
 
 /// A system clock within this of the agreed time is used as it is: it is more precise than the reports.
 const TOLERANCE_MS: i64 = 1_500;
-const NONE: i64 = i64::MIN;
+const NO_OFFSET: i64 = i64::MIN;
 
 pub(crate) struct ClusterClock {
     system: Arc<dyn Clock>,
@@ -26,8 +26,8 @@ impl ClusterClock {
         ClusterClock {
             system,
             agreement: Mutex::default(),
-            offset_ms: NONE.into(),
-            agreed_offset_ms: NONE.into(),
+            offset_ms: NO_OFFSET.into(),
+            agreed_offset_ms: NO_OFFSET.into(),
         }
     }
 
@@ -39,40 +39,41 @@ impl ClusterClock {
         }
     }
 
-    pub(crate) fn receive(&self, from: i32, report: Report) {
-        self.update(|it, now_ms| _ = it.reports.insert(from, (report.shifted(-(now_ms as i64)), now_ms)));
+    pub(crate) fn receive_report(&self, from: i32, report: Report) {
+        self.update_agreement(|it, now_ms| _ = it.reports.insert(from, (report.shifted(-(now_ms as i64)), now_ms)));
     }
 
     pub(crate) fn set_members(&self, members: Members) {
-        self.update(|it, _| it.members = members);
+        self.update_agreement(|it, _| it.members = members);
     }
 
     /// How far the system clock is ahead of the agreed time; 0 without one.
     pub(crate) fn skew_ms(&self) -> i64 {
-        self.read(&self.agreed_offset_ms).map_or(0, |(_, skew_ms)| skew_ms)
+        self.time_and_skew(&self.agreed_offset_ms)
+            .map_or(0, |(_, skew_ms)| skew_ms)
     }
 
     /// Whether the wait for the other nodes after startup is over.
-    pub(crate) fn has_waited(&self) -> bool {
+    pub(crate) fn is_startup_wait_over(&self) -> bool {
         self.agreement.lock().has_waited
     }
 
-    fn update(&self, change: impl FnOnce(&mut Agreement, u64)) {
+    fn update_agreement(&self, change: impl FnOnce(&mut Agreement, u64)) {
         let mut agreement = self.agreement.lock();
         // In this order a pause between the two makes the clock look slow, like a delayed report.
         let (system_ms, now_ms) = (self.system.wall_ms(), self.monotonic_ms());
         change(&mut agreement, now_ms);
         let (offset_ms, agreed_ms) = match agreement.update(system_ms.saturating_sub(now_ms as i64), now_ms) {
-            Time::Agreed(offset_ms) => (offset_ms, offset_ms),
-            Time::Unconfirmed(offset_ms) => (offset_ms, NONE),
+            ClusterTime::Agreed(offset_ms) => (offset_ms, offset_ms),
+            ClusterTime::Unconfirmed(offset_ms) => (offset_ms, NO_OFFSET),
         };
         self.offset_ms.store(offset_ms, Ordering::Release);
         self.agreed_offset_ms.store(agreed_ms, Ordering::Release);
     }
 
     /// The time at an offset, and how far the system clock is ahead of it.
-    fn read(&self, offset_ms: &AtomicI64) -> Option<(i64, i64)> {
-        let offset_ms = Some(offset_ms.load(Ordering::Acquire)).filter(|it| *it != NONE)?;
+    fn time_and_skew(&self, offset_ms: &AtomicI64) -> Option<(i64, i64)> {
+        let offset_ms = Some(offset_ms.load(Ordering::Acquire)).filter(|it| *it != NO_OFFSET)?;
         let time_ms = offset_ms.saturating_add(self.monotonic_ms() as i64);
         Some((time_ms, self.system.wall_ms().saturating_sub(time_ms)))
     }
@@ -80,8 +81,8 @@ impl ClusterClock {
 
 impl Clock for ClusterClock {
     fn wall_ms(&self) -> i64 {
-        self.read(&self.offset_ms)
-            .map_or_else(|| self.system.wall_ms(), corrected)
+        self.time_and_skew(&self.offset_ms)
+            .map_or_else(|| self.system.wall_ms(), skew_adjusted_time)
     }
 
     fn monotonic_ms(&self) -> u64 {
@@ -89,12 +90,12 @@ impl Clock for ClusterClock {
     }
 
     fn agreed_wall_ms(&self) -> Option<i64> {
-        self.read(&self.agreed_offset_ms).map(corrected)
+        self.time_and_skew(&self.agreed_offset_ms).map(skew_adjusted_time)
     }
 }
 
 /// The skew fades out between one and two tolerances, so that the time does not jump back and forth at a threshold.
-fn corrected((time_ms, skew_ms): (i64, i64)) -> i64 {
+fn skew_adjusted_time((time_ms, skew_ms): (i64, i64)) -> i64 {
     let limit_ms = (2 * TOLERANCE_MS - skew_ms.saturating_abs()).max(0);
     time_ms + skew_ms.clamp(-limit_ms, limit_ms)
 }

@@ -14,7 +14,7 @@ use crate::base::clock::SystemClock;
 use crate::base::metadata_lease::MetadataLease;
 use crate::config::metadata_partition;
 use crate::data_dir::Meta;
-use crate::node::metadata_log::OpenMetadata;
+use crate::node::metadata_log::MetadataReplicaResources;
 use crate::store::context::NodeContext;
 use crate::store::dirs::Dirs;
 
@@ -52,7 +52,7 @@ impl RecoverMetadata {
             meta_lock: Default::default(),
             log_limiter: Mutex::default(),
         };
-        let shared = OpenMetadata::default();
+        let shared = MetadataReplicaResources::default();
         let opening = |stop| shared.open_options(&context, &meta, metadata_partition(), stop);
         let (metadata, _) = opening(stop_kind(&recovered, &boot_id)).run();
         if let Some(fault) = metadata.trouble() {

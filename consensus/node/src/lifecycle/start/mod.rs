@@ -26,8 +26,10 @@ use crate::data_dir::{self, DataDirError, ListedRing, Meta};
 use crate::maintenance::{Cleaner, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber, SegmentChanges};
 use crate::metadata::decide::seeding;
 use crate::node::Node;
-use crate::node::cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
-use crate::node::metadata_log::OpenMetadata;
+use crate::node::cluster::{
+    FullLeaderReportDue, OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls,
+};
+use crate::node::metadata_log::MetadataReplicaResources;
 use crate::reconciler::Reconciler;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::MetadataError;
@@ -37,7 +39,7 @@ use crate::store::dirs::{Dirs, FurtherDirs};
 use crate::store::fault::{FaultKind, PartitionFault};
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::HostedPartitions;
-use crate::store::ring::leftovers::{self, RingLoss};
+use crate::store::ring::leftovers::{self, RingDataLoss};
 use crate::store::subscribers::Errands;
 pub use metadata::RecoverMetadata;
 
@@ -120,7 +122,7 @@ impl StartError {
             }
             StartError::JournalLost(dir) => Some(format!("{} has partitions but no journal", dir.display())),
             StartError::Io { path, source } => {
-                let RingLoss(reason) = source.get_ref()?.downcast_ref()?;
+                let RingDataLoss(reason) = source.get_ref()?.downcast_ref()?;
                 Some(format!("cannot read {}: {reason}", path.display()))
             }
             _ => None,
@@ -138,7 +140,7 @@ impl From<PartitionFault> for StartError {
 }
 
 /// The maximum number of flush passes until the metadata replica is leader. A sole voter needs one.
-const MAX_PASSES_TO_LEAD: usize = 8;
+const MAX_ELECTION_FLUSH_PASSES: usize = 8;
 
 impl OpenNode {
     /// Starts the node. On return, every partition that is not quarantined is writable.
@@ -174,7 +176,7 @@ impl OpenNode {
         let boot_id = dirs.boot_id(boot_id);
         let stop = stop_kind(&recovered, &boot_id);
         let path = dirs.first().path.clone();
-        leftovers::read_all(&dirs, &rings, stop).map_err(|source| StartError::Io { path, source })?;
+        leftovers::read_listed_rings(&dirs, &rings, stop).map_err(|source| StartError::Io { path, source })?;
         let cluster_clock = Arc::new(ClusterClock::new(self.clock.clone()));
         let context = Arc::new(NodeContext {
             meta_lock: Default::default(),
@@ -198,7 +200,7 @@ impl OpenNode {
         node.moves.restore(&node.context.dirs, &recovered);
         // A cluster node follows or is elected after it reaches its peers. Until then it uses its local metadata.
         if node.hosted.metadata().is_sole_member() {
-            node.lead_metadata()?;
+            node.become_metadata_leader()?;
         }
         node.load_topics(&recovered, &boot_id)?;
         Ok(node)
@@ -212,11 +214,11 @@ impl OpenNode {
         meta: Meta,
         stop: StopKind,
     ) -> Result<Node, StartError> {
-        let shared = OpenMetadata::default();
+        let shared = MetadataReplicaResources::default();
         let (metadata, _) = shared
             .open_options(&context, &meta, self.metadata_settings.clone(), stop)
             .run();
-        let OpenMetadata {
+        let MetadataReplicaResources {
             queue, counters, peers, ..
         } = shared;
         let tasks = Arc::<Errands>::default();
@@ -225,7 +227,7 @@ impl OpenNode {
         }
         let hosted = Arc::new(HostedPartitions::new(metadata));
         let flusher = Flusher::new(context.clone(), hosted.clone(), queue, counters, self.max_cached_bytes);
-        let flusher = Arc::new(flusher.with_secondaries());
+        let flusher = Arc::new(flusher.with_secondary_flushers());
         if meta.place.is_some() {
             hosted.metadata().start_replication(&tasks, &flusher);
         }
@@ -263,8 +265,8 @@ impl OpenNode {
             sessions: Sessions::default(),
             cluster_clock,
             is_stale: Default::default(),
-            full_report_due: FullReportDue::default(),
-            installs: Installs::default(),
+            full_report_due: FullLeaderReportDue::default(),
+            installs: SnapshotInstalls::default(),
             reassignments: Reassignments::default(),
             newly_elected: Arc::default(),
             offline: OfflineReplicas::default(),
@@ -329,9 +331,9 @@ impl Node {
         }
     }
 
-    fn lead_metadata(&self) -> Result<(), StartError> {
+    fn become_metadata_leader(&self) -> Result<(), StartError> {
         let metadata = self.hosted.metadata();
-        for _ in 0..MAX_PASSES_TO_LEAD {
+        for _ in 0..MAX_ELECTION_FLUSH_PASSES {
             self.flusher.push(&metadata, Urgency::Now);
             self.flusher.pass();
             if metadata.is_writable() {
@@ -349,7 +351,7 @@ impl Node {
         // A seeded broker has its partitions before their metadata. Their topics precede its admission in the metadata log.
         let is_seeded = (self.meta.place).is_some_and(|place| seeding::fingerprint_of(place.directory).is_some());
         if !is_seeded || image.broker(self.meta.node_id).is_some() {
-            stray_dirs::remove(
+            stray_dirs::clean_up_unhosted_dirs(
                 &self.context,
                 &deleted,
                 (&image, self.meta.node_id),
@@ -367,7 +369,7 @@ impl Node {
         log::info!(
             partitions = self.hosted.topics.load().partitions().count(),
             out_of_service = self.out_of_service().len(),
-            last_stop = last_stop(topics.stop, recovered),
+            last_stop = describe_last_shutdown(topics.stop, recovered),
             ms = clock.monotonic_ms() - began,
             "the partitions are open"
         );
@@ -376,13 +378,13 @@ impl Node {
         while self.flusher.pass() {}
         let last_boot_id = recovered.last_boot_id.as_deref().unwrap_or_default();
         topics.record_startup(is_verified, boot_id, last_boot_id)?;
-        self.flusher.per_dir().for_each(Flusher::write_marks);
+        self.flusher.all_flushers().for_each(Flusher::write_recovery_points);
         self.context.journal.sync()?;
         if self.meta.place.is_some() {
             self.update_cluster_time();
         }
-        self.idle.watch_clock();
-        self.cleaner.watch_clock();
+        self.idle.init_clock_jump_detection();
+        self.cleaner.init_clock_jump_detection();
         self.schedule.retention.reset(clock.monotonic_ms());
         Ok(())
     }
@@ -399,7 +401,7 @@ pub fn stop_kind(journal: &RecoveredJournal, boot_id: &str) -> StopKind {
 }
 
 /// Describes the previous shutdown for the startup log message.
-fn last_stop(stop: StopKind, journal: &RecoveredJournal) -> &'static str {
+fn describe_last_shutdown(stop: StopKind, journal: &RecoveredJournal) -> &'static str {
     match stop {
         _ if journal.is_new => "none",
         StopKind::Clean => "in order",

@@ -30,7 +30,7 @@ use uuid::Uuid;
 use super::{OpenNode, StartError};
 use crate::base::clock::SystemClock;
 use crate::config::{PartitionSettings, TopicSettings, metadata_partition};
-use crate::data_dir::{WITH_LEVEL_2, WITH_TRANSACTIONS, mark_joining};
+use crate::data_dir::{FORMAT_WITH_LEVEL_2, FORMAT_WITH_TRANSACTIONS, mark_joining};
 use crate::metadata::Decision;
 use crate::metadata::decide::seeding::{self, SeedLayout};
 use crate::metadata::features::{SUPPORTED, WEIR, finalize, has_level_2};
@@ -47,7 +47,7 @@ const WRITE_BUFFER_BYTES: usize = 1 << 20;
 /// A metadata batch is committed when it reaches this many records. A topic is never split across batches.
 const METADATA_BATCH_RECORDS: usize = 1_000;
 /// The Raft index of the last entry in the files.
-const LAST_INDEX: u64 = 1;
+const LAST_RAFT_INDEX: u64 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
@@ -124,7 +124,10 @@ impl Seed {
         };
         let seed = Seed { node: open.run()? };
         // The logs may contain transactions even without any coordinator state.
-        let raised = seed.node.metadata.require_format(WITH_TRANSACTIONS, &seed.node.context);
+        let raised = seed
+            .node
+            .metadata
+            .require_format(FORMAT_WITH_TRANSACTIONS, &seed.node.context);
         raised.map_err(StartError::from)?;
         let features = SUPPORTED.iter().map(|feature| feature.at_max());
         seed.commit(features.collect())?;
@@ -133,7 +136,10 @@ impl Seed {
 
     /// Raises the directory to the highest `weir.version`, which [`SeedLog::add_unread`] requires.
     pub fn upgrade(&self) -> Result<(), SeedError> {
-        let raised = self.node.metadata.require_format(WITH_LEVEL_2, &self.node.context);
+        let raised = self
+            .node
+            .metadata
+            .require_format(FORMAT_WITH_LEVEL_2, &self.node.context);
         raised.map_err(StartError::from)?;
         self.commit(vec![WEIR.at_max()])
     }
@@ -351,7 +357,7 @@ impl SeedLog {
         }
         self.end = header.next_offset();
         match self.buffer.len() >= WRITE_BUFFER_BYTES {
-            true => self.write(),
+            true => self.write_buffered_batches(),
             false => Ok(()),
         }
     }
@@ -374,12 +380,12 @@ impl SeedLog {
         let members = sole_voter(member_of(node.meta.node_id, FOUNDER));
         let with_remote = self.remote.map(|remote| remote.with_membership(&members));
         let manifest = Manifest {
-            needed: (LAST_INDEX, term),
+            needed: (LAST_RAFT_INDEX, term),
             end: self.end,
-            index: LAST_INDEX,
+            index: LAST_RAFT_INDEX,
             term,
             members: with_remote.unwrap_or(members).into(),
-            members_index: LAST_INDEX,
+            members_index: LAST_RAFT_INDEX,
             epochs: self.epochs,
             start_offset: self.start,
             segments: Vec::new(),
@@ -389,7 +395,7 @@ impl SeedLog {
         // No existing log is replaced, so all logs can share one directory sync and one journal sync.
         let renamed = node.disk().rename(&install_dir(&self.files.dir), &self.dir);
         renamed.map_err(|error| SeedError::Name(self.dir, error))?;
-        let records = finish_install::records(&GroupState::default(), &manifest, segments);
+        let records = finish_install::journal_records(&GroupState::default(), &manifest, segments);
         let records = records.chain([JournalRecord::Installed { is_in_place: true }]);
         node.journal()
             .append(&records.map(|record| (group, record)).collect::<Vec<_>>())?;
@@ -402,12 +408,12 @@ impl SeedLog {
     }
 
     fn end_segment(&mut self, end: i64) -> Result<(), SeedError> {
-        self.write()?;
+        self.write_buffered_batches()?;
         (self.segment, self.is_supplied) = (None, false);
         Ok(self.incoming()?.end_unannounced(end)?)
     }
 
-    fn write(&mut self) -> Result<(), SeedError> {
+    fn write_buffered_batches(&mut self) -> Result<(), SeedError> {
         let batches = std::mem::take(&mut self.buffer);
         Ok(self.incoming()?.write(&batches)?)
     }

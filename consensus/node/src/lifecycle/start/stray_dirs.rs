@@ -11,7 +11,9 @@ use uuid::Uuid;
 
 use super::StartError;
 use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
-use crate::data_dir::partition_dir::{has_no_records, is_deleted_name, is_partition_name, move_aside, topic_id_of};
+use crate::data_dir::partition_dir::{
+    has_no_records, is_deleted_name, is_partition_name, remove_or_mark_stray, topic_id_of,
+};
 use crate::metadata::image::{Image, Topic};
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
@@ -20,7 +22,7 @@ use crate::store::partition::finish_move::parse_future_name;
 const LOG_TARGET: &str = "broker::node::start::strays";
 
 /// Removes the directories and journal state of deleted topics, and renames directories that belong to no known topic.
-pub(super) fn remove(
+pub(super) fn clean_up_unhosted_dirs(
     context: &NodeContext,
     deleted: &BTreeSet<Uuid>,
     (image, node_id): (&Image, i32),
@@ -48,7 +50,7 @@ pub(super) fn remove(
                 dir.remove_unused_rings(&found);
                 entries.extend(found.into_iter().filter(|it| it.is_dir).map(|it| (dir, it)));
             }
-            Err(error) if !dir.is_first() => dir.fail(&error),
+            Err(error) if !dir.is_first() => dir.mark_offline(&error),
             Err(source) => {
                 let path = dir.path.clone();
                 return Err(StartError::Io { path, source });
@@ -67,7 +69,7 @@ pub(super) fn remove(
     let incomplete = replay_into_strays(context, &mut entries, is_stray, stop);
     for (log_dir, entry) in entries {
         if let Some(group) = expected.get(&entry.name) {
-            clean_up_misplaced(context, (log_dir, &entry.name), *group, deleted);
+            clean_up_misplaced_dir(context, (log_dir, &entry.name), *group, deleted);
             continue;
         }
         if let Some(group) = parse_future_name(&entry.name) {
@@ -94,7 +96,7 @@ pub(super) fn remove(
         let reassigned = reassigned
             .filter(|(topic, index)| !is_excluded(group_of(topic.id, *index)))
             .map(|(topic, _)| topic.id);
-        clean_up(log_dir, &entry.name, &|id| {
+        clean_up_unhosted_dir(log_dir, &entry.name, &|id| {
             deleted.contains(&id) || reassigned == Some(id)
         });
     }
@@ -141,7 +143,7 @@ fn replay_into_strays(
                 false
             });
             if !incomplete.contains(&group) {
-                dir.ring.release(group);
+                dir.ring.release_partition(group);
             }
         }
     }
@@ -149,7 +151,7 @@ fn replay_into_strays(
 }
 
 /// Cleans up a hosted partition's directory if the journal assigns the partition to a different log directory.
-fn clean_up_misplaced(
+fn clean_up_misplaced_dir(
     context: &NodeContext,
     (log_dir, name): (&LogDir, &str),
     group: GroupId,
@@ -174,7 +176,7 @@ fn clean_up_misplaced(
              move it back"
         );
     } else {
-        clean_up(log_dir, name, &|id| deleted.contains(&id));
+        clean_up_unhosted_dir(log_dir, name, &|id| deleted.contains(&id));
     }
 }
 
@@ -183,7 +185,7 @@ fn is_missing_from(expected: &LogDir, name: &str) -> bool {
 }
 
 /// Cleans up a directory that belongs to no hosted partition. A failure is retried at the next startup.
-fn clean_up(log_dir: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
+fn clean_up_unhosted_dir(log_dir: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
     let dir = log_dir.path.join(name);
     let done = if is_deleted_name(name) {
         log_dir.disk.remove_dir_all(&dir)
@@ -193,9 +195,9 @@ fn clean_up(log_dir: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
         match topic_id_of(&*log_dir.disk, &dir) {
             Ok(Some(id)) if is_gone(id) => {
                 log::info!(dir = %dir.display(), "removing the directory of a deleted topic or reassigned replica");
-                move_aside(&*log_dir.disk, &dir, Some(id), true)
+                remove_or_mark_stray(&*log_dir.disk, &dir, Some(id), true)
             }
-            Ok(Some(id)) => move_aside(&*log_dir.disk, &dir, Some(id), false),
+            Ok(Some(id)) => remove_or_mark_stray(&*log_dir.disk, &dir, Some(id), false),
             // An empty directory may be a mount point.
             Ok(None) if log_dir.disk.list(&dir).is_ok_and(|entries| entries.is_empty()) => Ok(()),
             // Left by a failed partition creation.

@@ -160,7 +160,7 @@ fn swap_without_completion(broker: &Node) -> Arc<Partition> {
     let replacement = loop {
         match round
             .clean
-            .step(1 << 20, || last_batches(&partition))
+            .step(1 << 20, || last_batch_per_producer(&partition))
             .expect("a healthy disk")
         {
             Progress::More => {}
@@ -305,7 +305,7 @@ async fn a_reopened_partition_is_not_cleaned_before_the_observer_could_pin_it() 
     partition.with_replica(|replica| replica.with_log::<()>(|_| panic!("planted")));
     while observer.1.lock().len() < 2 {
         broker.flusher().pass();
-        broker.reconciler.reopen_failed();
+        broker.reconciler.reopen_failed_partitions();
     }
     assert_eq!(*observer.1.lock(), [true, false]);
     assert!(begin(broker).is_some());

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use consensus::{MembershipChange, member_of};
 
-use super::voters::is_complete;
+use super::voters::has_all_voters;
 use crate::base::log;
 use crate::metadata::decide::{grow_internal_topics, note_founder, seeding, set_fenced};
 use crate::metadata::image::Image;
@@ -17,7 +17,7 @@ const LOG_TARGET: &str = "broker::node::peers::control";
 const LIVENESS_TIMEOUT_MS: u64 = 2_500;
 /// The number of metadata voters, if there are that many nodes; otherwise there is one. Two voters would tolerate no
 /// failure either, and be more likely to suffer one.
-const VOTERS: usize = 3;
+const METADATA_VOTER_COUNT: usize = 3;
 
 /// The voters and learners of a cluster without a configured [`Quorum`]. `None` until the bootstrap node has registered
 /// its directory.
@@ -38,7 +38,11 @@ pub(crate) fn metadata_members(image: &Image) -> Option<(Vec<u64>, Vec<u64>)> {
     nodes.sort_unstable();
     let members = nodes.into_iter().map(|(_, _, epoch, node)| member_of(node, epoch));
     let mut voters: Vec<u64> = members.collect();
-    let count = if voters.len() < VOTERS { 1 } else { VOTERS };
+    let count = if voters.len() < METADATA_VOTER_COUNT {
+        1
+    } else {
+        METADATA_VOTER_COUNT
+    };
     let mut learners = voters.split_off(count.min(voters.len()));
     voters.sort_unstable();
     learners.sort_unstable();
@@ -57,7 +61,7 @@ impl Node {
             return;
         }
         self.send_heartbeats();
-        self.report_offline();
+        self.report_offline_replicas();
         self.handle_full_disk();
         self.transfer_leaderships_if_stale();
         self.maintain_members();
@@ -68,7 +72,7 @@ impl Node {
         if !self.is_controller() {
             return;
         }
-        self.rebuild_corrupt();
+        self.rebuild_corrupt_replicas();
         let (now_ms, own_id) = (self.context.clock.monotonic_ms(), self.meta.node_id);
         let image = self.image();
         if self.newly_elected.0.swap(false, Ordering::AcqRel) {
@@ -76,7 +80,7 @@ impl Node {
             let unfenced = image.brokers().filter(|broker| !broker.fenced);
             self.sessions.reset(unfenced.map(|broker| broker.id), now_ms);
         }
-        let session_ms = self.session_ms();
+        let session_ms = self.session_timeout_ms();
         for broker in image.brokers().filter(|broker| broker.id != own_id) {
             let is_registered = !broker.endpoints.is_empty();
             if !broker.fenced && self.sessions.is_expired(broker.id, session_ms, now_ms) {
@@ -96,7 +100,7 @@ impl Node {
     }
 
     /// The session timeout. Nodes send one heartbeat per second, so it has a minimum.
-    pub(super) fn session_ms(&self) -> u64 {
+    pub(super) fn session_timeout_ms(&self) -> u64 {
         self.sessions.timeout_ms().max(LIVENESS_TIMEOUT_MS)
     }
 
@@ -147,7 +151,7 @@ impl Node {
         };
         let image = self.image();
         match Quorum::of(&image) {
-            Some(quorum) => is_complete(&quorum, &image, &members.voters),
+            Some(quorum) => has_all_voters(&quorum, &image, &members.voters),
             None => metadata_members(&image).is_some_and(|(voters, _)| members.voters == voters),
         }
     }

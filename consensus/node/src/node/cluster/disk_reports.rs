@@ -18,7 +18,7 @@ impl Node {
     pub(super) fn report_disks<'a>(&self, replicas: impl Iterator<Item = (&'a Partition, Option<i64>)>) {
         let (image, mut by_node) = (self.image(), BTreeMap::<i32, Vec<_>>::new());
         for (partition, kept_from) in replicas {
-            let is_full = self.space.of(partition).is_full() && !partition.topic.starts_with("__");
+            let is_full = self.space.of_partition(partition).is_full() && !partition.topic.starts_with("__");
             let was_full = partition.peer_disks.has_reported_full.swap(is_full, Relaxed);
             if !(is_full || was_full || kept_from.is_some()) {
                 continue;
@@ -36,7 +36,9 @@ impl Node {
             }
         }
         by_node.remove(&self.meta.node_id);
-        by_node.iter().for_each(|(to, entries)| self.send_states(*to, entries));
+        by_node
+            .iter()
+            .for_each(|(to, entries)| self.send_state_frames(*to, entries));
     }
 
     /// Sends the upload and deletion state of the partitions led here to a node whose disk is full.
@@ -49,10 +51,10 @@ impl Node {
                 .filter(|_| !Defect::RemoteFullFollowerNotTold.is_planted())?;
             Some((it.id, image.partition(it.id)?.member(to)?, state.encode()))
         });
-        self.send_states(to, &Vec::from_iter(states));
+        self.send_state_frames(to, &Vec::from_iter(states));
     }
 
-    fn send_states(&self, to: i32, entries: &[(GroupId, u64, Vec<u8>)]) {
+    fn send_state_frames(&self, to: i32, entries: &[(GroupId, u64, Vec<u8>)]) {
         for entries in entries.chunks(remote_states::MAX_PER_FRAME) {
             let frame = OutboundFrame::RemoteStates(remote_states::encode(entries));
             self.peers.with_outbox(to, |outbox| outbox.push(frame));
@@ -91,7 +93,7 @@ impl Node {
                 partition
                     .peer_disks
                     .insert(member, disk, self.context.clock.monotonic_ms());
-                self.check_quorum_space(partition);
+                self.check_quorum_lacks_space(partition);
             }
         }
     }

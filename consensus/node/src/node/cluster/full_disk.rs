@@ -29,14 +29,14 @@ impl Node {
         let topics = self.hosted.topics.load_full();
         for partition in topics.partitions() {
             partition.peer_disks.expire(now_ms);
-            if self.check_quorum_space(partition) && partition.leader_epoch().is_some() {
+            if self.check_quorum_lacks_space(partition) && partition.leader_epoch().is_some() {
                 partition.with_replica(Replica::shed_backlog);
             }
         }
         self.report_disks(topics.partitions().map(|it| (&**it, self.backfill(it))));
         let mut any_unwritable = false;
         self.hosted.for_each(|partition| {
-            let is_unwritable = || self.space.of(partition).is_full() || partition.reader().refuses_writes();
+            let is_unwritable = || self.space.of_partition(partition).is_full() || partition.reader().refuses_writes();
             if partition.has_company() && !partition.dir().is_offline() && is_unwritable() {
                 any_unwritable = true;
                 // A leader with free space would append tombstones that no majority can take.
@@ -55,14 +55,14 @@ impl Node {
     }
 
     /// Records and returns whether full disks keep a partition from committing batches.
-    pub(super) fn check_quorum_space(&self, partition: &Partition) -> bool {
+    pub(super) fn check_quorum_lacks_space(&self, partition: &Partition) -> bool {
         let disks = &partition.peer_disks;
         let is_full = disks.is_any_full()
             && self.image().partition(partition.id).is_some_and(|known| {
                 let voters = || known.replicas.iter().filter(|id| !known.adding_replicas.contains(id));
                 let has_space = |id: &&i32| match **id == self.meta.node_id {
-                    true => !self.space.of(partition).is_full(),
-                    false => self.is_alive(**id) && !disks.of(known.member(**id)).is_full,
+                    true => !self.space.of_partition(partition).is_full(),
+                    false => self.is_alive(**id) && !disks.of_member(known.member(**id)).is_full,
                 };
                 2 * voters().filter(has_space).count() <= voters().count()
             });
@@ -82,7 +82,7 @@ impl Node {
         if bytes == 0 || partition.topic.starts_with("__") {
             return !self.is_suspended(partition);
         }
-        let (space, disks) = (self.space.of(partition), &partition.peer_disks);
+        let (space, disks) = (self.space.of_partition(partition), &partition.peer_disks);
         let divisor = match disks.is_quorum_full.load(Relaxed) {
             true => QUORUM_RESERVE_DIVISOR,
             false => FOLLOWER_RESERVE_DIVISOR,

@@ -8,9 +8,9 @@ use crate::node::Node;
 use crate::reconciler::locator::Leader;
 
 /// If the leader is unknown, each candidate is advertised for this long in turn.
-const ROTATION_MS: u64 = 2_000;
+const LEADER_CANDIDATE_ROTATION_MS: u64 = 2_000;
 /// After this long without a heartbeat, a leader may have been replaced without this node knowing.
-const LEADER_TRUST_MS: u64 = 6_000;
+const LEADER_STALE_AFTER_MS: u64 = 6_000;
 
 /// What this node knows of another node that has a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Node {
     /// the unreachable replicas, if those could form a majority. Reports the last known epoch, so that a client with a
     /// newer epoch ignores the guess.
     pub fn likely_leader(&self, group: GroupId, info: &Partition) -> Option<Leader> {
-        let last = self.peers.leaders().last(group)?;
+        let last = self.peers.leaders().last_known_leader(group)?;
         let (own, now_ms) = (self.meta.node_id, self.context.clock.monotonic_ms());
         let leader = |node_id| Leader {
             node_id,
@@ -57,14 +57,15 @@ impl Node {
         let claimant = Some(last.node_id).filter(|id| *id != own && !last.in_sync.is_empty());
         // If a reachable node were still the leader, the local replica would be following it.
         let has_resigned = |id| self.is_alive(id) && info.replicas.contains(&own);
-        let is_trusted = |id| self.sessions.seen_within(id, LEADER_TRUST_MS, now_ms) && !self.sessions.has_died(id);
+        let is_trusted =
+            |id| self.sessions.seen_within(id, LEADER_STALE_AFTER_MS, now_ms) && !self.sessions.has_died(id);
         if claimant.is_some_and(|id| (is_trusted(id) && !has_resigned(id)) || self.is_alive_by_gossip(id)) {
             return claimant.map(leader);
         }
         let others = info.replicas.iter().filter(|id| **id != own);
         let others: Vec<_> = others.map(|id| (*id, self.peer_state(*id, group, info))).collect();
         let candidates = leader_candidates(claimant, &others, info.replicas.len());
-        let slot = (now_ms / ROTATION_MS) as usize % candidates.len().max(1);
+        let slot = (now_ms / LEADER_CANDIDATE_ROTATION_MS) as usize % candidates.len().max(1);
         candidates.get(slot).copied().map(leader)
     }
 

@@ -59,16 +59,18 @@ impl Node {
 
     /// Transfers each leadership to the preferred replica, if it has caught up.
     pub fn return_leads(&self) {
-        self.elect_preferred_if(|_, _| true);
+        self.elect_preferred_leaders_where(|_, _| true);
     }
 
     /// Like [`Node::return_leads`], but only for partitions whose preferred replica was too slow to win the first
     /// election, as happens during cluster startup.
     pub fn return_first_leads(&self) {
-        self.elect_preferred_if(|partition, known| partition.leader_epoch() == Some(1) && known.partition_epoch == 0);
+        self.elect_preferred_leaders_where(|partition, known| {
+            partition.leader_epoch() == Some(1) && known.partition_epoch == 0
+        });
     }
 
-    fn elect_preferred_if(&self, selects: impl Fn(&Partition, &Assignment) -> bool) {
+    fn elect_preferred_leaders_where(&self, selects: impl Fn(&Partition, &Assignment) -> bool) {
         let (image, now_ms) = (self.image(), self.context.clock.monotonic_ms());
         let topics = self.hosted.topics.load_full();
         for partition in topics.partitions().filter(|it| is_replicated_leader(it)) {

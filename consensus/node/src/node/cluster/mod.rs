@@ -23,12 +23,12 @@ mod voters;
 
 pub use leader_transfer::LeaderTransfer;
 pub(crate) use offline_replicas::OfflineReplicas;
-pub(crate) use peer_messages::FullReportDue;
+pub(crate) use peer_messages::FullLeaderReportDue;
 pub use quorum::QuorumMember;
 pub(crate) use reassignment::Reassignments;
 pub(crate) use replica_recovery::RebuildBackoff;
 pub use sessions::{Session, Sessions};
-pub(crate) use snapshot_install::Installs;
+pub(crate) use snapshot_install::SnapshotInstalls;
 pub use snapshot_install::{InstallError, Source};
 pub use status::{ClusterStatus, NodeStatus, PartitionName, PartitionStatus};
 pub use stop_impact::StopImpact;

@@ -12,7 +12,7 @@ use crate::store::fault::FaultKind;
 use crate::transport::{OfflineReplica, OutboundFrame};
 
 /// A group that has been leaderless this long is not merely holding an election.
-const LEADERLESS_MS: u64 = 3_000;
+const LEADERLESS_TIMEOUT_MS: u64 = 3_000;
 const REPORT_TTL_MS: u64 = 3_000;
 const MAX_REPLICAS_PER_FRAME: usize = 10_000;
 
@@ -41,11 +41,11 @@ impl OfflineReplicas {
     }
 
     /// Whether a member has been reporting for so long that all other live members of its group must have reported too.
-    pub(super) fn has_wait_elapsed(&self, group: GroupId, member: u64, now_ms: u64) -> bool {
+    pub(super) fn has_report_window_elapsed(&self, group: GroupId, member: u64, now_ms: u64) -> bool {
         let report = self.reports.lock();
         report
             .get(&(group, member))
-            .is_some_and(|report| now_ms >= report.first_ms + LEADERLESS_MS + REPORT_TTL_MS)
+            .is_some_and(|report| now_ms >= report.first_ms + LEADERLESS_TIMEOUT_MS + REPORT_TTL_MS)
     }
 
     pub(super) fn corrupt_replicas(&self) -> Vec<OfflineReplica> {
@@ -60,20 +60,20 @@ impl OfflineReplicas {
 
 impl Node {
     /// Reports the local offline replicas to all nodes. Call once a second.
-    pub(super) fn report_offline(&self) {
+    pub(super) fn report_offline_replicas(&self) {
         let now_ms = self.context.clock.monotonic_ms();
         self.offline
             .reports
             .lock()
             .retain(|_, report| now_ms < report.last_ms + REPORT_TTL_MS);
-        for chunk in self.find_offline(now_ms).chunks(MAX_REPLICAS_PER_FRAME) {
+        for chunk in self.find_offline_replicas(now_ms).chunks(MAX_REPLICAS_PER_FRAME) {
             self.on_offline_report(self.meta.node_id, chunk.to_vec());
             self.peers
                 .for_each(|_, outbox| outbox.push(OutboundFrame::OfflineReplicas(chunk.to_vec())));
         }
     }
 
-    fn find_offline(&self, now_ms: u64) -> Vec<OfflineReplica> {
+    fn find_offline_replicas(&self, now_ms: u64) -> Vec<OfflineReplica> {
         let mut leaderless = self.offline.leaderless.lock();
         let before = std::mem::take(&mut *leaderless);
         let mut offline = Vec::new();
@@ -99,7 +99,7 @@ impl Node {
             };
             // A replica with suspected corruption stays in service until that is verified.
             let is_damaged = progress.is_none() && partition.trouble().is_some_and(|it| it.kind == FaultKind::Damaged);
-            if is_damaged || (progress.is_some() && now_ms >= since_ms + LEADERLESS_MS) {
+            if is_damaged || (progress.is_some() && now_ms >= since_ms + LEADERLESS_TIMEOUT_MS) {
                 let by_journal = || LogProgress {
                     term: self.context.journal.group(group).map_or(0, |it| it.hard_state.term),
                     last_term: partition.end().epoch.max(0) as u64,

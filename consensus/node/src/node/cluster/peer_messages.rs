@@ -11,14 +11,14 @@ use crate::base::METADATA_TOPIC_ID;
 use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::partition::Partition;
-use crate::transport::clock_report::{self, CLOCK_REPORT};
-use crate::transport::heartbeats::{self, COALESCED, Heartbeats};
-use crate::transport::remote_states::REMOTE_STATES;
-use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING};
+use crate::transport::clock_report::{self, CLOCK_REPORT_GROUP};
+use crate::transport::heartbeats::{self, COALESCED_HEARTBEATS_GROUP, Heartbeats};
+use crate::transport::remote_states::REMOTE_STATES_GROUP;
+use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING_SENTINEL};
 
 /// Whether all leaderships of this node must be reported again.
 #[derive(Debug, Default)]
-pub(crate) struct FullReportDue(AtomicBool);
+pub(crate) struct FullLeaderReportDue(AtomicBool);
 
 impl Node {
     pub fn peers(&self) -> &Arc<Peers> {
@@ -82,17 +82,17 @@ impl Node {
     /// Handles several frames from a peer, and sends the responses together.
     pub fn receive_all(&self, from: i32, frames: impl Iterator<Item = Frame>) {
         self.peers
-            .batched(|| frames.for_each(|frame| self.receive(from, frame)));
+            .with_batched_dispatch(|| frames.for_each(|frame| self.receive(from, frame)));
     }
 
     /// Handles a frame from a peer.
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
-            Frame::Raft(COALESCED, message) => self.receive_heartbeats(from, &message),
-            Frame::Raft(REMOTE_STATES, message) => self.receive_remote_states(from, &message),
-            Frame::Raft(CLOCK_REPORT, message) => {
+            Frame::Raft(COALESCED_HEARTBEATS_GROUP, message) => self.receive_heartbeats(from, &message),
+            Frame::Raft(REMOTE_STATES_GROUP, message) => self.receive_remote_states(from, &message),
+            Frame::Raft(CLOCK_REPORT_GROUP, message) => {
                 if let Some(report) = clock_report::decode(&message) {
-                    self.cluster_clock.receive(from, report);
+                    self.cluster_clock.receive_report(from, report);
                 }
             }
             Frame::Raft(group, mut message) => {
@@ -114,7 +114,9 @@ impl Node {
                 self.send_remote_states(from);
             }
             Frame::Lacking(group) => self.queue_install(group, from),
-            Frame::HandOver(_, STOPPING) => self.peers.stopping.announce(from, self.context.clock.monotonic_ms()),
+            Frame::HandOver(_, STOPPING_SENTINEL) => {
+                self.peers.stopping.announce(from, self.context.clock.monotonic_ms())
+            }
             Frame::HandOver(group, to) => self.on_transfer_request(group, to),
             Frame::Settled(group, partition_epoch) => self.complete_reassignment(group, partition_epoch),
             Frame::Alive(applied) => self
@@ -128,7 +130,7 @@ impl Node {
         let (topics, mut responses) = (self.hosted.topics.load_full(), Heartbeats::default());
         for (group, heartbeat) in heartbeats::decode(message).filter(|(_, it)| node_of(it.from) == Some(from)) {
             if let Some(partition) = topics.partition(group)
-                && !partition.step_idle(heartbeat, |response| responses.push(group, response))
+                && !partition.step_heartbeat_if_idle(heartbeat, |response| responses.push(group, response))
             {
                 partition.deliver(heartbeat.into_message(), self.context.clock.wall_ms());
             }
@@ -164,7 +166,7 @@ impl Node {
                 return;
             }
             let mut has_sent = false;
-            let is_idle = partition.tick_idle(now_ms, |heartbeat| {
+            let is_idle = partition.tick_if_idle(now_ms, |heartbeat| {
                 has_sent = true;
                 heartbeats.push(partition.id, heartbeat);
             });
@@ -176,7 +178,7 @@ impl Node {
                 reports.extend(partition.poll_leader_report(self.meta.node_id, now_ms, report_all));
             }
         };
-        self.peers.batched(|| {
+        self.peers.with_batched_dispatch(|| {
             let mut heartbeats = Heartbeats::default();
             self.hosted.for_each(|partition| tick(partition, &mut heartbeats));
             heartbeats.enqueue(&self.peers);
@@ -211,7 +213,7 @@ impl Node {
     fn push_heartbeat(&self, outbox: &Outbox) {
         // Send the clock report first, or the peer would mistake this node for an older release that sends none.
         outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
-        outbox.push(OutboundFrame::Alive(*self.metadata.applied().borrow()));
+        outbox.push(OutboundFrame::Alive(*self.metadata.watch_applied_offset().borrow()));
     }
 }
 

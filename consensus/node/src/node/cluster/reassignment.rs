@@ -102,7 +102,7 @@ impl Node {
                 if partition.lock_replica_unless_stuck().is_none() {
                     continue;
                 }
-                self.notify_lagging(partition);
+                self.notify_lagging_members(partition);
             }
             let assignment = image
                 .partition(partition.id)
@@ -111,12 +111,12 @@ impl Node {
                 let leadership = (partition.id, epoch);
                 let catch_up = MetadataCatchUp::advance(before.remove(&leadership), &self.hosted.metadata());
                 if catch_up.is_complete(&image)
-                    && !(has_level_2(&image) && self.is_handing_over(partition, assignment, leadership))
+                    && !(has_level_2(&image) && self.hand_over_before_removal(partition, assignment, leadership))
                 {
                     let topic_id = partition.id.topic_id;
                     let is_held = held
                         .entry(topic_id)
-                        .or_insert_with(|| self.awaits_table(&image, topic_id));
+                        .or_insert_with(|| self.awaits_table_catch_up(&image, topic_id));
                     self.change_members(partition, assignment, *is_held);
                 }
                 catch_ups.insert(leadership, catch_up);
@@ -136,7 +136,12 @@ impl Node {
 
     /// Hands a partition over if this node leads it and is about to be removed. A leader that removes itself only steps down, which
     /// leaves the partition without a leader for an election timeout. Returns whether the change must wait.
-    fn is_handing_over(&self, partition: &Partition, assignment: &Assignment, leadership: (GroupId, i32)) -> bool {
+    fn hand_over_before_removal(
+        &self,
+        partition: &Partition,
+        assignment: &Assignment,
+        leadership: (GroupId, i32),
+    ) -> bool {
         let members = partition.members();
         if members.outgoing.is_empty() || members.voters.contains(&partition.member) {
             return false;
@@ -154,7 +159,7 @@ impl Node {
     }
 
     /// See [`awaits_whole_table`]. A partition without a leader holds up no other.
-    fn awaits_table(&self, image: &Image, topic_id: Uuid) -> bool {
+    fn awaits_table_catch_up(&self, image: &Image, topic_id: Uuid) -> bool {
         let has_caught_up = |index, node| {
             let leader = self.live_leader(GroupId::new(topic_id, index));
             leader.is_none_or(|it| it.in_sync.contains(&node))

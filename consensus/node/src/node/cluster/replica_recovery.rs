@@ -52,7 +52,7 @@ fn sort_by_progress(survivors: &mut [OfflineReplica]) {
 
 impl Node {
     /// On the controller, rebuilds the corrupt replicas that their groups do not need for a majority.
-    pub(super) fn rebuild_corrupt(&self) {
+    pub(super) fn rebuild_corrupt_replicas(&self) {
         let now_ms = self.context.clock.monotonic_ms();
         self.rebuilds.prune(now_ms);
         for OfflineReplica { group, member, .. } in self.offline.corrupt_replicas() {
@@ -100,7 +100,11 @@ impl Node {
             .iter()
             .map(|it| it.reach.term)
             .chain(assignment.refounded().map(|it| it.term));
-        let last_epoch = self.peers.leaders().last(group).map_or(0, |it| it.epoch.max(0) as u64);
+        let last_epoch = self
+            .peers
+            .leaders()
+            .last_known_leader(group)
+            .map_or(0, |it| it.epoch.max(0) as u64);
         let term = recovery_epoch(terms.fold(last_epoch, u64::max), self.context.clock.wall_ms());
         let chosen = survivors.iter().find(|it| node_of(it.member) == Some(node));
         // Replicas report on their own timers, so the first to report need not be the best.
@@ -109,7 +113,7 @@ impl Node {
         if let Some((chosen, unreported)) = chosen.zip(assignment.replicas.iter().find(is_unreported))
             && !self
                 .offline
-                .has_wait_elapsed(group, chosen.member, self.context.clock.monotonic_ms())
+                .has_report_window_elapsed(group, chosen.member, self.context.clock.monotonic_ms())
         {
             return Err(refusal(format!(
                 "node {unreported} has not reported its log end yet: retry in a few seconds"

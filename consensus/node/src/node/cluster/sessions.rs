@@ -85,7 +85,7 @@ impl Sessions {
     }
 
     /// The nodes that have reported a later applied metadata offset.
-    pub(super) fn ahead_of(&self, applied: i64) -> Vec<i32> {
+    pub(super) fn nodes_ahead_of(&self, applied: i64) -> Vec<i32> {
         let sessions = self.by_node.lock();
         let ahead = sessions.iter().filter(|(_, it)| it.applied > applied && !it.has_died);
         ahead.map(|(node_id, _)| *node_id).collect()

@@ -26,7 +26,7 @@ const LOG_TARGET: &str = "broker::node::peers::install";
 const MAX_QUEUED_INSTALLS: usize = 1_000;
 const CHUNK_BYTES: u64 = 128 << 10;
 /// How long the files of an interrupted transfer are kept for resuming.
-const PAUSED_TTL_MS: u64 = 10 * 60_000;
+const PAUSED_TRANSFER_TTL_MS: u64 = 10 * 60_000;
 
 /// Provides the files of a manifest. Segments are identified by their index in the manifest.
 pub trait Source {
@@ -76,7 +76,7 @@ impl From<LogError> for InstallError {
 
 /// The local replicas that need a snapshot, and their transfers.
 #[derive(Debug, Default)]
-pub(crate) struct Installs {
+pub(crate) struct SnapshotInstalls {
     state: Mutex<State>,
     has_queued: Condvar,
     /// See [`Node::note_transfer_activity`].
@@ -89,12 +89,12 @@ struct State {
     /// The leader and target directory of each replica that needs a snapshot. Internal topics sort first.
     queued: BTreeMap<(bool, GroupId), (i32, PathBuf)>,
     pending_io: BTreeSet<PathBuf>,
-    paused: BTreeMap<PathBuf, Paused>,
+    paused: BTreeMap<PathBuf, PausedTransfer>,
 }
 
 /// An interrupted transfer that can be resumed.
 #[derive(Debug, Clone, Copy)]
-struct Paused {
+struct PausedTransfer {
     since_ms: u64,
     /// Bytes received so far.
     bytes: u64,
@@ -110,7 +110,7 @@ impl Node {
         };
         let mut offer = partition.with_replica(offer).flatten()?;
         if self.skips_uploaded_segments(&partition) {
-            drop_uploaded(&mut offer);
+            omit_uploaded_segments(&mut offer);
         }
         Some(offer)
     }
@@ -173,7 +173,7 @@ impl Node {
             && !partition.dir().is_offline()
             && manifest.has_member(partition.member)
             && (partition.with_replica(|replica| Ok(replica.has_entry(index, term))))
-                .is_some_and(|has_entry| !has_entry || partition.needs_files_from(manifest.start_offset))
+                .is_some_and(|has_entry| !has_entry || partition.needs_backfill_from(manifest.start_offset))
     }
 
     fn install(
@@ -190,8 +190,8 @@ impl Node {
         let was_frozen = frozen_until_ms
             .fetch_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX))
             .is_ok();
-        let transferred = self.transfer(partition, manifest, source, paused, &mut bytes);
-        match transferred.is_ok() && partition.needs_files_from(manifest.start_offset) {
+        let transferred = self.download_segments(partition, manifest, source, paused, &mut bytes);
+        match transferred.is_ok() && partition.needs_backfill_from(manifest.start_offset) {
             true => self.freeze_for_backfill(partition),
             false => frozen_until_ms.store(0, Relaxed),
         }
@@ -210,7 +210,7 @@ impl Node {
             frozen_until_ms.store(0, Relaxed);
         }
         if matches!(outcome, Err(InstallError::Refused(_))) || !self.needs_snapshot(partition, manifest) {
-            self.drop_incoming(&dir);
+            self.remove_incoming_dir(&dir);
         } else {
             let (since_ms, bytes) = (
                 self.context.clock.monotonic_ms(),
@@ -220,7 +220,7 @@ impl Node {
                 .state
                 .lock()
                 .paused
-                .insert(dir, Paused { since_ms, bytes });
+                .insert(dir, PausedTransfer { since_ms, bytes });
         }
         outcome
     }
@@ -233,17 +233,17 @@ impl Node {
     ) -> Result<bool, LogError> {
         match group.topic_id == METADATA_TOPIC_ID {
             true => self.install_metadata(manifest, segments),
-            false => self.reconciler.install((group, files), manifest, segments),
+            false => self.reconciler.install_log_snapshot((group, files), manifest, segments),
         }
     }
 
     /// Downloads and syncs all files. `bytes` counts the bytes that are present locally.
-    fn transfer(
+    fn download_segments(
         &self,
         partition: &Partition,
         manifest: &Manifest,
         source: &mut impl Source,
-        paused: Option<Paused>,
+        paused: Option<PausedTransfer>,
         bytes: &mut u64,
     ) -> Result<Vec<CleanedSegment>, InstallError> {
         let files = partition.reader().files();
@@ -253,7 +253,7 @@ impl Node {
             .fold(0u64, |sum, it| sum.saturating_add(it.size));
         if !self
             .space
-            .of(partition)
+            .of_partition(partition)
             .can_fit(total_bytes.saturating_sub(paused.map_or(0, |it| it.bytes)))
         {
             return Err(disk_full_error(partition));
@@ -297,13 +297,13 @@ impl Node {
             if partition.is_closed() {
                 return Err(io::Error::other("the replica no longer exists").into());
             }
-            if self.space.of(partition).is_full() {
+            if self.space.of_partition(partition).is_full() {
                 return Err(disk_full_error(partition));
             }
             let chunk = &mut chunk[..CHUNK_BYTES.min(outline.size - position) as usize];
             let len = source.read(index, position, chunk)?;
             incoming.write(&chunk[..len])?;
-            self.space.of(partition).consume(len);
+            self.space.of_partition(partition).consume(len);
             self.note_transfer_activity();
             position += len as u64;
             *bytes += len as u64;
@@ -322,18 +322,18 @@ impl Node {
         };
         let mut state = self.installs.state.lock();
         let State { paused, pending_io, .. } = &mut *state;
-        let is_expired = |dir: &PathBuf, it: &mut Paused| {
-            (is_full(dir) || now_ms >= it.since_ms + PAUSED_TTL_MS) && pending_io.insert(dir.clone())
+        let is_expired = |dir: &PathBuf, it: &mut PausedTransfer| {
+            (is_full(dir) || now_ms >= it.since_ms + PAUSED_TRANSFER_TTL_MS) && pending_io.insert(dir.clone())
         };
         let expired: Vec<_> = paused.extract_if(.., is_expired).collect();
         drop(state);
         for (dir, _) in expired {
-            self.drop_incoming(&dir);
+            self.remove_incoming_dir(&dir);
             self.installs.state.lock().pending_io.remove(&dir);
         }
     }
 
-    fn drop_incoming(&self, dir: &Path) {
+    fn remove_incoming_dir(&self, dir: &Path) {
         if let Some(Err(error)) = self.context.dirs.containing(dir).map(|it| it.disk.remove_dir_all(dir)) {
             log::debug!(dir = %dir.display(), %error, "cannot remove the files received for a replica; they stay until the next start");
         }
@@ -344,13 +344,16 @@ impl Node {
         let metadata = self.hosted.metadata();
         let start = metadata.reader().start_offset();
         // A repair can leave a log without its start and without a snapshot, from which no other node could build the image.
-        if metadata.leader_epoch().is_some() && start > 0 && self.metadata.replayed().snapshots.newest >= Some(start) {
-            self.notify_lagging(&metadata);
+        if metadata.leader_epoch().is_some()
+            && start > 0
+            && self.metadata.published_state().snapshots.newest >= Some(start)
+        {
+            self.notify_lagging_members(&metadata);
         }
     }
 
     /// On the leader, notifies the members that need a snapshot.
-    pub(super) fn notify_lagging(&self, partition: &Arc<Partition>) {
+    pub(super) fn notify_lagging_members(&self, partition: &Arc<Partition>) {
         let lagging = partition
             .with_replica(|replica| Ok(replica.take_lagging()))
             .unwrap_or_default();
@@ -379,7 +382,7 @@ impl Node {
 }
 
 /// Removes the segments from an offer that its own pointer covers, except those that its producer snapshot needs.
-fn drop_uploaded(offer: &mut Offer) {
+fn omit_uploaded_segments(offer: &mut Offer) {
     let pointer = RemoteState::of_membership(&offer.members).and_then(|it| Pointer::decode(&it.pointer));
     let Some(from) = pointer
         .filter(|it| it.is_enabled)

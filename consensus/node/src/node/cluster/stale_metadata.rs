@@ -74,7 +74,7 @@ impl Node {
     }
 
     fn nodes_ahead(&self) -> Vec<i32> {
-        let mut ahead = self.sessions.ahead_of(self.applied_end());
+        let mut ahead = self.sessions.nodes_ahead_of(self.applied_end());
         ahead.retain(|node| self.is_alive(*node));
         ahead
     }
@@ -90,6 +90,6 @@ impl MetadataSource for Node {
     }
 
     fn applied_end(&self) -> i64 {
-        *self.metadata.applied().borrow()
+        *self.metadata.watch_applied_offset().borrow()
     }
 }

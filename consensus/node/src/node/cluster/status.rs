@@ -17,7 +17,7 @@ const LIVENESS_TIMEOUT_MS: u64 = 3_000;
 /// With fewer replicas, losing one loses the majority.
 const MIN_REDUNDANT_REPLICAS: usize = 3;
 /// The maximum number of partitions listed in an error message.
-const MAX_LISTED: usize = 5;
+const MAX_LISTED_PARTITIONS: usize = 5;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
@@ -101,7 +101,7 @@ fn cluster_status(view: &ClusterView<'_>) -> ClusterStatus {
     // With one controller, no number of brokers makes the metadata redundant.
     let voters = Quorum::of(view.image).map_or(nodes.len(), |quorum| quorum.size(view.voters));
     let is_redundant = voters >= MIN_REDUNDANT_REPLICAS;
-    mark_needed(&mut nodes, indispensable, &(METADATA_TOPIC.into(), 0), is_redundant);
+    mark_indispensable_nodes(&mut nodes, indispensable, &(METADATA_TOPIC.into(), 0), is_redundant);
     ClusterStatus {
         controller: leader_info.map(|leader_info| leader_info.node_id),
         nodes: nodes.into_values().collect(),
@@ -136,7 +136,7 @@ fn count_partition(
         .map_or(&partition.replicas, |leader_info| &leader_info.indispensable);
     // If all replicas are gone, the partition can only restart empty on a replacement node.
     let is_any_alive = partition.replicas.iter().any(|id| (view.is_alive)(*id));
-    mark_needed(
+    mark_indispensable_nodes(
         nodes,
         indispensable,
         &name,
@@ -155,7 +155,12 @@ fn count_partition(
     })
 }
 
-fn mark_needed(nodes: &mut BTreeMap<i32, NodeStatus>, indispensable: &[i32], name: &PartitionName, is_redundant: bool) {
+fn mark_indispensable_nodes(
+    nodes: &mut BTreeMap<i32, NodeStatus>,
+    indispensable: &[i32],
+    name: &PartitionName,
+    is_redundant: bool,
+) {
     for id in indispensable {
         if let Some(node) = nodes.get_mut(id) {
             let list = match is_redundant {
@@ -183,10 +188,10 @@ fn replacement_error(node: &NodeStatus) -> Option<Refusal> {
     let names: Vec<String> = node
         .needed_by
         .iter()
-        .take(MAX_LISTED)
+        .take(MAX_LISTED_PARTITIONS)
         .map(|(topic, index)| format!("{topic}-{index}"))
         .collect();
-    let more = match node.needed_by.len().saturating_sub(MAX_LISTED) {
+    let more = match node.needed_by.len().saturating_sub(MAX_LISTED_PARTITIONS) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };

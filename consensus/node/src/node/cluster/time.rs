@@ -8,7 +8,7 @@ use crate::node::Node;
 
 const LOG_TARGET: &str = "broker::node::peers::time";
 
-const REPORTED_SKEW_S: u64 = 3;
+const SKEW_REPORT_THRESHOLD_S: u64 = 3;
 
 impl Node {
     /// How far this node's system clock is ahead of the cluster time. 0 on a single broker, and while no time is agreed.
@@ -23,14 +23,14 @@ impl Node {
         if self.clock().agreed_wall_ms().is_none() {
             let problem = "no majority of the nodes agrees on the time, so expiry and compaction are paused; check NTP, and that \
                 all nodes are running";
-            return self.cluster_clock.has_waited().then(|| problem.to_owned());
+            return self.cluster_clock.is_startup_wait_over().then(|| problem.to_owned());
         }
         let skew_ms = self.clock_skew_ms();
         let (seconds, side) = (
             skew_ms.unsigned_abs() / 1_000,
             if skew_ms > 0 { "ahead of" } else { "behind" },
         );
-        (seconds >= REPORTED_SKEW_S).then(|| {
+        (seconds >= SKEW_REPORT_THRESHOLD_S).then(|| {
             format!("the system clock is {seconds} s {side} the cluster time, which is used instead; check NTP")
         })
     }
@@ -54,7 +54,7 @@ impl Node {
             has_unreachable: !silent.is_empty() || image.broker(self.meta.node_id).is_none(),
         });
         // Sample the clock, so that retention detects a jump before its first check.
-        self.retention.expiry_ms();
+        self.retention.expiry_clock_ms();
         // Without a controller, other messages name the cause.
         if self.is_metadata_confirmed()
             && let Some(problem) = self.clock_problem()

@@ -17,7 +17,7 @@ use crate::metadata::image::Partition as Assignment;
 use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
-use crate::transport::{OutboundFrame, STOPPING};
+use crate::transport::{OutboundFrame, STOPPING_SENTINEL};
 
 /// A stop waits at least this long after its announcement: a promotion may have been proposed just before that arrived.
 const MIN_STOP_DELAY_MS: u64 = 250;
@@ -62,7 +62,7 @@ impl Node {
         let Some(members) = partition.try_members() else {
             return !partition.dir().is_stalled();
         };
-        let stays = |node| self.is_running(node) && !self.peers.stopping.has(node, now_ms);
+        let stays = |node| self.is_running(node) && !self.peers.stopping.contains(node, now_ms);
         let others = members.voters.iter().chain(&members.learners);
         let mut others = others
             .filter(|it| **it != partition.member)
@@ -80,7 +80,7 @@ impl Node {
         if self.peers.stopping.has_this_node() {
             let group = self.hosted.metadata().id;
             self.peers
-                .for_each(|_, outbox| outbox.push(OutboundFrame::TransferLeader(group, STOPPING)));
+                .for_each(|_, outbox| outbox.push(OutboundFrame::TransferLeader(group, STOPPING_SENTINEL)));
         }
     }
 
@@ -105,15 +105,19 @@ impl Node {
             let is_caught_up = partition.caught_up_filter(now_ms);
             let state_of = |member| match node_of(member) {
                 // If both stop, both keep their votes, and no record is left on one disk alone.
-                Some(node) if stopping.has(node, now_ms) && !stopping.has_this_node() => OtherReplica::Stopping,
-                Some(node) if is_caught_up(member) && self.is_running(node) => OtherReplica::CaughtUp,
-                _ => OtherReplica::Unavailable,
+                Some(node) if stopping.contains(node, now_ms) && !stopping.has_this_node() => {
+                    OtherReplicaState::Stopping
+                }
+                Some(node) if is_caught_up(member) && self.is_running(node) => OtherReplicaState::CaughtUp,
+                _ => OtherReplicaState::Unavailable,
             };
             // A reassignment does its own promotions.
             let assigned = |member| {
                 !assignment.is_changing() && node_of(member).and_then(|node| assignment.member(node)) == Some(member)
             };
-            if partition.try_change_voters(|members| next_change(members, partition.member, assigned, state_of)) {
+            if partition
+                .try_change_voters(|members| next_membership_change(members, partition.member, assigned, state_of))
+            {
                 self.flusher.push(partition, Urgency::Now);
             }
         }
@@ -130,27 +134,28 @@ fn may_have_two_voters(assignment: &Assignment) -> bool {
 
 /// What a leader knows of the other replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum OtherReplica {
+enum OtherReplicaState {
     Stopping,
     CaughtUp,
     Unavailable,
 }
 
 /// The next membership change that `leader` proposes. `AddLearner` demotes a voter.
-fn next_change(
+fn next_membership_change(
     members: &Membership,
     leader: u64,
     is_assigned: impl Fn(u64) -> bool,
-    state_of: impl Fn(u64) -> OtherReplica,
+    state_of: impl Fn(u64) -> OtherReplicaState,
 ) -> Option<MembershipChange> {
     match (&members.voters[..], &members.outgoing[..], &members.learners[..]) {
         (&[first, second], [], _) => {
             let other = if first == leader { second } else { first };
-            (state_of(other) == OtherReplica::Stopping).then_some(MembershipChange::AddLearner(other))
+            (state_of(other) == OtherReplicaState::Stopping).then_some(MembershipChange::AddLearner(other))
         }
         (&[voter], [], &[learner]) if is_assigned(voter) && is_assigned(learner) => {
             let voters = vec![voter.min(learner), voter.max(learner)];
-            let is_due = state_of(learner) == OtherReplica::CaughtUp && !Defect::DemotedReplicaNotPromoted.is_planted();
+            let is_due =
+                state_of(learner) == OtherReplicaState::CaughtUp && !Defect::DemotedReplicaNotPromoted.is_planted();
             is_due.then_some(MembershipChange::Enter(voters))
         }
         (&[first, second], [_], _) if is_assigned(first) && is_assigned(second) => Some(MembershipChange::Leave),
@@ -160,21 +165,21 @@ fn next_change(
 
 #[cfg(test)]
 mod tests {
-    use super::OtherReplica::*;
+    use super::OtherReplicaState::*;
     use super::*;
     use MembershipChange::*;
 
     fn next(
         [voters, outgoing, learners]: [&[u64]; 3],
         is_assigned: bool,
-        other: OtherReplica,
+        other: OtherReplicaState,
     ) -> Option<MembershipChange> {
         let members = Membership {
             voters: voters.to_vec(),
             outgoing: outgoing.to_vec(),
             learners: learners.to_vec(),
         };
-        next_change(&members, 2, |_| is_assigned, |_| other)
+        next_membership_change(&members, 2, |_| is_assigned, |_| other)
     }
 
     #[test]

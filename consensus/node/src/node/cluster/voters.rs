@@ -13,21 +13,21 @@ use crate::metadata::quorum::{Health, Quorum, QuorumState};
 use crate::node::Node;
 
 /// A member is down after it has been out of sync for this many session timeouts: longer than a restart takes.
-const DOWN_AFTER_SESSIONS: u64 = 3;
+const DOWN_AFTER_SESSION_TIMEOUTS: u64 = 3;
 /// A longer gap between two observations means that this node was paused, so its history of the others is discarded.
-const MAX_GAP_MS: u64 = 2_000;
+const MAX_OBSERVATION_GAP_MS: u64 = 2_000;
 
 /// What this node has observed of the metadata quorum.
 #[derive(Debug, Default)]
 pub(super) struct QuorumHealth {
-    observations: Mutex<Observations>,
+    observations: Mutex<QuorumObservations>,
     /// Cached for when the replica's lock is unavailable.
     voters: Mutex<Vec<u64>>,
 }
 
 /// Observations made during this node's current leader epoch.
 #[derive(Debug, Default)]
-struct Observations {
+struct QuorumObservations {
     epoch: i32,
     /// The high watermark at the first observation. An image from before it may lack recent nodes and voter changes.
     committed: i64,
@@ -53,7 +53,7 @@ impl MemberHistory {
                 false => Health::InSync,
             };
         }
-        let is_down = now_ms.saturating_sub(self.in_sync_ms) >= DOWN_AFTER_SESSIONS * session_ms;
+        let is_down = now_ms.saturating_sub(self.in_sync_ms) >= DOWN_AFTER_SESSION_TIMEOUTS * session_ms;
         if is_down || is_on_probation {
             self.probation_until_ms = now_ms + session_ms;
         }
@@ -62,7 +62,7 @@ impl MemberHistory {
 }
 
 /// The Raft member of a node's current data directory.
-fn member(broker: &Broker) -> Option<u64> {
+fn raft_member_id(broker: &Broker) -> Option<u64> {
     Some(member_of(broker.id, broker.directory?.epoch))
 }
 
@@ -111,12 +111,12 @@ impl Node {
         let epoch = metadata.established_epoch()?;
         let members = metadata.with_replica(|replica| Ok(replica.membership()))?;
         let mut seen = self.sessions.quorum.observations.lock();
-        let (now_ms, session_ms) = (self.context.clock.monotonic_ms(), self.session_ms());
-        if seen.epoch != epoch || now_ms > seen.last_ms + MAX_GAP_MS {
-            *seen = Observations {
+        let (now_ms, session_ms) = (self.context.clock.monotonic_ms(), self.session_timeout_ms());
+        if seen.epoch != epoch || now_ms > seen.last_ms + MAX_OBSERVATION_GAP_MS {
+            *seen = QuorumObservations {
                 epoch,
                 committed: metadata.reader().high_watermark().offset,
-                ..Observations::default()
+                ..QuorumObservations::default()
             };
         }
         seen.last_ms = now_ms;
@@ -153,7 +153,7 @@ impl Node {
                 return (!members.outgoing.is_empty()).then_some((members.voters, members.learners));
             }
         };
-        let mut learners: Vec<u64> = image.brokers().map(member).collect::<Option<_>>()?;
+        let mut learners: Vec<u64> = image.brokers().map(raft_member_id).collect::<Option<_>>()?;
         learners.retain(|member| !voters.contains(member));
         learners.sort_unstable();
         Some((voters, learners))
@@ -161,8 +161,8 @@ impl Node {
 }
 
 /// Whether there are as many voters as configured, each of them with a data directory that the cluster knows.
-pub(super) fn is_complete(quorum: &Quorum<'_>, image: &Image, voters: &[u64]) -> bool {
-    let is_known = |voter: &u64| node_of(*voter).and_then(|node| member(image.broker(node)?)) == Some(*voter);
+pub(super) fn has_all_voters(quorum: &Quorum<'_>, image: &Image, voters: &[u64]) -> bool {
+    let is_known = |voter: &u64| node_of(*voter).and_then(|node| raft_member_id(image.broker(node)?)) == Some(*voter);
     quorum.has_enough(voters) && voters.iter().all(is_known)
 }
 

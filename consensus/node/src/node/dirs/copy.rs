@@ -67,7 +67,7 @@ impl LogCopy {
     pub(super) fn advance(&mut self, log: &LogReader, budget: u64) -> io::Result<u64> {
         let committed = log.high_watermark();
         let segments = log.segments();
-        self.remove_stale(&segments)?;
+        self.remove_stale_segments(&segments)?;
         let mut bytes = 0;
         for segment in segments
             .iter()
@@ -85,7 +85,7 @@ impl LogCopy {
                 committed.position.min(segment.size())
             };
             let len = end.min(from + budget - bytes).max(from);
-            match self.write(&file_name(base, LOG), &**segment.file(), from..len, true) {
+            match self.copy_range(&file_name(base, LOG), &**segment.file(), from..len, true) {
                 // Retention or compaction removed the segment meanwhile. The next step picks up its replacement.
                 Err(_) if !log.segments().iter().any(|it| Arc::ptr_eq(it, segment)) => {
                     self.segments.insert(base, CopiedSegment::default()); // marks the copy as stale
@@ -97,7 +97,7 @@ impl LogCopy {
             let (source, is_done) = (Arc::downgrade(segment), is_closed && len == end);
             self.segments.insert(base, CopiedSegment { source, len, is_done });
             for suffix in DERIVED_SUFFIXES.iter().filter(|_| is_done) {
-                bytes += self.precopy(log.files(), file_name(base, suffix))?;
+                bytes += self.precopy_file(log.files(), file_name(base, suffix))?;
             }
             if bytes >= budget {
                 return Ok(bytes);
@@ -106,7 +106,7 @@ impl LogCopy {
         if !std::mem::replace(&mut self.has_saved_indexes, true) {
             for entry in log.files().disk.list(&log.files().dir)? {
                 if matches!(parse_name(&entry.name), Some((_, ENTRIES))) {
-                    bytes += self.precopy(log.files(), entry.name)?;
+                    bytes += self.precopy_file(log.files(), entry.name)?;
                 }
             }
         }
@@ -116,7 +116,7 @@ impl LogCopy {
     /// Copies and syncs the remainder. The source must no longer change. `is_replacing`: the journal records a cleaned
     /// segment that may not have been renamed yet.
     pub(super) fn finish(&mut self, log: &LogReader, is_replacing: bool) -> io::Result<()> {
-        self.remove_stale(&log.segments())?;
+        self.remove_stale_segments(&log.segments())?;
         let LogFiles { disk, dir, .. } = log.files();
         let mut entries = disk.list(dir)?;
         entries.retain(|entry| {
@@ -137,7 +137,7 @@ impl LogCopy {
             };
             if from != Some(len) {
                 let syncs = !is_planted(Bug::MovedBeforeSync);
-                self.write(&entry.name, &*file, from.unwrap_or(0)..len, syncs)?;
+                self.copy_range(&entry.name, &*file, from.unwrap_or(0)..len, syncs)?;
             }
         }
         self.to.disk.sync_dir(&self.dir)?;
@@ -145,7 +145,7 @@ impl LogCopy {
     }
 
     /// Removes the copies of segments that the log no longer has.
-    fn remove_stale(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
+    fn remove_stale_segments(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
         let is_gone = |base: &i64, copied: &mut CopiedSegment| {
             let index = segments.binary_search_by_key(base, |it| it.base_offset());
             !index.is_ok_and(|index| std::ptr::eq(Arc::as_ptr(&segments[index]), copied.source.as_ptr()))
@@ -165,11 +165,11 @@ impl LogCopy {
     }
 
     /// Copies a file that may be missing or concurrently replaced. Returns the bytes copied.
-    fn precopy(&mut self, from: &LogFiles, name: String) -> io::Result<u64> {
+    fn precopy_file(&mut self, from: &LogFiles, name: String) -> io::Result<u64> {
         let copy = || {
             let file = from.disk.open(&from.dir.join(&name))?;
             let len = file.len()?;
-            self.write(&name, &*file, 0..len, true).map(|()| len)
+            self.copy_range(&name, &*file, 0..len, true).map(|()| len)
         };
         match copy() {
             Ok(len) => {
@@ -183,7 +183,13 @@ impl LogCopy {
     }
 
     /// Appends a byte range of `source` to its copy. A range that starts at 0 recreates the file.
-    fn write(&self, name: &str, source: &dyn DiskFile, bytes: std::ops::Range<u64>, syncs: bool) -> io::Result<()> {
+    fn copy_range(
+        &self,
+        name: &str,
+        source: &dyn DiskFile,
+        bytes: std::ops::Range<u64>,
+        syncs: bool,
+    ) -> io::Result<()> {
         let path = self.dir.join(name);
         let file = match bytes.start {
             0 => remove_if_there(&*self.to.disk, &path).and_then(|()| self.to.disk.create(&path))?,

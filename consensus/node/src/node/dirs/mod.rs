@@ -30,7 +30,7 @@ impl Node {
     /// Lets small flushes use a write-ahead ring in each directory. Call it once, before [`NodeThreads::start`](crate::NodeThreads::start);
     /// without threads, call [`Flusher::tend_rings`](crate::Flusher::tend_rings) now and then.
     pub fn use_rings(&self, settings: RingSettings) {
-        self.context.dirs.use_rings(settings);
+        self.context.dirs.enable_rings(settings);
     }
 
     /// Lets the write-ahead rings grow after large bursts, up to a combined `total_bytes`.

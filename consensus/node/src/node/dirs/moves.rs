@@ -17,7 +17,7 @@ use storage::journal::{GroupId, Home, Moving, Record, RecoveredJournal};
 
 use super::copy::LogCopy;
 use crate::base::log;
-use crate::data_dir::partition_dir::{dir_exists, move_aside, topic_id_of};
+use crate::data_dir::partition_dir::{dir_exists, remove_or_mark_stray, topic_id_of};
 use crate::metadata::image::Image;
 use crate::node::Node;
 use crate::store::dirs::{Dirs, LogDir};
@@ -32,7 +32,7 @@ const STEP_BYTES: u64 = 4 << 20;
 /// A throttled move copies one second's quota in this many steps.
 const STEPS_PER_SECOND: u64 = 10;
 /// Caps the throttle delay after a step, so that a raised rate takes effect soon.
-const MAX_PAUSE_US: u64 = 10_000_000;
+const MAX_THROTTLE_DELAY_US: u64 = 10_000_000;
 /// How long a partition may take to transfer leadership and commit pending writes before it is closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -60,7 +60,7 @@ pub enum MoveError {
 
 /// A node's pending moves between log directories.
 #[derive(Default)]
-pub(crate) struct Moves {
+pub(crate) struct PendingMoves {
     pending: Mutex<BTreeMap<GroupId, Move>>,
     /// Monotonic time before which the rate limit allows no copying.
     resume_at_us: AtomicU64,
@@ -68,9 +68,9 @@ pub(crate) struct Moves {
 
 /// The copy in progress to one directory. Partitions are moved there one at a time.
 #[derive(Default)]
-pub(crate) struct Mover(Option<(GroupId, LogCopy)>);
+pub(crate) struct ActiveMove(Option<(GroupId, LogCopy)>);
 
-impl Moves {
+impl PendingMoves {
     /// Resumes the unfinished moves recorded in the journal.
     pub(crate) fn restore(&self, dirs: &Dirs, journal: &RecoveredJournal) {
         for (group, state) in &journal.groups {
@@ -175,9 +175,9 @@ impl Node {
     }
 
     /// Runs one step of the moves to a directory. Returns whether there was work.
-    pub(crate) fn advance_moves(&self, to: &Arc<LogDir>, Mover(current): &mut Mover) -> bool {
+    pub(crate) fn advance_moves(&self, to: &Arc<LogDir>, ActiveMove(current): &mut ActiveMove) -> bool {
         if let Some((_, copy)) = current.take_if(|(group, _)| self.movable_partition(*group, to).is_none()) {
-            discard(to, &copy);
+            discard_copy(to, &copy);
         }
         let next = match current {
             Some((group, _)) => self.movable_partition(*group, to),
@@ -191,7 +191,7 @@ impl Node {
         if let Err(error) = self.copy_step(&partition, to, current, now_us) {
             let can_discard = self.abort_move(&partition, to, &error);
             if let Some((_, copy)) = current.take().filter(|_| can_discard) {
-                discard(to, &copy);
+                discard_copy(to, &copy);
             }
         }
         true
@@ -262,7 +262,7 @@ impl Node {
         space.consume(bytes as usize);
         self.moves.resume_at_us.fetch_max(now_us, Ordering::Relaxed);
         self.moves.resume_at_us.fetch_add(
-            (bytes.saturating_mul(1_000_000) / rate).min(MAX_PAUSE_US),
+            (bytes.saturating_mul(1_000_000) / rate).min(MAX_THROTTLE_DELAY_US),
             Ordering::Relaxed,
         );
         if let Some(entry) = self.moves.pending.lock().get_mut(&group).filter(|it| it.to.id == to.id) {
@@ -306,7 +306,7 @@ impl Node {
                 || Instant::now() >= deadline
         });
         // Record progress, so that reopening has little to recover.
-        self.flusher.for_dir(partition.dir()).write_marks();
+        self.flusher.for_dir(partition.dir()).write_recovery_points();
         partition.close();
         // The flusher may still touch the files while the partition is queued.
         self.flush_until(partition, || !partition.is_queued());
@@ -327,7 +327,7 @@ impl Node {
             }
             false => Err(io::Error::other("the move was cancelled")),
         });
-        self.reconciler.reopen_moved(partition);
+        self.reconciler.reopen_moved_partition(partition);
         if committed.is_ok() {
             self.moves.pending.lock().remove(&group);
             log::info!(%partition, to = %to.path.display(), "moved the partition to another log directory");
@@ -354,7 +354,7 @@ impl Node {
         if !self.still_hosts(partition) {
             return Ok(false);
         }
-        move_aside(&*to.disk, &dir, topic_id_of(&*to.disk, &dir)?, false).map(|()| true)
+        remove_or_mark_stray(&*to.disk, &dir, topic_id_of(&*to.disk, &dir)?, false).map(|()| true)
     }
 
     /// Waits for `is_done`, running flush passes itself if there are no flusher threads.
@@ -368,7 +368,7 @@ impl Node {
     }
 }
 
-fn discard(to: &LogDir, copy: &LogCopy) {
+fn discard_copy(to: &LogDir, copy: &LogCopy) {
     if let Err(error) = to.disk.remove_dir_all(&copy.dir) {
         log::warn!(dir = %copy.dir.display(), %error, "cannot remove an unused partition copy; it stays until the next start");
     }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::config::SnapshotSettings;
 use crate::node::Node;
-pub(crate) use replica::OpenMetadata;
+pub(crate) use replica::MetadataReplicaResources;
 use snapshot::SnapshotWriter;
 
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
 use crate::config::PartitionSettings;
-use crate::data_dir::{Meta, WITH_LEVEL_2};
+use crate::data_dir::{FORMAT_WITH_LEVEL_2, Meta};
 use crate::node::Node;
 use crate::reconciler::ApplyMetadata;
 use crate::store::context::NodeContext;
@@ -25,14 +25,14 @@ const LOG_TARGET: &str = "broker::node::start::metadata";
 
 /// The resources for opening the metadata replica, which the other partitions then share.
 #[derive(Default)]
-pub(crate) struct OpenMetadata {
+pub(crate) struct MetadataReplicaResources {
     pub(crate) queue: Arc<FlushQueue>,
     pub(crate) counters: Arc<FlushCounters>,
     pub(crate) peers: Arc<Peers>,
     deleted: Mutex<BTreeSet<Uuid>>,
 }
 
-impl OpenMetadata {
+impl MetadataReplicaResources {
     pub(crate) fn open_options<'a>(
         &'a self,
         context: &'a NodeContext,
@@ -102,7 +102,7 @@ impl Node {
         let _apply_guard = self.reconciler.applying.lock();
         let metadata = self.hosted.metadata();
         // Synced before the journal commits to a trimmed log, which older releases would misread.
-        let raised = self.metadata.require_format(WITH_LEVEL_2, &self.context);
+        let raised = self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context);
         let dir = self.context.data_dir.clone();
         raised.map_err(|error| LogError::plain_io("raise the format of", dir, io::Error::other(error)))?;
         // Unsubscribe, or the subscriber would report the closing as a failure.
@@ -117,7 +117,7 @@ impl Node {
     /// Opens a new replica in place of a closed one. The caller must hold the reconciler's `applying` lock.
     fn reopen_metadata(&self, closed: &Partition) {
         let (queue, counters) = self.flusher.queue_and_counters();
-        let shared = OpenMetadata {
+        let shared = MetadataReplicaResources {
             queue: queue.clone(),
             counters: counters.clone(),
             peers: self.peers.clone(),

@@ -13,7 +13,7 @@ use crate::metadata::features::has_level_2;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;
 use crate::node::Node;
-use crate::reconciler::metadata_log::{MetadataError, Replayed};
+use crate::reconciler::metadata_log::{MetadataError, ReplayedState};
 use crate::store::flush::Urgency;
 
 const LOG_TARGET: &str = "broker::node::metadata::snapshot";
@@ -57,7 +57,10 @@ impl Node {
     }
 
     fn advance_snapshot(&self, writer: &mut SnapshotWriter, epoch: i32, now_ms: u64) -> Result<(), MetadataError> {
-        let (committed, settings) = (self.metadata.replayed(), *self.metadata_maintenance.settings.lock());
+        let (committed, settings) = (
+            self.metadata.published_state(),
+            *self.metadata_maintenance.settings.lock(),
+        );
         let is_committed = |writing: &PendingSnapshot| committed.image.offset() + 1 >= writing.end;
         let is_over = |it: &mut PendingSnapshot| it.epoch != epoch || (it.remaining.is_empty() && is_committed(it));
         writer.writing.take_if(is_over);
@@ -90,7 +93,7 @@ impl Node {
         match snapshot::encode(&before.image, &before.history) {
             Ok(payload) => {
                 log::info!(offset, bytes = payload.len(), "writing a metadata snapshot");
-                let remaining = parts_of(offset, &payload, batch_bytes);
+                let remaining = split_into_parts(offset, &payload, batch_bytes);
                 writer.changed_at_ms = None;
                 self.append_parts(writer.writing.insert(PendingSnapshot { epoch, remaining, end }))
             }
@@ -112,7 +115,7 @@ impl Node {
     }
 
     /// Returns the metadata before the part, and the log's end after it.
-    fn append_part(&self, epoch: i32, part: &SnapshotPart) -> Result<(Replayed, i64), MetadataError> {
+    fn append_part(&self, epoch: i32, part: &SnapshotPart) -> Result<(ReplayedState, i64), MetadataError> {
         let appended = self.metadata.append_part(epoch, part, &self.context)?;
         self.flusher.push(&self.hosted.metadata(), Urgency::Now);
         Ok(appended)
@@ -120,7 +123,7 @@ impl Node {
 }
 
 impl SnapshotWriter {
-    fn is_due(&mut self, committed: &Replayed, settings: &SnapshotSettings, now_ms: u64) -> bool {
+    fn is_due(&mut self, committed: &ReplayedState, settings: &SnapshotSettings, now_ms: u64) -> bool {
         let changed_bytes = committed.snapshots.changed_bytes;
         if changed_bytes == 0 || now_ms < self.not_before_ms {
             return false;
@@ -133,7 +136,7 @@ impl SnapshotWriter {
 }
 
 /// The parts that follow the header at `offset`.
-fn parts_of(offset: i64, payload: &Bytes, batch_bytes: usize) -> VecDeque<SnapshotPart> {
+fn split_into_parts(offset: i64, payload: &Bytes, batch_bytes: usize) -> VecDeque<SnapshotPart> {
     let data = payload.chunks(batch_bytes.max(1));
     let data = data.map(|chunk| SnapshotPart::Data(payload.slice_ref(chunk)));
     data.chain([SnapshotPart::footer(offset, payload)]).collect()

@@ -13,12 +13,12 @@ use storage::planted::Defect;
 
 use crate::base::log;
 use crate::config::SnapshotSettings;
-use crate::data_dir::WITH_LEVEL_2;
+use crate::data_dir::FORMAT_WITH_LEVEL_2;
 use crate::metadata::features::{WEIR_VERSION, has_level_2};
 use crate::metadata::image::Image;
 use crate::metadata::record::{FeatureLevelRecord, Record};
 use crate::node::Node;
-use crate::reconciler::metadata_batches::{Batches, CommittedLog};
+use crate::reconciler::metadata_batches::{BatchSource, CommittedLog};
 use crate::reconciler::metadata_log::MetadataError;
 use crate::reconciler::metadata_snapshot::read_payload;
 
@@ -36,7 +36,7 @@ impl Node {
     }
 
     fn advance_metadata_start(&self) -> Result<(), MetadataError> {
-        let (committed, metadata) = (self.metadata.replayed(), self.hosted.metadata());
+        let (committed, metadata) = (self.metadata.published_state(), self.hosted.metadata());
         let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
         let trims_early = Defect::TrimmedBeforeSnapshotIsSynced.is_planted();
         let newest = match trims_early {
@@ -56,7 +56,7 @@ impl Node {
         let sizes: Vec<_> = sizes.filter(|(base, _)| *base >= start).collect();
         let skipped = segments.len() - sizes.len();
         let age_ms = |index: usize| Some(self.context.clock.wall_ms() - first_timestamp(&segments[skipped + index])?);
-        let cutoff = first_retained(&sizes, newest, &settings, age_ms);
+        let cutoff = first_retained_offset(&sizes, newest, &settings, age_ms);
         if !is_level_2 {
             // A repair may have trimmed the log already.
             return match cutoff.is_some() || start > 0 {
@@ -68,7 +68,7 @@ impl Node {
         let log = CommittedLog::of(reader);
         for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
             if read_payload(&log, base)?.is_some() || (trims_early && base == newest) {
-                self.metadata.require_format(WITH_LEVEL_2, &self.context)?;
+                self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
                 self.retention.apply_start_offsets(&[(metadata.clone(), base)]);
                 break;
             }
@@ -77,7 +77,7 @@ impl Node {
     }
 
     fn raise_standalone_to_level_2(&self) -> Result<(), MetadataError> {
-        self.metadata.require_format(WITH_LEVEL_2, &self.context)?;
+        self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
         let raise = |image: &Image| {
             let level_2 = Record::FeatureLevel(FeatureLevelRecord {
                 name: WEIR_VERSION.to_owned(),
@@ -93,7 +93,7 @@ impl Node {
 ///
 /// `segments` has their base offsets and sizes. `age_ms` gives the age of the first batch of the segment at an index: nothing in the
 /// segments before it is younger.
-fn first_retained(
+fn first_retained_offset(
     segments: &[(i64, u64)],
     newest_snapshot: i64,
     settings: &SnapshotSettings,
@@ -130,7 +130,7 @@ mod tests {
         let first = |newest, bytes, ms| {
             let mut settings = SnapshotSettings::default();
             (settings.retention_bytes, settings.retention_ms) = (bytes, ms);
-            first_retained(&segments, newest, &settings, |index| Some([40, 30, 20, 10][index]))
+            first_retained_offset(&segments, newest, &settings, |index| Some([40, 30, 20, 10][index]))
         };
         assert_eq!(first(30, None, None), None);
         assert_eq!(first(30, Some(400), Some(30)), None);

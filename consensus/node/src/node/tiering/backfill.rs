@@ -15,12 +15,12 @@ use crate::node::Node;
 use crate::store::partition::Partition;
 
 /// How long a replica rejects batches while waiting for the next copy to begin.
-const FROZEN_MS: u64 = 3_000;
+const APPEND_FREEZE_MS: u64 = 3_000;
 
 impl Node {
     /// Queues a snapshot install if this replica is next in line. Returns the local start offset to report.
     pub(crate) fn backfill(&self, partition: &Partition) -> Option<i64> {
-        let starts = self.local_starts(partition)?;
+        let starts = self.local_start_offsets(partition)?;
         let known = || starts.iter().filter_map(|(node, start)| Some(((*start)?, *node)));
         let ((first, source), own) = (known().min()?, self.meta.node_id);
         if known()
@@ -33,8 +33,8 @@ impl Node {
     }
 
     /// The nodes that may lack records which the remote log and another replica have; `None` if tiering is not being disabled.
-    pub(super) fn awaiting_backfill(&self, partition: &Partition) -> Option<Vec<i32>> {
-        let starts = self.local_starts(partition)?;
+    pub(super) fn nodes_awaiting_backfill(&self, partition: &Partition) -> Option<Vec<i32>> {
+        let starts = self.local_start_offsets(partition)?;
         let (log_start, _) = partition.committed_start()?;
         let lowest = partition.peer_disks.lowest_kept.lock().map(|it| it.max(log_start));
         let first = starts.iter().filter_map(|(_, start)| *start).chain(lowest).min();
@@ -44,7 +44,7 @@ impl Node {
 
     /// Whether a reassignment would remove records that no replica of its target has yet.
     pub(crate) fn removes_backfill_source(&self, partition: &Partition, wanted: &Assignment) -> bool {
-        let starts = self.local_starts(partition).unwrap_or_default().into_iter();
+        let starts = self.local_start_offsets(partition).unwrap_or_default().into_iter();
         let known = starts.filter_map(|(node, start)| Some((start?, wanted.removing_replicas.contains(&node))));
         // A table's replicas always report their start offsets, and its new replicas get the whole log anyway.
         !partition.remote_rules().is_enabled && known.min().is_some_and(|(_, is_removed)| is_removed)
@@ -53,22 +53,25 @@ impl Node {
     /// Keeps a replica's log from growing.
     pub(crate) fn freeze_for_backfill(&self, partition: &Partition) {
         let now_ms = self.context.clock.monotonic_ms();
-        partition.peer_disks.frozen_until_ms.store(now_ms + FROZEN_MS, Relaxed);
+        partition
+            .peer_disks
+            .frozen_until_ms
+            .store(now_ms + APPEND_FREEZE_MS, Relaxed);
         if partition.leader_epoch().is_some() {
             partition.transfer_leader(None, now_ms);
         }
     }
 
     /// Where each node's replica begins within the remote log, if that is known.
-    fn local_starts(&self, partition: &Partition) -> Option<Vec<(i32, Option<i64>)>> {
+    fn local_start_offsets(&self, partition: &Partition) -> Option<Vec<(i32, Option<i64>)>> {
         let (log_start, pointer) = partition.committed_start().filter(|_| partition.needs_local_log())?;
         let image = self.image();
         let known = image.partition(partition.id)?;
         let start_of = |node| match node == self.meta.node_id {
             _ if log_start >= pointer.end() => Some(log_start),
             true if partition.out_of_service().is_some() => None,
-            true => self.retention.keep_uploaded(partition),
-            false => partition.peer_disks.of(known.member(node)).kept_from,
+            true => self.retention.keep_uploaded_segments(partition),
+            false => partition.peer_disks.of_member(known.member(node)).kept_from,
         };
         let clamped = |start: i64| start.min(pointer.end()).max(log_start);
         // A replica that has left the group gets no more entries, so its files can replace no other log.

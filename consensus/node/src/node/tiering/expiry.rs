@@ -11,18 +11,18 @@ use crate::base::log;
 
 /// Limits the number of steps in which an idle log expires. Each step leaves two entries in the journal until the next
 /// segment is removed.
-const IDLE_STEPS: i64 = 256;
+const MAX_IDLE_EXPIRY_STEPS: i64 = 256;
 
 impl Task<'_> {
-    pub(super) async fn expire(&mut self) -> Result<(), TaskError> {
+    pub(super) async fn apply_retention(&mut self) -> Result<(), TaskError> {
         let Some(pointer) = self.partition.remote_pointer() else {
             return Ok(());
         };
         // This replica may lack records that the store lacks too.
-        self.commit_start(self.partition.log_start_offset()).await?;
+        self.commit_start_offset(self.partition.log_start_offset()).await?;
         let config = self.partition.settings().log.clone();
         let (now_ms, log_end) = (self.now_ms(), self.partition.reader().end_offset());
-        let step_ms = config.retention_ms.max(0) / IDLE_STEPS;
+        let step_ms = config.retention_ms.max(0) / MAX_IDLE_EXPIRY_STEPS;
         let is_too_soon = |(expired_ms, end)| end == log_end && now_ms < expired_ms + step_ms as u64;
         if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
             return Ok(());
@@ -34,12 +34,12 @@ impl Task<'_> {
                 ms => self
                     .node
                     .retention
-                    .expiry_ms()
+                    .expiry_clock_ms()
                     .map_or(i64::MIN, |it| it.saturating_sub(ms)),
             },
             max_bytes: u64::try_from(config.retention_bytes).unwrap_or(u64::MAX),
         };
-        let (local, bytes) = self.not_uploaded(&pointer)?;
+        let (local, bytes) = self.local_only_extents(&pointer)?;
         let expired = retention.expired_below(
             self.node.remote_reader(),
             (self.partition.id, &pointer),
@@ -49,7 +49,7 @@ impl Task<'_> {
             return Ok(());
         };
         if self.confirm_settings().await && self.partition.settings().log == config {
-            self.commit_start(start).await?;
+            self.commit_start_offset(start).await?;
             self.leader.expired = Some((now_ms, log_end));
             log::info!(partition = %self.partition, log_start_offset = start, "expired records of a tiered log");
         }
@@ -57,7 +57,7 @@ impl Task<'_> {
     }
 
     /// The committed local segments from the remote end on, and the bytes of the whole local log from there.
-    fn not_uploaded(&self, pointer: &Pointer) -> Result<(Vec<Extent>, u64), LogError> {
+    fn local_only_extents(&self, pointer: &Pointer) -> Result<(Vec<Extent>, u64), LogError> {
         let (reader, from) = (self.partition.reader(), pointer.end());
         let (segments, log_end, committed) = (reader.segments(), reader.end(), reader.committed());
         let (mut extents, mut total) = (Vec::new(), 0);
@@ -90,12 +90,12 @@ impl Task<'_> {
         Ok((extents, total))
     }
 
-    pub(super) async fn commit_start(&self, offset: i64) -> Result<(), TaskError> {
+    pub(super) async fn commit_start_offset(&self, offset: i64) -> Result<(), TaskError> {
         if offset > self.committed_start() {
             self.propose(|replica| replica.propose_start(offset)).await?;
         }
         while offset > self.committed_start() {
-            self.pause().await?;
+            self.sleep_and_check_leading().await?;
         }
         Ok(())
     }

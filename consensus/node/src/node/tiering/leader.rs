@@ -13,9 +13,9 @@ use remote::{Compaction, CompactionOptions, Garbage, Kind, Manifest, Pointer, Re
 use storage::planted::Defect;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::status::Progress;
-use super::upload::Uploadable;
-use super::{LOG_TARGET, POLL_MS, TaskError, Tiering, epoch_of, owner_of};
+use super::status::UploadProgress;
+use super::upload::UploadableRange;
+use super::{LOG_TARGET, POLL_INTERVAL_MS, TaskError, Tiering, leader_epoch_of, owner_of};
 use crate::base::log;
 use crate::config::RemoteRules;
 use crate::node::Node;
@@ -25,13 +25,13 @@ use crate::store::partition::Partition;
 /// If more rounds than this have pending deletes, a sweep replaces the oldest.
 const MAX_WAITING_DELETES: usize = 1_000;
 /// The store is claimed shortly after the first topic is tiered. An unclaimed store is not an error for this long.
-const CLAIM_GRACE_MS: u64 = 10_000;
+const STORE_CLAIM_GRACE_MS: u64 = 10_000;
 
 /// The state of one leadership.
 pub(super) struct Leader {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: i32,
-    pub(super) progress: Arc<Mutex<Progress>>,
+    pub(super) progress: Arc<Mutex<UploadProgress>>,
     began_ms: u64,
     pub(super) counter: u64,
     pub(super) is_reconciled: bool,
@@ -57,7 +57,7 @@ pub(super) struct Task<'a> {
 }
 
 /// What the next round is for.
-enum Purpose {
+enum RoundKind {
     Enable,
     Disable,
     Update(Pointer),
@@ -68,7 +68,7 @@ impl Leader {
         tiering: &Tiering,
         partition: Arc<Partition>,
         epoch: i32,
-        progress: Arc<Mutex<Progress>>,
+        progress: Arc<Mutex<UploadProgress>>,
     ) -> Self {
         let now_ms = tiering.runtime.monotonic_ms();
         Leader {
@@ -100,9 +100,9 @@ impl Leader {
         };
         task.repair_if_requested().await;
         // A failure in one of these steps does not skip the others.
-        let expired = task.expire().await;
-        let has_more = task.next_round().await;
-        task.record_comparison(has_more.as_ref().err());
+        let expired = task.apply_retention().await;
+        let has_more = task.run_next_round().await;
+        task.record_divergence_check(has_more.as_ref().err());
         let deleted = task.delete_garbage().await;
         if has_more.is_err() {
             task.leader.compaction = None;
@@ -115,17 +115,17 @@ impl Leader {
 }
 
 impl<'a> Task<'a> {
-    async fn next_round(&mut self) -> Result<bool, TaskError> {
-        let uploadable = self.uploadable()?;
-        let purpose = self.purpose(uploadable.is_some());
+    async fn run_next_round(&mut self) -> Result<bool, TaskError> {
+        let uploadable = self.find_uploadable_range()?;
+        let purpose = self.next_round_kind(uploadable.is_some());
         if purpose.is_none() && self.leader.is_reconciled {
             return Ok(false);
         }
         let is_claimed = owner_of(&self.node.image())?.is_some_and(|(_, is_claimed)| is_claimed);
-        if !is_claimed && self.now_ms() < self.leader.began_ms + CLAIM_GRACE_MS {
+        if !is_claimed && self.now_ms() < self.leader.began_ms + STORE_CLAIM_GRACE_MS {
             return Err(TaskError::Deposed);
         }
-        if matches!(purpose, Some(Purpose::Disable)) && self.leader.is_reconciled {
+        if matches!(purpose, Some(RoundKind::Disable)) && self.leader.is_reconciled {
             self.check_backfilled()?;
         }
         let _round = self.tiering.rounds.acquire().await;
@@ -134,13 +134,13 @@ impl<'a> Task<'a> {
             self.reconcile(reader).await?;
             return Ok(true);
         }
-        let (writer, topic) = (self.writer(reader), self.partition.topic.clone());
+        let (writer, topic) = (self.new_round_writer(reader), self.partition.topic.clone());
         let empty = Manifest::empty(writer.new_id(Kind::Manifest, 0), &topic, self.partition.start_offset());
         match purpose {
-            Some(Purpose::Update(pointer)) => self.update(reader, &writer, &pointer, uploadable).await,
+            Some(RoundKind::Update(pointer)) => self.run_update_round(reader, &writer, &pointer, uploadable).await,
             Some(_) if !self.confirm_settings().await => Ok(false),
-            Some(Purpose::Enable) => {
-                self.commit(reader, empty, Garbage::default()).await?;
+            Some(RoundKind::Enable) => {
+                self.commit_manifest(reader, empty, Garbage::default()).await?;
                 log::info!(partition = %self.partition, "tiered storage is enabled");
                 Ok(true)
             }
@@ -151,7 +151,7 @@ impl<'a> Task<'a> {
                     ..empty
                 };
                 (self.leader.has_orphans, self.leader.compaction) = (true, None);
-                self.commit(reader, manifest, Garbage::default()).await?;
+                self.commit_manifest(reader, manifest, Garbage::default()).await?;
                 log::info!(partition = %self.partition, "tiered storage is disabled; deleting the remote log");
                 Ok(false)
             }
@@ -160,7 +160,10 @@ impl<'a> Task<'a> {
 
     /// Ends the task, which is soon retried, unless every replica can do without the remote log.
     fn check_backfilled(&self) -> Result<(), TaskError> {
-        let nodes = self.node.awaiting_backfill(&self.partition).ok_or(TaskError::Deposed)?;
+        let nodes = self
+            .node
+            .nodes_awaiting_backfill(&self.partition)
+            .ok_or(TaskError::Deposed)?;
         if nodes.is_empty() {
             return Ok(());
         }
@@ -170,33 +173,33 @@ impl<'a> Task<'a> {
         Err(TaskError::Deposed)
     }
 
-    fn purpose(&mut self, has_uploadable: bool) -> Option<Purpose> {
+    fn next_round_kind(&mut self, has_uploadable: bool) -> Option<RoundKind> {
         let (rules, pointer) = (self.rules, self.partition.remote_pointer());
         if pointer.is_none() || self.compaction_options().is_none() {
             self.leader.compaction = None;
         }
         let Some(pointer) = pointer else {
-            return rules.is_enabled.then_some(Purpose::Enable);
+            return rules.is_enabled.then_some(RoundKind::Enable);
         };
         // Require `remote.log.delete.on.disable`, or a metadata rollback to before the topic was tiered would delete
         // its history.
         if !rules.is_enabled && rules.deletes_on_disable {
-            return Some(Purpose::Disable);
+            return Some(RoundKind::Disable);
         }
         let is_compaction_due = self.leader.compaction.is_some()
             || (self.tiering.compaction.available_permits() > 0
                 && self.compaction_options().is_some_and(|it| it.is_due(&pointer)));
         let is_due = has_uploadable || is_compaction_due || self.committed_start() > pointer.log_start;
-        is_due.then_some(Purpose::Update(pointer))
+        is_due.then_some(RoundKind::Update(pointer))
     }
 
     /// A round that drops what has expired, uploads, and then compacts.
-    async fn update(
+    async fn run_update_round(
         &mut self,
         reader: &Reader,
         writer: &Writer,
         pointer: &Pointer,
-        uploadable: Option<Uploadable>,
+        uploadable: Option<UploadableRange>,
     ) -> Result<bool, TaskError> {
         let (id, log_start) = (writer.new_id(Kind::Manifest, 0), self.committed_start());
         let mut garbage = Garbage::default();
@@ -231,7 +234,7 @@ impl<'a> Task<'a> {
         if is_changed || garbage.needs_sweep {
             manifest.spill(writer).await?;
             self.leader.has_orphans = had_orphans;
-            self.commit(reader, manifest, garbage).await?;
+            self.commit_manifest(reader, manifest, garbage).await?;
             self.leader.has_orphans = has_failed;
         } else {
             self.leader.has_orphans = had_orphans || has_failed;
@@ -242,7 +245,7 @@ impl<'a> Task<'a> {
 
     fn compaction_options(&self) -> Option<CompactionOptions> {
         let settings = self.partition.settings();
-        let now_ms = self.node.retention.expiry_ms()?;
+        let now_ms = self.node.retention.expiry_clock_ms()?;
         (settings.log.compact && self.rules.is_enabled).then(|| CompactionOptions {
             config: settings.log.compaction,
             now_ms,
@@ -284,7 +287,7 @@ impl<'a> Task<'a> {
     }
 
     /// Writes a manifest whose objects are in the store, and commits its pointer.
-    pub(super) async fn commit(
+    pub(super) async fn commit_manifest(
         &mut self,
         reader: &Reader,
         manifest: Manifest,
@@ -318,7 +321,7 @@ impl<'a> Task<'a> {
             .last_pointer()
             .is_none_or(|it| it.manifest != pointer.manifest)
         {
-            self.pause().await?;
+            self.sleep_and_check_leading().await?;
             if Defect::RemoteProposalTimesOut.is_planted() && self.now_ms() > give_up_ms {
                 return Err(TaskError::Deposed);
             }
@@ -404,7 +407,7 @@ impl<'a> Task<'a> {
     }
 
     /// Starts a new round and returns its writer.
-    pub(super) fn writer(&mut self, reader: &Reader) -> Writer {
+    pub(super) fn new_round_writer(&mut self, reader: &Reader) -> Writer {
         self.leader.counter += 1;
         let settings = self.tiering.settings();
         Writer {
@@ -436,7 +439,7 @@ impl<'a> Task<'a> {
                 self.node.flusher.push(&self.partition, Urgency::Now);
                 return Ok(());
             }
-            self.pause().await?;
+            self.sleep_and_check_leading().await?;
         }
     }
 
@@ -450,14 +453,14 @@ impl<'a> Task<'a> {
                 && self.partition.settings().log == log)
     }
 
-    pub(super) async fn pause(&self) -> Result<(), TaskError> {
-        self.tiering.runtime.sleep(POLL_MS).await;
+    pub(super) async fn sleep_and_check_leading(&self) -> Result<(), TaskError> {
+        self.tiering.runtime.sleep(POLL_INTERVAL_MS).await;
         self.check_leading()
     }
 
     pub(super) fn check_leading(&self) -> Result<(), TaskError> {
-        let is_leading =
-            epoch_of(&self.partition) == Some(self.leader.epoch) || Defect::RemotePointerInLaterEpoch.is_planted();
+        let is_leading = leader_epoch_of(&self.partition) == Some(self.leader.epoch)
+            || Defect::RemotePointerInLaterEpoch.is_planted();
         match is_leading && !self.partition.is_closed() && !self.tiering.is_stopping() {
             true => Ok(()),
             false => Err(TaskError::Deposed),

@@ -37,22 +37,22 @@ use crate::base::log;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use leader::Leader;
-use ownership::Controller;
+use ownership::ControllerTaskState;
 pub use ownership::{owner_of, owner_records};
 pub use read::{ReadError, TieredRead};
 pub use settings::RemoteSettings;
-use status::{Progress, ReadFailure};
+use status::{ReadFailure, UploadProgress};
 pub use status::{RemoteStatus, StoreStatus};
 
 const LOG_TARGET: &str = "broker::node::tiering";
 /// Partitions are scanned for new leaderships at least this often.
-const SCAN_MS: u64 = 1_000;
+const LEADERSHIP_SCAN_INTERVAL_MS: u64 = 1_000;
 const FIRST_RETRY_MS: u64 = 500;
 const MAX_RETRY_MS: u64 = 30_000;
 /// How often a task polls for a local event, such as a commit.
-const POLL_MS: u64 = 10;
+const POLL_INTERVAL_MS: u64 = 10;
 /// A decision that the controller has not confirmed after this long is dropped, and made again later.
-const CONFIRMATION_MS: u64 = 2_000;
+const METADATA_CONFIRM_TIMEOUT_MS: u64 = 2_000;
 
 /// What a node needs for tiered storage.
 pub struct RemoteStorage {
@@ -82,8 +82,8 @@ pub(crate) struct Tiering {
     compaction: Arc<Semaphore>,
     /// One sweep at a time: each holds a listing.
     sweep: Semaphore,
-    leaderships: Mutex<BTreeMap<GroupId, Leadership>>,
-    controller: Mutex<Controller>,
+    leaderships: Mutex<BTreeMap<GroupId, LedPartition>>,
+    controller: Mutex<ControllerTaskState>,
     read_failures: Mutex<BTreeMap<GroupId, ReadFailure>>,
     repairs: Mutex<repair_requests::Repairs>,
     next_scan_ms: AtomicU64,
@@ -91,14 +91,14 @@ pub(crate) struct Tiering {
 }
 
 /// A tiered partition that this node leads.
-struct Leadership {
+struct LedPartition {
     partition: Arc<Partition>,
     epoch: i32,
     /// `None` while a task is running.
     leader: Option<Box<Leader>>,
     due_ms: u64,
     failures: u32,
-    progress: Arc<Mutex<Progress>>,
+    progress: Arc<Mutex<UploadProgress>>,
 }
 
 /// Why a task ended early.
@@ -195,11 +195,11 @@ impl Node {
         if now_ms < tiering.next_scan_ms.load(Ordering::Relaxed) || tiering.is_stopping() {
             return;
         }
-        let next_ms = now_ms + tiering.settings().interval_ms.min(SCAN_MS);
+        let next_ms = now_ms + tiering.settings().interval_ms.min(LEADERSHIP_SCAN_INTERVAL_MS);
         tiering.next_scan_ms.store(next_ms, Ordering::Relaxed);
         let Some(node) = tiering.node.upgrade() else { return };
         tiering.run_controller(&node, now_ms);
-        tiering.run_leaders(&node, now_ms);
+        tiering.spawn_leader_tasks(&node, now_ms);
         tiering.run_recoveries(&node, now_ms);
         tiering.expire_read_failures(now_ms);
         tiering.slots.release_idle();
@@ -225,18 +225,18 @@ impl Tiering {
         self.is_stopping.load(Ordering::SeqCst)
     }
 
-    fn run_leaders(self: &Arc<Self>, node: &Arc<Node>, now_ms: u64) {
+    fn spawn_leader_tasks(self: &Arc<Self>, node: &Arc<Node>, now_ms: u64) {
         let (topics, mut all) = (node.hosted.topics.load_full(), self.leaderships.lock());
-        all.retain(|_, led| !led.partition.is_closed() && epoch_of(&led.partition) == Some(led.epoch));
+        all.retain(|_, led| !led.partition.is_closed() && leader_epoch_of(&led.partition) == Some(led.epoch));
         for partition in topics.partitions() {
             let is_tiered = || partition.remote_rules().is_enabled || partition.remote_state().is_some();
-            let Some(epoch) = epoch_of(partition).filter(|_| !partition.is_closed() && is_tiered()) else {
+            let Some(epoch) = leader_epoch_of(partition).filter(|_| !partition.is_closed() && is_tiered()) else {
                 continue;
             };
             let led = all.entry(partition.id).or_insert_with(|| {
-                let progress = Arc::<Mutex<Progress>>::default();
+                let progress = Arc::<Mutex<UploadProgress>>::default();
                 let leader = Leader::new(self, partition.clone(), epoch, progress.clone());
-                Leadership {
+                LedPartition {
                     partition: partition.clone(),
                     epoch,
                     leader: Some(Box::new(leader)),
@@ -255,7 +255,7 @@ impl Tiering {
     async fn run_leader_task(self: Arc<Self>, node: Arc<Node>, mut leader: Box<Leader>) {
         let (partition, progress) = (leader.partition.clone(), leader.progress.clone());
         let outcome = loop {
-            match self.polled_regularly(leader.run(&node, &self)).await {
+            match self.with_periodic_wakeup(leader.run(&node, &self)).await {
                 Ok(true) => progress.lock().error = None,
                 outcome => break outcome,
             }
@@ -283,11 +283,11 @@ impl Tiering {
 
     /// Polls `future` periodically, because an overloaded cache does not wake all waiters. A fetch times out, but a
     /// leader would wait forever.
-    async fn polled_regularly<T>(&self, future: impl Future<Output = T>) -> T {
-        let (mut future, mut timer) = (pin!(future), self.runtime.sleep(SCAN_MS));
+    async fn with_periodic_wakeup<T>(&self, future: impl Future<Output = T>) -> T {
+        let (mut future, mut timer) = (pin!(future), self.runtime.sleep(LEADERSHIP_SCAN_INTERVAL_MS));
         poll_fn(|context| {
             while timer.as_mut().poll(context).is_ready() {
-                timer = self.runtime.sleep(SCAN_MS);
+                timer = self.runtime.sleep(LEADERSHIP_SCAN_INTERVAL_MS);
             }
             future.as_mut().poll(context)
         })
@@ -303,17 +303,17 @@ impl Tiering {
     /// Waits briefly for the controller to confirm that this node's metadata is current. Returns `false` on timeout.
     async fn confirm_metadata(&self, node: &Node) -> bool {
         let decided_ms = node.context.clock.monotonic_ms();
-        while !node.context.lease.confirms(decided_ms) {
-            if node.context.clock.monotonic_ms() > decided_ms + CONFIRMATION_MS {
+        while !node.context.lease.check_confirmed_after(decided_ms) {
+            if node.context.clock.monotonic_ms() > decided_ms + METADATA_CONFIRM_TIMEOUT_MS {
                 return false;
             }
-            self.runtime.sleep(POLL_MS).await;
+            self.runtime.sleep(POLL_INTERVAL_MS).await;
         }
         true
     }
 }
 
-fn epoch_of(partition: &Partition) -> Option<i32> {
+fn leader_epoch_of(partition: &Partition) -> Option<i32> {
     match Defect::RemoteRoundBeforeEstablished.is_planted() {
         true => partition.leader_epoch(),
         false => partition.established_epoch(),

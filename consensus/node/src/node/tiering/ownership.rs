@@ -9,8 +9,8 @@ use consensus::AppendError;
 use remote::{Lane, Owner, RemoteError};
 use uuid::Uuid;
 
-use super::purge::Purges;
-use super::{LOG_TARGET, POLL_MS, TaskError, Tiering};
+use super::purge::PurgeSchedule;
+use super::{LOG_TARGET, POLL_INTERVAL_MS, TaskError, Tiering};
 use crate::MetadataError;
 use crate::base::log;
 use crate::config::says_tiered;
@@ -19,15 +19,15 @@ use crate::metadata::image::{Image, ResourceType};
 use crate::metadata::record::Record;
 use crate::node::Node;
 
-pub(super) const SECTION: &str = "remote";
-const OWNER: &str = "owner";
-const CLAIMED: &str = "claimed";
+pub(super) const STATE_SECTION: &str = "remote";
+const OWNER_KEY: &str = "owner";
+const CLAIMED_KEY: &str = "claimed";
 /// The owner is read this often, so that health shows a lost store even if all partitions are idle.
-const PROBE_MS: u64 = 60_000;
+const OWNER_PROBE_INTERVAL_MS: u64 = 60_000;
 
 /// The state of the controller's task for the remote store.
 #[derive(Default)]
-pub(super) struct Controller {
+pub(super) struct ControllerTaskState {
     is_running: bool,
     pub(super) due_ms: u64,
     failures: u32,
@@ -35,19 +35,19 @@ pub(super) struct Controller {
     untiered_at: Option<i64>,
     pub(super) error: Option<String>,
     pub(super) saving_error: Option<String>,
-    pub(super) purges: Purges,
+    pub(super) purges: PurgeSchedule,
 }
 
 /// The store's owner according to the metadata, and whether the claim has been written to the store.
 pub fn owner_of(image: &Image) -> Result<Option<(Owner, bool)>, RemoteError> {
-    let owner = image.state(SECTION, OWNER).map(Owner::decode).transpose()?;
-    Ok(owner.map(|owner| (owner, image.state(SECTION, CLAIMED).is_some())))
+    let owner = image.state(STATE_SECTION, OWNER_KEY).map(Owner::decode).transpose()?;
+    Ok(owner.map(|owner| (owner, image.state(STATE_SECTION, CLAIMED_KEY).is_some())))
 }
 
 /// The metadata records that store an owner: the inverse of [`owner_of`].
 pub fn owner_records(owner: &Owner, is_claimed: bool) -> Vec<Record> {
-    let claimed = is_claimed.then(|| Record::state(SECTION, CLAIMED, Some("true")));
-    [Record::state(SECTION, OWNER, Some(&owner.encode()))]
+    let claimed = is_claimed.then(|| Record::state(STATE_SECTION, CLAIMED_KEY, Some("true")));
+    [Record::state(STATE_SECTION, OWNER_KEY, Some(&owner.encode()))]
         .into_iter()
         .chain(claimed)
         .collect()
@@ -66,10 +66,10 @@ impl Tiering {
             return;
         }
         if !node.is_controller() {
-            *controller = Controller::default();
+            *controller = ControllerTaskState::default();
             return;
         }
-        if image.state(SECTION, OWNER).is_none() {
+        if image.state(STATE_SECTION, OWNER_KEY).is_none() {
             if controller.untiered_at == Some(image.offset()) || !has_tiered_topic(&image) {
                 // A claim that failed is not retried, so its error would stay.
                 (controller.untiered_at, controller.error) = (Some(image.offset()), None);
@@ -88,13 +88,13 @@ impl Tiering {
     }
 
     async fn run_controller_task(self: Arc<Self>, node: Arc<Node>) {
-        let outcome = match self.claim(&node).await {
+        let outcome = match self.claim_store(&node).await {
             Ok(()) => self.purge_deleted_topics(&node).await,
             failed => failed,
         };
         let mut controller = self.controller.lock();
         let pause_ms = match &outcome {
-            Ok(()) => PROBE_MS,
+            Ok(()) => OWNER_PROBE_INTERVAL_MS,
             Err(_) => self.backoff_ms(controller.failures),
         };
         controller.failures = if outcome.is_ok() { 0 } else { controller.failures + 1 };
@@ -108,7 +108,7 @@ impl Tiering {
         }
     }
 
-    async fn claim(&self, node: &Node) -> Result<(), TaskError> {
+    async fn claim_store(&self, node: &Node) -> Result<(), TaskError> {
         let known = owner_of(&node.image())?;
         let is_claimed = known.as_ref().is_some_and(|(_, is_claimed)| *is_claimed);
         let owner = self.wanted_owner(node, known.clone())?;
@@ -189,7 +189,7 @@ impl Tiering {
             Err(_) => return Err(TaskError::Deposed),
         };
         while is_leading() && node.image().offset() + 1 < end.offset {
-            self.runtime.sleep(POLL_MS).await;
+            self.runtime.sleep(POLL_INTERVAL_MS).await;
         }
         is_leading().then_some(()).ok_or(TaskError::Deposed)
     }

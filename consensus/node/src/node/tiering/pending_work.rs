@@ -7,34 +7,34 @@ use remote::{CompactionOptions, Pointer};
 use super::RemoteStatus;
 use crate::base::watchdog::{Pending, Work};
 use crate::node::Node;
-use crate::node::pending_work::is_observable;
+use crate::node::pending_work::can_inspect_log;
 use crate::store::partition::Partition;
 
-const ADVICE: &str = "run `weir remote status`, and check the broker's log";
-const SWITCH: Work = Work {
+const STALL_ADVICE: &str = "run `weir remote status`, and check the broker's log";
+const TIERING_TOGGLE_STALLED: Work = Work {
     kind: "tiering_stalled",
     symptom: "the change of remote.storage.enable is not taking effect",
     advice: "check the broker's log; to disable tiering, every replica must be running and have disk space for all records; \
         if the only replica that had them all was lost, enable tiering again",
 };
-const UPLOAD: Work = Work {
+const UPLOAD_STALLED: Work = Work {
     kind: "upload_stalled",
     symptom: "segments are due but are not being uploaded",
-    advice: ADVICE,
+    advice: STALL_ADVICE,
 };
-const COMPACTION: Work = Work {
+const COMPACTION_STALLED: Work = Work {
     kind: "compaction_stalled",
     symptom: "compaction of the remote log is due but is not advancing",
-    advice: ADVICE,
+    advice: STALL_ADVICE,
 };
-const RETENTION: Work = Work {
+const RETENTION_STALLED: Work = Work {
     kind: "retention_stalled",
     symptom: "expired remote segments are not being deleted",
-    advice: ADVICE,
+    advice: STALL_ADVICE,
 };
 
 /// An outage of the store has its own warning, and may end by itself. It is a stall only after this time.
-const OUTAGE_MS: u64 = 600_000;
+const STORE_OUTAGE_GRACE_MS: u64 = 600_000;
 /// An idle log expires in steps that are shorter than `retention.ms` divided by this.
 const EXPIRY_STEPS: i64 = 128;
 
@@ -51,7 +51,7 @@ impl Node {
         let activity = if is_busy { tiering.runtime.monotonic_ms() } else { 0 };
         let led = topics
             .partitions()
-            .filter(|it| it.leader_epoch().is_some() && is_observable(it));
+            .filter(|it| it.leader_epoch().is_some() && can_inspect_log(it));
         let led = Vec::from_iter(led.filter_map(|it| Some((it, self.remote_status(it)?))));
         // In the worst case, one partition gets its turn to compact in each interval.
         let compacted = led.iter().filter(|(it, _)| it.settings().log.compact).count() as u64;
@@ -66,14 +66,14 @@ impl Node {
                     pending_retention(partition, pointer, wall_ms),
                 ],
                 _ if self.has_follower_catching_up(partition) => continue,
-                _ => [Some(SWITCH.at(rules.is_enabled.into())), None, None],
+                _ => [Some(TIERING_TOGGLE_STALLED.at(rules.is_enabled.into())), None, None],
             };
             all.extend(pending.into_iter().flatten().map(|pending| {
                 let pending = pending
                     .of(&partition.topic, partition.id.partition)
                     .after(settings.interval_ms);
                 match status.upload_error {
-                    Some(_) => pending.after(OUTAGE_MS),
+                    Some(_) => pending.after(STORE_OUTAGE_GRACE_MS),
                     None if rules.is_enabled => pending.queued(activity),
                     // Replicas first copy the records that they lack.
                     None => pending.queued(activity + self.installs.activity.load(Relaxed)),
@@ -97,7 +97,7 @@ fn pending_upload(partition: &Partition, pointer: &Pointer, status: &RemoteStatu
         Some(_) => u64::try_from(rules.copy_lag_ms).ok()?,
         None => return None,
     };
-    Some(UPLOAD.at(pointer.end()).after(delay_ms))
+    Some(UPLOAD_STALLED.at(pointer.end()).after(delay_ms))
 }
 
 fn pending_compaction(partition: &Partition, pointer: &Pointer, now_ms: i64) -> Option<Pending> {
@@ -112,7 +112,7 @@ fn pending_compaction(partition: &Partition, pointer: &Pointer, now_ms: i64) -> 
     let min_lag_ms = log.compaction.min_lag_ms.max(0) as u64;
     let clean_bytes = pointer.all.bytes.saturating_sub(pointer.all.dirty_bytes);
     let position = pointer.all.dirty_since_ms.wrapping_add(clean_bytes as i64);
-    (log.compact && options.is_due(pointer)).then(|| COMPACTION.at(position).after(min_lag_ms))
+    (log.compact && options.is_due(pointer)).then(|| COMPACTION_STALLED.at(position).after(min_lag_ms))
 }
 
 fn pending_retention(partition: &Partition, pointer: &Pointer, now_ms: i64) -> Option<Pending> {
@@ -126,5 +126,5 @@ fn pending_retention(partition: &Partition, pointer: &Pointer, now_ms: i64) -> O
         () if log.delete && is_too_old => log.retention_ms / EXPIRY_STEPS,
         () => return None,
     };
-    Some(RETENTION.at(first.end).after(delay_ms as u64))
+    Some(RETENTION_STALLED.at(first.end).after(delay_ms as u64))
 }

@@ -14,11 +14,11 @@ use crate::node::Node;
 /// After a deletion the store is listed once more after this long, for uploads that were in flight.
 const RELIST_DELAY_MS: u64 = 300_000;
 /// The maximum number of unknown topic ids to report.
-const MAX_UNKNOWN: usize = 100;
+const MAX_REPORTED_UNKNOWN_TOPICS: usize = 100;
 
 /// When the root of the store is listed next.
 #[derive(Default)]
-pub(super) struct Purges {
+pub(super) struct PurgeSchedule {
     /// How many topics had been deleted at the last listing.
     deletions: Option<u64>,
     due_ms: u64,
@@ -26,9 +26,9 @@ pub(super) struct Purges {
     pub(super) unknown: Vec<Uuid>,
 }
 
-impl Purges {
+impl PurgeSchedule {
     pub(super) fn is_due(&self, node: &Node, now_ms: u64) -> bool {
-        now_ms >= self.due_ms || self.deletions != Some(node.metadata.replayed().history.deletions())
+        now_ms >= self.due_ms || self.deletions != Some(node.metadata.published_state().history.deletions())
     }
 }
 
@@ -38,7 +38,7 @@ impl Tiering {
         if !self.controller.lock().purges.is_due(node, now_ms) {
             return Ok(());
         }
-        let (state, mut unknown) = (node.metadata.replayed(), Vec::new());
+        let (state, mut unknown) = (node.metadata.published_state(), Vec::new());
         let deleted: std::collections::BTreeSet<_> = state.history.deleted_after(0).collect();
         for name in self.bucket.list_root().await? {
             let Some(id) = Uuid::try_parse(&name).ok().filter(|id| topic_prefix(*id) == name) else {
@@ -59,7 +59,7 @@ impl Tiering {
                     objects = names.len(),
                     "deleted the remote log of a deleted topic"
                 );
-            } else if is_unknown && unknown.len() < MAX_UNKNOWN {
+            } else if is_unknown && unknown.len() < MAX_REPORTED_UNKNOWN_TOPICS {
                 unknown.push(id);
             }
         }
@@ -70,7 +70,7 @@ impl Tiering {
         } else {
             interval_ms.min(RELIST_DELAY_MS)
         };
-        *purges = Purges {
+        *purges = PurgeSchedule {
             deletions,
             due_ms: now_ms + pause_ms,
             unknown,

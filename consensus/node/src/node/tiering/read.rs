@@ -45,7 +45,7 @@ impl Node {
         waker: &Waker,
     ) -> Result<TieredRead, ReadError> {
         loop {
-            let (start, first_local, pointer) = partition.tiers();
+            let (start, first_local, pointer) = partition.tier_boundaries();
             let out_of_range = LogError::OutOfRange {
                 offset: from,
                 start,
@@ -94,7 +94,7 @@ impl Node {
         limit: LogPosition,
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, RemoteError> {
-        let (start, first_local, Some(pointer)) = partition.tiers() else {
+        let (start, first_local, Some(pointer)) = partition.tier_boundaries() else {
             return Ok(None);
         };
         let (log, offsets) = ((partition.id, &pointer), start..first_local.min(limit.offset));
@@ -114,7 +114,7 @@ impl Node {
         limit: LogPosition,
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, RemoteError> {
-        let (start, first_local, Some(pointer)) = partition.tiers() else {
+        let (start, first_local, Some(pointer)) = partition.tier_boundaries() else {
             return Ok(local);
         };
         let (log, offsets) = ((partition.id, &pointer), start..first_local.min(limit.offset));

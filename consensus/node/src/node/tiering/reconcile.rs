@@ -29,7 +29,7 @@ impl Task<'_> {
             (Some(newest), _) if newest.round.epoch >= self.leader.epoch => {
                 let (found, epoch) = (newest.round.epoch, self.leader.epoch);
                 return self
-                    .diverged(format!(
+                    .report_divergence(format!(
                         "another leader wrote it in epoch {found}, not before this leader's epoch {epoch}"
                     ))
                     .await;
@@ -37,22 +37,22 @@ impl Task<'_> {
             (Some(newest), _) => {
                 let manifest = reader.bucket().get_manifest(group, *newest).await?;
                 let log = self.partition.reader();
-                if let Some(reason) = mismatch(log, log.committed(), &manifest.pointer())? {
-                    return self.diverged(reason).await;
+                if let Some(reason) = find_log_mismatch(log, log.committed(), &manifest.pointer())? {
+                    return self.report_divergence(reason).await;
                 }
                 log::info!(partition = %self.partition, remote_end = manifest.end, "adopting a manifest of an earlier leader");
-                let id = self.writer(reader).new_id(Kind::Manifest, 0);
+                let id = self.new_round_writer(reader).new_id(Kind::Manifest, 0);
                 self.leader.has_orphans = true;
-                self.commit(reader, Manifest { id, ..manifest }, Garbage::default())
+                self.commit_manifest(reader, Manifest { id, ..manifest }, Garbage::default())
                     .await?;
             }
             (None, Some(pointer)) if pointer.end() > self.partition.reader().committed() => {
                 return self
-                    .diverged(format!("it ends at offset {}, after the local log", pointer.end()))
+                    .report_divergence(format!("it ends at offset {}, after the local log", pointer.end()))
                     .await;
             }
-            (None, Some(pointer)) if !listed.contains(&pointer.manifest) && self.needs_segments(&pointer) => {
-                return self.diverged("its manifest is missing".to_owned()).await;
+            (None, Some(pointer)) if !listed.contains(&pointer.manifest) && self.needs_remote_segments(&pointer) => {
+                return self.report_divergence("its manifest is missing".to_owned()).await;
             }
             // The previous leader has not finished its deletes.
             (None, _) if listed.len() > 1 => self.leader.sweep_ms = self.leader.sweep_ms.min(self.deletion_due_ms()),
@@ -63,7 +63,7 @@ impl Task<'_> {
     }
 
     /// Publishes for `weir remote verify` whether the remote log has diverged, given how the last round ended.
-    pub(super) fn record_comparison(&self, error: Option<&TaskError>) {
+    pub(super) fn record_divergence_check(&self, error: Option<&TaskError>) {
         let comparison = &mut self.leader.progress.lock().comparison;
         match error {
             _ if self.leader.is_reconciled => *comparison = Some(Ok(())),
@@ -75,12 +75,12 @@ impl Task<'_> {
     }
 
     /// A lost manifest does not matter if all remote records are deleted, or tiering is being disabled.
-    fn needs_segments(&self, pointer: &Pointer) -> bool {
+    fn needs_remote_segments(&self, pointer: &Pointer) -> bool {
         self.committed_start() < pointer.end() && (self.rules.is_enabled || !self.rules.deletes_on_disable)
     }
 
     /// Reports divergence only if a majority confirms that this node is still the leader.
-    async fn diverged(&self, reason: String) -> Result<(), TaskError> {
+    async fn report_divergence(&self, reason: String) -> Result<(), TaskError> {
         match self.partition.confirm_lead_in(self.leader.epoch).await {
             Ok(()) => Err(TaskError::Diverged(reason)),
             Err(_) => Err(TaskError::Deposed),
@@ -89,7 +89,11 @@ impl Task<'_> {
 }
 
 /// Returns the reason if a remote log does not match the local log up to `log_end`.
-pub(super) fn mismatch(reader: &LogReader, log_end: i64, remote: &Pointer) -> Result<Option<String>, LogError> {
+pub(super) fn find_log_mismatch(
+    reader: &LogReader,
+    log_end: i64,
+    remote: &Pointer,
+) -> Result<Option<String>, LogError> {
     let last = remote.end() - 1;
     if remote.end() > log_end {
         return Ok(Some(format!("it ends at offset {}, after the local log", remote.end())));

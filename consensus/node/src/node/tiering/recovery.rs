@@ -15,10 +15,10 @@ use storage::planted::Defect;
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 
-use super::reconcile::mismatch;
+use super::reconcile::find_log_mismatch;
 use super::{TaskError, Tiering};
 use crate::node::Node;
-use crate::store::partition::remote_recovery::{PreparedLog, Resolution, RestartLog, Survivor};
+use crate::store::partition::remote_recovery::{PreparedLog, RestartLog, RestartPlan, SurvivingReplica};
 
 /// The size at which a downloaded segment is rolled.
 const SEGMENT_BYTES: u64 = 128 << 20;
@@ -53,8 +53,8 @@ impl Tiering {
         }
     }
 
-    async fn recover(self: Arc<Self>, node: Arc<Node>, group: GroupId, survivor: Arc<Survivor>) {
-        let outcome = self.resolve(&node, group, &survivor).await;
+    async fn recover(self: Arc<Self>, node: Arc<Node>, group: GroupId, survivor: Arc<SurvivingReplica>) {
+        let outcome = self.plan_restart(&node, group, &survivor).await;
         if outcome.is_err() && !self.is_stopping() {
             let files = survivor.reader.files();
             _ = files.disk.remove_dir_all(&install_dir(&files.dir));
@@ -67,7 +67,12 @@ impl Tiering {
         }
     }
 
-    async fn resolve(&self, node: &Node, group: GroupId, survivor: &Survivor) -> Result<Resolution, RecoveryError> {
+    async fn plan_restart(
+        &self,
+        node: &Node,
+        group: GroupId,
+        survivor: &SurvivingReplica,
+    ) -> Result<RestartPlan, RecoveryError> {
         let _round = self.rounds.acquire().await;
         let bucket = node.remote_reader()?.bucket();
         node.remote_owner()?.check(bucket.get_owner().await?.as_ref())?;
@@ -93,7 +98,7 @@ impl Tiering {
         }
         // If the manifest of the survivor's own pointer is lost, that is left to `weir remote repair`.
         let Some(pointer) = manifest.as_ref().map(Manifest::pointer).or(own) else {
-            return Ok(Resolution {
+            return Ok(RestartPlan {
                 term,
                 state: None,
                 log: RestartLog::Own(Vec::new()),
@@ -102,21 +107,21 @@ impl Tiering {
         let log_start = pointer
             .log_start
             .max(survivor.state.as_ref().map_or(0, |it| it.log_start));
-        let (reader, mut markers) = (&survivor.reader, markers_of(manifest.as_ref()));
+        let (reader, mut markers) = (&survivor.reader, closing_transaction_markers(manifest.as_ref()));
         let lacks_rows =
             survivor.is_table && pointer.is_enabled && (log_start + 1..=pointer.end()).contains(&reader.start_offset());
-        let log = if lacks_rows || mismatch(reader, reader.end_offset(), &pointer)?.is_some() {
-            let mut log = NewLog::begin(reader, pointer.end())?;
+        let log = if lacks_rows || find_log_mismatch(reader, reader.end_offset(), &pointer)?.is_some() {
+            let mut log = RecoveryLogWriter::begin(reader, pointer.end())?;
             if survivor.is_table {
                 let missing = || RemoteError::Missing(pointer.manifest.name(group));
                 let manifest = manifest.as_ref().ok_or_else(missing)?;
-                self.download((node, survivor), (bucket, group), manifest, &mut log)
+                self.download_remote_log((node, survivor), (bucket, group), manifest, &mut log)
                     .await?;
             }
             RestartLog::Prepared(log.finish(&markers, term, node.context.clock.wall_ms())?)
         } else {
             if !markers.is_empty() {
-                let written = first_markers(reader, pointer.end(), reader.end_offset())?;
+                let written = first_marker_per_producer(reader, pointer.end(), reader.end_offset())?;
                 markers.retain(|it| !written.contains_key(&it.producer_id));
             }
             RestartLog::Own(markers)
@@ -132,16 +137,16 @@ impl Tiering {
             pointer: pointer.encode().into(),
             log_start: log_start.min(end),
         });
-        Ok(Resolution { term, state, log })
+        Ok(RestartPlan { term, state, log })
     }
 
     /// A table reads only its local log, so it gets all of the remote one.
-    async fn download(
+    async fn download_remote_log(
         &self,
-        (node, survivor): (&Node, &Survivor),
+        (node, survivor): (&Node, &SurvivingReplica),
         (bucket, group): (&Bucket, GroupId),
         manifest: &Manifest,
-        log: &mut NewLog,
+        log: &mut RecoveryLogWriter,
     ) -> Result<(), RecoveryError> {
         let (space, bytes) = (node.space.of_dir(&survivor.dir), manifest.pointer().all.bytes);
         if !space.can_fit(bytes) {
@@ -171,7 +176,7 @@ impl Tiering {
 }
 
 /// The markers that end the transactions which are open at the remote end.
-fn markers_of(manifest: Option<&Manifest>) -> Vec<Marker> {
+fn closing_transaction_markers(manifest: Option<&Manifest>) -> Vec<Marker> {
     let manifest = manifest.filter(|_| !Defect::RemoteRecoveryLeavesTransactions.is_planted());
     let open = manifest.into_iter().flat_map(|it| &it.open_transactions);
     open.map(|it| Marker {
@@ -184,7 +189,11 @@ fn markers_of(manifest: Option<&Manifest>) -> Vec<Marker> {
 }
 
 /// Each producer's first marker in a range of the local log.
-pub(super) fn first_markers(reader: &LogReader, from: i64, end: i64) -> Result<BTreeMap<i64, Marker>, LogError> {
+pub(super) fn first_marker_per_producer(
+    reader: &LogReader,
+    from: i64,
+    end: i64,
+) -> Result<BTreeMap<i64, Marker>, LogError> {
     let (from, mut markers) = (from.max(reader.start_offset()), BTreeMap::new());
     if from < end {
         reader.scan_batches(&reader.segments(), from..end, |header, batch| {
@@ -198,7 +207,7 @@ pub(super) fn first_markers(reader: &LogReader, from: i64, end: i64) -> Result<B
 }
 
 /// A log that is being written beside the survivor's. It remembers no producers: they continue with any sequence number.
-struct NewLog {
+struct RecoveryLogWriter {
     incoming: IncomingLog,
     start: i64,
     remote_end: i64,
@@ -207,10 +216,10 @@ struct NewLog {
     segment: Option<(i64, u64)>,
 }
 
-impl NewLog {
+impl RecoveryLogWriter {
     fn begin(survivor: &LogReader, remote_end: i64) -> Result<Self, IncomingError> {
         let producers = ProducerStates::new(0).encode_snapshot();
-        Ok(NewLog {
+        Ok(RecoveryLogWriter {
             incoming: IncomingLog::begin(survivor.files(), &[], &[], (&producers, i64::MAX), 0)?,
             start: remote_end,
             remote_end,

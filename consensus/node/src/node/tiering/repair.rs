@@ -14,19 +14,19 @@ use storage::journal::GroupId;
 use storage::leader_epochs::LeaderEpochs;
 
 use super::leader::Task;
-use super::reconcile::mismatch;
-use super::recovery::first_markers;
-use super::upload::Uploadable;
+use super::reconcile::find_log_mismatch;
+use super::recovery::first_marker_per_producer;
+use super::upload::UploadableRange;
 use super::{LOG_TARGET, TaskError};
 use crate::base::log;
 use crate::metadata::remote_repair::{Options, Report};
 
 /// The maximum number of objects, and of gaps, listed in a report.
-const MAX_REPORTED: usize = 20;
+const MAX_REPORTED_ITEMS: usize = 20;
 
 /// The plan for rebuilding the remote log.
 #[derive(Debug, PartialEq, Eq)]
-struct Plan {
+struct RepairPlan {
     /// The offsets that neither tier has.
     lost: Vec<Range<i64>>,
     /// The offsets that the store keeps. The log starts at the first, and the rest is uploaded again.
@@ -43,7 +43,7 @@ impl Task<'_> {
                 log::warn!(partition = %self.partition, problems = ?report.problems, losses = ?report.losses, "repaired the remote log");
                 self.leader.progress.lock().error = None;
                 self.leader.progress.lock().comparison = None;
-                self.record_comparison(None);
+                self.record_divergence_check(None);
                 self.tiering.read_failures.lock().remove(&self.partition.id);
             }
             self.tiering.end_repair(subject, epoch, outcome);
@@ -58,7 +58,9 @@ impl Task<'_> {
             Inspector::new(reader.bucket(), group, options.is_deep),
             Report::default(),
         );
-        let (base, foreign) = self.choose_base(reader, &inspector, options, &mut report).await?;
+        let (base, foreign) = self
+            .choose_base_pointer(reader, &inspector, options, &mut report)
+            .await?;
         let found = inspector.inspect(base.map(|it| it.manifest)).await?;
         let faults = found.faults.iter().filter(|_| base.is_some()).map(ToString::to_string);
         report.problems.extend(truncate_lines(faults.collect()));
@@ -82,7 +84,7 @@ impl Task<'_> {
         let mut segments = inspector.salvage(&found, offsets.clone(), is_own).await?;
         // Parts that were compacted differently could keep a value and lack its tombstone.
         let prefers_local = self.partition.settings().log.compact && !found.faults.is_empty();
-        let plan = Plan::new(
+        let plan = RepairPlan::new(
             &segments,
             offsets.clone(),
             self.partition.first_local_read(),
@@ -114,7 +116,7 @@ impl Task<'_> {
         report.repaired = true;
         let Some(base) = base else { return Ok(report) };
 
-        let writer = self.writer(reader);
+        let writer = self.new_round_writer(reader);
         // The new manifest may refer to objects queued for deletion, so clear the queue. A sweep follows the commit.
         self.leader.deletes.clear();
         (self.leader.has_orphans, self.leader.compaction) = (true, None);
@@ -123,9 +125,9 @@ impl Task<'_> {
             None => self.rebuild_manifest(&base, inspector.epochs(&segments).await?)?,
         };
         self.fill_manifest(&writer, &mut manifest, segments, &plan).await?;
-        self.commit_start(plan.kept.start).await?;
+        self.commit_start_offset(plan.kept.start).await?;
         let id = manifest.id;
-        self.commit(reader, manifest, Garbage::default()).await?;
+        self.commit_manifest(reader, manifest, Garbage::default()).await?;
         // An old copy of the data directories repeats epochs, so the manifest that it has adopted may have the greater name.
         let mut greater = reader.bucket().list_manifests(group).await?;
         greater
@@ -137,7 +139,7 @@ impl Task<'_> {
     }
 
     /// Returns the newest pointer that matches this log, and whether the store has later manifests that do not.
-    async fn choose_base(
+    async fn choose_base_pointer(
         &self,
         reader: &Reader,
         inspector: &Inspector<'_>,
@@ -155,7 +157,7 @@ impl Task<'_> {
         for &id in newer.iter().rev() {
             let (problem, end) = match inspector.manifest(id).await?.map(|it| it.pointer()) {
                 Err(fault) => (fault.to_string(), None),
-                Ok(pointer) => match mismatch(log, log.committed(), &pointer)? {
+                Ok(pointer) => match find_log_mismatch(log, log.committed(), &pointer)? {
                     Some(reason) => (
                         format!("the remote log does not match this partition's log: {reason}"),
                         Some(pointer.end()),
@@ -191,7 +193,7 @@ impl Task<'_> {
     fn rebuild_manifest(&self, base: &Pointer, epochs: LeaderEpochs) -> Result<Manifest, TaskError> {
         // The first marker of each producer may also end a transaction that began later, which is harmless.
         let log = self.partition.reader();
-        let open = first_markers(log, base.end(), log.committed())?.into_values();
+        let open = first_marker_per_producer(log, base.end(), log.committed())?.into_values();
         let open = open.map(|it| OpenTransaction {
             producer_id: it.producer_id,
             producer_epoch: it.producer_epoch,
@@ -213,7 +215,7 @@ impl Task<'_> {
         writer: &Writer,
         manifest: &mut Manifest,
         kept: Vec<Segment>,
-        plan: &Plan,
+        plan: &RepairPlan,
     ) -> Result<(), TaskError> {
         let end = manifest.end.max(plan.kept.start);
         if end > manifest.end {
@@ -225,7 +227,7 @@ impl Task<'_> {
         (manifest.pages, manifest.tail) = (Vec::new(), kept);
         if manifest.end < end {
             let log = self.partition.reader();
-            let missing = Uploadable {
+            let missing = UploadableRange {
                 end,
                 committed: log.committed(),
                 is_indivisible: true,
@@ -240,7 +242,7 @@ impl Task<'_> {
     }
 }
 
-impl Plan {
+impl RepairPlan {
     /// The local log has the offsets from `local` on. With `prefers_local` it replaces the remote log if it has all of that.
     fn new(segments: &[Segment], offsets: Range<i64>, local: i64, prefers_local: bool) -> Self {
         let gaps = gaps(segments, offsets.clone());
@@ -252,7 +254,7 @@ impl Plan {
             Some(gap) => gap.start,
             None => offsets.end,
         };
-        Plan {
+        RepairPlan {
             lost,
             kept: start..end.max(start),
         }
@@ -278,8 +280,8 @@ fn format_offsets(offsets: &Range<i64>) -> String {
 }
 
 fn truncate_lines(mut lines: Vec<String>) -> Vec<String> {
-    let more = lines.len().saturating_sub(MAX_REPORTED);
-    lines.truncate(MAX_REPORTED);
+    let more = lines.len().saturating_sub(MAX_REPORTED_ITEMS);
+    lines.truncate(MAX_REPORTED_ITEMS);
     lines.extend((more > 0).then(|| format!("and {more} more")));
     lines
 }

@@ -41,7 +41,7 @@ impl Node {
         };
         let is_tiered = partition.remote_rules().is_enabled || partition.remote_state().is_some();
         let Some(options) = options else {
-            return match tiering.comparison(partition.id, epoch) {
+            return match tiering.divergence_check_result(partition.id, epoch) {
                 None if is_tiered => Reply::Running,
                 Some(Err(difference)) => Reply::Failed(difference),
                 _ => Reply::Pointer(partition.last_pointer().map(|it| it.encode())),
@@ -60,7 +60,7 @@ impl Node {
 }
 
 impl Tiering {
-    fn comparison(&self, group: GroupId, epoch: i32) -> Option<Result<(), String>> {
+    fn divergence_check_result(&self, group: GroupId, epoch: i32) -> Option<Result<(), String>> {
         let all = self.leaderships.lock();
         let led = all.get(&group).filter(|it| it.epoch == epoch)?;
         led.progress.lock().comparison.clone()

@@ -7,15 +7,15 @@ use remote::RemoteError;
 use storage::journal::GroupId;
 use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
 
-use super::ownership::SECTION;
+use super::ownership::STATE_SECTION;
 use super::{LOG_TARGET, TaskError, Tiering, owner_of, owner_records};
 use crate::base::log;
 use crate::metadata::record::Record;
 use crate::metadata::remote_repair::{Options, Report};
 use crate::node::Node;
 
-const EPOCH: &str = "epoch";
-const UNCONFIRMED: &str = "the cluster metadata was recovered and may have older topic settings, so no remote records are expired, \
+const EPOCH_KEY: &str = "epoch";
+const UNCONFIRMED_RECOVERY_MESSAGE: &str = "the cluster metadata was recovered and may have older topic settings, so no remote records are expired, \
     compacted or deleted: check the settings of the tiered topics, then run `weir remote repair --confirm-recovery`";
 
 /// Whether the topics' settings may be older than those by which the store was written.
@@ -26,11 +26,11 @@ pub(super) fn may_have_stale_settings(node: &Node) -> bool {
 }
 
 fn recorded_epoch(node: &Node) -> Option<i32> {
-    node.image().state(SECTION, EPOCH)?.parse().ok()
+    node.image().state(STATE_SECTION, EPOCH_KEY)?.parse().ok()
 }
 
 fn epoch_record(epoch: i32) -> Record {
-    Record::state(SECTION, EPOCH, Some(&epoch.to_string()))
+    Record::state(STATE_SECTION, EPOCH_KEY, Some(&epoch.to_string()))
 }
 
 impl Tiering {
@@ -38,7 +38,7 @@ impl Tiering {
     pub(super) async fn refresh_recorded_epoch(&self, node: &Node) -> Result<(), TaskError> {
         let epoch = node.hosted.metadata().established_epoch().ok_or(TaskError::Deposed)?;
         match recorded_epoch(node).map(|recorded| epoch - recorded) {
-            Some(RECOVERY_GAP..) => Err(RemoteError::Misconfigured(UNCONFIRMED.to_owned()).into()),
+            Some(RECOVERY_GAP..) => Err(RemoteError::Misconfigured(UNCONFIRMED_RECOVERY_MESSAGE.to_owned()).into()),
             Some(elections) if (0..RECOVERY_GAP / 10).contains(&elections) => Ok(()),
             _ => {
                 let known = owner_of(&node.image())?;
@@ -74,7 +74,7 @@ impl Tiering {
         if !records.is_empty() || recorded_epoch(node).is_some_and(|it| epoch - it >= RECOVERY_GAP) {
             report.problems.push(match options.confirms_recovery {
                 true => "the cluster metadata was recovered; its topic settings now apply to the store".to_owned(),
-                false => UNCONFIRMED.to_owned(),
+                false => UNCONFIRMED_RECOVERY_MESSAGE.to_owned(),
             });
             records.push(epoch_record(epoch));
         }

@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::store::partition::Partition;
 
 /// A failed read is reported this long after the last attempt.
-const READ_FAILURE_MS: u64 = 60_000;
+const READ_FAILURE_TTL_MS: u64 = 60_000;
 
 /// A tiered partition on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct StoreStatus {
 
 /// A leader's upload backlog.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct UploadProgress {
     due_end: i64,
     /// The end of the oldest records that are due, and since when.
     oldest: Option<(i64, u64)>,
@@ -68,14 +68,14 @@ pub(super) struct ReadFailure {
     at_ms: u64,
 }
 
-impl Progress {
+impl UploadProgress {
     /// Returns how long the last stable offset has been unchanged.
-    pub(super) fn record_stable(&mut self, offset: i64, now_ms: u64) -> u64 {
+    pub(super) fn record_stable_offset(&mut self, offset: i64, now_ms: u64) -> u64 {
         self.stable.take_if(|(noted, _)| *noted != offset);
         now_ms.saturating_sub(self.stable.get_or_insert((offset, now_ms)).1)
     }
 
-    pub(super) fn record_due(&mut self, offsets: Range<i64>, now_ms: u64) {
+    pub(super) fn record_due_offsets(&mut self, offsets: Range<i64>, now_ms: u64) {
         self.due_end = offsets.end;
         self.record_uploaded(offsets.start, now_ms);
     }
@@ -181,7 +181,7 @@ impl Tiering {
     pub(super) fn expire_read_failures(&self, now_ms: u64) {
         self.read_failures
             .lock()
-            .retain(|_, it| now_ms < it.at_ms + READ_FAILURE_MS);
+            .retain(|_, it| now_ms < it.at_ms + READ_FAILURE_TTL_MS);
     }
 }
 

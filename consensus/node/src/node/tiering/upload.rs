@@ -15,10 +15,10 @@ use super::TaskError;
 use super::leader::Task;
 
 /// A round begins no further segment after this long, so that a slow link commits its progress.
-const ROUND_MS: u64 = 60_000;
+const ROUND_TIME_LIMIT_MS: u64 = 60_000;
 
 /// Local records that are due for upload.
-pub(super) struct Uploadable {
+pub(super) struct UploadableRange {
     /// The exclusive end offset.
     pub(super) end: i64,
     /// The high watermark at which these records were stable.
@@ -30,7 +30,7 @@ pub(super) struct Uploadable {
 
 /// The state of the log at the end of a manifest.
 #[derive(Clone)]
-struct EndState {
+struct RemoteEndState {
     offset: i64,
     last_batch: LastBatch,
     epochs: LeaderEpochs,
@@ -39,7 +39,7 @@ struct EndState {
 
 impl Task<'_> {
     /// Returns the records that are due for upload, and updates the partition's upload lag.
-    pub(super) fn uploadable(&mut self) -> Result<Option<Uploadable>, TaskError> {
+    pub(super) fn find_uploadable_range(&mut self) -> Result<Option<UploadableRange>, TaskError> {
         let (reader, pointer) = (self.partition.reader().clone(), self.partition.remote_pointer());
         let from = self.partition.start_offset().max(pointer.map_or(0, |it| it.end()));
         // Read the watermarks first, so that the segments contain the markers of all stable records.
@@ -51,20 +51,23 @@ impl Task<'_> {
         };
         let (end, due_end) = match self.rules.is_enabled && !self.rules.is_copy_disabled {
             true => {
-                let (end, due_end) = self.due_ends(&segments, from, stable)?;
-                match self.is_urgent(from, stable) {
+                let (end, due_end) = self.due_end_offsets(&segments, from, stable)?;
+                match self.is_upload_urgent(from, stable) {
                     true => (stable, due_end.max(stable)),
                     false => (end, due_end),
                 }
             }
             false => (from, from),
         };
-        self.leader.progress.lock().record_due(from..due_end, self.now_ms());
+        self.leader
+            .progress
+            .lock()
+            .record_due_offsets(from..due_end, self.now_ms());
         // Replicas have compacted differently until now. Parts from two of them could keep a value and lack its tombstone.
         let is_indivisible = self.partition.settings().log.compact
             && pointer.is_some_and(|it| !it.has_uploaded)
             && !Defect::RemoteFirstUploadPartial.is_planted();
-        Ok((end > from).then(|| Uploadable {
+        Ok((end > from).then(|| UploadableRange {
             end: if is_indivisible { stable } else { end },
             committed: marks.committed.offset,
             is_indivisible,
@@ -74,7 +77,7 @@ impl Task<'_> {
 
     /// Whether all stable records are due, whatever their timestamps and segments: a replica needs their space, or they have waited for
     /// `segment.ms` and the copy lag, or for `max.compaction.lag.ms`, since only uploaded records are compacted.
-    fn is_urgent(&mut self, from: i64, stable: i64) -> bool {
+    fn is_upload_urgent(&mut self, from: i64, stable: i64) -> bool {
         let (log, now_ms) = (self.partition.settings().log.clone(), self.now_ms());
         self.leader.pending.take_if(|(offset, _)| *offset <= from);
         let since_ms = self.leader.pending.get_or_insert((stable, now_ms)).1;
@@ -85,16 +88,17 @@ impl Task<'_> {
         if log.compact {
             max_wait_ms = max_wait_ms.min(log.compaction.max_lag_ms);
         }
-        let needs_space = self.node.space.of(&self.partition).is_full() || self.partition.peer_disks.is_any_full();
+        let needs_space =
+            self.node.space.of_partition(&self.partition).is_full() || self.partition.peer_disks.is_any_full();
         needs_space || (now_ms - since_ms) as i64 >= max_wait_ms
     }
 
     /// The end of the closed segments that are due and stable, and that of all that are due: an open transaction holds back the rest,
     /// which is lag too. An idle active segment counts as closed, and is not rolled for that.
-    fn due_ends(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<(i64, i64), TaskError> {
+    fn due_end_offsets(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<(i64, i64), TaskError> {
         let (reader, now_ms) = (self.partition.reader(), self.wall_ms());
         // Timestamps alone cannot show idleness: a backfill of old records would be uploaded in small pieces.
-        let unchanged_ms = self.leader.progress.lock().record_stable(stable, self.now_ms());
+        let unchanged_ms = self.leader.progress.lock().record_stable_offset(stable, self.now_ms());
         let is_idle = unchanged_ms >= self.tiering.settings().interval_ms / 2;
         let (mut end, mut bytes_after) = (from, segments.iter().map(|it| it.size()).sum::<u64>());
         let mut stable_end = from;
@@ -107,7 +111,8 @@ impl Task<'_> {
             }
             let newest_ms = segment.newest(reader.files())?.map_or(-1, |(timestamp, _)| timestamp);
             let is_due = self.rules.is_upload_due(waited_ms(newest_ms, now_ms), bytes_after)
-                && (next.is_some() || (is_idle && segment.base_offset() < stable && self.is_active_overdue(now_ms)?));
+                && (next.is_some()
+                    || (is_idle && segment.base_offset() < stable && self.is_active_segment_overdue(now_ms)?));
             if !is_due {
                 break;
             }
@@ -119,7 +124,7 @@ impl Task<'_> {
         Ok((stable_end, end))
     }
 
-    fn is_active_overdue(&self, now_ms: i64) -> Result<bool, TaskError> {
+    fn is_active_segment_overdue(&self, now_ms: i64) -> Result<bool, TaskError> {
         let max_idle_ms = self.rules.local_retention_ms;
         let is_overdue = self
             .partition
@@ -132,7 +137,7 @@ impl Task<'_> {
         &self,
         writer: &Writer,
         manifest: &mut Manifest,
-        due: &Uploadable,
+        due: &UploadableRange,
     ) -> Result<(), TaskError> {
         self.await_durable(due.committed).await?;
         let mut started = Vec::new();
@@ -168,7 +173,7 @@ impl Task<'_> {
         };
         while durable_end().ok_or(TaskError::Deposed)?.offset < offset && !Defect::RemoteUploadUnsynced.is_planted() {
             self.node.flusher.sync_segments(&self.partition);
-            self.pause().await?;
+            self.sleep_and_check_leading().await?;
         }
         Ok(())
     }
@@ -177,16 +182,16 @@ impl Task<'_> {
         &self,
         writer: &Writer,
         manifest: &Manifest,
-        due: &Uploadable,
-        started: &mut Vec<(Segment, EndState, Upload)>,
+        due: &UploadableRange,
+        started: &mut Vec<(Segment, RemoteEndState, Upload)>,
     ) -> Result<(), TaskError> {
-        let mut end = EndState {
+        let mut end = RemoteEndState {
             offset: manifest.end,
             last_batch: manifest.last_batch,
             epochs: manifest.epochs.clone(),
             open_transactions: manifest.open_transactions.clone(),
         };
-        let (mut bytes, until_ms) = (0, self.now_ms() + ROUND_MS);
+        let (mut bytes, until_ms) = (0, self.now_ms() + ROUND_TIME_LIMIT_MS);
         let is_compacted = self.partition.settings().log.compact;
         while end.offset < due.end {
             let slot = writer.slot().await;
@@ -217,8 +222,8 @@ impl Task<'_> {
 fn build_segment(
     reader: &LogReader,
     writer: &Writer,
-    due: &Uploadable,
-    end: &mut EndState,
+    due: &UploadableRange,
+    end: &mut RemoteEndState,
     now_ms: i64,
 ) -> Result<(Segment, bytes::Bytes), LogError> {
     let (start, segments) = (end.offset, &due.segments[..]);
@@ -253,7 +258,7 @@ fn build_segment(
     Ok(builder.finish(until, aborted, true, now_ms))
 }
 
-impl EndState {
+impl RemoteEndState {
     fn apply_batch(&mut self, header: &storage::record_batch::BatchHeader) {
         self.last_batch = LastBatch {
             epoch: header.leader_epoch,

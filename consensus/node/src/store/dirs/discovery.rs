@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use super::{Dirs, FurtherDirs, LogDir};
 use crate::base::log;
-use crate::data_dir::roster::{DirContent, Listed, ROSTER, Roster, boot_id, read_text, value_of};
-use crate::data_dir::{self, DataDirError, META, Meta, WITH_SEVERAL_DIRS, raise_format, whole};
+use crate::data_dir::roster::{DirContent, Listed, ROSTER, Roster, boot_id, property_value, read_text};
+use crate::data_dir::{self, DataDirError, FORMAT_WITH_MULTIPLE_DIRS, META, Meta, raise_format, whole};
 
 const LOG_TARGET: &str = "broker::node::dirs::find";
 
@@ -25,7 +25,7 @@ pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result
     }
     let used = |dir: &'_ PathBuf| Some((dir.clone(), read_text(disk, &dir.join(META)).ok()??));
     let used: Vec<_> = further.iter().filter_map(used).collect();
-    if let Some((dir, _)) = used.iter().find(|(_, meta)| value_of(meta, "dir.id").is_none()) {
+    if let Some((dir, _)) = used.iter().find(|(_, meta)| property_value(meta, "dir.id").is_none()) {
         return Err(DataDirError::Unfit(
             dir.clone(),
             "it contains a node's journal and must be first in log.dirs".to_owned(),
@@ -57,9 +57,9 @@ impl Dirs {
                 set_id: Uuid::new_v4(),
                 listed: Vec::new(),
             });
-            let found = identify(&roster, &further.dirs)?;
+            let found = resolve_dir_ids(&roster, &further.dirs)?;
             if known.is_none() {
-                raise_format(&**disk, first, WITH_SEVERAL_DIRS, journal.is_new)?;
+                raise_format(&**disk, first, FORMAT_WITH_MULTIPLE_DIRS, journal.is_new)?;
                 roster.write(&**disk, first)?;
             }
             dirs.register_dirs(&mut roster, further.dirs, found, &homes)?;
@@ -70,9 +70,10 @@ impl Dirs {
         for id in homes {
             if dirs.find(id).is_none() {
                 let listed = Listed::new(id, &first.join(id.to_string()));
-                dirs.add(&listed, listed.path.clone(), disk.clone()).fail(&format!(
-                    "the journal assigns partitions to it, but {ROSTER} does not list it"
-                ));
+                dirs.add(&listed, listed.path.clone(), disk.clone())
+                    .mark_offline(&format!(
+                        "the journal assigns partitions to it, but {ROSTER} does not list it"
+                    ));
             }
         }
         Ok(dirs)
@@ -96,12 +97,12 @@ impl Dirs {
             };
             let dir = self.add(&listed, path.clone(), disk);
             match why_absent {
-                Some(why) => dir.fail(&why),
-                None => match roster.mark(&*dir.disk, &path, id, &first.path) {
+                Some(why) => dir.mark_offline(&why),
+                None => match roster.write_dir_meta(&*dir.disk, &path, id, &first.path) {
                     Ok(()) if is_new => log::info!(dir = %path.display(), "added a new log directory"),
                     Ok(()) => {}
                     Err(source) if is_new => return Err(DataDirError::Io { path, source }),
-                    Err(error) => dir.fail(&error),
+                    Err(error) => dir.mark_offline(&error),
                 },
             }
             roster.listed.push(listed);
@@ -112,7 +113,7 @@ impl Dirs {
                 continue;
             }
             self.add(&listed, listed.path.clone(), first.disk.clone())
-                .fail(&"it holds partitions but is missing from log.dirs");
+                .mark_offline(&"it holds partitions but is missing from log.dirs");
             roster.listed.push(listed);
         }
         Ok(())
@@ -134,13 +135,13 @@ impl Dirs {
 }
 
 /// Returns each path's directory id, and the reason if that directory is absent. Read-only.
-fn identify(
+fn resolve_dir_ids(
     roster: &Roster,
     configured: &[(PathBuf, Arc<dyn Disk>)],
 ) -> Result<Vec<(Uuid, Option<String>)>, DataDirError> {
     let found: Vec<DirContent> = configured
         .iter()
-        .map(|(path, disk)| roster.inspect(&**disk, path))
+        .map(|(path, disk)| roster.inspect_dir(&**disk, path))
         .collect();
     let is_found = |id| found.contains(&DirContent::Own(id));
     let mut missing: Vec<&Listed> = roster.listed.iter().filter(|it| !is_found(it.id)).collect();

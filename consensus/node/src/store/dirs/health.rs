@@ -10,11 +10,11 @@ use super::{Dirs, LOG_TARGET, LogDir, Space};
 use crate::base::log;
 use crate::data_dir::META;
 use crate::data_dir::partition_dir::count_strays;
-use crate::data_dir::roster::{read_text, value_of};
+use crate::data_dir::roster::{property_value, read_text};
 use crate::store::partition::HostedPartitions;
 
 /// A directory whose I/O has been pending this long gets no new partitions until it responds.
-pub(crate) const STALLED_MS: u64 = 2_000;
+pub(crate) const STALL_THRESHOLD_MS: u64 = 2_000;
 /// Why a directory that [is blocked](LogDir::is_blocked) refuses requests.
 pub(crate) const NOT_RESPONDING: &str = "its disk is not responding";
 
@@ -47,7 +47,7 @@ impl LogDir {
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        self.is_blocked() || self.age_pending_io(0) >= STALLED_MS
+        self.is_blocked() || self.age_pending_io(0) >= STALL_THRESHOLD_MS
     }
 
     /// Whether a thread has held the lock of one of its partitions for seconds, as in a write to a hung disk. A slow sync is not
@@ -61,7 +61,7 @@ impl LogDir {
     pub fn space(&self) -> io::Result<Space> {
         match self.why_offline() {
             Some(reason) => Err(io::Error::other(reason)),
-            None if self.is_first() => self.measure(),
+            None if self.is_first() => self.measure_space(),
             None => Ok(*self.last_space.lock()),
         }
     }
@@ -74,7 +74,7 @@ impl LogDir {
         }
     }
 
-    fn measure(&self) -> io::Result<Space> {
+    fn measure_space(&self) -> io::Result<Space> {
         Ok(Space {
             total: self.disk.total_bytes(&self.path)?,
             free: self.disk.free_bytes(&self.path)?,
@@ -86,28 +86,28 @@ impl LogDir {
     pub(crate) fn probe(&self) {
         let check = || {
             let meta = read_text(&*self.disk, &self.path.join(META))?.unwrap_or_default();
-            if value_of(&meta, "dir.id") != Some(&self.id.to_string()) {
+            if property_value(&meta, "dir.id") != Some(&self.id.to_string()) {
                 return Err(io::Error::other(format!(
                     "its {META} is missing or belongs to another directory"
                 )));
             }
             self.disk.sync_dir(&self.path)?;
-            self.measure()
+            self.measure_space()
         };
         match self.track_io(check) {
             Ok(space) => *self.last_space.lock() = space,
             // These errors do not indicate a disk failure.
             Err(error) if is_out_of_descriptors(&error) || error.kind() == io::ErrorKind::OutOfMemory => {}
-            Err(error) => self.fail(&error),
+            Err(error) => self.mark_offline(&error),
         }
     }
 }
 
 impl Dirs {
     /// Updates [`LogDir::is_blocked`], `elapsed_ms` after the previous call. Never blocks on disk I/O.
-    pub(crate) fn watch_locks(&self, elapsed_ms: u64, hosted: &HostedPartitions) {
+    pub(crate) fn detect_stuck_locks(&self, elapsed_ms: u64, hosted: &HostedPartitions) {
         let mut blocked = vec![false; self.all().len()];
-        hosted.for_each(|partition| blocked[partition.dir().index] |= partition.sample_lock(elapsed_ms));
+        hosted.for_each(|partition| blocked[partition.dir().index] |= partition.sample_lock_age(elapsed_ms));
         for (dir, is_blocked) in self.all().iter().zip(blocked) {
             let was_blocked = dir.is_blocked.swap(is_blocked, Ordering::Relaxed);
             if is_blocked && !was_blocked {
@@ -124,7 +124,7 @@ impl Dirs {
         for dir in self.online().skip(1) {
             if dir.age_pending_io(elapsed_ms) > self.timeout_ms {
                 let ms = self.timeout_ms;
-                dir.fail(&format!(
+                dir.mark_offline(&format!(
                     "its disk has not responded for {ms} ms (log.dir.failure.timeout.ms)"
                 ));
             }

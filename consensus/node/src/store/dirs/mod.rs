@@ -22,7 +22,7 @@ use crate::store::ring::DirRing;
 use crate::store::subscribers::Errands;
 
 use health::PendingIo;
-pub(crate) use health::{NOT_RESPONDING, STALLED_MS};
+pub(crate) use health::{NOT_RESPONDING, STALL_THRESHOLD_MS};
 
 const LOG_TARGET: &str = "broker::node::dirs";
 
@@ -106,7 +106,7 @@ impl LogDir {
     }
 
     /// Takes the directory offline. Not allowed for the first directory: the node cannot run without its journal.
-    pub(crate) fn fail(&self, why: &dyn std::fmt::Display) {
+    pub(crate) fn mark_offline(&self, why: &dyn std::fmt::Display) {
         assert!(!self.is_first(), "the first directory was to go offline");
         let reason = format!("log directory {} is offline: {why}", self.whole_path().display());
         if self.offline.set(reason.clone()).is_ok() {

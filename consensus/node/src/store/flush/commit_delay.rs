@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// Up to this many timeouts in a row are normal: a write that races with the start of a pass is counted for the next one. Each further
 /// timeout doubles the number of passes that do not wait.
-const TOLERATED_TIMEOUTS: u32 = 2;
+const TIMEOUTS_BEFORE_BACKOFF: u32 = 2;
 const MAX_TIMEOUTS: u32 = 9;
 /// With faster syncs it is better to sync one part of the requests while the next part is being appended.
 const MIN_SYNC_TIME: Duration = Duration::from_micros(500);
@@ -39,7 +39,7 @@ impl CommitDelay {
     }
 
     /// The count that ends the wait; 0 if there is none.
-    pub(super) fn expected(&self) -> u64 {
+    pub(super) fn expected_writes(&self) -> u64 {
         self.wait.map_or(0, |(expected, _)| expected)
     }
 
@@ -48,7 +48,7 @@ impl CommitDelay {
         match self.wait.take() {
             Some((expected, _)) if self.arrived < expected => {
                 self.timeouts = MAX_TIMEOUTS.min(self.timeouts + 1);
-                self.passes_to_skip = (1 << (self.timeouts - 1)) >> TOLERATED_TIMEOUTS;
+                self.passes_to_skip = (1 << (self.timeouts - 1)) >> TIMEOUTS_BEFORE_BACKOFF;
             }
             Some(_) => self.timeouts = 0,
             None => self.passes_to_skip = self.passes_to_skip.saturating_sub(1),
@@ -56,7 +56,7 @@ impl CommitDelay {
     }
 
     /// A pass is about to acknowledge its writes. `ring_write`: how long it took, if it only wrote the ring.
-    pub(super) fn synced(&mut self, ring_write: Option<Duration>, now: Instant) {
+    pub(super) fn record_sync(&mut self, ring_write: Option<Duration>, now: Instant) {
         self.sync_time = match ring_write {
             None => Duration::ZERO,
             Some(took) if self.sync_time.is_zero() => took.min(MAX_DELAY),
@@ -78,7 +78,7 @@ mod tests {
     fn pass(delay: &mut CommitDelay, missed: u64, now: Instant) {
         delay.begin_pass();
         delay.arrived += missed;
-        delay.synced(Some(SYNC), now);
+        delay.record_sync(Some(SYNC), now);
     }
 
     #[test]
@@ -94,7 +94,7 @@ mod tests {
             pass(&mut delay, 0, now);
         }
         for not_slow in [Some(SYNC / 4), None] {
-            delay.synced(not_slow, now);
+            delay.record_sync(not_slow, now);
             assert_eq!(delay.deadline(now), None);
         }
     }

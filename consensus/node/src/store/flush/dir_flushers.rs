@@ -10,7 +10,7 @@ use crate::store::dirs::LogDir;
 
 impl Flusher {
     /// Adds a flusher for each secondary directory.
-    pub(crate) fn with_secondaries(mut self) -> Self {
+    pub(crate) fn with_secondary_flushers(mut self) -> Self {
         for dir in self.context.clone().dirs.all().iter().skip(1) {
             let mut flusher = Flusher::new(
                 self.context.clone(),
@@ -20,14 +20,19 @@ impl Flusher {
                 u64::MAX,
             );
             let shares_disk = |it: &&Flusher| Arc::ptr_eq(&it.dir.disk, &dir.disk);
-            if let Some(sibling) = self.per_dir().find(shares_disk) {
+            if let Some(sibling) = self.all_flushers().find(shares_disk) {
                 (flusher.counters, flusher.syncfs) = (sibling.counters.clone(), sibling.syncfs.clone());
             }
             flusher.dir = dir.clone();
             self.secondaries.push(flusher);
         }
         if !self.secondaries.is_empty() {
-            FlushQueue::link(&self.per_dir().map(|flusher| flusher.queue.clone()).collect::<Vec<_>>());
+            FlushQueue::link_queues(
+                &self
+                    .all_flushers()
+                    .map(|flusher| flusher.queue.clone())
+                    .collect::<Vec<_>>(),
+            );
         }
         self
     }
@@ -41,7 +46,7 @@ impl Flusher {
     }
 
     /// This flusher and those of the secondary directories.
-    pub(crate) fn per_dir(&self) -> impl Iterator<Item = &Flusher> {
+    pub(crate) fn all_flushers(&self) -> impl Iterator<Item = &Flusher> {
         std::iter::once(self).chain(&self.secondaries)
     }
 
@@ -52,7 +57,7 @@ impl Flusher {
 
     /// Sums a counter over the flushers of all directories.
     pub fn count(&self, counter: impl Fn(&FlushCounters) -> &AtomicU64) -> u64 {
-        let mut all: Vec<_> = self.per_dir().map(|flusher| &flusher.counters).collect();
+        let mut all: Vec<_> = self.all_flushers().map(|flusher| &flusher.counters).collect();
         all.sort_by_key(|counters| Arc::as_ptr(counters));
         all.dedup_by_key(|counters| Arc::as_ptr(counters));
         all.into_iter().map(|it| counter(it).load(Ordering::Relaxed)).sum()
@@ -60,12 +65,12 @@ impl Flusher {
 
     /// Each flusher's count of `syncfs` failures, for [`Flusher::handle_all_syncfs_failures`].
     pub(crate) fn all_filesystem_failures(&self) -> Vec<u64> {
-        self.per_dir().map(Flusher::filesystem_failures).collect()
+        self.all_flushers().map(Flusher::filesystem_failures).collect()
     }
 
     /// Calls [`Flusher::handle_syncfs_failures`] on each directory's flusher.
     pub(crate) fn handle_all_syncfs_failures(&self, failures_before: &[u64]) {
-        for (flusher, before) in self.per_dir().zip(failures_before) {
+        for (flusher, before) in self.all_flushers().zip(failures_before) {
             flusher.handle_syncfs_failures(*before);
         }
     }

@@ -10,7 +10,7 @@ use consensus::{BatchEnd, Durability, Fate};
 use super::parallel::ParallelPool;
 use super::pass::{FlushCounters, FlushPass, PendingFlush, abort_on_panic, sync_log};
 use super::queue::{FlushQueue, Urgency};
-use super::recovery_points::PendingMarks;
+use super::recovery_points::PendingRecoveryPoints;
 use super::stalled::StalledPartitions;
 use super::syncfs::FilesystemSync;
 use super::write_caching::CachedWrites;
@@ -33,7 +33,7 @@ pub struct Flusher {
     /// See [`Flusher::limit_checkpoints`].
     pub(super) checkpoint_deadline_ms: OnceLock<u64>,
     cached: CachedWrites,
-    marks: PendingMarks,
+    marks: PendingRecoveryPoints,
     stalled: StalledPartitions,
 }
 
@@ -56,7 +56,7 @@ impl Flusher {
             syncfs: Arc::default(),
             checkpoint_deadline_ms: OnceLock::new(),
             cached: CachedWrites::new(max_cached_bytes),
-            marks: PendingMarks::default(),
+            marks: PendingRecoveryPoints::default(),
             stalled: StalledPartitions::default(),
         }
     }
@@ -112,7 +112,7 @@ impl Flusher {
         }
         // A pass may have committed the batch before it was queued. Then no waiter will start the next pass.
         if urgency == Urgency::WhenAwaited && partition.fate(end) != Fate::Open {
-            self.for_dir(partition.dir()).queue.wake_if_unattended();
+            self.for_dir(partition.dir()).queue.wake_flusher_if_needed();
         }
     }
 
@@ -125,25 +125,25 @@ impl Flusher {
     /// Flushes cached writes whose deadline has passed, and partitions queued behind a slow pass.
     pub(crate) fn flush_due(&self, now_ms: u64) {
         self.push_all(self.cached.take_due(now_ms));
-        if PendingMarks::is_sync_due(&self.context, now_ms) {
+        if PendingRecoveryPoints::is_sync_due(&self.context, now_ms) {
             self.context.journal.hurry();
-            self.queue.push_journal();
+            self.queue.request_journal_sync();
         }
         self.requeue_stalled();
-        for flusher in self.per_dir() {
-            flusher.queue.wake_if_unattended();
+        for flusher in self.all_flushers() {
+            flusher.queue.wake_flusher_if_needed();
         }
     }
 
     /// Requeues the stalled partitions that passes skipped, if their locks are free.
     pub(crate) fn requeue_stalled(&self) {
-        for flusher in self.per_dir() {
-            flusher.stalled.requeue_free(&flusher.queue);
+        for flusher in self.all_flushers() {
+            flusher.stalled.requeue_unlocked(&flusher.queue);
         }
     }
 
     /// Records the partitions' synced offsets in the journal.
-    pub(crate) fn write_marks(&self) {
+    pub(crate) fn write_recovery_points(&self) {
         self.marks.write(&self.context);
     }
 
@@ -162,15 +162,15 @@ impl Flusher {
 
     /// Lets the threads exit after the queue is flushed. No appends may follow.
     pub fn stop(&self) {
-        for flusher in self.per_dir() {
+        for flusher in self.all_flushers() {
             flusher.dir.ring.stop();
             flusher.queue.stop();
         }
     }
 
     /// Runs a pass on the caller's thread if recent passes were fast.
-    pub(crate) fn pass_if_fast(&self) {
-        let Some((mut batch, begun)) = self.queue.take_if_fast() else {
+    pub(crate) fn run_inline_pass_if_fast(&self) {
+        let Some((mut batch, begun)) = self.queue.try_begin_inline_pass() else {
             return;
         };
         abort_on_panic(|| {
@@ -181,12 +181,12 @@ impl Flusher {
     }
 
     /// Flushes a partition now: on the caller's thread if recent passes were fast, otherwise on a flusher thread.
-    pub(crate) fn flush_here_if_fast(&self, partition: &Arc<Partition>) {
+    pub(crate) fn flush_inline_or_enqueue(&self, partition: &Arc<Partition>) {
         if !partition.dir().is_first() {
             return self.push(partition, Urgency::Now);
         }
         self.queue.push(partition, Urgency::WhenAwaited);
-        self.pass_if_fast();
+        self.run_inline_pass_if_fast();
         if partition.queued.load(Ordering::SeqCst) || partition.wants_flush() {
             self.queue.push(partition, Urgency::Now);
         }
@@ -194,10 +194,10 @@ impl Flusher {
 
     /// Runs one pass on the caller's thread. Returns whether anything was queued.
     pub fn pass(&self) -> bool {
-        self.per_dir()
+        self.all_flushers()
             .for_each(|flusher| flusher.stalled.requeue_all(&flusher.queue));
         let passes = self
-            .per_dir()
+            .all_flushers()
             .filter_map(|flusher| Some(flusher.flush(flusher.queue.take()?, false)));
         passes.count() > 0
     }
@@ -209,13 +209,13 @@ impl Flusher {
         let begun = Instant::now();
         self.sync(&mut pass);
         if has_work {
-            self.queue.synced((!pass.syncs_files()).then(|| begun.elapsed()));
+            self.queue.record_sync((!pass.syncs_files()).then(|| begun.elapsed()));
         }
         self.end(pass);
         has_work
     }
 
-    pub(crate) fn finish(&self, mut pass: FlushPass) {
+    pub(crate) fn finish_pass(&self, mut pass: FlushPass) {
         self.sync(&mut pass);
         self.end(pass);
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 /// Jobs that take longer than this are worth waking a thread for.
-const SLOW_JOB: Duration = Duration::from_micros(100);
+const SLOW_JOB_THRESHOLD: Duration = Duration::from_micros(100);
 
 /// Not counting the caller's thread.
 const MAX_THREADS: usize = 11;
@@ -19,7 +19,7 @@ const MAX_THREADS: usize = 11;
 /// Applies a function to items, in parallel if the jobs are slow.
 pub(crate) struct ParallelPool<T> {
     shared: Arc<Shared<T>>,
-    /// Whether the last measured job exceeded [`SLOW_JOB`].
+    /// Whether the last measured job exceeded [`SLOW_JOB_THRESHOLD`].
     is_slow: AtomicBool,
     next_run: AtomicU64,
 }
@@ -74,14 +74,14 @@ impl<T: Send + 'static> ParallelPool<T> {
         }
         let begun = Instant::now();
         (self.shared.work)(&mut item);
-        let is_slow = begun.elapsed() > SLOW_JOB;
+        let is_slow = begun.elapsed() > SLOW_JOB_THRESHOLD;
         self.is_slow.store(is_slow, Ordering::Relaxed);
         done.push(item);
         if is_slow && items.len() > 1 {
             results = Some(self.submit(run, items.by_ref()));
         }
         // Process the items that were not submitted, and those that no thread has started.
-        while let Some(mut item) = items.next().or_else(|| self.take_back(run)) {
+        while let Some(mut item) = items.next().or_else(|| self.reclaim_queued_item(run)) {
             (self.shared.work)(&mut item);
             done.push(item);
         }
@@ -118,7 +118,7 @@ impl<T: Send + 'static> ParallelPool<T> {
         results
     }
 
-    fn take_back(&self, run: u64) -> Option<T> {
+    fn reclaim_queued_item(&self, run: u64) -> Option<T> {
         let mut state = self.shared.state.lock();
         let own = state.jobs.iter().rposition(|job| job.run == run)?;
         Some(state.jobs.swap_remove(own).item)
@@ -127,14 +127,14 @@ impl<T: Send + 'static> ParallelPool<T> {
 
 impl<T> Shared<T> {
     fn worker_loop(&self) {
-        while let Some(mut job) = self.next() {
+        while let Some(mut job) = self.wait_for_job() {
             super::pass::abort_on_panic(|| (self.work)(&mut job.item));
             // Cannot fail: the caller is waiting for the result.
             let _ = job.done.send(job.item);
         }
     }
 
-    fn next(&self) -> Option<Job<T>> {
+    fn wait_for_job(&self) -> Option<Job<T>> {
         let mut state = self.state.lock();
         loop {
             if let Some(job) = state.jobs.pop() {

@@ -21,7 +21,7 @@ use storage::planted::Defect;
 
 use super::flusher::Flusher;
 use super::queue::Urgency;
-use super::stalled::{REPORT_TIMEOUT, stays_locked_for};
+use super::stalled::{REPORT_LOCK_TIMEOUT, stays_locked_for};
 use super::wakeups;
 use crate::base::log;
 use crate::store::partition::Partition;
@@ -87,7 +87,7 @@ impl FlushPass {
         let handled_failures = flusher.handled_syncfs_failures();
         let ring_write = match checkpoint {
             true => None,
-            false => RingWrite::take(&flusher.dir, &mut partitions, flusher.context.clock.monotonic_ms()),
+            false => RingWrite::reserve_frame(&flusher.dir, &mut partitions, flusher.context.clock.monotonic_ms()),
         };
         let deferred = partitions.extract_if(.., |it| !it.begin_segment_sync()).collect();
         let take = |partition: Arc<Partition>| {
@@ -135,7 +135,7 @@ impl FlushPass {
             dir.track_io(|| write.write(dir, &flusher.counters));
         }
         if let Some(drain) = &mut self.drain {
-            dir.track_io(|| drain.sync_orphans(flusher));
+            dir.track_io(|| drain.sync_closed_partitions(flusher));
         }
         let journal_result = sync_journal(&self.flushes, flusher);
         let begun = Instant::now();
@@ -171,8 +171,8 @@ impl FlushPass {
     /// partitions of the pass.
     pub(crate) fn end(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
         let stalled = self.split_off_stalled();
-        let mut partitions = self.report(flusher);
-        partitions.extend(stalled.into_iter().flat_map(|it| it.report(flusher)));
+        let mut partitions = self.report_results(flusher);
+        partitions.extend(stalled.into_iter().flat_map(|it| it.report_results(flusher)));
         partitions
     }
 
@@ -181,7 +181,7 @@ impl FlushPass {
         if self.drain.is_some() {
             return None;
         }
-        let mut is_stalled = stays_locked_for(REPORT_TIMEOUT);
+        let mut is_stalled = stays_locked_for(REPORT_LOCK_TIMEOUT);
         let flushes: Vec<_> = self.flushes.extract_if(.., |(it, _, _)| is_stalled(it)).collect();
         let ring_write = self.ring_write.as_mut().and_then(|it| it.split_off(is_stalled));
         (!flushes.is_empty() || ring_write.is_some()).then(|| FlushPass {
@@ -194,10 +194,10 @@ impl FlushPass {
         })
     }
 
-    fn report(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
+    fn report_results(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
         let mut partitions = Vec::new();
         if let Some(write) = self.ring_write.take() {
-            report_together(flusher, || partitions.extend(write.end()));
+            with_batched_notifications(flusher, || partitions.extend(write.end()));
             flusher
                 .dir
                 .ring
@@ -211,10 +211,10 @@ impl FlushPass {
             if !self.used_syncfs {
                 check_dir_entries(flushes, flusher, self.handled_failures);
             }
-            report_together(flusher, || {
+            with_batched_notifications(flusher, || {
                 for (partition, flush, result) in flushes {
                     if let Some(flush) = flush {
-                        partition.flushed(flush, result.as_ref().copied());
+                        partition.on_flushed(flush, result.as_ref().copied());
                     }
                 }
             });
@@ -264,8 +264,12 @@ impl FlushPass {
 }
 
 /// Runs `report`. Its responses go to each leader in one write, and each event loop is woken once.
-fn report_together(flusher: &Flusher, report: impl FnOnce()) {
-    flusher.hosted.metadata().peers().batched(|| wakeups::deferring(report));
+fn with_batched_notifications(flusher: &Flusher, report: impl FnOnce()) {
+    flusher
+        .hosted
+        .metadata()
+        .peers()
+        .with_batched_dispatch(|| wakeups::with_deferred_wakeups(report));
 }
 
 /// Whether a flush contains only appended batches, which the write-ahead ring could have made durable.

@@ -2,7 +2,7 @@
 //!
 //! A sync costs about the same for one batch as for many. So writes without a waiter (acks=1, and no consumer at the
 //! log end) stay queued for [`LINGER`], and an awaited write flushes all queued writes with it. Writes that arrive
-//! during a pass wait for its end, unless it takes longer than [`SLOW_PASS`], or there are spare threads and so many
+//! during a pass wait for its end, unless it takes longer than [`SLOW_PASS_THRESHOLD`], or there are spare threads and so many
 //! partitions that the CPU is the limit.
 //!
 //! If passes are infrequent and faster than a thread switch, as on tmpfs, the waiting request runs its own. A write of the ring may
@@ -23,7 +23,7 @@ const LINGER: Duration = Duration::from_millis(4);
 
 /// If a pass exceeds both of these limits, another starts concurrently. Ordinary ring writes never overlap: that would
 /// only make them smaller, and each would wait for the other's device cache flush.
-const SLOW_PASS: Duration = Duration::from_millis(1);
+const SLOW_PASS_THRESHOLD: Duration = Duration::from_millis(1);
 const SLOW_PASS_RING_WRITES: u32 = 8;
 
 /// The estimated CPU time of a pass per partition. Passes may overlap if the sum reaches the duration of a ring write.
@@ -31,12 +31,12 @@ const CPU_PER_PARTITION: Duration = Duration::from_micros(5);
 const MIN_OVERLAPPING_PARTITIONS: usize = 16;
 
 /// A pass shorter than this counts as fast.
-const FAST_PASS: Duration = Duration::from_micros(200);
+const FAST_PASS_THRESHOLD: Duration = Duration::from_micros(200);
 
 /// After this many fast passes, a waiting request flushes on its own connection thread to save a hand-off. A slow pass
-/// subtracts a quarter of this per [`FAST_PASS`] of its duration, even below zero, because connection threads must not
+/// subtracts a quarter of this per [`FAST_PASS_THRESHOLD`] of its duration, even below zero, because connection threads must not
 /// wait for disks.
-const MIN_FAST_PASSES: i64 = 16;
+const FAST_PASSES_BEFORE_INLINE: i64 = 16;
 
 /// A request flushes inline only if no pass ran for this long. Under load, the hand-off to a flusher thread lets more
 /// writes join the pass.
@@ -61,11 +61,11 @@ pub(super) type StartedPass = (Vec<Arc<Partition>>, Instant);
 pub(crate) struct FlushQueue {
     state: Mutex<State<Arc<Partition>>>,
     not_empty: Condvar,
-    /// Lock-free copies of [`State::is_awaited`] and [`State::is_fast`], written under the lock. Every request checks
+    /// Lock-free copies of [`State::is_awaited`] and [`State::are_passes_fast`], written under the lock. Every request checks
     /// both, and usually has nothing to do.
     is_awaited: AtomicBool,
     is_fast: AtomicBool,
-    /// The count of awaited writes, and a copy of [`CommitDelay::expected`]. Requests count without the lock.
+    /// The count of awaited writes, and a copy of [`CommitDelay::expected_writes`]. Requests count without the lock.
     arrived: AtomicU64,
     expected: AtomicU64,
     /// The queues of all log directories, if there are several.
@@ -75,7 +75,7 @@ pub(crate) struct FlushQueue {
 impl FlushQueue {
     /// Links the queues so that expediting one expedites all. A request's writes to several disks are then synced
     /// concurrently.
-    pub(crate) fn link(all: &[Arc<FlushQueue>]) {
+    pub(crate) fn link_queues(all: &[Arc<FlushQueue>]) {
         for queue in all {
             queue.linked.get_or_init(|| all.iter().map(Arc::downgrade).collect());
         }
@@ -100,7 +100,7 @@ impl FlushQueue {
             other => other,
         };
         let wakes = state.push(partition.clone(), urgency, Instant::now());
-        self.unlock(state, wakes);
+        self.publish_and_unlock(state, wakes);
     }
 
     /// Requeues a partition at the end of a pass. Wakes no thread, because the caller checks the queue next.
@@ -109,50 +109,53 @@ impl FlushQueue {
             let mut state = self.state.lock();
             state.add(partition.clone(), Instant::now());
             state.is_awaited |= partition.is_awaited();
-            self.unlock(state, false);
+            self.publish_and_unlock(state, false);
         }
     }
 
     /// Wakes a thread if none would handle the queue in time: the expected `expedite` call will not come, or the
     /// running pass is slow.
-    pub(crate) fn wake_if_unattended(&self) {
+    pub(crate) fn wake_flusher_if_needed(&self) {
         let mut state = self.state.lock();
-        let wakes = state.is_unattended(Instant::now()) && state.wake();
-        self.unlock(state, wakes);
+        let wakes = state.has_unattended_work(Instant::now()) && state.request_wakeup();
+        self.publish_and_unlock(state, wakes);
     }
 
     /// Marks the queued writes as awaited, so that their pass starts without lingering.
     pub(crate) fn expedite(&self) {
         match self.linked.get() {
-            Some(all) => all.iter().filter_map(Weak::upgrade).for_each(|it| it.expedite_own()),
-            None => self.expedite_own(),
+            Some(all) => all
+                .iter()
+                .filter_map(Weak::upgrade)
+                .for_each(|it| it.expedite_this_queue()),
+            None => self.expedite_this_queue(),
         }
     }
 
-    fn expedite_own(&self) {
+    fn expedite_this_queue(&self) {
         if self.is_awaited.load(Ordering::SeqCst) {
             return;
         }
         let mut state = self.state.lock();
         let wakes = state.expedite();
-        self.unlock(state, wakes);
+        self.publish_and_unlock(state, wakes);
     }
 
     /// Counts a write that a client waits for. The last one that a delayed pass expects starts it.
-    pub(crate) fn count_awaited(&self) {
+    pub(crate) fn count_awaited_write(&self) {
         if self.arrived.fetch_add(1, Ordering::SeqCst) + 1 == self.expected.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
-            let wakes = state.is_awaited && state.running.is_empty() && state.wake();
-            self.unlock(state, wakes);
+            let wakes = state.is_awaited && state.running.is_empty() && state.request_wakeup();
+            self.publish_and_unlock(state, wakes);
         }
     }
 
     /// A pass has synced, and has not acknowledged anything yet. `ring_write`: how long it took, if it only wrote the ring.
-    pub(crate) fn synced(&self, ring_write: Option<Duration>) {
+    pub(crate) fn record_sync(&self, ring_write: Option<Duration>) {
         let (mut state, now) = (self.state.lock(), Instant::now());
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);
-        state.delay.synced(ring_write, now);
-        self.expected.store(state.delay.expected(), Ordering::SeqCst);
+        state.delay.record_sync(ring_write, now);
+        self.expected.store(state.delay.expected_writes(), Ordering::SeqCst);
     }
 
     /// How long a write of the ring takes, if the last pass was one.
@@ -161,18 +164,18 @@ impl FlushQueue {
     }
 
     /// Requests a pass to sync the journal, even if no partition is queued.
-    pub(crate) fn push_journal(&self) {
+    pub(crate) fn request_journal_sync(&self) {
         let mut state = self.state.lock();
         state.journal = true;
         let wakes = state.mark_awaited();
-        self.unlock(state, wakes);
+        self.publish_and_unlock(state, wakes);
     }
 
     /// Takes the queued partitions; `None` if there is no work.
     pub(crate) fn take(&self) -> Option<Vec<Arc<Partition>>> {
         let mut state = self.state.lock();
         let partitions = state.drain();
-        self.unlock(state, false);
+        self.publish_and_unlock(state, false);
         partitions
     }
 
@@ -190,7 +193,7 @@ impl FlushQueue {
             let now = Instant::now();
             match state.next_step(now) {
                 NextStep::Pass(partitions) => {
-                    self.unlock(state, false);
+                    self.publish_and_unlock(state, false);
                     return Some((partitions, now));
                 }
                 NextStep::Exit => return None,
@@ -205,7 +208,7 @@ impl FlushQueue {
 
     /// Takes the queue for an inline flush by the waiting request. Returns `None` if recent passes were slow or
     /// frequent, or there is more to sync than one partition. Call [`FlushQueue::end_inline_pass`] afterwards.
-    pub(crate) fn take_if_fast(&self) -> Option<StartedPass> {
+    pub(crate) fn try_begin_inline_pass(&self) -> Option<StartedPass> {
         if !self.is_fast.load(Ordering::Relaxed) || self.is_awaited.load(Ordering::Relaxed) {
             return None;
         }
@@ -215,8 +218,8 @@ impl FlushQueue {
             return None;
         }
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);
-        let partitions = state.begin(now);
-        self.unlock(state, false);
+        let partitions = state.begin_pass(now);
+        self.publish_and_unlock(state, false);
         Some((partitions?, now))
     }
 
@@ -224,14 +227,14 @@ impl FlushQueue {
     pub(crate) fn end_pass(&self, begun: Instant, has_synced: bool) {
         let mut state = self.state.lock();
         state.end_pass(begun, has_synced, Instant::now());
-        self.unlock(state, false);
+        self.publish_and_unlock(state, false);
     }
 
-    /// Ends a pass from [`FlushQueue::take_if_fast`], and wakes a flusher thread if work remains.
+    /// Ends a pass from [`FlushQueue::try_begin_inline_pass`], and wakes a flusher thread if work remains.
     pub(crate) fn end_inline_pass(&self, begun: Instant, has_synced: bool) {
         let mut state = self.state.lock();
         let wakes = state.end_inline_pass(begun, has_synced, Instant::now());
-        self.unlock(state, wakes);
+        self.publish_and_unlock(state, wakes);
     }
 
     /// Lets the flusher threads end once all is flushed.
@@ -241,8 +244,11 @@ impl FlushQueue {
     }
 
     /// Publishes the lock-free copies, unlocks, and wakes a thread if requested. Call after every state change.
-    fn unlock(&self, state: MutexGuard<'_, State<Arc<Partition>>>, wakes: bool) {
-        for (copy, value) in [(&self.is_awaited, state.is_awaited), (&self.is_fast, state.is_fast())] {
+    fn publish_and_unlock(&self, state: MutexGuard<'_, State<Arc<Partition>>>, wakes: bool) {
+        for (copy, value) in [
+            (&self.is_awaited, state.is_awaited),
+            (&self.is_fast, state.are_passes_fast()),
+        ] {
             if copy.load(Ordering::Relaxed) != value {
                 copy.store(value, Ordering::SeqCst);
             }
@@ -296,8 +302,8 @@ impl<T> State<T> {
         self.add(partition, now);
         match urgency {
             Urgency::Now => self.mark_awaited(),
-            _ if self.is_awaited && self.may_overlap() => self.wake(),
-            Urgency::Later => self.is_unattended(now) && self.wake(),
+            _ if self.is_awaited && self.allows_concurrent_pass() => self.request_wakeup(),
+            Urgency::Later => self.has_unattended_work(now) && self.request_wakeup(),
             Urgency::WhenAwaited => false,
         }
     }
@@ -320,18 +326,18 @@ impl<T> State<T> {
             (Some(next_check), Some(ends)) => next_check <= ends,
             _ => false,
         };
-        !is_attended && self.wake()
+        !is_attended && self.request_wakeup()
     }
 
     /// Whether there is queued work that no thread would pick up in time.
-    fn is_unattended(&self, now: Instant) -> bool {
+    fn has_unattended_work(&self, now: Instant) -> bool {
         let is_in_pass = self.slow_pass_deadline().is_some_and(|ends| now < ends);
         let is_attended = is_in_pass || (self.next_check.is_some() && !self.is_awaited);
         !self.is_empty() && !is_attended
     }
 
     /// Requests a wake-up. Returns `false` if one is already pending.
-    fn wake(&mut self) -> bool {
+    fn request_wakeup(&mut self) -> bool {
         !std::mem::replace(&mut self.is_woken, true)
     }
 
@@ -342,7 +348,7 @@ impl<T> State<T> {
         let not_before = not_before.or_else(|| self.delay.deadline(now).filter(|_| is_due));
         if is_due
             && not_before.is_none()
-            && let Some(partitions) = self.begin(now)
+            && let Some(partitions) = self.begin_pass(now)
         {
             return NextStep::Pass(partitions);
         }
@@ -359,13 +365,13 @@ impl<T> State<T> {
 
     /// When the running pass counts as slow, so that another may start concurrently.
     fn slow_pass_deadline(&self) -> Option<Instant> {
-        let limit = SLOW_PASS.max(SLOW_PASS_RING_WRITES * self.delay.sync_time);
-        let newest = self.running.last().filter(|_| !self.may_overlap());
+        let limit = SLOW_PASS_THRESHOLD.max(SLOW_PASS_RING_WRITES * self.delay.sync_time);
+        let newest = self.running.last().filter(|_| !self.allows_concurrent_pass());
         newest.map(|begun| *begun + limit)
     }
 
     /// Whether enough is queued to justify a concurrent pass. One thread stays free in case all passes are slow.
-    fn may_overlap(&self) -> bool {
+    fn allows_concurrent_pass(&self) -> bool {
         let (count, ring_write) = (self.queued.len(), self.delay.sync_time);
         let is_enough = count >= MIN_OVERLAPPING_PARTITIONS && CPU_PER_PARTITION * count as u32 >= ring_write;
         is_enough && !ring_write.is_zero() && (2..self.threads).contains(&(self.running.len() + 1))
@@ -375,15 +381,15 @@ impl<T> State<T> {
     fn can_flush_inline(&self, now: Instant) -> bool {
         let is_quiet = self.running.is_empty() && self.ended.is_none_or(|ended| ended + MIN_IDLE_TIME <= now);
         let is_alone = self.queued.len() == 1 && !self.is_awaited && !self.journal;
-        is_quiet && is_alone && self.is_fast() && !self.stopped
+        is_quiet && is_alone && self.are_passes_fast() && !self.stopped
     }
 
-    fn is_fast(&self) -> bool {
-        self.fast_passes >= MIN_FAST_PASSES
+    fn are_passes_fast(&self) -> bool {
+        self.fast_passes >= FAST_PASSES_BEFORE_INLINE
     }
 
     /// Starts a pass with the queued partitions.
-    fn begin(&mut self, now: Instant) -> Option<Vec<T>> {
+    fn begin_pass(&mut self, now: Instant) -> Option<Vec<T>> {
         let partitions = self.drain()?;
         self.delay.begin_pass();
         self.running.push(now);
@@ -398,11 +404,11 @@ impl<T> State<T> {
             self.fast_passes = self.fast_passes.min(0);
             return;
         }
-        let times_too_slow = ((now - begun).as_micros() / FAST_PASS.as_micros()) as i64;
+        let times_too_slow = ((now - begun).as_micros() / FAST_PASS_THRESHOLD.as_micros()) as i64;
         if times_too_slow > 0 {
-            self.fast_passes -= MIN_FAST_PASSES / 4 * times_too_slow;
+            self.fast_passes -= FAST_PASSES_BEFORE_INLINE / 4 * times_too_slow;
         } else if has_synced {
-            self.fast_passes = (self.fast_passes + 1).min(4 * MIN_FAST_PASSES);
+            self.fast_passes = (self.fast_passes + 1).min(4 * FAST_PASSES_BEFORE_INLINE);
         }
     }
 
@@ -411,7 +417,7 @@ impl<T> State<T> {
         self.end_pass(begun, has_synced, now);
         match self.is_awaited && !self.is_empty() {
             true => self.mark_awaited(),
-            false => self.is_unattended(now) && self.wake(),
+            false => self.has_unattended_work(now) && self.request_wakeup(),
         }
     }
 

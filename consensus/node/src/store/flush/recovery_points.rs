@@ -17,17 +17,17 @@ const LOG_TARGET: &str = "broker::node::flush::marks";
 /// The maximum time between writing a mark and syncing it.
 const MAX_SYNC_DELAY_MS: u64 = 800;
 /// The replicas of one journal write are all locked for its duration.
-const MARKS_PER_WRITE: usize = 64;
+const RECOVERY_POINTS_PER_WRITE: usize = 64;
 
 /// The partitions whose progress has yet to be written to the journal.
 #[derive(Default)]
-pub(super) struct PendingMarks {
+pub(super) struct PendingRecoveryPoints {
     waiting: Mutex<Vec<Arc<Partition>>>,
     /// A writer locks several replicas in the order of their flushes, so two writers could deadlock.
     writing: Mutex<()>,
 }
 
-impl PendingMarks {
+impl PendingRecoveryPoints {
     /// Queues these partitions for the next `write`.
     pub(super) fn schedule(&self, partitions: Vec<Arc<Partition>>) {
         let mut waiting = self.waiting.lock();
@@ -46,7 +46,7 @@ impl PendingMarks {
             partition.mark_pending.store(false, Ordering::Release);
         }
         partitions.retain(|partition| !partition.is_closed());
-        for chunk in partitions.chunks(MARKS_PER_WRITE) {
+        for chunk in partitions.chunks(RECOVERY_POINTS_PER_WRITE) {
             let mut records: Vec<(GroupId, Record)> = Vec::new();
             let mut replicas: Vec<_> = chunk.iter().map(|partition| partition.lock_replica()).collect();
             for (partition, replica) in chunk.iter().zip(&mut replicas).filter(|(it, _)| !it.is_closed()) {
@@ -82,9 +82,13 @@ mod tests {
         let mut test = TestNode::start();
         test.create_topic("t", 3, &[]).await;
         test.stop_threads();
-        test.node.flusher.write_marks();
+        test.node.flusher.write_recovery_points();
         let [a, b, busy] = [0, 1, 2].map(|index| test.node.topics().partition("t", index).unwrap());
-        let (marks, held, (done, finished)) = (Arc::<PendingMarks>::default(), busy.lock_replica(), mpsc::channel());
+        let (marks, held, (done, finished)) = (
+            Arc::<PendingRecoveryPoints>::default(),
+            busy.lock_replica(),
+            mpsc::channel(),
+        );
         for order in [vec![a.clone(), busy.clone(), b.clone()], vec![b, a]] {
             marks.schedule(order);
             let (marks, node, done) = (marks.clone(), test.node.clone(), done.clone());

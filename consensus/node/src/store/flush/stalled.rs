@@ -12,9 +12,9 @@ use super::queue::{FlushQueue, Urgency};
 use crate::store::partition::Partition;
 
 /// How long a pass waits for locks, in all, before it begins without their partitions.
-const BEGIN_TIMEOUT: Duration = Duration::from_millis(50);
+const PASS_START_LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long a pass waits for locks before it reports to the other partitions first.
-pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(2);
+pub(super) const REPORT_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// Returns a predicate for partitions whose lock is not released within `timeout`. All calls share one deadline.
 pub(super) fn stays_locked_for(timeout: Duration) -> impl FnMut(&Partition) -> bool {
@@ -29,15 +29,15 @@ pub(super) struct StalledPartitions(Mutex<Vec<Arc<Partition>>>);
 impl StalledPartitions {
     /// Moves the stalled partitions out of a pass.
     pub(super) fn take_stalled(&self, partitions: &mut Vec<Arc<Partition>>) {
-        let mut is_stalled = stays_locked_for(BEGIN_TIMEOUT);
+        let mut is_stalled = stays_locked_for(PASS_START_LOCK_TIMEOUT);
         for stalled in partitions.extract_if(.., |it| is_stalled(it)) {
             self.0.lock().push(stalled);
         }
     }
 
     /// Requeues the partitions whose lock is free again.
-    pub(super) fn requeue_free(&self, queue: &FlushQueue) {
-        self.requeue(queue, |it| !it.stays_locked(|| Instant::now() + REPORT_TIMEOUT));
+    pub(super) fn requeue_unlocked(&self, queue: &FlushQueue) {
+        self.requeue(queue, |it| !it.stays_locked(|| Instant::now() + REPORT_LOCK_TIMEOUT));
     }
 
     pub(super) fn requeue_all(&self, queue: &FlushQueue) {

@@ -3,7 +3,7 @@
 //! Waking a task from another thread is a system call, and on a busy core a switch to that thread and back. So a pass collects the
 //! wake-ups of the tasks that a [`WakeRelay`] has wrapped, and hands them to each relay at once.
 //!
-//! Invariant: a wake-up is only deferred, and only while its thread is in [`deferring`].
+//! Invariant: a wake-up is only deferred, and only while its thread is in [`with_deferred_wakeups`].
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -69,7 +69,7 @@ impl Wake for RelayedWaker {
 
 /// Runs `complete`, and then wakes the wrapped tasks that it has woken. It must not wait for one of them, and whatever
 /// else it waits for, such as a partition's lock, delays them all.
-pub(super) fn deferring(complete: impl FnOnce()) {
+pub(super) fn with_deferred_wakeups(complete: impl FnOnce()) {
     let outer = DEFERRED.replace(Some(Vec::new()));
     complete();
     let mut woken = DEFERRED.replace(outer).unwrap_or_default();
@@ -125,7 +125,7 @@ mod tests {
                 assert_eq!(counts(), (0, if is_deferred { 0 } else { tasks }));
             };
             match is_deferred {
-                true => deferring(complete),
+                true => with_deferred_wakeups(complete),
                 false => complete(),
             }
             assert_eq!(counts(), if is_relayed { (1, 0) } else { (0, tasks) });

@@ -19,7 +19,7 @@ impl Partition {
             let replica = self.lock_replica();
             // A gate may have been set while this thread waited for the lock.
             if !self.gate.is_set() {
-                return self.append_to(replica, (batch, None), now_ms);
+                return self.append_to_replica(replica, (batch, None), now_ms);
             }
         }
     }
@@ -48,7 +48,7 @@ impl Partition {
         epoch: Option<i32>,
         now_ms: i64,
     ) -> Result<Append, AppendError> {
-        self.append_to(self.lock_replica(), (batch, epoch), now_ms)
+        self.append_to_replica(self.lock_replica(), (batch, epoch), now_ms)
     }
 
     /// Appends on behalf of the gate `gone`, whose owner no longer exists. If another gate has replaced it, the batch
@@ -68,7 +68,7 @@ impl Partition {
     }
 
     /// If `in_epoch` is given, fails unless this node still leads in that epoch.
-    pub(super) fn append_to(
+    pub(super) fn append_to_replica(
         &self,
         mut replica: ReplicaGuard<'_>,
         (batch, in_epoch): (&ProducedBatch, Option<i32>),

@@ -30,14 +30,14 @@ impl Commit {
 
     /// Whether the batch is committed and stored on `min.insync.replicas` replicas.
     pub fn is_done(&self) -> bool {
-        self.partition.fate(self.end) == Fate::Committed && self.partition.is_met(self.end)
+        self.partition.fate(self.end) == Fate::Committed && self.partition.meets_min_isr(self.end)
     }
 
     /// Starts replicating and flushing the batch without waiting.
     pub fn hurry(&self) {
         match self.is_done() {
-            true => self.partition.dispatch(),
-            false => self.partition.expedite(),
+            true => self.partition.dispatch_outbound(),
+            false => self.partition.expedite_writes(),
         }
     }
 
@@ -52,7 +52,7 @@ impl Commit {
         let polled = poll_fn(|cx| {
             let polled = Pin::new(&mut outcome).poll(cx);
             if polled.is_pending() && !std::mem::take(&mut is_first) {
-                self.partition.expedite_all();
+                self.partition.expedite_all_writes();
             }
             polled
         });

@@ -13,7 +13,7 @@ impl Partition {
     /// whether it did. It does not wait for the replica, whose disk may hang.
     pub(crate) fn try_change_voters(&self, decide: impl FnOnce(&Membership) -> Option<MembershipChange>) -> bool {
         // Held until the change is pending, so that the quorum is not raised again.
-        let Some(in_sync) = self.replication.in_sync.try_freeze() else {
+        let Some(in_sync) = self.replication.in_sync.try_lock_updates() else {
             return false;
         };
         let Some(mut replica) = self.try_lock_replica().filter(|_| !self.is_closed()) else {

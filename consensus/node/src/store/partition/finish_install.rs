@@ -16,7 +16,7 @@ use storage::log::{LogError, LogPosition, install_dir};
 use storage::planted::{Bug, is_planted};
 
 use super::Partition;
-use crate::data_dir::partition_dir::{dir_exists, move_aside};
+use crate::data_dir::partition_dir::{dir_exists, remove_or_mark_stray};
 use crate::transport::Manifest;
 
 /// Closes a replica if these files may replace its log; returns whether it did. `closing` runs just before, under the replica's lock.
@@ -25,7 +25,7 @@ pub(crate) fn close_for_install(partition: &Partition, manifest: &Manifest, clos
     !partition.is_queued()
         && partition.close_if(|replica| {
             // Entries beyond the snapshot may already have been acknowledged.
-            let is_backfill = partition.needs_files_from(manifest.start_offset)
+            let is_backfill = partition.needs_backfill_from(manifest.start_offset)
                 && replica.reach().is_some_and(|it| it.last_index == manifest.index);
             let is_replaceable = manifest.has_member(partition.member)
                 && !matches!(replica.role(), Role::Leader(_))
@@ -43,14 +43,16 @@ pub(crate) fn commit(
 ) -> Result<(), LogError> {
     let (group, dir) = (partition.id, &partition.reader().files().dir);
     let known = journal.group(group).unwrap_or_default();
-    let records: Vec<_> = records(&known, manifest, segments).map(|it| (group, it)).collect();
+    let records: Vec<_> = journal_records(&known, manifest, segments)
+        .map(|it| (group, it))
+        .collect();
     let committed = journal.append(&records).and_then(|_| journal.sync());
     committed.map_err(|error| LogError::plain_io("note", dir.clone(), std::io::Error::other(error.to_string())))?;
-    swap_in(&partition.dir().disk, journal, group, dir)
+    swap_in_log(&partition.dir().disk, journal, group, dir)
 }
 
 /// The journal records that describe an installed log.
-pub(crate) fn records(
+pub(crate) fn journal_records(
     known: &GroupState,
     manifest: &Manifest,
     segments: Vec<CleanedSegment>,
@@ -98,7 +100,7 @@ pub(crate) fn records(
 }
 
 /// Moves the installed log into place, unless that is already done, and records completion in the journal.
-pub(crate) fn swap_in(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupId, dir: &Path) -> Result<(), LogError> {
+pub(crate) fn swap_in_log(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupId, dir: &Path) -> Result<(), LogError> {
     let new = install_dir(dir);
     let io = |operation: &'static str, path: &Path| {
         let path = path.to_owned();
@@ -113,7 +115,7 @@ pub(crate) fn swap_in(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupId, d
     let parent = dir.parent().unwrap_or(Path::new("."));
     if exists(&new)? {
         if exists(dir)? {
-            move_aside(&**disk, dir, Some(group.topic_id), true).map_err(io("rename", dir))?;
+            remove_or_mark_stray(&**disk, dir, Some(group.topic_id), true).map_err(io("rename", dir))?;
             disk.sync_dir(parent).map_err(io("sync", parent))?;
         }
         disk.rename(&new, dir).map_err(io("rename", &new))?;
@@ -144,7 +146,7 @@ mod tests {
         disk.create_dir_all(&install_dir(dir)).unwrap();
         disk.sync_dir(root).unwrap();
         disk.rename(&install_dir(dir), dir).unwrap();
-        swap_in(&disk, &journal, GroupId::new(uuid::Uuid::from_u128(7), 0), dir).unwrap();
+        swap_in_log(&disk, &journal, GroupId::new(uuid::Uuid::from_u128(7), 0), dir).unwrap();
         let (data, names) = (Keep::Nothing, Keep::Nothing);
         simulated.crash(CrashOptions { data, names });
         assert!(dir_exists(&simulated, dir).unwrap());
@@ -170,7 +172,7 @@ mod tests {
                 hard_state,
                 ..GroupState::default()
             };
-            let mut all = records(&known, &manifest, Vec::new());
+            let mut all = journal_records(&known, &manifest, Vec::new());
             all.find_map(|record| match record {
                 Record::HardState(state) => Some(state),
                 _ => None,

@@ -60,7 +60,7 @@ impl OpenPartition<'_> {
             self.journal.sync()?;
         }
         // Opening a replica syncs the journal before the first append, which covers this record.
-        if self.state.home != self.location() && !self.is_lost() {
+        if self.state.home != self.location() && !self.was_on_replaced_disk() {
             self.journal.append(&[(self.id, Record::Home(self.location()))])?;
             self.state.home = self.location();
         }
@@ -76,7 +76,7 @@ impl OpenPartition<'_> {
     }
 
     /// Whether the log was on a replaced disk. Other replicas may rely on its records even without a journal mark.
-    pub(super) fn is_lost(&self) -> bool {
+    pub(super) fn was_on_replaced_disk(&self) -> bool {
         self.is_replicated && !self.state.is_blank() && self.dir.replaced.contains(&self.state.home.dir)
     }
 

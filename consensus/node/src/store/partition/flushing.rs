@@ -6,7 +6,7 @@ use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role
 use storage::log::LogError;
 use storage::planted::Defect;
 
-use super::{NOT_NEW, Partition};
+use super::{NOT_NEWLY_CREATED, Partition};
 use crate::base::clock::TICK_MS;
 use crate::base::{METADATA_TOPIC_ID, log};
 
@@ -77,16 +77,16 @@ impl Partition {
     pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
         self.flush_again.store(false, Ordering::SeqCst);
         let is_requested = self.wants_segment_sync.swap(false, Ordering::SeqCst);
-        self.take_segments(checkpoint, checkpoint || is_requested)
+        self.take_segment_flush(checkpoint, checkpoint || is_requested)
     }
 
     /// Takes the files that a ring drain must sync. `None` if everything is synced, or the partition has failed.
     pub(crate) fn take_drain_flush(&self) -> Option<ReplicaFlush> {
         self.wants_segment_sync.store(false, Ordering::SeqCst);
-        self.take_segments(false, true)
+        self.take_segment_flush(false, true)
     }
 
-    fn take_segments(&self, checkpoint: bool, despite_ring: bool) -> Option<ReplicaFlush> {
+    fn take_segment_flush(&self, checkpoint: bool, despite_ring: bool) -> Option<ReplicaFlush> {
         self.unflushed.store(0, Ordering::Relaxed);
         let mut replica = self.lock_replica();
         // Taking a flush may create files, which a closed partition must not do.
@@ -102,11 +102,11 @@ impl Partition {
         flush
     }
 
-    pub(crate) fn flushed(&self, flush: &ReplicaFlush, result: Result<(), &LogError>) {
+    pub(crate) fn on_flushed(&self, flush: &ReplicaFlush, result: Result<(), &LogError>) {
         self.report_flush(|replica| replica.flushed(flush, result));
     }
 
-    pub(crate) fn ring_flushed(&self, flush: &RingFlush) {
+    pub(crate) fn on_ring_flushed(&self, flush: &RingFlush) {
         self.report_flush(|replica| replica.ring_flushed(flush));
     }
 
@@ -115,7 +115,7 @@ impl Partition {
             let mut replica = self.lock_replica();
             let result = report(&mut replica);
             if self.leader_epoch().is_some() {
-                self.prior_count.store(NOT_NEW, Ordering::Release);
+                self.prior_count.store(NOT_NEWLY_CREATED, Ordering::Release);
             }
             result
         };

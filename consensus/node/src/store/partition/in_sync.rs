@@ -23,13 +23,13 @@ const SUCCESSOR_WAIT_MS: u64 = 1_000;
 /// flags each second and they respond within 400 ms, so two consecutive checks never both fall in that gap.
 const FULL_ISR_CHECK_MS: u64 = 450;
 /// An ISR size that means "all replicas".
-const ALL: usize = usize::MAX;
+const ALL_REPLICAS: usize = usize::MAX;
 
 /// A leader's ISR state.
 #[derive(Debug)]
-pub(super) struct InSync {
+pub(super) struct IsrState {
     tracker: Mutex<IsrTracker>,
-    /// The ISR size; [`ALL`] if it is full or not known yet.
+    /// The ISR size; [`ALL_REPLICAS`] if it is full or not known yet.
     count: AtomicUsize,
     /// The minimum number of replicas that have each committed batch.
     quorum: AtomicUsize,
@@ -40,11 +40,11 @@ pub(super) struct InSync {
     tie_breaker: TieBreaker,
 }
 
-impl Default for InSync {
+impl Default for IsrState {
     fn default() -> Self {
-        InSync {
+        IsrState {
             tracker: Mutex::default(),
-            count: AtomicUsize::new(ALL),
+            count: AtomicUsize::new(ALL_REPLICAS),
             quorum: AtomicUsize::new(0),
             lagging_since_ms: AtomicU64::new(0),
             progress: Notify::new(),
@@ -53,20 +53,20 @@ impl Default for InSync {
     }
 }
 
-/// Keeps [`InSync`] from being updated.
-pub(super) struct FrozenInSync<'a> {
-    in_sync: &'a InSync,
+/// Keeps [`IsrState`] from being updated.
+pub(super) struct IsrUpdateGuard<'a> {
+    in_sync: &'a IsrState,
     _guard: MutexGuard<'a, IsrTracker>,
 }
 
-impl InSync {
-    pub(super) fn try_freeze(&self) -> Option<FrozenInSync<'_>> {
+impl IsrState {
+    pub(super) fn try_lock_updates(&self) -> Option<IsrUpdateGuard<'_>> {
         let _guard = self.tracker.try_lock()?;
-        Some(FrozenInSync { in_sync: self, _guard })
+        Some(IsrUpdateGuard { in_sync: self, _guard })
     }
 }
 
-impl FrozenInSync<'_> {
+impl IsrUpdateGuard<'_> {
     /// The leader may soon commit alone.
     pub(super) fn lower_quorum(&self) {
         self.in_sync.quorum.store(1, Ordering::SeqCst);
@@ -135,7 +135,7 @@ impl Partition {
     }
 
     /// Whether a committed batch is on `min.insync.replicas` replicas.
-    pub(super) fn is_met(&self, end: BatchEnd) -> bool {
+    pub(super) fn meets_min_isr(&self, end: BatchEnd) -> bool {
         if !self.has_company() {
             return true;
         }
@@ -151,7 +151,7 @@ impl Partition {
     pub(super) async fn wait_for_min_isr(&self, end: BatchEnd) -> bool {
         loop {
             let progress = self.replication.in_sync.progress.notified();
-            if self.is_met(end) {
+            if self.meets_min_isr(end) {
                 return true;
             }
             if self.leader_epoch().is_none() || self.lacks_replicas() {
@@ -162,7 +162,7 @@ impl Partition {
     }
 
     /// Whether compaction should wait for a member that the leader reports as out of sync. The wait is limited.
-    pub(crate) fn awaits_replica(&self, now_ms: u64) -> bool {
+    pub(crate) fn awaits_lagging_replica(&self, now_ms: u64) -> bool {
         let led = self.replication.peers.leaders().of(self.id);
         let Membership {
             voters,
@@ -225,7 +225,7 @@ impl Partition {
         let mut state = in_sync.tracker.lock();
         let Some(epoch) = epoch else {
             let last = state.reported.take()?;
-            in_sync.count.store(ALL, Ordering::Relaxed);
+            in_sync.count.store(ALL_REPLICAS, Ordering::Relaxed);
             in_sync.quorum.store(0, Ordering::Relaxed);
             let lost_ms = match state.lost_ms {
                 0 => now_ms.max(1),
@@ -290,11 +290,13 @@ impl Partition {
         nodes.sort_unstable();
         // A new leader has not heard from all followers yet, and must not reject writes because of that.
         let is_new = now_ms < state.since_ms + FOLLOWER_TIMEOUT_MS;
-        let uncounted = self.uncounted_node().is_some_and(|node| nodes.contains(&node));
+        let uncounted = self
+            .node_excluded_from_min_isr()
+            .is_some_and(|node| nodes.contains(&node));
         self.update_listed_in_sync(own_node, &nodes, now_ms);
         let count = match nodes.len() {
             count if count <= state.followers.len() && !is_new => count - usize::from(uncounted),
-            _ => ALL,
+            _ => ALL_REPLICAS,
         };
         in_sync.count.store(count, Ordering::Relaxed);
         let quorum = if may_commit_alone { 1 } else { members.quorum() };

@@ -40,7 +40,7 @@ use storage::record_batch::ProducedBatch;
 use crate::base::log;
 use crate::config::{PartitionSettings, RemoteRules};
 use crate::store::flush::{FlushCounters, FlushQueue};
-use crate::store::subscribers::{Follower, Slot};
+use crate::store::subscribers::{Follower, SharedOption};
 use crate::transport::Peers;
 use waiters::Waiters;
 
@@ -79,8 +79,8 @@ pub struct Partition {
     has_waiters: AtomicBool,
     flush_queue: Arc<FlushQueue>,
     counters: Arc<FlushCounters>,
-    subscriber: Slot<dyn Follower>,
-    gate: Slot<dyn Gate>,
+    subscriber: SharedOption<dyn Follower>,
+    gate: SharedOption<dyn Gate>,
     /// In the flusher's queue, or in a flush.
     pub(crate) queued: AtomicBool,
     /// A flush was requested while another was in progress.
@@ -110,7 +110,7 @@ pub struct Partition {
     notified_failure: AtomicBool,
     /// The leader epoch last reported to the subscriber.
     notified_epoch: Mutex<Option<i32>>,
-    /// For a new partition without a leader yet, its topic's previous partition count. Otherwise [`NOT_NEW`].
+    /// For a new partition without a leader yet, its topic's previous partition count. Otherwise [`NOT_NEWLY_CREATED`].
     prior_count: AtomicI32,
     /// A placeholder for a partition that could not be opened.
     is_placeholder: bool,
@@ -120,7 +120,7 @@ pub struct Partition {
 }
 
 /// The partition has had a leader, has failed, or already existed at startup.
-const NOT_NEW: i32 = -1;
+const NOT_NEWLY_CREATED: i32 = -1;
 
 impl Partition {
     pub(crate) fn new(
@@ -151,8 +151,8 @@ impl Partition {
             has_waiters: AtomicBool::new(false),
             flush_queue,
             counters,
-            subscriber: Slot::default(),
-            gate: Slot::default(),
+            subscriber: SharedOption::default(),
+            gate: SharedOption::default(),
             queued: AtomicBool::new(false),
             flush_again: AtomicBool::new(false),
             is_syncing_segments: AtomicBool::new(false),
@@ -168,7 +168,7 @@ impl Partition {
             closed: AtomicBool::new(false),
             notified_failure: AtomicBool::new(false),
             notified_epoch: Mutex::new(None),
-            prior_count: AtomicI32::new(NOT_NEW),
+            prior_count: AtomicI32::new(NOT_NEWLY_CREATED),
             is_placeholder,
             replication,
             peer_disks: peer_disks::PeerDisks::default(),
@@ -278,11 +278,11 @@ impl Partition {
     }
 
     /// Allows compaction. Call after the topic observer, if any, has been notified of this partition.
-    pub(crate) fn mark_observed(&self) {
+    pub(crate) fn mark_observer_notified(&self) {
         self.awaits_observer.store(false, Ordering::Release);
     }
 
-    /// Whether the cleaner has to wait for [`Partition::mark_observed`].
+    /// Whether the cleaner has to wait for [`Partition::mark_observer_notified`].
     pub(crate) fn awaits_observer(&self) -> bool {
         self.awaits_observer.load(Ordering::Acquire)
     }

@@ -7,7 +7,7 @@ use consensus::{BatchEnd, Fate};
 use storage::log::Replacement;
 use tokio::sync::{Notify, oneshot};
 
-use super::{Committed, NOT_NEW, Partition, Waiters};
+use super::{Committed, NOT_NEWLY_CREATED, Partition, Waiters};
 use crate::store::subscribers::Follower;
 
 impl Partition {
@@ -15,18 +15,18 @@ impl Partition {
     pub(crate) fn expect_commit(&self, offset: i64) {
         self.awaited_offset.fetch_max(offset, Ordering::SeqCst);
         if self.queued.load(Ordering::Relaxed) {
-            self.flush_queue.count_awaited();
+            self.flush_queue.count_awaited_write();
         }
     }
 
     /// Resolves when the outcome of a batch is known.
     pub fn committed(&self, end: BatchEnd) -> oneshot::Receiver<Committed> {
-        let receiver = self.add_waiter(|waiters| waiters.wait_for(end));
+        let receiver = self.add_waiter(|waiters| waiters.wait_for_commit(end));
         // The watermark may have moved between the append and now, or the partition failed.
         if self.is_known_failed() {
             self.update_waiters(Waiters::fail);
         } else if self.fate(end) != Fate::Open {
-            self.update_waiters(|waiters| waiters.advance(end.offset, |end| self.fate(end)));
+            self.update_waiters(|waiters| waiters.complete_up_to(end.offset, |end| self.fate(end)));
         }
         receiver
     }
@@ -44,7 +44,7 @@ impl Partition {
 
     /// Wakes `fetch` when the high watermark next advances. Recheck the watermark afterwards: it may have just moved.
     pub fn watch(&self, fetch: Arc<Notify>) {
-        self.add_waiter(|waiters| waiters.watch(fetch));
+        self.add_waiter(|waiters| waiters.add_fetch_waiter(fetch));
     }
 
     /// Registers a waiter, and expedites any lingering flush.
@@ -54,21 +54,21 @@ impl Partition {
             self.has_waiters.store(true, Ordering::SeqCst);
             register(&mut waiters)
         };
-        self.expedite();
+        self.expedite_writes();
         receiver
     }
 
     /// Sends and flushes this partition's pending writes immediately.
-    pub(crate) fn expedite(&self) {
-        self.dispatch();
+    pub(crate) fn expedite_writes(&self) {
+        self.dispatch_outbound();
         if self.queued.load(Ordering::SeqCst) {
             self.flush_queue.expedite();
         }
     }
 
     /// Sends and flushes the pending writes of all partitions immediately.
-    pub(crate) fn expedite_all(&self) {
-        self.dispatch();
+    pub(crate) fn expedite_all_writes(&self) {
+        self.dispatch_outbound();
         self.flush_queue.expedite();
     }
 
@@ -115,7 +115,7 @@ impl Partition {
         if self.announced.fetch_max(offset, Ordering::AcqRel) >= offset {
             return;
         }
-        self.update_waiters(|waiters| waiters.advance(offset, |end| self.fate(end)));
+        self.update_waiters(|waiters| waiters.complete_up_to(offset, |end| self.fate(end)));
         if let Some(subscriber) = self.subscriber.get() {
             subscriber.committed(offset);
         }
@@ -155,7 +155,7 @@ impl Partition {
     }
 
     pub(super) fn announce_failure(&self) {
-        self.prior_count.store(NOT_NEW, Ordering::Release);
+        self.prior_count.store(NOT_NEWLY_CREATED, Ordering::Release);
         self.update_waiters(Waiters::fail);
         self.replication.reads.fail();
         self.fail_subscriber();

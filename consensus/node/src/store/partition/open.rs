@@ -108,7 +108,7 @@ impl OpenPartition<'_> {
     /// Recovers the log and opens the replica. An error does not imply corruption.
     pub(super) fn open(&self) -> Result<Replica, ReplicaError> {
         if self.state.is_installing {
-            let placed = finish_install::swap_in(&self.files.disk, self.journal, self.id, &self.files.dir);
+            let placed = finish_install::swap_in_log(&self.files.disk, self.journal, self.id, &self.files.dir);
             placed.map_err(|error| ReplicaError::Unavailable(error.to_string()))?;
         }
         if self.state.replacing.is_some() {
@@ -116,7 +116,7 @@ impl OpenPartition<'_> {
             self.journal.sync()?;
         }
         let unreadable = |reason| self.recovery().unreadable(reason);
-        let recovered = match self.is_lost() {
+        let recovered = match self.was_on_replaced_disk() {
             true => Ok(unreadable("its disk was lost and has been replaced".to_owned())),
             false => self.claim_directory().and_then(|()| self.recover()),
         };
@@ -166,7 +166,7 @@ impl OpenPartition<'_> {
             .map_err(|source| LogError::plain_io("read the write-ahead ring of", self.dir.path.clone(), source))?;
         let recovered = self.recovery().run_with(&ring)?;
         if recovered.damage.is_none() {
-            self.dir.ring.release(self.id);
+            self.dir.ring.release_partition(self.id);
         }
         Ok(recovered)
     }
@@ -194,7 +194,7 @@ impl OpenPartition<'_> {
         match self.topic_id_on_disk().map_err(io("read the topic id of"))? {
             // Left by an earlier replica on this node, whose removal was not durable.
             Some(id) if id == self.id.topic_id && self.is_from_earlier_replica().map_err(io("read"))? => {
-                partition_dir::move_aside(&**disk, &self.files.dir, Some(id), true).map_err(io("rename"))
+                partition_dir::remove_or_mark_stray(&**disk, &self.files.dir, Some(id), true).map_err(io("rename"))
             }
             Some(id) if id == self.id.topic_id => Ok(()),
             Some(other) if self.state.synced_mark.is_some() => {
@@ -205,13 +205,14 @@ impl OpenPartition<'_> {
             }
             Some(other) => {
                 let is_deleted = self.deleted.lock().contains(&other);
-                partition_dir::move_aside(&**disk, &self.files.dir, Some(other), is_deleted).map_err(io("rename"))
+                partition_dir::remove_or_mark_stray(&**disk, &self.files.dir, Some(other), is_deleted)
+                    .map_err(io("rename"))
             }
             None if self.state.synced_mark.is_some() || entries.is_empty() => Ok(()),
             None if partition_dir::has_no_records(&**disk, &self.files.dir).map_err(io("inspect"))? => {
                 disk.remove_dir_all(&self.files.dir).map_err(io("remove"))
             }
-            None => partition_dir::move_aside(&**disk, &self.files.dir, None, false).map_err(io("rename")),
+            None => partition_dir::remove_or_mark_stray(&**disk, &self.files.dir, None, false).map_err(io("rename")),
         }
     }
 

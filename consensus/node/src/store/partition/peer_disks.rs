@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 /// Reports are repeated every second while they apply.
-const VALID_MS: u64 = 2_500;
+const REPORT_TTL_MS: u64 = 2_500;
 
 /// Times are on the monotonic clock.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl PeerDisks {
         self.reports.lock().insert(member, (disk, now_ms));
     }
 
-    pub(crate) fn of(&self, member: Option<u64>) -> PeerDisk {
+    pub(crate) fn of_member(&self, member: Option<u64>) -> PeerDisk {
         let report = member.and_then(|member| self.reports.lock().get(&member).copied());
         report.unwrap_or_default().0
     }
@@ -45,7 +45,9 @@ impl PeerDisks {
     }
 
     pub(crate) fn expire(&self, now_ms: u64) {
-        self.reports.lock().retain(|_, (_, at_ms)| now_ms < *at_ms + VALID_MS);
+        self.reports
+            .lock()
+            .retain(|_, (_, at_ms)| now_ms < *at_ms + REPORT_TTL_MS);
         _ = (self.frozen_until_ms).fetch_update(Relaxed, Relaxed, |until_ms| {
             (1..=now_ms).contains(&until_ms).then_some(0)
         });

@@ -19,14 +19,14 @@ const TIMEOUT_TICKS: u32 = 200;
 /// The waiting readers. Dropping a reader fails its read.
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Vec<Reader>,
+    waiting: Vec<PendingRead>,
     /// The number of the last round started.
     started: u64,
     completed: u64,
 }
 
 #[derive(Debug)]
-struct Reader {
+struct PendingRead {
     /// The first round that starts after this read was requested.
     round: u64,
     ticks: u32,
@@ -37,7 +37,7 @@ struct Reader {
 
 impl Queue {
     fn push(&mut self, leader_epoch: Option<i32>, sender: oneshot::Sender<()>) {
-        self.waiting.push(Reader {
+        self.waiting.push(PendingRead {
             round: self.started + 1,
             ticks: 0,
             leader_epoch,
@@ -48,17 +48,17 @@ impl Queue {
     /// Starts a round and returns its number, if readers are waiting and none is running.
     fn next_round(&mut self) -> Option<u64> {
         let is_due = self.started == self.completed && !self.waiting.is_empty();
-        is_due.then(|| self.begin())
+        is_due.then(|| self.begin_round())
     }
 
-    fn begin(&mut self) -> u64 {
+    fn begin_round(&mut self) -> u64 {
         self.started += 1;
         self.started
     }
 
     /// Completes a round, releasing the readers that arrived before it started. `leader_epoch` is this replica's
     /// current one.
-    fn end(&mut self, round: u64, leader_epoch: Option<i32>) {
+    fn complete_round(&mut self, round: u64, leader_epoch: Option<i32>) {
         self.completed = self.completed.max(round);
         let ready = self.waiting.extract_if(.., |reader| reader.round <= round);
         for reader in ready.filter(|reader| reader.leader_epoch.is_none() || reader.leader_epoch == leader_epoch) {
@@ -73,24 +73,24 @@ impl Queue {
         self.waiting
             .retain(|reader| reader.ticks < TIMEOUT_TICKS && !reader.sender.is_closed());
         let is_lost = self.waiting.iter().any(|reader| reader.ticks > RETRY_TICKS);
-        is_lost.then(|| self.begin())
+        is_lost.then(|| self.begin_round())
     }
 }
 
 /// The readers of one partition.
 #[derive(Debug, Default)]
-pub(super) struct Reads(Mutex<Queue>);
+pub(super) struct PendingReads(Mutex<Queue>);
 
-impl Reads {
+impl PendingReads {
     /// Fails all waiting reads.
     pub(super) fn fail(&self) {
         self.0.lock().waiting.clear();
     }
 
     /// Completes a round. Returns whether readers are waiting for the next.
-    pub(super) fn end(&self, round: u64, leader_epoch: Option<i32>) -> bool {
+    pub(super) fn complete_round(&self, round: u64, leader_epoch: Option<i32>) -> bool {
         let mut queue = self.0.lock();
-        queue.end(round, leader_epoch);
+        queue.complete_round(round, leader_epoch);
         !queue.waiting.is_empty()
     }
 }
@@ -136,16 +136,16 @@ impl Partition {
     /// Starts the next ReadIndex round if readers are waiting.
     pub(super) fn start_next_read(&self) {
         let next = self.replication.reads.0.lock().next_round();
-        self.begin_reading(next);
+        self.begin_read_index_round(next);
     }
 
     /// Retries and expires pending reads. Call on every Raft tick.
     pub(super) fn tick_reads(&self) {
         let next = self.replication.reads.0.lock().tick();
-        self.begin_reading(next);
+        self.begin_read_index_round(next);
     }
 
-    fn begin_reading(&self, round: Option<u64>) {
+    fn begin_read_index_round(&self, round: Option<u64>) {
         if let Some(round) = round {
             self.with_replica(|replica| replica.begin_reading(round));
         }
@@ -169,11 +169,11 @@ mod tests {
         assert_eq!(queue.next_round(), Some(1));
         let (mut second, mut third) = (request_read(&mut queue), request_read(&mut queue));
         assert_eq!(queue.next_round(), None);
-        queue.end(1, None);
+        queue.complete_round(1, None);
         assert_eq!(first.try_recv(), Ok(()));
         assert!(second.try_recv().is_err() && third.try_recv().is_err());
         assert_eq!(queue.next_round(), Some(2));
-        queue.end(2, None);
+        queue.complete_round(2, None);
         assert_eq!((second.try_recv(), third.try_recv()), (Ok(()), Ok(())));
         assert_eq!(queue.next_round(), None);
     }
@@ -188,7 +188,7 @@ mod tests {
         };
         let (mut old, mut now) = (confirm(4), confirm(6));
         assert_eq!(queue.next_round(), Some(1));
-        queue.end(1, Some(6));
+        queue.complete_round(1, Some(6));
         assert_eq!(
             (old.try_recv(), now.try_recv()),
             (Err(oneshot::error::TryRecvError::Closed), Ok(()))
@@ -203,11 +203,11 @@ mod tests {
         let begun = (0..=RETRY_TICKS).filter_map(|_| queue.tick()).collect::<Vec<_>>();
         assert_eq!(begun, [2]);
         // A response to either round releases the reader.
-        queue.end(1, None);
+        queue.complete_round(1, None);
         assert_eq!(receiver.try_recv(), Ok(()));
         let mut receiver = request_read(&mut queue);
         assert_eq!(queue.next_round(), None, "the second is still under way");
-        queue.end(2, None);
+        queue.complete_round(2, None);
         assert_eq!(queue.next_round(), Some(3));
         (0..TIMEOUT_TICKS).for_each(|_| _ = queue.tick());
         assert_eq!(receiver.try_recv(), Err(oneshot::error::TryRecvError::Closed));

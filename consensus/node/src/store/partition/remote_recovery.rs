@@ -30,16 +30,16 @@ pub(crate) type RemoteRecoveries = Mutex<BTreeMap<GroupId, RemoteRecovery>>;
 
 /// The state of one partition's recovery.
 pub(crate) struct RemoteRecovery {
-    pub(crate) survivor: Arc<Survivor>,
+    pub(crate) survivor: Arc<SurvivingReplica>,
     /// When the next task may start; `None` while one runs, and after one has succeeded.
     pub(crate) due_ms: Option<u64>,
     pub(crate) failures: u32,
     /// The result of the last task.
-    pub(crate) outcome: Option<Result<Resolution, String>>,
+    pub(crate) outcome: Option<Result<RestartPlan, String>>,
 }
 
 /// The replica from which a group restarts. Nothing writes its log meanwhile.
-pub(crate) struct Survivor {
+pub(crate) struct SurvivingReplica {
     pub(crate) member: u64,
     pub(crate) reader: Arc<LogReader>,
     pub(crate) dir: Arc<LogDir>,
@@ -50,7 +50,7 @@ pub(crate) struct Survivor {
 }
 
 /// How a group restarts.
-pub(crate) struct Resolution {
+pub(crate) struct RestartPlan {
     pub(crate) term: u64,
     pub(crate) state: Option<RemoteState>,
     pub(crate) log: RestartLog,
@@ -100,7 +100,7 @@ impl OpenPartition<'_> {
         let Some(progress) = replica.reach().filter(|_| is_tiered) else {
             return self.recover_unclean_from(replica, term);
         };
-        let survivor = Survivor {
+        let survivor = SurvivingReplica {
             member: self.member,
             reader: replica.reader().clone(),
             dir: self.dir.clone(),
@@ -122,7 +122,7 @@ impl OpenPartition<'_> {
         Err(waiting_error(None))
     }
 
-    fn restart(&mut self, Resolution { term, state, log }: Resolution) -> Result<(), ReplicaError> {
+    fn restart(&mut self, RestartPlan { term, state, log }: RestartPlan) -> Result<(), ReplicaError> {
         // The log was already recovered in this run.
         self.stop = StopKind::Killed;
         match log {
@@ -175,7 +175,7 @@ impl OpenPartition<'_> {
             member: Some(self.member),
             ..self.state.clone()
         };
-        self.write_journal(finish_install::records(&known, &manifest, log.segments).collect())?;
+        self.write_journal(finish_install::journal_records(&known, &manifest, log.segments).collect())?;
         let dir = &self.files.dir;
         log::warn!(dir = %dir.display(), end = log.end, "unclean recovery: the partition restarts from the end of its remote log");
         // Otherwise the next opening deletes it, which loses no committed record that the store lacks.

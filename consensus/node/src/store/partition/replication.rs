@@ -13,13 +13,13 @@ use consensus::{Confirmation, Heartbeat, Membership, PeerMessage, Replica, Role}
 use parking_lot::{Mutex, MutexGuard};
 
 use super::fetch::RecentWrites;
-use super::in_sync::InSync;
-use super::read_index::Reads;
+use super::in_sync::IsrState;
+use super::read_index::PendingReads;
 use super::stall::LockAge;
-use super::{NOT_NEW, Partition, Waiters};
+use super::{NOT_NEWLY_CREATED, Partition, Waiters};
 use crate::base::{METADATA_TOPIC_ID, log};
 use crate::store::flush::{Flusher, Urgency};
-use crate::store::subscribers::{Errand, Errands, FollowUp};
+use crate::store::subscribers::{Errand, Errands, FollowUpTask};
 use crate::transport::{KnownLeader, Peers};
 
 const LOG_TARGET: &str = "broker::node::partition::peers";
@@ -45,10 +45,10 @@ pub(crate) struct Replication {
     /// When this replica was first seen to have waiters without being leader (monotonic). Reset to 0 while it leads.
     deposed_ms: AtomicU64,
     /// On the leader, the followers' progress.
-    pub(super) in_sync: InSync,
+    pub(super) in_sync: IsrState,
     /// The Raft entry that confirms a completed membership change, and that change's partition epoch.
     confirmation: Mutex<Option<(Confirmation, i32)>>,
-    pub(super) reads: Reads,
+    pub(super) reads: PendingReads,
     pub(super) recent_writes: RecentWrites,
     pub(super) lock_age: LockAge,
     /// The log start offset that the group has committed.
@@ -66,9 +66,9 @@ impl Replication {
             tick_pending: AtomicBool::new(false),
             inbox_task: OnceLock::new(),
             deposed_ms: AtomicU64::new(0),
-            in_sync: InSync::default(),
+            in_sync: IsrState::default(),
             confirmation: Mutex::default(),
-            reads: Reads::default(),
+            reads: PendingReads::default(),
             recent_writes: RecentWrites::new(end),
             lock_age: LockAge::default(),
             committed_start: AtomicI64::new(0),
@@ -122,7 +122,8 @@ impl Drop for ReplicaGuard<'_> {
         if has_outbound {
             replication.peers.dispatch();
         }
-        let wants_reading = read.is_some_and(|round| replication.reads.end(round, self.partition.leader_epoch()));
+        let wants_reading =
+            read.is_some_and(|round| replication.reads.complete_round(round, self.partition.leader_epoch()));
         // Check after unlocking: a thread that found the replica locked has already queued its message.
         if wants_catch_up || wants_reading || replication.has_input() {
             self.partition.schedule_inbox_task();
@@ -144,7 +145,7 @@ impl Partition {
     }
 
     fn guard<'p>(&'p self, replica: MutexGuard<'p, Replica>) -> ReplicaGuard<'p> {
-        self.replication.lock_age.count_holder();
+        self.replication.lock_age.record_acquisition();
         ReplicaGuard {
             partition: self,
             replica: Some(replica),
@@ -158,7 +159,7 @@ impl Partition {
             let (partition, flusher) = (partition.upgrade()?, flusher.upgrade()?);
             // Flush after the task ends, so that heartbeats are still handled if the sync hangs.
             let is_flush_due = partition.process_inbox();
-            is_flush_due.then(|| Box::new(move || flusher.flush_here_if_fast(&partition)) as FollowUp)
+            is_flush_due.then(|| Box::new(move || flusher.flush_inline_or_enqueue(&partition)) as FollowUpTask)
         };
         let tasks = self.dir().tasks.as_ref().unwrap_or(tasks);
         _ = self.replication.inbox_task.set(tasks.task_with_follow_up(process));
@@ -175,7 +176,7 @@ impl Partition {
     }
 
     /// Sends the queued outbound frames now.
-    pub(crate) fn dispatch(&self) {
+    pub(crate) fn dispatch_outbound(&self) {
         if self.has_company() {
             self.replication.peers.dispatch();
         }
@@ -194,7 +195,7 @@ impl Partition {
     /// Queues a message from another member. Messages with batches write to disk, so a worker thread steps them.
     pub(crate) fn deliver(self: &Arc<Self>, message: PeerMessage, now_ms: i64) {
         // A follower that is not idle yet answers an idle leader with an ordinary message.
-        if Heartbeat::from_response(&message).is_some_and(|response| self.step_idle(response, drop)) {
+        if Heartbeat::from_response(&message).is_some_and(|response| self.step_heartbeat_if_idle(response, drop)) {
             return;
         }
         let replication = &self.replication;
@@ -224,12 +225,12 @@ impl Partition {
     }
 
     /// Handles a heartbeat or its response if the replica is idle. If this returns `false`, use [`Partition::deliver`].
-    pub(crate) fn step_idle(&self, heartbeat: Heartbeat, send: impl FnOnce(Heartbeat)) -> bool {
+    pub(crate) fn step_heartbeat_if_idle(&self, heartbeat: Heartbeat, send: impl FnOnce(Heartbeat)) -> bool {
         !self.is_closed_or_offline() && self.leadership.idle_timers().step(heartbeat, send)
     }
 
     /// Handles a tick if the replica is idle. If this returns `false`, use [`Partition::tick`].
-    pub(crate) fn tick_idle(&self, now_ms: u64, send: impl FnMut(Heartbeat)) -> bool {
+    pub(crate) fn tick_if_idle(&self, now_ms: u64, send: impl FnMut(Heartbeat)) -> bool {
         let is_idle = !self.is_closed_or_offline() && self.leadership.idle_timers().tick(send);
         if is_idle {
             self.tick_reads();
@@ -307,7 +308,7 @@ impl Partition {
             is_flush_due = needs_flush;
             self.log_leader_change();
             if self.known_leader().is_some() {
-                self.prior_count.store(NOT_NEW, Ordering::Release);
+                self.prior_count.store(NOT_NEWLY_CREATED, Ordering::Release);
             }
             self.announce_commit();
             self.announce_leadership();

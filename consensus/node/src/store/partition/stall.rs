@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::{Partition, ReplicaGuard};
-use crate::store::dirs::STALLED_MS;
+use crate::store::dirs::STALL_THRESHOLD_MS;
 
 /// How often a waiter checks whether the lock is stuck.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,18 +22,18 @@ pub(super) struct LockAge {
 impl LockAge {
     /// Call this with the lock held.
     #[inline]
-    pub(super) fn count_holder(&self) {
+    pub(super) fn record_acquisition(&self) {
         self.holders.store(self.holders.load(Relaxed).wrapping_add(1), Relaxed);
     }
 
     fn is_stuck(&self) -> bool {
-        self.held_ms.load(Relaxed) >= STALLED_MS && self.sampled.load(Relaxed) == self.holders.load(Relaxed)
+        self.held_ms.load(Relaxed) >= STALL_THRESHOLD_MS && self.sampled.load(Relaxed) == self.holders.load(Relaxed)
     }
 }
 
 impl Partition {
     /// Samples the lock, `elapsed_ms` after the previous sample. Returns whether it is stuck.
-    pub(crate) fn sample_lock(&self, elapsed_ms: u64) -> bool {
+    pub(crate) fn sample_lock_age(&self, elapsed_ms: u64) -> bool {
         let age = &self.replication.lock_age;
         let holders = age.holders.load(Relaxed);
         let is_same_holder = age.sampled.swap(holders, Relaxed) == holders && self.active_replica().is_locked();

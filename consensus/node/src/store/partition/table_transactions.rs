@@ -24,7 +24,7 @@ impl Partition {
                 drop(replica);
                 gate.append(self, batch, now_ms)
             }
-            _ => self.append_to(replica, (batch, epoch), now_ms),
+            _ => self.append_to_replica(replica, (batch, epoch), now_ms),
         }
     }
 

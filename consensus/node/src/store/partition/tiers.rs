@@ -44,23 +44,23 @@ impl Partition {
     }
 
     /// Whether this replica must backfill from a snapshot that starts at `offset`, even if it has its last entry.
-    pub(crate) fn needs_files_from(&self, offset: i64) -> bool {
+    pub(crate) fn needs_backfill_from(&self, offset: i64) -> bool {
         let start = self.committed_start().filter(|_| self.needs_local_log());
         start.is_some_and(|(log_start, _)| offset.max(log_start) < self.start_offset())
     }
 
     /// The log start offset that clients see: the first that can be read from either tier.
     pub fn log_start_offset(&self) -> i64 {
-        self.tiers().0
+        self.tier_boundaries().0
     }
 
     /// Offsets from [`Partition::log_start_offset`] up to this one are read from the remote store.
     pub fn first_local_read(&self) -> i64 {
-        self.tiers().1
+        self.tier_boundaries().1
     }
 
     /// Returns the log start offset, the first locally read offset, and the remote pointer if the two differ.
-    pub(crate) fn tiers(&self) -> (i64, i64, Option<Pointer>) {
+    pub(crate) fn tier_boundaries(&self) -> (i64, i64, Option<Pointer>) {
         let local = self.start_offset();
         let Some((committed, pointer)) = self.committed_start().filter(|(_, it)| it.is_enabled) else {
             return (local, local, None);

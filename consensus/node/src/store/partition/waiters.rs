@@ -38,7 +38,7 @@ struct CommitWaiter {
 
 impl Waiters {
     /// Returns a receiver for the outcome of the batch that ends at `end`.
-    pub(crate) fn wait_for(&mut self, end: BatchEnd) -> oneshot::Receiver<Committed> {
+    pub(crate) fn wait_for_commit(&mut self, end: BatchEnd) -> oneshot::Receiver<Committed> {
         let (sender, receiver) = oneshot::channel();
         self.produces.push(CommitWaiter { end, sender });
         receiver
@@ -77,12 +77,12 @@ impl Waiters {
     }
 
     /// Wakes `fetch` at the next change.
-    pub(crate) fn watch(&mut self, fetch: Arc<Notify>) {
+    pub(crate) fn add_fetch_waiter(&mut self, fetch: Arc<Notify>) {
         self.fetches.push(fetch);
     }
 
     /// Completes the waiters up to the new high watermark `offset`. `fate` tells whether a batch was overwritten.
-    pub(crate) fn advance(&mut self, offset: i64, fate: impl Fn(BatchEnd) -> Fate) {
+    pub(crate) fn complete_up_to(&mut self, offset: i64, fate: impl Fn(BatchEnd) -> Fate) {
         while self.produces.peek().is_some_and(|waiter| waiter.end.offset <= offset) {
             if let Some(waiter) = self.produces.pop() {
                 let committed = match fate(waiter.end) {

@@ -14,7 +14,7 @@ use storage::ring::Ring;
 use super::State;
 use super::pins::Pin;
 use super::policy::DRAIN_AFTER_MS;
-use super::writeback::PAUSE_MS;
+use super::writeback::BURST_END_GAP_MS;
 use crate::base::log;
 use crate::store::flush::{FlushPass, Flusher, PendingFlush, abort_on_panic};
 use crate::store::partition::Partition;
@@ -33,7 +33,7 @@ pub(crate) struct Drain {
 }
 
 impl Drain {
-    pub(crate) fn sync_orphans(&mut self, flusher: &Flusher) {
+    pub(crate) fn sync_closed_partitions(&mut self, flusher: &Flusher) {
         for (group, pin, is_synced) in &mut self.orphans {
             *is_synced = !flusher.context().journal.has_group(*group) || pin.batches.sync_segment();
         }
@@ -80,9 +80,9 @@ impl State {
         if self.backlog.delays_drain(now_ms, headroom) {
             return Some(now_ms + WRITEBACK_INTERVAL_MS);
         }
-        let largest = self.ring()?.size().max(self.sizing.target(now_ms));
+        let largest = self.ring()?.size().max(self.sizing.target_size(now_ms));
         self.drain_at_ms
-            .or((largest > self.sizing.min).then_some(now_ms + PAUSE_MS))
+            .or((largest > self.sizing.min).then_some(now_ms + BURST_END_GAP_MS))
     }
 }
 
@@ -117,12 +117,12 @@ impl Flusher {
 
     /// Creates and drains write-ahead rings as needed, for a node without background threads.
     pub fn tend_rings(&self) {
-        self.per_dir().for_each(Flusher::maintain_ring);
+        self.all_flushers().for_each(Flusher::maintain_ring);
     }
 
     fn maintain_ring(&self) {
         if let Some(pass) = self.begin_drain() {
-            self.finish(pass);
+            self.finish_pass(pass);
         }
     }
 
@@ -192,7 +192,7 @@ impl Flusher {
     pub(crate) fn close_ring(&self) -> bool {
         if !self.dir().is_offline() {
             if let Some(pass) = self.begin_drain_due_by(u64::MAX) {
-                self.finish(pass);
+                self.finish_pass(pass);
             }
             self.remove_ring();
         }

@@ -14,8 +14,8 @@ use storage::planted::Defect;
 use storage::ring::Ring;
 use uuid::Uuid;
 
-use super::sizing::KEEP_MS;
-use super::{Phase, SLOW_PASSES, State};
+use super::sizing::RESIZE_COOLDOWN_MS;
+use super::{RingPhase, SLOW_PASSES_BEFORE_RING, State};
 use crate::base::log;
 use crate::store::flush::Flusher;
 
@@ -28,13 +28,12 @@ const ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15 << 64;
 impl State {
     /// The ring's next size, if due. Growing waits for a pause in the load, because the new file must be filled.
     pub(super) fn resize_target(&self, now_ms: u64) -> Option<u64> {
-        let (size, target) = (self.ring()?.size(), self.sizing.target(now_ms));
+        let (size, target) = (self.ring()?.size(), self.sizing.target_size(now_ms));
         let is_disk_low = self.sizing.free.is_some_and(|free| free < size * FREE_SPACE_FACTOR / 2);
         let wanted = match size > self.sizing.min && (target < size || is_disk_low) {
             true => Some(self.sizing.min),
-            false => {
-                (target > size && self.backlog.is_light(now_ms) && now_ms >= self.sizing.retry_at_ms).then_some(target)
-            }
+            false => (target > size && self.backlog.is_load_light(now_ms) && now_ms >= self.sizing.retry_at_ms)
+                .then_some(target),
         };
         wanted.filter(|_| self.successor.is_none())
     }
@@ -64,7 +63,7 @@ impl Flusher {
         dir.ring.is_active.store(ring.is_ok(), Ordering::Release);
         state.sizing.min = ring.as_ref().map_or(bytes, |ring| ring.size());
         state.last_id = id;
-        state.phase = ring.map_or(Phase::Off, Phase::Active);
+        state.phase = ring.map_or(RingPhase::Off, RingPhase::Active);
     }
 
     /// Prepares a successor if the ring needs another size, and schedules the drain after which it takes over.
@@ -77,8 +76,8 @@ impl Flusher {
         let id = Uuid::from_u128(state.last_id.as_u128().wrapping_add(ID_STEP));
         state.last_id = id;
         if bytes < size {
-            let slow_passes = SLOW_PASSES;
-            (state.successor, state.drain_at_ms) = (Some(Phase::Waiting { id, bytes, slow_passes }), Some(now_ms));
+            let slow_passes = SLOW_PASSES_BEFORE_RING;
+            (state.successor, state.drain_at_ms) = (Some(RingPhase::Waiting { id, bytes, slow_passes }), Some(now_ms));
             return;
         }
         let free = state.sizing.free.unwrap_or(u64::MAX);
@@ -91,7 +90,7 @@ impl Flusher {
         let mut state = dir.ring.state.lock();
         match created {
             Ok(ring) if state.ring().is_some() => {
-                (state.successor, state.drain_at_ms) = (Some(Phase::Active(ring)), Some(now_ms))
+                (state.successor, state.drain_at_ms) = (Some(RingPhase::Active(ring)), Some(now_ms))
             }
             // The old ring has failed meanwhile.
             Ok(ring) => {
@@ -99,7 +98,7 @@ impl Flusher {
                 self.context().remove_ring(dir, ring.name());
             }
             Err(error) => {
-                state.sizing.retry_at_ms = now_ms + KEEP_MS;
+                state.sizing.retry_at_ms = now_ms + RESIZE_COOLDOWN_MS;
                 drop(state);
                 log::info!(dir = %dir.path.display(), reason = %error, "not resizing the write-ahead ring");
             }
@@ -127,10 +126,10 @@ impl Flusher {
             return;
         };
         let successor = state.successor.take();
-        (state.phase, state.drain_at_ms) = (Phase::Off, None);
+        (state.phase, state.drain_at_ms) = (RingPhase::Off, None);
         dir.ring.is_active.store(false, Ordering::Release);
         drop(state);
-        if let Some(Phase::Active(unused)) = successor {
+        if let Some(RingPhase::Active(unused)) = successor {
             self.context().remove_ring(dir, unused.name());
         }
         self.context().remove_ring(dir, ring.name());
@@ -140,7 +139,9 @@ impl Flusher {
         let dir = self.dir();
         let ring = Ring::create(&*dir.disk, &dir.path, id, bytes, || {
             // Filling takes seconds, in which the old ring must not run full.
-            self.begin_due_drain().into_iter().for_each(|pass| self.finish(pass));
+            self.begin_due_drain()
+                .into_iter()
+                .for_each(|pass| self.finish_pass(pass));
             dir.ring.state.lock().is_stopped || dir.is_offline()
         })?;
         // After an error the ring may still be listed in `weir.meta`, so the file is kept for the next startup.

@@ -42,7 +42,7 @@ impl LeftoverRing {
 }
 
 /// The name that a ring's file has, or would have if it were not missing.
-pub(super) fn find(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName> {
+pub(super) fn find_ring_file(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName> {
     let entries = disk.list(dir)?;
     let mut names = entries.iter().filter_map(|it| RingName::parse(&it.name));
     Ok(names
@@ -52,7 +52,7 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName
 
 /// Reads the rings that `weir.meta` lists. An unreadable ring is an error in the first directory, and takes any other
 /// directory offline. Writes nothing, because the disk may be full.
-pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> io::Result<()> {
+pub(crate) fn read_listed_rings(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> io::Result<()> {
     for ring in listed {
         match dirs.all().iter().find(|dir| dir.id == ring.dir) {
             // The ring's directory was replaced or removed.
@@ -61,18 +61,18 @@ pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> io
                 is_salvaged: false,
             })),
             Some(dir) if dir.is_offline() => {}
-            Some(dir) => match read(dir, ring.id, stop) {
+            Some(dir) => match read_ring(dir, ring.id, stop) {
                 Ok(leftover) => dir.ring.leftovers.lock().push(leftover),
                 Err(error) if dir.is_first() => return Err(error),
-                Err(error) => dir.fail(&error),
+                Err(error) => dir.mark_offline(&error),
             },
         }
     }
     Ok(())
 }
 
-fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing> {
-    let name = find(&*dir.disk, &dir.path, id)?;
+fn read_ring(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing> {
+    let name = find_ring_file(&*dir.disk, &dir.path, id)?;
     let file = name.path(&dir.path).display().to_string();
     let (leftover, problem) = match RingContents::read(&*dir.disk, &dir.path, name) {
         Ok(RingContents { batches, corrupt_at }) => (
@@ -85,7 +85,7 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing> {
         ),
         Err(error) if is_lost(&error) => {
             let problem = format!("the write-ahead ring {file} cannot be read ({error})");
-            return Err(io::Error::new(error.kind(), RingLoss(problem)));
+            return Err(io::Error::new(error.kind(), RingDataLoss(problem)));
         }
         Err(error) => return Err(io::Error::new(error.kind(), format!("{file}: {error}"))),
     };
@@ -94,7 +94,7 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing> {
         Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Defect::RingLossIgnored.is_planted() => {
             log::warn!("{problem}; starting without the lost part")
         }
-        Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingLoss(problem))),
+        Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingDataLoss(problem))),
         None => {}
     }
     Ok(leftover)
@@ -106,7 +106,7 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing> {
     "{0}, so records acknowledged just before the machine stopped may be lost: restore the data directory from a backup, or \
      accept the loss with `weir log repair --accept-loss`"
 )]
-pub(crate) struct RingLoss(pub(crate) String);
+pub(crate) struct RingDataLoss(pub(crate) String);
 
 impl LogDir {
     /// The batches to replay into a partition that is being opened. On a reopen this includes the active ring, because

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::leftovers::LeftoverRing;
 use crate::base::log;
-use crate::data_dir::{DataDirError, ListedRing, change_rings};
+use crate::data_dir::{DataDirError, ListedRing, update_ring_list};
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 
@@ -22,7 +22,7 @@ impl NodeContext {
     /// Durably lists a ring in `weir.meta`, before its first use.
     pub(super) fn register_ring(&self, dir: &LogDir, id: Uuid) -> Result<(), DataDirError> {
         let _only_writer = self.meta_lock.lock();
-        change_rings(&*self.disk, &self.data_dir, |rings| {
+        update_ring_list(&*self.disk, &self.data_dir, |rings| {
             rings.push(ListedRing { dir: dir.id, id })
         })
     }
@@ -52,7 +52,7 @@ impl NodeContext {
 
     fn unregister_ring(&self, id: Uuid) -> Result<(), DataDirError> {
         let _only_writer = self.meta_lock.lock();
-        change_rings(&*self.disk, &self.data_dir, |rings| rings.retain(|it| it.id != id))
+        update_ring_list(&*self.disk, &self.data_dir, |rings| rings.retain(|it| it.id != id))
     }
 }
 

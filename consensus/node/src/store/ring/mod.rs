@@ -40,14 +40,14 @@ pub(crate) use write::RingWrite;
 use crate::store::dirs::{Dirs, LogDir};
 use leftovers::LeftoverRing;
 use pins::Pins;
-use policy::PassSizes;
+use policy::PassSizeAverage;
 use sizing::Sizing;
 use writeback::Backlog;
 
 /// A pass whose syncs take longer than this would be faster with a ring.
-const SLOW_SYNC: Duration = Duration::from_micros(50);
+const SLOW_SYNC_THRESHOLD: Duration = Duration::from_micros(50);
 /// A ring is created when slow passes outnumber fast ones by this much. A nearly idle node, or one on tmpfs, has none.
-const SLOW_PASSES: u32 = 64;
+const SLOW_PASSES_BEFORE_RING: u32 = 64;
 
 /// How the log directories of a node use write-ahead rings.
 #[derive(Debug, Clone, Copy)]
@@ -101,13 +101,13 @@ pub(crate) struct DirRing {
 
 #[derive(Default)]
 struct State {
-    phase: Phase,
+    phase: RingPhase,
     pins: Pins,
-    pass_sizes: PassSizes,
+    pass_sizes: PassSizeAverage,
     backlog: Backlog,
     sizing: Sizing,
     /// What follows once the active ring is drained: a larger ring, or the creation of a small one.
-    successor: Option<Phase>,
+    successor: Option<RingPhase>,
     /// The id of the newest file, even if creating it failed.
     last_id: Uuid,
     /// When the next drain is due, on the monotonic clock; `None` if there is nothing to free.
@@ -119,11 +119,11 @@ struct State {
 }
 
 #[derive(Default)]
-enum Phase {
+enum RingPhase {
     /// No ring is used in this run.
     #[default]
     Off,
-    /// A ring is created when `slow_passes` reaches [`SLOW_PASSES`].
+    /// A ring is created when `slow_passes` reaches [`SLOW_PASSES_BEFORE_RING`].
     Waiting {
         id: Uuid,
         bytes: u64,
@@ -135,7 +135,7 @@ enum Phase {
 impl State {
     fn ring(&self) -> Option<&Arc<Ring>> {
         match &self.phase {
-            Phase::Active(ring) => Some(ring),
+            RingPhase::Active(ring) => Some(ring),
             _ => None,
         }
     }
@@ -149,7 +149,9 @@ impl State {
     /// The id and size of the ring to create now, if any.
     fn ring_to_create(&self) -> Option<(Uuid, u64)> {
         match self.phase {
-            Phase::Waiting { id, bytes, slow_passes } if slow_passes >= SLOW_PASSES => Some((id, bytes)),
+            RingPhase::Waiting { id, bytes, slow_passes } if slow_passes >= SLOW_PASSES_BEFORE_RING => {
+                Some((id, bytes))
+            }
             _ => None,
         }
     }
@@ -162,27 +164,27 @@ impl DirRing {
 
     /// Whether a ring is active or may still be created.
     pub(crate) fn is_enabled(&self) -> bool {
-        !matches!(self.state.lock().phase, Phase::Off)
+        !matches!(self.state.lock().phase, RingPhase::Off)
     }
 
     /// Records the duration of a segment sync that a ring could have replaced.
     pub(crate) fn record_sync(&self, took: Duration) {
         let mut state = self.state.lock();
-        if let Phase::Waiting { slow_passes, .. } = &mut state.phase
-            && *slow_passes < SLOW_PASSES
+        if let RingPhase::Waiting { slow_passes, .. } = &mut state.phase
+            && *slow_passes < SLOW_PASSES_BEFORE_RING
         {
-            *slow_passes = match took > SLOW_SYNC {
+            *slow_passes = match took > SLOW_SYNC_THRESHOLD {
                 true => *slow_passes + 1,
                 false => slow_passes.saturating_sub(1),
             };
-            if *slow_passes == SLOW_PASSES {
+            if *slow_passes == SLOW_PASSES_BEFORE_RING {
                 self.changed.notify_one();
             }
         }
     }
 
     /// Drops a partition's batches from all rings, after it has been opened and its segments synced.
-    pub(crate) fn release(&self, group: GroupId) {
+    pub(crate) fn release_partition(&self, group: GroupId) {
         self.state.lock().pins.remove(group);
         self.leftovers.lock().iter_mut().for_each(|it| it.release(group));
     }
@@ -216,14 +218,14 @@ impl Dirs {
         self.online().for_each(|dir| dir.ring.state.lock().sizing.max = each);
     }
 
-    pub(crate) fn use_rings(&self, settings: RingSettings) {
+    pub(crate) fn enable_rings(&self, settings: RingSettings) {
         for dir in self.online().filter(|_| settings.bytes > 0) {
             let mut state = dir.ring.state.lock();
-            assert!(matches!(state.phase, Phase::Off), "rings are set up once");
-            state.phase = Phase::Waiting {
+            assert!(matches!(state.phase, RingPhase::Off), "rings are set up once");
+            state.phase = RingPhase::Waiting {
                 id: Uuid::from_u128(settings.seed.as_u128() ^ dir.index as u128),
                 bytes: settings.bytes,
-                slow_passes: if settings.is_eager { SLOW_PASSES } else { 0 },
+                slow_passes: if settings.is_eager { SLOW_PASSES_BEFORE_RING } else { 0 },
             };
         }
     }

@@ -8,8 +8,8 @@ use storage::planted::Defect;
 use storage::ring::{RingContents, RingName};
 use uuid::Uuid;
 
-use super::leftovers::find;
-use crate::data_dir::{change_rings, listed_rings};
+use super::leftovers::find_ring_file;
+use crate::data_dir::{listed_rings, update_ring_list};
 
 /// A ring that the next startup will replay.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub fn read_rings(
     for listed in listed.iter().filter(|_| !Defect::RingIgnoredByTools.is_planted()) {
         let first = listed.dir.is_nil().then(|| data_dir.to_owned());
         if let Some(dir) = first.or_else(|| dir_of(listed.dir)) {
-            let name = find(disk, &dir, listed.id)?;
+            let name = find_ring_file(disk, &dir, listed.id)?;
             let contents = RingContents::read(disk, &dir, name);
             rings.push(StoppedRing { dir, name, contents });
         }
@@ -54,7 +54,7 @@ impl StoppedRing {
     /// Durably accepts the loss, so that the node starts with whatever is readable in this ring.
     pub fn salvage(&self, disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
         if self.is_missing() {
-            return change_rings(disk, data_dir, |rings| rings.retain(|it| it.id != self.name.id))
+            return update_ring_list(disk, data_dir, |rings| rings.retain(|it| it.id != self.name.id))
                 .map_err(io::Error::other);
         }
         let salvaged = RingName {

@@ -440,7 +440,7 @@ fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
         let scene = Fixture::new();
         scene.produce(0, 100);
         scene.drain();
-        scene.node.flusher().write_marks();
+        scene.node.flusher().write_recovery_points();
         scene.node.journal().sync().unwrap();
         (0..2).for_each(|_| scene.produce(0, 100));
         let group = scene.partition(0).id;

@@ -7,7 +7,7 @@ use consensus::RingFlush;
 use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
 
 use super::DirRing;
-use super::policy::{DRAIN_AFTER_DIVISOR, DRAIN_AFTER_MS};
+use super::policy::{DRAIN_AFTER_MS, DRAIN_THRESHOLD_DIVISOR};
 use crate::base::log;
 use crate::store::dirs::LogDir;
 use crate::store::flush::FlushCounters;
@@ -28,7 +28,7 @@ pub(crate) struct RingWrite {
 
 impl RingWrite {
     /// Removes the partitions that can use the ring from `partitions`, and reserves a frame for them.
-    pub(crate) fn take(dir: &LogDir, partitions: &mut Vec<Arc<Partition>>, now_ms: u64) -> Option<Self> {
+    pub(crate) fn reserve_frame(dir: &LogDir, partitions: &mut Vec<Arc<Partition>>, now_ms: u64) -> Option<Self> {
         if !dir.ring.is_active() {
             return None;
         }
@@ -99,7 +99,7 @@ impl RingWrite {
         let entries = self.entries.into_iter().zip(self.are_durable);
         entries.map(|((partition, flush), is_durable)| {
             match is_durable {
-                true => partition.ring_flushed(&flush),
+                true => partition.on_ring_flushed(&flush),
                 false => partition.request_segment_sync(),
             }
             partition
@@ -115,7 +115,10 @@ impl DirRing {
         let mut state = self.state.lock();
         let ring = state.ring().filter(|_| state.successor.is_none())?.clone();
         let backlog = state.backlog.total;
-        if !state.pass_sizes.admits(bytes, entries.len(), ring.size(), backlog) {
+        if !state
+            .pass_sizes
+            .should_use_ring(bytes, entries.len(), ring.size(), backlog)
+        {
             self.counters.bypassed.fetch_add(1, Ordering::Relaxed);
             return None;
         }
@@ -128,8 +131,9 @@ impl DirRing {
                 state.pins.add(partition, &flush.batches, reservation.position());
                 state.backlog.add(partition.id, flush.batches.bytes(), now_ms);
             }
-            state.sizing.add(bytes, now_ms);
-            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_DIVISOR {
+            state.sizing.record_write(bytes, now_ms);
+            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_THRESHOLD_DIVISOR
+            {
                 drain_at_ms = now_ms;
             }
         } else {

@@ -21,7 +21,7 @@ const MAX_LAG_BYTES: u64 = 2 << 20;
 /// How long writeback is deferred. On a device of any speed, a sync of a segment waits about this long for it at most.
 pub(super) const MAX_BURST_MS: u64 = 3_000;
 /// A pause of this length ends a burst.
-pub(super) const PAUSE_MS: u64 = 250;
+pub(super) const BURST_END_GAP_MS: u64 = 250;
 /// The deferred writeback is spread over this multiple of the burst's duration.
 const CATCH_UP_FACTOR: u64 = 2;
 
@@ -31,7 +31,7 @@ pub(super) struct Backlog {
     order: VecDeque<GroupId>,
     bytes: HashMap<GroupId, u64>,
     pub(super) total: u64,
-    pace: Pace,
+    pace: WritebackPhase,
     added_at_ms: u64,
     /// The last writeback, and whether it came after the last drain.
     written_at_ms: u64,
@@ -39,7 +39,7 @@ pub(super) struct Backlog {
 }
 
 #[derive(Debug, Default, Clone, Copy)]
-enum Pace {
+enum WritebackPhase {
     /// The load is light, and the next bytes may begin a burst.
     #[default]
     Idle,
@@ -55,8 +55,10 @@ enum Pace {
 
 impl Backlog {
     pub(super) fn add(&mut self, group: GroupId, bytes: u64, now_ms: u64) {
-        if matches!(self.pace, Pace::Idle) || (!self.is_behind() && now_ms >= self.added_at_ms + PAUSE_MS) {
-            self.pace = Pace::Deferring { since_ms: now_ms };
+        if matches!(self.pace, WritebackPhase::Idle)
+            || (!self.is_behind() && now_ms >= self.added_at_ms + BURST_END_GAP_MS)
+        {
+            self.pace = WritebackPhase::Deferring { since_ms: now_ms };
         }
         self.added_at_ms = self.added_at_ms.max(now_ms);
         self.total += bytes;
@@ -75,18 +77,18 @@ impl Backlog {
     pub(super) fn clear(&mut self) {
         (self.order, self.bytes, self.total) = Default::default();
         if !std::mem::take(&mut self.has_written) {
-            self.pace = Pace::Idle;
+            self.pace = WritebackPhase::Idle;
         }
     }
 
     /// Whether the load leaves the device time for other work.
-    pub(super) fn is_light(&self, now_ms: u64) -> bool {
-        !self.is_behind() && now_ms >= self.written_at_ms + PAUSE_MS
+    pub(super) fn is_load_light(&self, now_ms: u64) -> bool {
+        !self.is_behind() && now_ms >= self.written_at_ms + BURST_END_GAP_MS
     }
 
     /// Whether a drain must wait for deferred writeback. For `headroom`, see [`Self::take_due`].
     pub(super) fn delays_drain(&mut self, now_ms: u64, headroom: u64) -> bool {
-        self.is_behind() && self.deferrable_bytes(now_ms, headroom) > self.lag()
+        self.is_behind() && self.deferrable_bytes(now_ms, headroom) > self.allowed_lag_bytes()
     }
 
     pub(super) fn is_due(&mut self, now_ms: u64, headroom: u64) -> bool {
@@ -120,27 +122,27 @@ impl Backlog {
 
     /// The number of bytes whose writeback may still be deferred.
     fn deferrable_bytes(&mut self, now_ms: u64, headroom: u64) -> u64 {
-        if let Pace::Deferring { since_ms } = self.pace
-            && (self.total >= headroom || now_ms >= (since_ms + MAX_BURST_MS).min(self.added_at_ms + PAUSE_MS))
+        if let WritebackPhase::Deferring { since_ms } = self.pace
+            && (self.total >= headroom || now_ms >= (since_ms + MAX_BURST_MS).min(self.added_at_ms + BURST_END_GAP_MS))
         {
             let duration_ms = CATCH_UP_FACTOR * (self.added_at_ms - since_ms).clamp(1, MAX_BURST_MS);
-            self.pace = Pace::CatchingUp {
+            self.pace = WritebackPhase::CatchingUp {
                 until_ms: now_ms + duration_ms,
                 bytes_per_ms: self.total / duration_ms,
             };
         }
         let deferred = match self.pace {
-            Pace::CatchingUp { until_ms, bytes_per_ms } => until_ms.saturating_sub(now_ms) * bytes_per_ms,
-            Pace::Idle | Pace::Deferring { .. } => headroom,
+            WritebackPhase::CatchingUp { until_ms, bytes_per_ms } => until_ms.saturating_sub(now_ms) * bytes_per_ms,
+            WritebackPhase::Idle | WritebackPhase::Deferring { .. } => headroom,
         };
-        deferred.min(headroom).max(self.lag())
+        deferred.min(headroom).max(self.allowed_lag_bytes())
     }
 
     fn is_behind(&self) -> bool {
-        self.total >= self.lag() + CHUNK_BYTES
+        self.total >= self.allowed_lag_bytes() + CHUNK_BYTES
     }
 
-    fn lag(&self) -> u64 {
+    fn allowed_lag_bytes(&self) -> u64 {
         MAX_LAG_BYTES.min(self.order.len().saturating_sub(1) as u64 * LAG_BYTES_PER_PARTITION)
     }
 }
@@ -199,6 +201,6 @@ mod tests {
         };
         assert!(!is_deferred(0, 0));
         assert!(!is_deferred(100, 1 << 30));
-        assert!(is_deferred(100 + PAUSE_MS, 1 << 30));
+        assert!(is_deferred(100 + BURST_END_GAP_MS, 1 << 30));
     }
 }

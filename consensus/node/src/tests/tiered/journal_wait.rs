@@ -24,7 +24,7 @@ fn an_append_waits_for_the_sync_of_a_new_log_start_offset() {
         node.go_on();
         assert_eq!(waiting.join().unwrap().unwrap().end().offset, 3);
     });
-    partition.expedite();
+    partition.expedite_writes();
     rig.run_for(200);
     assert_eq!(rig.read().0, [1, 2].map(Entry::Record));
 }
@@ -68,7 +68,7 @@ fn a_reassigned_replica_keeps_its_files_until_the_journal_has_its_removal() {
         if let Some(fault) = fault {
             rig.disk.fail_next(fault, Path::new("/data/journal"), 10);
         }
-        rig.node.reconciler.remove_reassigned(&image);
+        rig.node.reconciler.remove_reassigned_replicas(&image);
         assert_eq!(
             rig.disk.list(Path::new("/data/t-0")).is_ok(),
             fault.is_some(),

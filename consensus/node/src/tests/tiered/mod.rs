@@ -190,7 +190,7 @@ impl Fixture {
         };
         batch.admitted = Admitted::Unchecked;
         self.node.append(&self.partition(), &batch).expect("it is appended");
-        self.partition().expedite();
+        self.partition().expedite_writes();
         self.run_for(200);
         self.node.run_retention();
         self.run_for(1_200);

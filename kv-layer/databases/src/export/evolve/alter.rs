@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::value::Cell;
 use crate::{Result, TableAddress};
 
-const SQLITE_DEFINITION: &str = "WHERE type = 'table' AND name = ? COLLATE NOCASE";
+const SQLITE_TABLE_FILTER: &str = "WHERE type = 'table' AND name = ? COLLATE NOCASE";
 
 /// The statements that add columns with these names and types.
 pub(super) fn add_columns_sql(table: &Table, columns: &[(&str, String)]) -> String {
@@ -33,7 +33,7 @@ pub(super) async fn widen(
 ) -> Result<()> {
     let mut clauses = Vec::new();
     for Widening { at, kind, declared, .. } in widenings {
-        let (column, name) = (&table.columns[*at], table.quoted(*at));
+        let (column, name) = (&table.columns[*at], table.quoted_column(*at));
         clauses.push(match table.dialect {
             Dialect::Sqlite => return widen_sqlite(session, target, table, widenings).await,
             Dialect::Postgres if *kind == Kind::Json => format!("ALTER {name} TYPE {declared} USING to_jsonb({name})"),
@@ -49,7 +49,7 @@ pub(super) async fn widen(
         });
     }
     session
-        .command(&format!("ALTER TABLE {} {}", table.sql, clauses.join(", ")))
+        .execute_batch(&format!("ALTER TABLE {} {}", table.sql, clauses.join(", ")))
         .await
 }
 
@@ -62,11 +62,11 @@ async fn widen_sqlite(
     widenings: &[Widening],
 ) -> Result<()> {
     let name = catalog::name_param(target);
-    let read = format!("SELECT sql FROM sqlite_schema {SQLITE_DEFINITION}");
+    let read = format!("SELECT sql FROM sqlite_schema {SQLITE_TABLE_FILTER}");
     let rows = session.query(&read, std::slice::from_ref(&name)).await?;
     let mut definition: String = rows.iter().flatten().map(Cell::text).collect();
     for Widening { at, declared, .. } in widenings {
-        let (column, name) = (&table.columns[*at], table.quoted(*at));
+        let (column, name) = (&table.columns[*at], table.quoted_column(*at));
         let old = format!(", {name} {}", column.declared);
         let is_whole = |(start, _): &(usize, &str)| definition[start + old.len()..].starts_with([',', ')']);
         let starts: Vec<_> = definition.match_indices(&old).filter(is_whole).map(|it| it.0).collect();
@@ -80,14 +80,14 @@ async fn widen_sqlite(
     }
     let version = session.query("PRAGMA schema_version", &[]).await?;
     let version = 1 + version.iter().flatten().map(Cell::as_int).sum::<i64>();
-    session.command("PRAGMA writable_schema = ON").await?;
-    let write = format!("UPDATE sqlite_schema SET sql = ? {SQLITE_DEFINITION}");
+    session.execute_batch("PRAGMA writable_schema = ON").await?;
+    let write = format!("UPDATE sqlite_schema SET sql = ? {SQLITE_TABLE_FILTER}");
     session.execute(&write, &[Cell::Text(definition), name]).await?;
     session
-        .command(&format!(
+        .execute_batch(&format!(
             "PRAGMA schema_version = {version}; PRAGMA writable_schema = RESET"
         ))
         .await?;
     // An index on an expression may depend on the affinity.
-    session.command(&format!("REINDEX main.{}", table.sql)).await
+    session.execute_batch(&format!("REINDEX main.{}", table.sql)).await
 }

@@ -21,7 +21,7 @@ use crate::catalog::Table;
 use crate::dialect::Dialect;
 use crate::session::Session;
 use crate::{Error, Result, TableAddress};
-pub(super) use needs::SchemaNeeds;
+pub(super) use needs::RequiredSchemaChanges;
 
 /// How long ALTER TABLE waits for other transactions. New readers queue behind it meanwhile.
 const LOCK_TIMEOUT_SECS: u32 = 10;
@@ -40,7 +40,7 @@ pub(super) struct SchemaChange {
     options: WriteOptions,
     /// The plan for the table's current columns.
     plan: Plan,
-    needs: SchemaNeeds,
+    needs: RequiredSchemaChanges,
 }
 
 impl Evolution {
@@ -51,13 +51,14 @@ impl Evolution {
         session: &mut Session,
         target: &TableAddress,
         plan: &Plan,
-        mut needs: SchemaNeeds,
+        mut needs: RequiredSchemaChanges,
         options: &WriteOptions,
     ) -> Result<Option<SchemaChange>> {
         let is_first = !std::mem::replace(&mut self.has_read_rest, true);
-        let alters = |needs: &SchemaNeeds| needs.widens() || (needs.adds() && !self.cannot_add);
+        let alters =
+            |needs: &RequiredSchemaChanges| needs.widens_columns() || (needs.adds_columns() && !self.cannot_add);
         if (is_first && options.extent != Extent::Whole) || alters(&needs) {
-            rest::scan(session, plan, &mut needs).await?;
+            rest::scan_rest_values(session, plan, &mut needs).await?;
         }
         Ok((alters(&needs) || needs.promotes).then(|| SchemaChange {
             target: target.clone(),
@@ -74,27 +75,27 @@ impl Evolution {
         change: &mut SchemaChange,
         notes: &mut BTreeSet<String>,
     ) -> Result<()> {
-        if change.needs.widens() {
-            change.widen(session, notes).await.map_err(|error| match error {
+        if change.needs.widens_columns() {
+            change.widen_columns(session, notes).await.map_err(|error| match error {
                 Error::Wrong(problem) => Error::Wrong(format!(
                     "cannot widen {}: {problem}\n  remove the obstacle, change the column type yourself, or change the row",
-                    change.needs.reasons(&change.plan)
+                    change.needs.describe_narrow_columns(&change.plan)
                 )),
                 other => other,
             })?;
         }
-        if !change.needs.adds() || self.cannot_add {
+        if !change.needs.adds_columns() || self.cannot_add {
             return Ok(());
         }
         // Nothing is lost without the new columns, so a refusal does not fail the write.
         let has_savepoint = session.dialect != Dialect::MySql;
         if has_savepoint {
-            session.command("SAVEPOINT weir_columns").await?;
+            session.execute_batch("SAVEPOINT weir_columns").await?;
         }
-        match change.add(session, notes).await {
+        match change.add_columns(session, notes).await {
             Err(Error::Wrong(problem)) => {
                 if has_savepoint {
-                    session.command("ROLLBACK TO SAVEPOINT weir_columns").await?;
+                    session.execute_batch("ROLLBACK TO SAVEPOINT weir_columns").await?;
                 }
                 notes.insert(format!("cannot add columns for new fields: {problem}"));
                 self.cannot_add = true;
@@ -108,11 +109,11 @@ impl Evolution {
 impl SchemaChange {
     /// Moves stored values to their columns, within the write's transaction. Returns the plan for the altered table.
     pub(super) async fn finish(self, session: &mut Session) -> Result<Plan> {
-        let promoted = rest::promote(session, &self.plan, &[]).await?;
-        Ok(self.plan.also_writing(&promoted))
+        let promoted = rest::promote_to_columns(session, &self.plan, &[]).await?;
+        Ok(self.plan.with_written_columns(&promoted))
     }
 
-    async fn widen(&mut self, session: &mut Session, notes: &mut BTreeSet<String>) -> Result<()> {
+    async fn widen_columns(&mut self, session: &mut Session, notes: &mut BTreeSet<String>) -> Result<()> {
         let table = self.plan.table.sql.clone();
         let lock = match session.dialect {
             Dialect::Postgres => format!("LOCK TABLE {table}"),
@@ -120,19 +121,23 @@ impl SchemaChange {
             Dialect::MySql => format!("SET autocommit = 0; LOCK TABLES {table} WRITE"),
             Dialect::Sqlite => "SELECT 1".to_owned(),
         };
-        session.command(&with_lock_timeout(session.dialect, &lock)).await?;
+        session
+            .execute_batch(&with_lock_timeout(session.dialect, &lock))
+            .await?;
         check_unchanged(session, &self.target, &self.plan.table).await?;
 
-        rest::scan_numbers(session, &self.plan, &mut self.needs).await?;
+        rest::scan_narrow_columns(session, &self.plan, &mut self.needs).await?;
         let widenings = self.needs.widenings(&self.plan);
-        rest::stash(session, &self.plan, &widenings).await?;
+        rest::back_up_to_rest(session, &self.plan, &widenings).await?;
         alter::widen(session, &self.target, &self.plan.table, &widenings).await?;
         let before = self.replan(session).await?;
         let widened: Vec<_> = widenings.iter().map(|it| it.at).collect();
-        let promoted = rest::promote(session, &self.plan, &widened).await?;
-        self.plan = self.plan.clone().also_writing(&promoted);
+        let promoted = rest::promote_to_columns(session, &self.plan, &widened).await?;
+        self.plan = self.plan.clone().with_written_columns(&promoted);
         if session.dialect == Dialect::MySql {
-            session.command("COMMIT; UNLOCK TABLES; SET autocommit = 1").await?;
+            session
+                .execute_batch("COMMIT; UNLOCK TABLES; SET autocommit = 1")
+                .await?;
         }
         for (old, new) in before
             .columns
@@ -146,10 +151,10 @@ impl SchemaChange {
         Ok(())
     }
 
-    async fn add(&mut self, session: &mut Session, notes: &mut BTreeSet<String>) -> Result<()> {
+    async fn add_columns(&mut self, session: &mut Session, notes: &mut BTreeSet<String>) -> Result<()> {
         let columns: Vec<_> = self.needs.additions().collect();
         let statements = with_lock_timeout(session.dialect, &alter::add_columns_sql(&self.plan.table, &columns));
-        let added = session.command(&statements).await;
+        let added = session.execute_batch(&statements).await;
         // A concurrent export may just have added one of these columns.
         if session.dialect == Dialect::MySql && matches!(added, Err(Error::Wrong(_))) {
             check_unchanged(session, &self.target, &self.plan.table).await?;
@@ -161,14 +166,14 @@ impl SchemaChange {
         if !self.plan.table.columns.starts_with(&before.columns) {
             return Err(Error::Overtaken);
         }
-        self.plan = self.plan.clone().also_writing(&names);
+        self.plan = self.plan.clone().with_written_columns(&names);
         Ok(())
     }
 
     /// Describes the altered table. Returns the previous description.
     async fn replan(&mut self, session: &mut Session) -> Result<Table> {
         let table = Table::describe(session, &self.target).await?.ok_or(Error::Overtaken)?;
-        let plan = Plan::new(table, &self.options)?.also_writing(&self.plan.written_names());
+        let plan = Plan::new(table, &self.options)?.with_written_columns(&self.plan.written_names());
         Ok(std::mem::replace(&mut self.plan, plan).table)
     }
 }

@@ -6,15 +6,15 @@ use files::{Field, Rows, quoted};
 
 use crate::Result;
 use crate::catalog::Column;
-use crate::column_type::{Kind, TIME_DIGITS};
+use crate::column_type::{Kind, MAX_FRACTIONAL_SECOND_DIGITS};
 use crate::dialect::Dialect;
 use crate::export::plan::Plan;
 use crate::export::statement::joined;
 use crate::export::survey::{InferredType, MYSQL_EXACT_JSON, NewColumns};
-use crate::value::{Cell, Fit, Loss, to_json};
+use crate::value::{Cell, CellConversion, Loss, to_json};
 
 /// The column additions and widenings that a set of rows requires.
-pub(in crate::export) struct SchemaNeeds {
+pub(in crate::export) struct RequiredSchemaChanges {
     new: NewColumns,
     /// For each column, the common type of its numbers and of the values that do not fit it.
     types: Vec<InferredType>,
@@ -33,15 +33,15 @@ pub(super) struct Widening {
     pub(super) reformats: bool,
 }
 
-impl SchemaNeeds {
+impl RequiredSchemaChanges {
     /// Returns `None` unless an export created the table.
     pub(in crate::export) fn of(plan: &Plan, rows: &mut Rows) -> Result<Option<Self>> {
         let columns = &plan.table.columns;
         let is_plain = |at: &usize| matches!(columns[*at].kind, Kind::Integer | Kind::Text | Kind::Bytes);
-        if !plan.table.is_managed() || !plan.has_fields() || !plan.key.iter().all(is_plain) {
+        if !plan.table.is_created_by_export() || !plan.has_json_values() || !plan.key.iter().all(is_plain) {
             return Ok(None);
         }
-        let mut needs = SchemaNeeds {
+        let mut needs = RequiredSchemaChanges {
             new: NewColumns::new(plan.table.dialect, columns),
             types: vec![InferredType::Unknown; columns.len()],
             too_narrow: BTreeMap::new(),
@@ -65,13 +65,13 @@ impl SchemaNeeds {
             return self.new.observe(field);
         };
         let column = &plan.table.columns[at];
-        if !is_managed(plan, at)
+        if !is_auto_typed_column(plan, at)
             || column.kind == Kind::Text
             || (column.kind == Kind::Json && column.declared != "json")
         {
             return;
         }
-        let (fit, loss) = plan.fit_with_loss(field.value, at);
+        let (fit, loss) = plan.convert_with_loss(field.value, at);
         if is_too_narrow(column, field.value, &fit, loss) {
             self.too_narrow
                 .entry(at)
@@ -87,11 +87,11 @@ impl SchemaNeeds {
         self.types[at] = self.types[at].merge(InferredType::of(&to_json(cell, kind)));
     }
 
-    pub(super) fn adds(&self) -> bool {
+    pub(super) fn adds_columns(&self) -> bool {
         !self.new.fields.is_empty()
     }
 
-    pub(super) fn widens(&self) -> bool {
+    pub(super) fn widens_columns(&self) -> bool {
         !self.too_narrow.is_empty()
     }
 
@@ -127,7 +127,7 @@ impl SchemaNeeds {
     }
 
     /// Describes the columns that are too narrow, for an error message.
-    pub(super) fn reasons(&self, plan: &Plan) -> String {
+    pub(super) fn describe_narrow_columns(&self, plan: &Plan) -> String {
         let reason = |(at, value): (&usize, &String)| {
             let column = &plan.table.columns[*at];
             format!(
@@ -141,7 +141,7 @@ impl SchemaNeeds {
 }
 
 /// Whether a column is outside the key and has a type that an export creates. Any other type is the user's choice.
-pub(super) fn is_managed(plan: &Plan, at: usize) -> bool {
+pub(super) fn is_auto_typed_column(plan: &Plan, at: usize) -> bool {
     let (column, dialect) = (&plan.table.columns[at], plan.table.dialect);
     let declared = column.declared.to_ascii_lowercase();
     let created: &[&str] = match dialect {
@@ -175,12 +175,14 @@ pub(super) fn is_managed(plan: &Plan, at: usize) -> bool {
 }
 
 /// Whether a wider type would keep a value that this column rejects or changes.
-fn is_too_narrow(column: &Column, json: &str, fit: &Fit, loss: Loss) -> bool {
-    let is_changed = *fit == Fit::No || loss != Loss::None;
+fn is_too_narrow(column: &Column, json: &str, fit: &CellConversion, loss: Loss) -> bool {
+    let is_changed = *fit == CellConversion::No || loss != Loss::None;
     match column.kind {
         Kind::Json => loss != Loss::None,
         // No timestamp type has more digits. The user is warned, and `_rest` keeps them.
-        Kind::TimestampTz(TIME_DIGITS) | Kind::Timestamp(TIME_DIGITS) => *fit == Fit::No,
+        Kind::TimestampTz(MAX_FRACTIONAL_SECOND_DIGITS) | Kind::Timestamp(MAX_FRACTIONAL_SECOND_DIGITS) => {
+            *fit == CellConversion::No
+        }
         kind => is_changed || (kind == Kind::Bool) != matches!(json, "true" | "false"),
     }
 }

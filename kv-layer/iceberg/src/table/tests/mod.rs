@@ -36,7 +36,7 @@ fn run_now<T>(work: impl Future<Output = Result<T>>) -> T {
 async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
     loop {
         let mut table = Table::open(place.clone(), keep).await?;
-        table.update_hint().await?;
+        table.update_version_hint().await?;
         let mut next = table.checkpoint()?.map_or(0, |it| it.offsets[0]);
         loop {
             if next == END {
@@ -64,7 +64,7 @@ async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
             if !table.commit(&commit).await? {
                 break;
             }
-            table.update_hint().await?;
+            table.update_version_hint().await?;
             table.clean_up().await?;
         }
     }
@@ -74,7 +74,7 @@ async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
 async fn offsets(table: &Table, snapshot: &Snapshot) -> Result<Vec<i64>> {
     let mut found = Vec::new();
     for listed in table.manifests(snapshot).await? {
-        let manifest = table.get(&listed.path).await?;
+        let manifest = table.read_metadata_file(&listed.path).await?;
         for entry in avro::read("", &manifest)? {
             let Some((_, Value::Record(file))) = entry?.pop() else {
                 panic!("no file")
@@ -130,7 +130,10 @@ fn simulate(seed: u64) {
             None => {}
         }
         let table = run_now(Table::open(plain.clone(), keep));
-        let newest = (table.version, table.metadata.current().map(|it| it.snapshot_id));
+        let newest = (
+            table.version,
+            table.metadata.current_snapshot().map(|it| it.snapshot_id),
+        );
         if newest != seen {
             assert!(newest.0 > seen.0, "a version was replaced or taken back");
             check(&plain, keep);
@@ -142,7 +145,7 @@ fn simulate(seed: u64) {
         (table.version, table.metadata.snapshots.len()),
         (END as u64, keep.get())
     );
-    assert_eq!(run_now(table.get(HINT)), END.to_string());
+    assert_eq!(run_now(table.read_metadata_file(VERSION_HINT_FILE)), END.to_string());
     run_now(table.clean_up());
     // Versions, lists, the hint, and manifests.
     assert!(run_now(table.metadata_files()).len() <= 2 * keep.get() + 2 + 6);
@@ -180,13 +183,13 @@ fn stale_writer_cannot_commit_by_recreating_deleted_version() {
 fn manifest_merging_keeps_count_low_over_a_year() {
     let (mut manifests, mut written, commits) = (Vec::new(), 0, 365 * 24);
     for _ in 0..commits {
-        let existing: i32 = manifest_list::take_merged(&mut manifests)
+        let existing: i32 = manifest_list::take_manifests_to_merge(&mut manifests)
             .iter()
             .map(ManifestFile::live_files)
             .sum();
         written += 1 + existing;
         manifests.push(ManifestFile {
-            path: Attempt {
+            path: CommitAttempt {
                 version: 1,
                 id: Uuid::nil(),
             }
@@ -199,7 +202,7 @@ fn manifest_merging_keeps_count_low_over_a_year() {
             snapshot: 0,
             files: [1, existing, 0],
             rows: [0; 3],
-            partitions: avro::none(),
+            partitions: avro::union_null(),
         });
     }
     assert_eq!(manifests.iter().map(ManifestFile::live_files).sum::<i32>(), 8760);

@@ -10,7 +10,7 @@ fn populated_table() -> Table {
 
 /// A child of the current snapshot without a checkpoint.
 fn foreign_snapshot(table: &Table) -> Snapshot {
-    let current = table.metadata.current().unwrap().clone();
+    let current = table.metadata.current_snapshot().unwrap().clone();
     Snapshot {
         snapshot_id: 7,
         parent_snapshot_id: Some(current.snapshot_id),
@@ -23,7 +23,7 @@ fn foreign_snapshot(table: &Table) -> Snapshot {
 #[test]
 fn cleanup_deletes_only_own_files_and_honors_gc_enabled() {
     let mut table = populated_table();
-    let lost = Attempt {
+    let lost = CommitAttempt {
         version: table.version,
         id: Uuid::nil(),
     };
@@ -46,7 +46,7 @@ fn cleanup_deletes_only_own_files_and_honors_gc_enabled() {
 fn rollback_to_foreign_snapshot_restores_its_offsets() {
     let mut table = populated_table();
     let before = table.checkpoint().unwrap().unwrap();
-    table.metadata.add(foreign_snapshot(&table), &before);
+    table.metadata.add_snapshot(foreign_snapshot(&table), &before);
     table.keep = NonZeroUsize::new(2).unwrap();
     let schema = table.schema().unwrap();
     let commit = Commit {
@@ -73,7 +73,7 @@ fn catalog_update_fails_rather_than_losing_tag_or_branch() {
         copy["refs"]["audit"] = json!({"type": "tag", "snapshot-id": id});
         table.catalog_update(copy)
     };
-    assert!(tagged(table.metadata.current().unwrap().snapshot_id).is_ok());
+    assert!(tagged(table.metadata.current_snapshot().unwrap().snapshot_id).is_ok());
     assert!(tagged(7).unwrap_err().to_string().contains("\"audit\""));
 
     let mut copy = table.metadata.clone();

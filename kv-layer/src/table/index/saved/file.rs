@@ -15,7 +15,7 @@ use storage::log::{ENTRIES, LogFiles};
 
 use crate::store::{LastBatch, checksum};
 use crate::table::index::blocks::Blocks;
-use crate::table::index::blocks::encoding::MAX_OVERSHOOT;
+use crate::table::index::blocks::encoding::MAX_CHUNK_OVERSHOOT_BYTES;
 
 const MAGIC: &[u8; 8] = b"weirent2";
 const CHECKPOINT_LEN: usize = 16 + 8 + LastBatch::LEN;
@@ -26,23 +26,23 @@ pub(super) const CHUNK_BYTES: usize = if cfg!(test) { 1 } else { 1 << 20 };
 
 /// Identifies a file's index: a hash of everything besides the log on which its entries depend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Identity(pub(super) u128);
+pub(super) struct IndexFingerprint(pub(super) u128);
 
-impl Identity {
+impl IndexFingerprint {
     /// The number in the file's name.
-    pub(super) fn number(self) -> i64 {
+    pub(super) fn file_number(self) -> i64 {
         (self.0 as u64 >> 1) as i64
     }
 
     pub(super) fn path(self, files: &LogFiles) -> PathBuf {
-        files.path(self.number(), ENTRIES)
+        files.path(self.file_number(), ENTRIES)
     }
 }
 
 /// The index and the range of the log that a file was built from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Checkpoint {
-    pub(super) identity: Identity,
+    pub(super) identity: IndexFingerprint,
     /// The file has the entries of all rows below this offset.
     pub(super) from: i64,
     /// The last batch that may have caused entries to be removed.
@@ -59,7 +59,7 @@ impl Checkpoint {
         let (identity, rest) = bytes.split_first_chunk::<16>()?;
         let (from, last) = rest.split_first_chunk::<8>()?;
         Some(Checkpoint {
-            identity: Identity(u128::from_le_bytes(*identity)),
+            identity: IndexFingerprint(u128::from_le_bytes(*identity)),
             from: i64::from_le_bytes(*from),
             last: LastBatch::decode(last.try_into().ok()?),
         })
@@ -74,7 +74,7 @@ pub(super) fn chunk_header(entries: &[u8]) -> [u8; CHUNK_HEADER_LEN] {
 }
 
 /// The footer that follows `len` bytes of chunks.
-pub(super) fn footer(checkpoint: &Checkpoint, len: u64) -> Vec<u8> {
+pub(super) fn encode_footer(checkpoint: &Checkpoint, len: u64) -> Vec<u8> {
     let mut footer = checkpoint.encode();
     footer.extend(len.to_le_bytes());
     footer.extend(checksum(&footer).to_le_bytes());
@@ -91,7 +91,7 @@ pub(super) struct IndexFile {
 
 impl IndexFile {
     /// Opens the file of an index. `Ok(None)` if there is none.
-    pub(super) fn open(files: &LogFiles, identity: Identity) -> Result<Option<IndexFile>, &'static str> {
+    pub(super) fn open(files: &LogFiles, identity: IndexFingerprint) -> Result<Option<IndexFile>, &'static str> {
         let Ok(file) = files.disk.open(&identity.path(files)) else {
             return Ok(None);
         };
@@ -103,7 +103,7 @@ impl IndexFile {
             .first_chunk()
             .and_then(Checkpoint::decode)
             .ok_or("the footer is missing")?;
-        if footer(&checkpoint, len) != bytes {
+        if encode_footer(&checkpoint, len) != bytes {
             return Err("the footer is corrupt or from another version");
         }
         match checkpoint.identity == identity {
@@ -142,8 +142,13 @@ impl IndexFile {
         let (mut blocks, mut entries, mut position) = (Blocks::default(), Vec::new(), 0);
         while position < self.len {
             let has_room = |len, _| has_room(blocks.size() + len);
-            self.read_chunk(&mut position, CHUNK_BYTES + MAX_OVERSHOOT, has_room, &mut entries)?;
-            if !blocks.append(&entries) {
+            self.read_chunk(
+                &mut position,
+                CHUNK_BYTES + MAX_CHUNK_OVERSHOOT_BYTES,
+                has_room,
+                &mut entries,
+            )?;
+            if !blocks.append_chunk(&entries) {
                 return Err("the file is corrupt");
             }
         }

@@ -27,14 +27,14 @@ use twox_hash::XxHash3_128;
 use super::IndexDefinition;
 use crate::store::{CachePriority, IndexKind, LastBatch, Row};
 use crate::table::Table;
-use file::{Checkpoint, Identity, IndexFile};
+use file::{Checkpoint, IndexFile, IndexFingerprint};
 use rows_since::RowsSince;
 use write::IndexFileWriter;
 
 const LOG_TARGET: &str = "tables::index::saved";
 
 /// With fewer entries, or fewer new records, reading the log is just as fast.
-const MIN_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
+const MIN_ENTRIES_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
 /// While serving, an index is saved after one new record per this many entries. That costs about an entry per record.
 const SAVE_RATIO: usize = 1;
 /// Like [`SAVE_RATIO`] at a clean shutdown, where saving pays off if it takes less time than the next start would lose.
@@ -46,7 +46,7 @@ const MAX_SHUTDOWN_BYTES: usize = 256 << 20;
 /// Which indexes of a table are saved, and the one that is being written.
 #[derive(Default)]
 pub(super) struct SavedIndexes {
-    saved: HashMap<Identity, SavedPosition>,
+    saved: HashMap<IndexFingerprint, SavedPosition>,
     writing: Option<IndexFileWriter>,
 }
 
@@ -64,31 +64,31 @@ impl SavedIndexes {
     }
 
     /// The number of records since an index was saved, or `usize::MAX` if it has no valid file.
-    fn new_records(&self, identity: Identity, reader: &LogReader, applied: i64) -> usize {
+    fn records_since_save(&self, identity: IndexFingerprint, reader: &LogReader, applied: i64) -> usize {
         let known = self.saved.get(&identity);
-        let known = known.filter(|known| known.last.is_none_or(|last| last.is_in(reader)));
+        let known = known.filter(|known| known.last.is_none_or(|last| last.is_committed_in_log(reader)));
         known.map_or(usize::MAX, |known| (applied - known.from).max(0) as usize)
     }
 }
 
 /// An index that is due to be saved.
-struct DueIndex {
+struct IndexToSave {
     definition: Arc<IndexDefinition>,
-    identity: Identity,
+    identity: IndexFingerprint,
     /// The index's memory usage in bytes.
     size: usize,
 }
 
 impl Table {
     /// A hash of everything besides the log on which an index's entries depend.
-    fn identity(&self, over: &IndexKind) -> Identity {
+    fn index_fingerprint(&self, over: &IndexKind) -> IndexFingerprint {
         let kind = match over {
             IndexKind::Keys => "keys",
             IndexKind::Fields(_) => "fields",
         };
         let text = format!("{kind}\n{over}\n{}", self.layout);
         let all = [&self.keydir.secret()[..], text.as_bytes()].concat();
-        Identity(XxHash3_128::oneshot(&all))
+        IndexFingerprint(XxHash3_128::oneshot(&all))
     }
 
     /// Writes the next chunk of a due index, and returns whether work remains. `at_shutdown` lowers the threshold.
@@ -100,11 +100,11 @@ impl Table {
         let mut writing = match saves.writing.take() {
             Some(writing) => writing,
             None => {
-                let Some(to_save) = self.next_due_index(&saves, at_shutdown) else {
+                let Some(to_save) = self.next_index_to_save(&saves, at_shutdown) else {
                     return false;
                 };
                 // A placeholder until the file is complete.
-                let (from, last) = (self.applied(), None);
+                let (from, last) = (self.applied_offset(), None);
                 saves.saved.insert(to_save.identity, SavedPosition { from, last });
                 match IndexFileWriter::begin(self, to_save.definition, to_save.identity, to_save.size) {
                     Ok(writing) => writing,
@@ -133,8 +133,8 @@ impl Table {
         tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot save an index; the next start rebuilds it");
     }
 
-    fn next_due_index(&self, saves: &SavedIndexes, at_shutdown: bool) -> Option<DueIndex> {
-        let applied = self.applied();
+    fn next_index_to_save(&self, saves: &SavedIndexes, at_shutdown: bool) -> Option<IndexToSave> {
+        let applied = self.applied_offset();
         let ratio = match at_shutdown {
             true => SHUTDOWN_SAVE_RATIO,
             false => SAVE_RATIO,
@@ -147,11 +147,11 @@ impl Table {
         let built: Vec<_> = built.collect();
         drop(list);
         built.into_iter().find_map(|(definition, len, size)| {
-            let identity = self.identity(&definition.kind);
-            let is_due = len >= MIN_TO_SAVE
+            let identity = self.index_fingerprint(&definition.kind);
+            let is_due = len >= MIN_ENTRIES_TO_SAVE
                 && (!at_shutdown || size <= MAX_SHUTDOWN_BYTES)
-                && saves.new_records(identity, &self.reader, applied) >= MIN_TO_SAVE.max(len / ratio);
-            is_due.then_some(DueIndex {
+                && saves.records_since_save(identity, &self.reader, applied) >= MIN_ENTRIES_TO_SAVE.max(len / ratio);
+            is_due.then_some(IndexToSave {
                 definition,
                 identity,
                 size,
@@ -160,11 +160,11 @@ impl Table {
     }
 
     /// Loads a new index from its file, and returns the rows that it may lack: all, if there is no valid file.
-    pub(super) fn missing_rows(
+    pub(super) fn load_and_scan_unindexed_rows(
         self: &Arc<Self>,
         definition: &Arc<IndexDefinition>,
     ) -> Result<Box<dyn Iterator<Item = Result<Row>>>> {
-        match self.load_saved(definition) {
+        match self.load_saved_index(definition) {
             Some(from) => {
                 self.apply_to(self.reader.high_watermark().offset)?;
                 Ok(Box::new(RowsSince::new(self, from)))
@@ -174,22 +174,22 @@ impl Table {
     }
 
     /// Loads a new index from its file. Returns the offset from which records must be indexed again.
-    fn load_saved(&self, definition: &Arc<IndexDefinition>) -> Option<i64> {
-        let identity = self.identity(&definition.kind);
+    fn load_saved_index(&self, definition: &Arc<IndexDefinition>) -> Option<i64> {
+        let identity = self.index_fingerprint(&definition.kind);
         let unusable = |reason: &str| {
             let (partition, index) = (&self.partition, &definition.kind);
             tracing::warn!(target: LOG_TARGET, %partition, %index, reason, "cannot load a saved index; rebuilding it");
         };
         let saved = IndexFile::open(self.reader.files(), identity).inspect_err(|reason| unusable(reason));
         let saved = saved.ok()??;
-        if !saved.checkpoint.last.is_in(&self.reader) && !is_planted(Bug::SavedIndexOfAnotherLog) {
+        if !saved.checkpoint.last.is_committed_in_log(&self.reader) && !is_planted(Bug::SavedIndexOfAnotherLog) {
             tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.kind, "saved index is stale; rebuilding it");
             return None;
         }
         let read = saved.read(|bytes| {
             self.indexes.loading.store(bytes, Ordering::Relaxed);
-            self.count_memory();
-            let priority = self.priority(&definition.kind);
+            self.update_memory_reservation();
+            let priority = self.cache_priority(&definition.kind);
             self.memory().make_room(0, priority) || priority == CachePriority::Required && self.memory().has_room(bytes)
         });
         self.indexes.loading.store(0, Ordering::Relaxed);
@@ -202,7 +202,7 @@ impl Table {
                 .find(|index| Arc::ptr_eq(&index.definition, definition))?;
             // The entries that this discards are newer than the file, and will be added again.
             index.blocks = blocks;
-            let new = (self.applied() - saved.checkpoint.from).max(0) as usize;
+            let new = (self.applied_offset() - saved.checkpoint.from).max(0) as usize;
             index.blocks.add_sweep_debt(2 * new);
         }
         self.indexes.saves.lock().mark_saved(&saved.checkpoint);
@@ -210,8 +210,8 @@ impl Table {
     }
 
     /// Deletes all index files, except those of these indexes.
-    pub(crate) fn remove_saved(&self, except: &[IndexKind]) {
-        let kept: Vec<_> = except.iter().map(|kind| self.identity(kind)).collect();
+    pub(crate) fn remove_index_files(&self, except: &[IndexKind]) {
+        let kept: Vec<_> = except.iter().map(|kind| self.index_fingerprint(kind)).collect();
         let mut saves = self.indexes.saves.lock();
         if let Some(writing) = saves.writing.take_if(|writing| !kept.contains(&writing.identity)) {
             writing.discard();
@@ -221,7 +221,7 @@ impl Table {
         let Some(_held) = files.hold() else { return };
         for entry in files.disk.list(&files.dir).unwrap_or_default() {
             if let Some((number, ENTRIES)) = parse_name(&entry.name)
-                && !kept.iter().any(|identity| identity.number() == number)
+                && !kept.iter().any(|identity| identity.file_number() == number)
             {
                 // A leftover file only wastes space.
                 let _ = files.disk.remove_file(&files.dir.join(&entry.name));

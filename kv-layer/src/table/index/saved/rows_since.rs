@@ -26,7 +26,7 @@ impl RowsSince {
     }
 
     /// Reads the next chunk, and returns whether there was one.
-    fn read(&mut self) -> Result<bool> {
+    fn read_next_chunk(&mut self) -> Result<bool> {
         let table = &self.table;
         let limit = table.reader.high_watermark();
         let from = self.next.max(table.reader.start_offset());
@@ -75,7 +75,7 @@ impl Iterator for RowsSince {
             if let Some(row) = self.rows.next() {
                 return Some(Ok(row));
             }
-            match self.read() {
+            match self.read_next_chunk() {
                 Ok(true) => {}
                 Ok(false) => return None,
                 Err(error) => return Some(Err(error)),

@@ -8,7 +8,7 @@ use model::{Condition, FieldPath, Index};
 use storage::disk::{Disk, SimulatedDisk, read_file, write_all_at};
 use storage::log::{ENTRIES, parse_name};
 
-use super::file::{Identity, IndexFile};
+use super::file::{IndexFile, IndexFingerprint};
 use crate::store::{IndexKind, Keydir, checksum};
 use crate::table::index::IndexDefinition;
 use crate::tests::life::{TestClock, TestEnv, wait};
@@ -45,7 +45,7 @@ fn find(env: &TestEnv, city_of: u8) -> Vec<u8> {
 /// Whether an index was saved or loaded since the last start.
 fn is_saved(env: &TestEnv, over: &IndexKind) -> bool {
     let saves = env.table.indexes.saves.lock();
-    let known = saves.saved.get(&env.table.identity(over));
+    let known = saves.saved.get(&env.table.index_fingerprint(over));
     known.is_some_and(|known| known.last.is_some())
 }
 
@@ -102,9 +102,9 @@ fn saved_index_is_loaded_and_catches_up() {
     let expected: Vec<_> = (0..ROWS).filter(|key| *key != 3).chain([200]).collect();
     assert_eq!(keys, expected);
     // Files are removed with their indexes.
-    env.table.remove_saved(&[IndexKind::Keys]);
+    env.table.remove_index_files(&[IndexKind::Keys]);
     assert_eq!(saved_files(&disk).len(), 1);
-    env.table.remove_saved(&[]);
+    env.table.remove_index_files(&[]);
     assert_eq!(saved_files(&disk).len(), 0);
 }
 
@@ -122,8 +122,8 @@ fn ignores_corrupt_or_foreign_index_file() {
 
     let env = TestEnv::start(&disk, &clock);
     let (files, over) = (env.table.reader.files(), IndexKind::Fields(city()));
-    let identity = env.table.identity(&over);
-    let read = |identity: Identity| {
+    let identity = env.table.index_fingerprint(&over);
+    let read = |identity: IndexFingerprint| {
         IndexFile::open(files, identity)?
             .map(|saved| saved.read(|_| true))
             .transpose()
@@ -148,8 +148,8 @@ fn ignores_corrupt_or_foreign_index_file() {
     // Each index has its own file, and rejects that of another index.
     let other = env
         .table
-        .identity(&IndexKind::Fields(Index::over([FieldPath::named("town")])));
-    assert_ne!(other.number(), identity.number());
+        .index_fingerprint(&IndexKind::Fields(Index::over([FieldPath::named("town")])));
+    assert_ne!(other.file_number(), identity.file_number());
     replace(&disk, &other.path(files), &good);
     assert!(read(other).is_err());
     disk.remove_file(path).unwrap();

@@ -4,7 +4,7 @@ use model::{Error, Index, Result};
 use storage::log::NewFile;
 use text::{Segment, Shelf};
 
-use super::file::{Checkpoint, IndexFile, chunk_header, footer};
+use super::file::{Checkpoint, IndexFile, chunk_header, encode_footer};
 use crate::store::{IndexKind, LastBatch, finish_file, unavailable};
 use crate::table::Table;
 
@@ -12,14 +12,17 @@ const LOG_TARGET: &str = "tables::index::saved::text";
 
 impl Table {
     /// Loads a text index from its file. Also returns the offset from which records must be indexed again.
-    pub(crate) fn load_text(&self, index: &Index) -> Option<(Shelf, i64)> {
+    pub(crate) fn load_text_index(&self, index: &Index) -> Option<(Shelf, i64)> {
         let unusable = |reason: &dyn std::fmt::Display| {
             let partition = &self.partition;
             tracing::warn!(target: LOG_TARGET, %partition, %index, %reason, "cannot load a saved index; rebuilding it");
         };
-        let saved = IndexFile::open(self.reader.files(), self.identity(&IndexKind::fields(index)));
+        let saved = IndexFile::open(
+            self.reader.files(),
+            self.index_fingerprint(&IndexKind::for_index_fields(index)),
+        );
         let saved = saved.inspect_err(|reason| unusable(reason)).ok()??;
-        if !saved.checkpoint.last.is_in(&self.reader) || saved.checkpoint.from > self.applied() {
+        if !saved.checkpoint.last.is_committed_in_log(&self.reader) || saved.checkpoint.from > self.applied_offset() {
             return None;
         }
         let (mut segments, mut chunk, mut position) = (Vec::new(), Vec::new(), 0);
@@ -37,14 +40,17 @@ impl Table {
     }
 
     /// Saves a text index that has all rows below offset `from`.
-    pub(crate) fn save_text(&self, index: &Index, shelf: &Shelf, from: i64) {
-        if let Err(error) = self.write_text(index, shelf, from) {
+    pub(crate) fn save_text_index(&self, index: &Index, shelf: &Shelf, from: i64) {
+        if let Err(error) = self.write_text_index_file(index, shelf, from) {
             self.log_save_error(&error);
         }
     }
 
-    fn write_text(&self, index: &Index, shelf: &Shelf, from: i64) -> Result<()> {
-        let (files, identity) = (self.reader.files(), self.identity(&IndexKind::fields(index)));
+    fn write_text_index_file(&self, index: &Index, shelf: &Shelf, from: i64) -> Result<()> {
+        let (files, identity) = (
+            self.reader.files(),
+            self.index_fingerprint(&IndexKind::for_index_fields(index)),
+        );
         // Leave scarce disk space to the log.
         if files.disk.free_bytes(&files.dir).map_err(unavailable)? / 2 < shelf.size() as u64 {
             return Err(Error::Full("the disk is nearly full".to_owned()));
@@ -60,10 +66,10 @@ impl Table {
                     len += bytes.len() as u64;
                 }
             }
-            new.write(&footer(&Checkpoint { identity, from, last }, len))
+            new.write(&encode_footer(&Checkpoint { identity, from, last }, len))
                 .map_err(unavailable)?;
             // The directory may belong to another replica by now.
-            self.serves().then_some(()).ok_or_else(|| self.out_of_service())
+            self.serves().then_some(()).ok_or_else(|| self.out_of_service_error())
         };
         let written = write();
         finish_file(new, written)

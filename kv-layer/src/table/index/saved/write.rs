@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{Error, Result};
 use storage::log::NewFile;
 
-use super::file::{CHUNK_BYTES, Checkpoint, Identity, chunk_header, footer};
+use super::file::{CHUNK_BYTES, Checkpoint, IndexFingerprint, chunk_header, encode_footer};
 use crate::store::{LastBatch, finish_file, unavailable};
 use crate::table::Table;
 use crate::table::index::IndexDefinition;
@@ -16,7 +16,7 @@ const SYNC_BYTES: u64 = 16 << 20;
 /// Writes an index file incrementally.
 pub(super) struct IndexFileWriter {
     definition: Arc<IndexDefinition>,
-    pub(super) identity: Identity,
+    pub(super) identity: IndexFingerprint,
     /// The applied offset when writing started.
     from: i64,
     /// The start key of the next block.
@@ -30,7 +30,7 @@ impl IndexFileWriter {
     pub(super) fn begin(
         table: &Table,
         definition: Arc<IndexDefinition>,
-        identity: Identity,
+        identity: IndexFingerprint,
         size: usize,
     ) -> Result<IndexFileWriter> {
         let files = table.reader.files();
@@ -41,7 +41,7 @@ impl IndexFileWriter {
         Ok(IndexFileWriter {
             definition,
             identity,
-            from: table.applied(),
+            from: table.applied_offset(),
             next: Box::default(),
             file: NewFile::begin(files, &identity.path(files)).map_err(unavailable)?,
             len: 0,
@@ -55,7 +55,7 @@ impl IndexFileWriter {
             .iter()
             .find(|index| Arc::ptr_eq(&index.definition, &self.definition));
         let index = index.ok_or_else(|| unavailable("the index was dropped"))?;
-        let (entries, next) = index.blocks.bytes(&self.next, CHUNK_BYTES);
+        let (entries, next) = index.blocks.encode_chunk(&self.next, CHUNK_BYTES);
         drop(list);
         let before = self.len;
         for bytes in [&chunk_header(&entries)[..], &entries] {
@@ -79,7 +79,9 @@ impl IndexFileWriter {
             .and_then(|last| {
                 let (identity, from) = (self.identity, self.from);
                 let checkpoint = Checkpoint { identity, from, last };
-                self.file.write(&footer(&checkpoint, self.len)).map_err(unavailable)?;
+                self.file
+                    .write(&encode_footer(&checkpoint, self.len))
+                    .map_err(unavailable)?;
                 Ok(checkpoint)
             });
         finish_file(self.file, written)

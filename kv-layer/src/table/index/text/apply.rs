@@ -10,16 +10,16 @@ use crate::table::Table;
 /// The number of log chunks that form one segment. The worker then moves on to other indexes.
 const CHUNKS_PER_STEP: usize = if cfg!(test) { 1 } else { 4 };
 /// With fewer rows, or fewer new records, reading the log is just as fast.
-const MIN_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
+const MIN_ROWS_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
 /// An index is saved again after one new record per this many rows.
 const SAVE_RATIO: usize = 2;
 
 impl TextIndex {
     /// Indexes the next records, and returns whether there are more. Must not be called concurrently.
-    pub(super) fn step(&self, table: &Table) -> Result<bool> {
+    pub(super) fn index_next_records(&self, table: &Table) -> Result<bool> {
         let mut state = self.state.borrow().clone();
         if !table.serves() {
-            return Err(table.out_of_service());
+            return Err(table.out_of_service_error());
         }
         if state.error.is_some() {
             table.remove_undeclared_files();
@@ -27,18 +27,19 @@ impl TextIndex {
         }
         if state.saved_to.is_none() {
             table.apply_to(table.reader.high_watermark().offset)?;
-            (state.shelf, state.indexed_to) = table.load_text(&self.index).unwrap_or_default();
+            (state.shelf, state.indexed_to) = table.load_text_index(&self.index).unwrap_or_default();
             state.saved_to = Some(state.indexed_to);
         }
         if !state.is_built {
-            table.touch(&self.used_ms);
-            table.check_index_memory(&IndexKind::fields(&self.index))?;
+            table.mark_index_used(&self.used_ms);
+            table.check_index_memory(&IndexKind::for_index_fields(&self.index))?;
         }
-        let end = table.applied();
+        let end = table.applied_offset();
         self.index_records(table, &mut state, end)?;
         state.is_built |= state.indexed_to >= end;
         let (rows, new) = (state.shelf.rows(), state.indexed_to - state.saved_to.unwrap_or(0));
-        let should_save = state.is_built && rows >= MIN_TO_SAVE && new >= MIN_TO_SAVE.max(rows / SAVE_RATIO) as i64;
+        let should_save =
+            state.is_built && rows >= MIN_ROWS_TO_SAVE && new >= MIN_ROWS_TO_SAVE.max(rows / SAVE_RATIO) as i64;
         if should_save {
             state.saved_to = Some(state.indexed_to);
         }
@@ -47,7 +48,7 @@ impl TextIndex {
             *shared = State { error, ..state.clone() };
         });
         if should_save {
-            table.save_text(&self.index, &state.shelf, state.indexed_to);
+            table.save_text_index(&self.index, &state.shelf, state.indexed_to);
         }
         Ok(state.indexed_to < end)
     }
@@ -59,7 +60,7 @@ impl TextIndex {
                 let key = hash.to_bytes();
                 // Skip overwritten records. Their successors are indexed later.
                 match table.keydir.is_latest(hash, offset) {
-                    true => builder.add(Mark { key, offset }, &field(&picker, value)),
+                    true => builder.add(Mark { key, offset }, &extract_field(&picker, value)),
                     false => Ok(()),
                 }
             })?;
@@ -72,7 +73,7 @@ impl TextIndex {
 }
 
 /// Extracts the picker's only field from a row.
-pub(super) fn field<'v>(picker: &Picker, value: &'v [u8]) -> Found<'v> {
+pub(super) fn extract_field<'v>(picker: &Picker, value: &'v [u8]) -> Found<'v> {
     picker
         .pick(value)
         .ok()

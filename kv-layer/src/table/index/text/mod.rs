@@ -17,8 +17,8 @@ use parking_lot::RwLock;
 use text::Shelf;
 use tokio::sync::watch;
 
-use super::index_dropped;
-use crate::store::{Cache, CachePriority, IndexKind, indexes_of};
+use super::index_dropped_error;
+use crate::store::{CachePriority, EvictableCache, IndexKind, indexes_of};
 use crate::table::Table;
 
 pub(crate) use search::TextMatches;
@@ -101,7 +101,7 @@ impl Table {
         for text in known.iter().filter(|text| !indexes.contains(&text.index)) {
             self.indexes
                 .texts
-                .remove(text, index_dropped(&IndexKind::fields(&text.index)));
+                .remove(text, index_dropped_error(&IndexKind::for_index_fields(&text.index)));
             // The worker deletes the index's file.
             worker::schedule(text);
         }
@@ -114,7 +114,7 @@ impl Table {
     /// The text indexes that are being built, with their progress in percent of the log.
     pub(crate) fn text_progress(&self) -> Vec<(String, u8)> {
         let start = self.reader.start_offset();
-        let all = (self.applied() - start).max(1);
+        let all = (self.applied_offset() - start).max(1);
         let progress = |text: &Arc<TextIndex>| {
             let state = text.state.borrow();
             let percent = (100 * (state.indexed_to - start) / all).clamp(0, 99) as u8;
@@ -123,18 +123,18 @@ impl Table {
         self.indexes.texts.list.read().iter().filter_map(progress).collect()
     }
 
-    pub(super) fn text_caches(self: &Arc<Self>) -> Vec<Cache> {
+    pub(super) fn text_caches(self: &Arc<Self>) -> Vec<EvictableCache> {
         let cache = |text: &Arc<TextIndex>| {
             let (table, text) = (self.clone(), text.clone());
-            Cache {
+            EvictableCache {
                 priority: CachePriority::Declared,
                 idle_ms: self.idle_ms(&text.used_ms),
                 evict: Box::new(move || {
                     table
                         .indexes
                         .texts
-                        .remove(&text, table.mark_evicted(&IndexKind::fields(&text.index)));
-                    table.count_memory();
+                        .remove(&text, table.mark_evicted(&IndexKind::for_index_fields(&text.index)));
+                    table.update_memory_reservation();
                 }),
             }
         };
@@ -152,12 +152,12 @@ impl Table {
         if let Some(text) = find(&list) {
             return Ok(text);
         }
-        let kind = IndexKind::fields(index);
+        let kind = IndexKind::for_index_fields(index);
         // The index may have just been added to the metadata.
         if self.indexes.is_dropped(&kind) && !indexes_of(&self.node.image(), &self.partition.topic).contains(index) {
-            return Err(index_dropped(&kind));
+            return Err(index_dropped_error(&kind));
         }
-        self.check_rebuild(&kind)?;
+        self.check_rebuild_delay(&kind)?;
         let text = Arc::new(TextIndex {
             index: index.clone(),
             table: Arc::downgrade(self),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{Error, Index, Result, SearchTerms, TermStatistics, Weights};
 
-use crate::store::{Cache, KeyHash};
+use crate::store::{EvictableCache, KeyHash};
 use crate::table::Table;
 
 /// Whether this build supports text indexes.
@@ -37,7 +37,7 @@ impl TextMatches {
 impl Table {
     pub(crate) fn sync_text_indexes(&self, _: &[Index]) {}
 
-    pub(super) fn text_caches(&self) -> Vec<Cache> {
+    pub(super) fn text_caches(&self) -> Vec<EvictableCache> {
         Vec::new()
     }
 

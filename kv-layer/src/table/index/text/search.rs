@@ -5,16 +5,16 @@ use std::sync::Arc;
 use model::{Counts, Error, Index, Result, SearchTerms, TermStatistics, Weights};
 use text::Shelf;
 
-use super::apply::field;
+use super::apply::extract_field;
 use super::{State, worker};
 use crate::runtime::yield_now;
 use crate::store::{KeyHash, unavailable};
 use crate::table::Table;
 
 /// A search reads up to this many unindexed records itself. If there are more, it waits for the index.
-const MAX_LAG: i64 = 2_000;
+const MAX_UNINDEXED_RECORDS: i64 = 2_000;
 /// From this lag on, a search schedules an index update, to speed up the next search.
-const UPDATE_LAG: i64 = 16;
+const INDEX_UPDATE_LAG_THRESHOLD: i64 = 16;
 
 /// The rows of a partition that match some words, possibly with stale matches.
 pub(crate) struct TextMatches {
@@ -28,20 +28,20 @@ pub(crate) struct TextMatches {
 }
 
 impl Table {
-    /// Builds a text index if necessary, and waits until its lag is below [`MAX_LAG`].
+    /// Builds a text index if necessary, and waits until its lag is below [`MAX_UNINDEXED_RECORDS`].
     pub(crate) async fn await_text(self: &Arc<Self>, index: &Index) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)?;
         let (text, end) = match self.text_index(index) {
             Err(Error::Full(_)) => return Ok(()),
-            text => (text?, self.applied()),
+            text => (text?, self.applied_offset()),
         };
-        self.touch(&text.used_ms);
+        self.mark_index_used(&text.used_ms);
         let mut state = text.state.subscribe();
         let lags = |state: &State, records: i64| !state.is_built || end - state.indexed_to >= records;
-        if lags(&state.borrow(), UPDATE_LAG) {
+        if lags(&state.borrow(), INDEX_UPDATE_LAG_THRESHOLD) {
             worker::try_schedule(&text)?;
         }
-        let ready = state.wait_for(|state| state.error.is_some() || !lags(state, MAX_LAG));
+        let ready = state.wait_for(|state| state.error.is_some() || !lags(state, MAX_UNINDEXED_RECORDS));
         let ended = ready.await.map_err(unavailable)?.error.clone();
         ended
             .filter(|error| !matches!(error, Error::Full(_)))
@@ -64,14 +64,14 @@ impl Table {
         };
         // Read `end` after the snapshot, so that it includes the successor of any record that the index has skipped.
         self.apply_to(self.reader.high_watermark().offset)?;
-        let (end, picker) = (self.applied(), index.picker());
+        let (end, picker) = (self.applied_offset(), index.picker());
         let (mut unindexed, mut unknown) = (Vec::new(), Vec::new());
         while indexed_to < end {
             indexed_to = self.visit_values(indexed_to, end, |hash, offset, value| {
                 match self.keydir.find(hash).map(|location| location.offset) {
                     Some(latest) if latest >= end => unknown.push(hash),
                     Some(latest) if latest == offset => {
-                        let counts = terms.count(&field(&picker, value));
+                        let counts = terms.count(&extract_field(&picker, value));
                         stats.add(&counts);
                         unindexed.extend(counts.has_all().then_some((hash, offset, counts)));
                     }

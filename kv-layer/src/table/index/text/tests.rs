@@ -52,11 +52,18 @@ fn run(seed: u64) -> usize {
     let (mut random, mut loaded) = (StdRng::seed_from_u64(seed), 0);
     for _ in 0..4 {
         let env = TestEnv::start(&disk, &clock);
-        loaded += usize::from(env.table.load_text(&index()).is_some());
+        loaded += usize::from(env.table.load_text_index(&index()).is_some());
         for _ in 0..40 {
             match random.random_range(0..20) {
                 0 => compact(&env.node),
-                1..4 => _ = env.table.text_index(&index()).unwrap().step(&env.table).unwrap(),
+                1..4 => {
+                    _ = env
+                        .table
+                        .text_index(&index())
+                        .unwrap()
+                        .index_next_records(&env.table)
+                        .unwrap()
+                }
                 4..8 => check(&env, seed),
                 _ => write(&env, &mut random),
             }

@@ -31,7 +31,7 @@ pub(super) fn schedule(text: &Arc<TextIndex>) {
 pub(super) fn try_schedule(text: &Arc<TextIndex>) -> Result<(), Error> {
     let mut queue = QUEUE.lock();
     if !queue.has_thread {
-        let started = Builder::new().name("weir-text".to_owned()).spawn(work);
+        let started = Builder::new().name("weir-text".to_owned()).spawn(run_worker);
         started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         queue.has_thread = true;
     }
@@ -41,18 +41,18 @@ pub(super) fn try_schedule(text: &Arc<TextIndex>) -> Result<(), Error> {
     Ok(())
 }
 
-fn next() -> Option<Arc<TextIndex>> {
+fn pop_queued_index() -> Option<Arc<TextIndex>> {
     let mut queue = QUEUE.lock();
     let text = queue.waiting.pop_front();
     queue.has_thread = text.is_some();
     text.inspect(|text| text.is_queued.store(false, Ordering::Relaxed))
 }
 
-fn work() {
-    while let Some(text) = next() {
+fn run_worker() {
+    while let Some(text) = pop_queued_index() {
         // A waiter would keep the table alive, so there is none to notify.
         let Some(table) = text.table.upgrade() else { continue };
-        let stepped = catch_unwind(AssertUnwindSafe(|| text.step(&table)));
+        let stepped = catch_unwind(AssertUnwindSafe(|| text.index_next_records(&table)));
         let panicked = |_| Err(Error::Unavailable(format!("cannot build index {}", text.index)));
         match stepped.unwrap_or_else(panicked) {
             Ok(true) => schedule(&text),
@@ -60,6 +60,6 @@ fn work() {
             // The next search restarts the build.
             Err(error) => table.indexes.texts.remove(&text, error),
         }
-        table.count_memory();
+        table.update_memory_reservation();
     }
 }

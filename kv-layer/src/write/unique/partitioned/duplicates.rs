@@ -10,11 +10,11 @@ use futures_util::future::try_join_all;
 use model::Result;
 
 use super::survey_source::ScanSource;
-use crate::rpc::{SurveyReply, SurveyStep, unexpected};
+use crate::rpc::{DuplicateScanReply, DuplicateScanStep, unexpected_response};
 use crate::runtime::yield_now;
 use crate::store::{Blob, Constraint, UniqueState, ValueQuery, unavailable};
 use crate::table::{Table, value_range};
-use crate::write::unique::build::{Duplicates, MAX_REPORTED, RESCAN_MS, RETRY_MS};
+use crate::write::unique::build::{Duplicates, MAX_REPORTED_DUPLICATES, RESCAN_MS, RETRY_MS};
 
 const LOG_TARGET: &str = "tables::unique::wide::survey";
 
@@ -59,7 +59,7 @@ impl Table {
                 }
                 table.finish_scan(&scanned, table.scan_duplicates(&scanned).await);
             };
-            if let Err(error) = self.spawn_long("weir-unique", Box::pin(scan)) {
+            if let Err(error) = self.spawn_long_task("weir-unique", Box::pin(scan)) {
                 self.finish_scan(constraint, Err(unavailable(error)));
             }
         }
@@ -96,7 +96,7 @@ impl Table {
             (task.not_before, task.duplicates.clone())
         };
         let is_duplicate = |value: &Vec<u8>| {
-            let tables = self.open_siblings().into_iter();
+            let tables = self.opened_siblings().into_iter();
             let rows = tables.flat_map(|table| table.next_entries(&constraint.kind, value).0);
             rows.filter(|row| row.value == *value).count() > 1
         };
@@ -140,23 +140,25 @@ impl Table {
         let (mut sources, mut duplicates) = (Vec::new(), Duplicates::default());
         for id in self.partition_ids() {
             let source = self.scan_source(id).await?;
-            let SurveyReply::Prepared(unindexable) = source.request(constraint, SurveyStep::Prepare).await? else {
-                return Err(unexpected());
+            let DuplicateScanReply::Prepared(unindexable) =
+                source.request(constraint, DuplicateScanStep::Prepare).await?
+            else {
+                return Err(unexpected_response());
             };
             duplicates.messages.extend(unindexable);
             sources.push(source);
         }
         let mut rest = Some(value_range().start);
         while let Some(from) = rest.take()
-            && duplicates.messages.len() < MAX_REPORTED
+            && duplicates.messages.len() < MAX_REPORTED_DUPLICATES
         {
             let entries;
             (entries, rest) = merge_entries(&sources, constraint, &from).await?;
             let by_value: Vec<_> = entries.chunk_by(|one, other| *one.value == *other.value).collect();
             for same in by_value {
                 if let [one, other, ..] = same
-                    && duplicates.messages.len() < MAX_REPORTED
-                    && !report_pair(&sources, constraint, [one, other], &mut duplicates).await?
+                    && duplicates.messages.len() < MAX_REPORTED_DUPLICATES
+                    && !report_if_duplicate(&sources, constraint, [one, other], &mut duplicates).await?
                 {
                     rest = Some(one.value.to_vec());
                     break;
@@ -190,10 +192,10 @@ async fn merge_entries(
     let (mut entries, mut rest) = (Vec::new(), None::<Vec<u8>>);
     let pages = sources
         .iter()
-        .map(|source| source.request(constraint, SurveyStep::Entries(Blob::of(from))));
+        .map(|source| source.request(constraint, DuplicateScanStep::Entries(Blob::of(from))));
     for (partition, page) in try_join_all(pages).await?.into_iter().enumerate() {
-        let SurveyReply::Entries(found, next) = page else {
-            return Err(unexpected());
+        let DuplicateScanReply::Entries(found, next) = page else {
+            return Err(unexpected_response());
         };
         entries.extend(found.into_iter().map(|(value, offset)| Entry {
             value,
@@ -208,7 +210,7 @@ async fn merge_entries(
 }
 
 /// Reports two rows if they share a value. `false` if one has changed meanwhile: the value may only have moved.
-async fn report_pair(
+async fn report_if_duplicate(
     sources: &[ScanSource],
     constraint: &Constraint,
     pair: [&Entry; 2],
@@ -216,12 +218,12 @@ async fn report_pair(
 ) -> Result<bool> {
     let mut rows = Vec::new();
     for entry in pair {
-        let step = SurveyStep::Verify(entry.value.clone(), entry.offset);
+        let step = DuplicateScanStep::Verify(entry.value.clone(), entry.offset);
         match sources[entry.partition].request(constraint, step).await? {
-            SurveyReply::Changed => return Ok(false),
-            SurveyReply::NoValue => return Ok(true),
-            SurveyReply::Row(key, values) => rows.push((key, values)),
-            _ => return Err(unexpected()),
+            DuplicateScanReply::Changed => return Ok(false),
+            DuplicateScanReply::NoValue => return Ok(true),
+            DuplicateScanReply::Row(key, values) => rows.push((key, values)),
+            _ => return Err(unexpected_response()),
         }
     }
     let ((one, both), (other, _)) = (&rows[0], &rows[1]);

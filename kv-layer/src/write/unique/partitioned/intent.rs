@@ -9,20 +9,21 @@ use model::{Error, Result};
 use storage::journal::GroupId;
 
 use crate::store::{
-    Blocked, Clearance, Constraint, Intent, Lock, Priority, UniqueKeys, ValuePosition, ValueQuery, ValueStatus, Write,
+    Blocked, Constraint, Intent, Lock, UniqueKeys, UniquenessClearance, ValuePosition, ValueQuery, ValueStatus, Write,
+    WriterPriority,
 };
 use crate::table::Table;
 
 /// Why a check of the other partitions ended early.
-enum Stop {
+enum SiblingQueryError {
     BackOff,
     Failed(Error),
 }
 
 impl Table {
     /// Checks the new unique values of these writes with the other partitions, if necessary.
-    pub(crate) async fn get_clearance(&self, writes: &[Write]) -> Result<Option<Arc<Clearance>>> {
-        match self.is_partitioned() && self.has_unique() {
+    pub(crate) async fn get_clearance(&self, writes: &[Write]) -> Result<Option<Arc<UniquenessClearance>>> {
+        match self.is_partitioned() && self.has_unique_index() {
             // Boxed, to keep the futures of ordinary writes small.
             true => Box::pin(self.request_clearance(writes)).await,
             false => Ok(None),
@@ -53,9 +54,9 @@ impl Table {
         has_clearance
     }
 
-    async fn request_clearance(&self, writes: &[Write]) -> Result<Option<Arc<Clearance>>> {
-        let priority = Priority(self.node.clock().wall_ms(), self.partition.id.partition);
-        let encoded = self.uniques.encode(Write::values(writes));
+    async fn request_clearance(&self, writes: &[Write]) -> Result<Option<Arc<UniquenessClearance>>> {
+        let priority = WriterPriority(self.node.clock().wall_ms(), self.partition.id.partition);
+        let encoded = self.uniques.extract_unique_keys(Write::values(writes));
         loop {
             let mut clearance = match self.register_intent(&encoded, writes, priority) {
                 Ok(Some(clearance)) => clearance,
@@ -81,11 +82,11 @@ impl Table {
         &self,
         encoded: &UniqueKeys,
         writes: &[Write],
-        priority: Priority,
-    ) -> Result<Option<Clearance>, Blocked> {
+        priority: WriterPriority,
+    ) -> Result<Option<UniquenessClearance>, Blocked> {
         let _gate = self.gate.lock();
         self.check_leader_ready()?;
-        let encoded = self.uniques.refresh(encoded, Write::values(writes));
+        let encoded = self.uniques.refresh_unique_keys(encoded, Write::values(writes));
         let mut new = vec![BTreeSet::new(); encoded.constraints.len()];
         let keys = writes.iter().map(|write| Some(&write.key));
         self.for_each_value(&encoded, keys, |index, key, value| {
@@ -114,7 +115,7 @@ impl Table {
             let intents = &mut constraint.claims.lock().intents;
             values.iter().for_each(|value| intents.insert(value, &intent));
         }
-        Ok(Some(Clearance {
+        Ok(Some(UniquenessClearance {
             intent,
             write_epoch: self.write_epoch(),
             values,
@@ -142,7 +143,9 @@ impl Table {
     /// Whether the row's newest version has this value. The caller must hold the gate.
     fn has_value(&self, constraint: &Constraint, key: &[u8], value: &[u8]) -> bool {
         let hash = self.keydir.hash(key);
-        self.owners(constraint, value).iter().any(|holder| holder.hash == hash)
+        self.value_owners(constraint, value)
+            .iter()
+            .any(|holder| holder.hash == hash)
     }
 
     /// Returns the values that are taken in other partitions, or `None` if this writer must back off. Without a
@@ -150,17 +153,19 @@ impl Table {
     pub(super) async fn query_siblings(
         &self,
         query: &ValueQuery,
-        priority: Option<Priority>,
+        priority: Option<WriterPriority>,
     ) -> Result<Option<HashSet<ValuePosition>>> {
         let others = self.partition_ids().filter(|id| *id != self.partition.id);
         let lookups = others.map(|id| async move {
             let taken = self.query_sibling(id, query, priority).await;
-            taken.map_err(Stop::Failed)?.ok_or(Stop::BackOff)
+            taken
+                .map_err(SiblingQueryError::Failed)?
+                .ok_or(SiblingQueryError::BackOff)
         });
         match try_join_all(lookups).await {
             Ok(taken) => Ok(Some(taken.into_iter().flatten().collect())),
-            Err(Stop::BackOff) => Ok(None),
-            Err(Stop::Failed(error)) => Err(error),
+            Err(SiblingQueryError::BackOff) => Ok(None),
+            Err(SiblingQueryError::Failed(error)) => Err(error),
         }
     }
 
@@ -168,10 +173,10 @@ impl Table {
         &self,
         id: GroupId,
         query: &ValueQuery,
-        priority: Option<Priority>,
+        priority: Option<WriterPriority>,
     ) -> Result<Option<Vec<ValuePosition>>> {
         if let Some(participant) = &self.participant {
-            return participant.cluster()?.query_values(id, query, priority).await;
+            return participant.cluster()?.query_unique_values(id, query, priority).await;
         }
         let table = self.sibling(id).await?;
         table.await_indexes(query).await;

@@ -34,7 +34,7 @@ impl Table {
             }
         };
         if !PlantedBug::FreedTooEarly.is_planted() {
-            let lost = |_| self.lookup_error(&self.out_of_service());
+            let lost = |_| self.lookup_error(&self.out_of_service_error());
             if self.reader.high_watermark().offset < end.offset {
                 self.await_commit(end).await.map_err(lost)?;
             }
@@ -49,14 +49,14 @@ impl Table {
         for (name, _) in &query.0 {
             if let Some(constraint) = self.constraint(name) {
                 // The lookup that follows reports a lost leadership.
-                _ = self.wait_as_leader(&constraint, UniqueState::is_finished).await;
+                _ = self.await_constraint_state(&constraint, UniqueState::is_finished).await;
             }
         }
     }
 
     /// Builds a new index in the other local partitions too, because checked writes to this one wait for them.
-    pub(crate) async fn build_in_siblings(&self, constraint: &Constraint) {
-        for table in self.open_siblings() {
+    pub(crate) async fn build_index_in_siblings(&self, constraint: &Constraint) {
+        for table in self.opened_siblings() {
             // Each partition reports its own failure.
             _ = table.build_index(&constraint.kind).await;
         }
@@ -77,12 +77,12 @@ impl Table {
     pub(crate) fn constraints_of(&self, query: &ValueQuery) -> Result<Vec<Arc<Constraint>>, Blocked> {
         if !self.serves() || !self.is_open() {
             return Err(Blocked::Failed(
-                self.retry_later(format!("{} is temporarily unavailable", self.partition)),
+                self.retriable_error(format!("{} is temporarily unavailable", self.partition)),
             ));
         }
         let constraint = |(name, _): &(String, _)| {
             let constraint = self.constraint(name).filter(|constraint| constraint.is_enforced());
-            constraint.ok_or_else(|| self.still_building(name))
+            constraint.ok_or_else(|| self.index_building_error(name))
         };
         let constraints = query.0.iter().map(constraint).collect::<Result<_, _>>()?;
         self.check_no_transaction().map(|()| constraints)
@@ -112,7 +112,7 @@ impl Table {
     pub(super) fn value_lock(&self, constraint: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
         let locked = constraint.claims.lock().lock_of(value).cloned();
         locked.or_else(|| {
-            let owners = self.locks.any_locked().then(|| self.owners(constraint, value))?;
+            let owners = self.locks.any_locked().then(|| self.value_owners(constraint, value))?;
             owners
                 .iter()
                 .find_map(|it| self.locks.find_lock(std::iter::once(it.hash)))
@@ -129,7 +129,7 @@ impl Table {
         let (mut taken, mut expired, now_ms) = (Vec::new(), BTreeMap::new(), self.now_ms());
         for (index, (constraint, (_, values))) in constraints.iter().zip(&query.0).enumerate() {
             for (position, value) in values.iter().enumerate() {
-                let owners = self.owners(constraint, value);
+                let owners = self.value_owners(constraint, value);
                 for owner in owners.iter().filter(|owner| !overwritten.contains(&owner.hash)) {
                     match self.tombstone_if_expired(owner, now_ms) {
                         Some(deletion) => _ = expired.insert(owner.offset, deletion),
@@ -153,16 +153,16 @@ impl Table {
             .cloned()
     }
 
-    pub(crate) fn still_building(&self, name: &str) -> Blocked {
+    pub(crate) fn index_building_error(&self, name: &str) -> Blocked {
         let reason = format!(
             "unique index {name} of {} is being built: retry shortly",
             self.partition
         );
-        Blocked::Failed(self.retry_later(reason))
+        Blocked::Failed(self.retriable_error(reason))
     }
 
     fn lookup_error(&self, why: &model::Error) -> model::Error {
-        self.retry_later(format!(
+        self.retriable_error(format!(
             "nothing was written, because {} cannot check unique values: {why}",
             self.partition
         ))

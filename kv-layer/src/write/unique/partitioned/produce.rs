@@ -11,15 +11,15 @@ use model::Result;
 use storage::record_batch::{HEADER_LEN, ProducedBatch, Record, TimestampType};
 use twox_hash::XxHash3_128;
 
-use crate::store::{Clearance, OnlyIf, Write};
-use crate::table::{Table, WaitingBatch};
+use crate::store::{OnlyIf, UniquenessClearance, Write};
+use crate::table::{BatchAwaitingClearance, Table};
 
 /// How long a batch waits before its producer gets a retriable error. The lookup continues.
 const MAX_WAIT_MS: u64 = 1_000;
 /// How long a result is kept for the retry of its batch. It blocks other writers of the same values.
 const RESULT_TTL_MS: u64 = 2_000;
 /// The maximum number of concurrent lookups per partition.
-const MAX_BATCHES: usize = 256;
+const MAX_CONCURRENT_LOOKUPS: usize = 256;
 
 fn fingerprint(batch: &ProducedBatch) -> (u32, usize) {
     let checksum = match batch.header.attributes.timestamp_type() {
@@ -32,7 +32,10 @@ fn fingerprint(batch: &ProducedBatch) -> (u32, usize) {
 
 impl Table {
     /// Takes the result of a batch's lookup, if one was started. Fails while it is running.
-    pub(crate) fn take_clearance(&self, batch: &ProducedBatch) -> Result<Option<Arc<Clearance>>, AppendError> {
+    pub(crate) fn take_clearance(
+        &self,
+        batch: &ProducedBatch,
+    ) -> Result<Option<Arc<UniquenessClearance>>, AppendError> {
         let Some(siblings) = self.siblings.get().filter(|_| self.is_partitioned()) else {
             return Ok(None);
         };
@@ -47,7 +50,7 @@ impl Table {
             return Err(
                 match self.node.clock().monotonic_ms() < waiting.since_ms + MAX_WAIT_MS {
                     true => AppendError::Held,
-                    false => self.lookup_pending(),
+                    false => self.lookup_pending_error(),
                 },
             );
         };
@@ -58,21 +61,24 @@ impl Table {
     /// Starts the lookup in the background, and returns the error for the batch's current attempt.
     pub(crate) fn start_lookup(&self, batch: &ProducedBatch, records: &[Record]) -> AppendError {
         let Some((siblings, table)) = self.siblings.get().and_then(|it| Some((it, it.this.upgrade()?))) else {
-            return self.lookup_pending();
+            return self.lookup_pending_error();
         };
         let (id, mut batches) = (fingerprint(batch), siblings.batches.lock());
         if batches.contains_key(&id) {
             return AppendError::Held;
         }
-        if batches.len() == MAX_BATCHES {
-            return self.lookup_pending();
+        if batches.len() == MAX_CONCURRENT_LOOKUPS {
+            return self.lookup_pending_error();
         }
         let writes: Vec<_> = records.iter().filter_map(as_write).collect();
         let lookup = Box::pin(async move {
             let result = Some(table.get_clearance(&writes).await);
             let since_ms = table.node.clock().monotonic_ms();
             if let Some(siblings) = table.siblings.get() {
-                siblings.batches.lock().insert(id, WaitingBatch { since_ms, result });
+                siblings
+                    .batches
+                    .lock()
+                    .insert(id, BatchAwaitingClearance { since_ms, result });
             }
             table.locks.released.notify_waiters();
         });
@@ -84,7 +90,7 @@ impl Table {
             return AppendError::NotChecked(error.to_string());
         }
         let since_ms = self.node.clock().monotonic_ms();
-        batches.insert(id, WaitingBatch { since_ms, result: None });
+        batches.insert(id, BatchAwaitingClearance { since_ms, result: None });
         AppendError::Held
     }
 
@@ -97,7 +103,7 @@ impl Table {
         }
     }
 
-    fn lookup_pending(&self) -> AppendError {
+    fn lookup_pending_error(&self) -> AppendError {
         AppendError::NotChecked(format!(
             "the unique index of {} is still being checked in its other partitions: retry shortly",
             self.partition.topic

@@ -6,7 +6,7 @@ use model::Result;
 use node::metadata::features::has_level_2;
 use storage::journal::GroupId;
 
-use crate::rpc::{Request, Response, SurveyReply, SurveyStep, unexpected};
+use crate::rpc::{DuplicateScanReply, DuplicateScanStep, Request, Response, unexpected_response};
 use crate::store::{Blob, Constraint, key_text};
 use crate::table::{Cluster, Table};
 use crate::write::unique::build::Duplicates;
@@ -17,14 +17,14 @@ pub(super) enum ScanSource {
 }
 
 impl ScanSource {
-    pub(super) async fn request(&self, constraint: &Constraint, step: SurveyStep) -> Result<SurveyReply> {
+    pub(super) async fn request(&self, constraint: &Constraint, step: DuplicateScanStep) -> Result<DuplicateScanReply> {
         match self {
             ScanSource::Local(table) => table.run_scan_step(constraint, step).await,
             ScanSource::Leader(cluster, id) => {
                 let request = Request::Survey((*id).into(), constraint.name.to_string(), step);
                 match cluster.retry(|| cluster.call_leader(*id, &request)).await? {
                     Response::Survey(reply) => Ok(reply),
-                    _ => Err(unexpected()),
+                    _ => Err(unexpected_response()),
                 }
             }
         }
@@ -53,63 +53,71 @@ impl Table {
 
     /// Handles another node's request. Once a leader checks its writes, its index has all rows that were written
     /// unchecked, so the scan can continue after a change of leader.
-    pub(crate) async fn handle_scan_step(self: &Arc<Self>, index: &str, step: SurveyStep) -> Result<SurveyReply> {
+    pub(crate) async fn handle_scan_step(
+        self: &Arc<Self>,
+        index: &str,
+        step: DuplicateScanStep,
+    ) -> Result<DuplicateScanReply> {
         match self
             .constraint(index)
             .filter(|constraint| self.is_ready_leader() && constraint.is_enforced())
         {
             Some(constraint) => self.run_scan_step(&constraint, step).await,
-            None => Err(self.retry_later(format!("unique index {index} of {} is being built", self.partition))),
+            None => Err(self.retriable_error(format!("unique index {index} of {} is being built", self.partition))),
         }
     }
 
-    async fn run_scan_step(self: &Arc<Self>, constraint: &Constraint, step: SurveyStep) -> Result<SurveyReply> {
+    async fn run_scan_step(
+        self: &Arc<Self>,
+        constraint: &Constraint,
+        step: DuplicateScanStep,
+    ) -> Result<DuplicateScanReply> {
         match step {
-            SurveyStep::Prepare => {
+            DuplicateScanStep::Prepare => {
                 let mut unindexable = Duplicates::default();
                 self.build_index(&constraint.kind).await?;
                 self.apply_acknowledged().await?;
                 self.report_unindexable(constraint, &mut unindexable).await?;
-                Ok(SurveyReply::Prepared(unindexable.messages))
+                Ok(DuplicateScanReply::Prepared(unindexable.messages))
             }
-            SurveyStep::Entries(from) => {
+            DuplicateScanStep::Entries(from) => {
                 let (entries, next) = self.next_entries(&constraint.kind, &from);
                 let entries = entries
                     .into_iter()
                     .map(|entry| (Blob(entry.value.into()), entry.offset));
-                Ok(SurveyReply::Entries(
+                Ok(DuplicateScanReply::Entries(
                     entries.collect(),
                     next.map(|next| Blob(next.into())),
                 ))
             }
-            SurveyStep::Verify(value, offset) => self.verify_entry(constraint, &value, offset).await,
+            DuplicateScanStep::Verify(value, offset) => self.verify_entry(constraint, &value, offset).await,
         }
     }
 
-    async fn verify_entry(&self, constraint: &Constraint, value: &[u8], offset: i64) -> Result<SurveyReply> {
+    async fn verify_entry(&self, constraint: &Constraint, value: &[u8], offset: i64) -> Result<DuplicateScanReply> {
         // The entry is identified by its offset, because key hashes differ between nodes.
         let Some(key) = self.record_at(offset)?.and_then(|record| record.key) else {
-            return Ok(SurveyReply::Changed);
+            return Ok(DuplicateScanReply::Changed);
         };
         let unchanged = || {
-            self.stored(self.keydir.hash(&key))
+            self.stored_row(self.keydir.hash(&key))
                 .map(|row| row.filter(|row| row.offset == offset))
         };
         let Some(row) = unchanged()? else {
-            return Ok(SurveyReply::Changed);
+            return Ok(DuplicateScanReply::Changed);
         };
         if !constraint
-            .values(&row.value)
+            .extract_unique_values(&row.value)
             .is_some_and(|values| values.iter().any(|it| it == value))
         {
-            return Ok(SurveyReply::NoValue);
+            return Ok(DuplicateScanReply::NoValue);
         }
         self.apply_acknowledged().await?;
         if unchanged()?.is_none() {
-            return Ok(SurveyReply::Changed);
+            return Ok(DuplicateScanReply::Changed);
         }
-        let row = self.display(row);
-        Ok(SurveyReply::Row(
+        let row = self.with_display_key(row);
+        Ok(DuplicateScanReply::Row(
             key_text(&row.key).to_string(),
             constraint.index.show(&row.value).to_string(),
         ))

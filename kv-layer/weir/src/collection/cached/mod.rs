@@ -9,7 +9,7 @@ use model::{Change, Result, Revision};
 
 use super::{Collection, Row, key_text, stored};
 use crate::KvChanges;
-use crate::background::{Background, lock};
+use crate::background::{BackgroundTask, lock};
 use lru::{Lookup, Lru};
 
 /// Minimum time between starts of the watcher, if it fails.
@@ -23,7 +23,7 @@ const RESTART_BACKOFF: Duration = Duration::from_secs(1);
 pub struct Cached<T> {
     rows: Collection<T>,
     cache: Arc<Mutex<Lru>>,
-    watcher: Arc<Mutex<Option<(Instant, Background)>>>,
+    watcher: Arc<Mutex<Option<(Instant, BackgroundTask)>>>,
 }
 
 impl<T> Clone for Cached<T> {
@@ -62,7 +62,7 @@ impl<T: Row> Cached<T> {
 
     /// Like [`Collection::put`], and invalidates the cached row.
     pub async fn put(&self, row: &T) -> Result<Revision> {
-        let key = row.key().text()?;
+        let key = row.key().into_key_bytes()?;
         let written = self.rows.put(row).await;
         lock(&self.cache).invalidate(&key);
         written
@@ -129,15 +129,18 @@ impl<T: Row> Cached<T> {
     fn ensure_watcher(&self) {
         let mut watcher = lock(&self.watcher);
         let should_restart =
-            |(started, work): &(Instant, Background)| work.is_finished() && started.elapsed() >= RESTART_BACKOFF;
+            |(started, work): &(Instant, BackgroundTask)| work.is_finished() && started.elapsed() >= RESTART_BACKOFF;
         if watcher.as_ref().is_none_or(should_restart) {
-            let work = Background::start("weir-cache", watch(self.rows.kv.watch(), self.cache.clone()));
+            let work = BackgroundTask::start(
+                "weir-cache",
+                invalidate_on_changes(self.rows.kv.watch(), self.cache.clone()),
+            );
             *watcher = work.ok().map(|work| (Instant::now(), work));
         }
     }
 }
 
-async fn watch(mut changes: KvChanges, cache: Arc<Mutex<Lru>>) {
+async fn invalidate_on_changes(mut changes: KvChanges, cache: Arc<Mutex<Lru>>) {
     if changes.begin().await.is_err() {
         return;
     }

@@ -58,8 +58,8 @@ fn distinguishes_wrong_key_from_corrupt_or_missing_keyring() {
         "{wrong}"
     );
     assert_eq!(read_file(&disk, &path).unwrap(), original);
-    let record = &original[..(original.len() - keyring::GAP) / 2];
-    let file = |first: &[u8], second: &[u8]| [first, &[0; keyring::GAP], second].concat();
+    let record = &original[..(original.len() - keyring::PADDING_BETWEEN_COPIES) / 2];
+    let file = |first: &[u8], second: &[u8]| [first, &[0; keyring::PADDING_BETWEEN_COPIES], second].concat();
     for at in 0..record.len() {
         let mut flipped = record.to_vec();
         flipped[at] ^= 1;
@@ -74,7 +74,10 @@ fn distinguishes_wrong_key_from_corrupt_or_missing_keyring() {
             replace_file(&disk, &path, &bytes).unwrap();
             open(&disk, &keys([0]), &entropy).unwrap();
             let healed = read_file(&disk, &path).unwrap();
-            assert_eq!(healed[..record.len()], healed[record.len() + keyring::GAP..]);
+            assert_eq!(
+                healed[..record.len()],
+                healed[record.len() + keyring::PADDING_BETWEEN_COPIES..]
+            );
         }
         // With a valid CRC, authentication must still fail.
         let (content, crc) = flipped.split_last_chunk_mut::<4>().unwrap();
@@ -198,7 +201,10 @@ fn check_all_under_newest_key(inner: &SimulatedDisk, disk: &EncryptedDisk) {
         for name in names.iter().filter(|name| is_encrypted_name(name)) {
             let stored = inner.look_at_cached(&dir.join(name)).unwrap();
             let key = header::Header::decode(&stored).map(|header| header.key);
-            assert!(stored.is_empty() || key == Some(disk.keys.keyring.newest()), "{name}");
+            assert!(
+                stored.is_empty() || key == Some(disk.keys.keyring.newest_key_id()),
+                "{name}"
+            );
             assert!(!stored.windows(6).any(|window| window == b"secret"), "{name}");
         }
     }

@@ -48,7 +48,7 @@ struct MemberSpec<'a> {
 }
 
 /// An index into [`GroupSpec::topics`], and a partition index.
-type Slot = (usize, usize);
+type IndexedPartition = (usize, usize);
 
 impl Assignor {
     /// Looks up an assignor by its short name or its Kafka class name.
@@ -74,7 +74,7 @@ impl Assignor {
             Self::Uniform => uniform::assign(spec),
             Self::Range => range::assign(spec),
         };
-        let target = |mut share: Vec<Slot>| {
+        let target = |mut share: Vec<IndexedPartition>| {
             share.sort_unstable();
             let slots = share.into_iter();
             slots
@@ -86,7 +86,7 @@ impl Assignor {
 }
 
 /// Returns the assignor that most members request. Ties go to the first in `group.consumer.assignors`.
-pub(super) fn preferred(group: &ConsumerGroup, config: &ConsumerConfig) -> Assignor {
+pub(super) fn preferred_assignor(group: &ConsumerGroup, config: &ConsumerConfig) -> Assignor {
     let votes = |assignor: &Assignor| {
         let requested = group.members().filter_map(|member| member.profile.assignor.as_deref());
         requested.filter(|name| *name == assignor.name()).count()

@@ -2,9 +2,9 @@
 //!
 //! Static members come first, in the order of their instance ids, so that a restart moves nothing.
 
-use super::{GroupSpec, Slot};
+use super::{GroupSpec, IndexedPartition};
 
-pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<Slot>> {
+pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<IndexedPartition>> {
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by_key(|&member| {
         let instance_id = spec.members[member].instance_id;

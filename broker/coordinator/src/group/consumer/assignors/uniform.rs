@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use super::{GroupSpec, Slot};
+use super::{GroupSpec, IndexedPartition};
 
 /// Maximum number of balancing passes over all topics, for heterogeneous subscriptions.
 const MAX_ROUNDS: usize = 32;
@@ -15,7 +15,7 @@ const MAX_ROUNDS: usize = 32;
 /// The member index that each partition is assigned to, by topic and partition.
 type Owners = Vec<Vec<Option<usize>>>;
 
-pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<Slot>> {
+pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<IndexedPartition>> {
     let (targets, owners) = retained_targets(spec);
     match spec.is_homogeneous() {
         true => assign_homogeneous(targets, &owners),
@@ -25,7 +25,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<Slot>> {
 
 /// Returns the part of each previous target that is still valid: the partition exists, is subscribed, and is not kept
 /// by an earlier member.
-fn retained_targets(spec: &GroupSpec<'_>) -> (Vec<Vec<Slot>>, Owners) {
+fn retained_targets(spec: &GroupSpec<'_>) -> (Vec<Vec<IndexedPartition>>, Owners) {
     let mut owners: Owners = spec.topics.iter().map(|&(_, count)| vec![None; count]).collect();
     let mut targets = Vec::with_capacity(spec.members.len());
     for (member, candidate) in spec.members.iter().enumerate() {
@@ -47,7 +47,7 @@ fn retained_targets(spec: &GroupSpec<'_>) -> (Vec<Vec<Slot>>, Owners) {
     (targets, owners)
 }
 
-fn assign_homogeneous(mut targets: Vec<Vec<Slot>>, owners: &Owners) -> Vec<Vec<Slot>> {
+fn assign_homogeneous(mut targets: Vec<Vec<IndexedPartition>>, owners: &Owners) -> Vec<Vec<IndexedPartition>> {
     if targets.is_empty() {
         return targets;
     }
@@ -55,7 +55,7 @@ fn assign_homogeneous(mut targets: Vec<Vec<Slot>>, owners: &Owners) -> Vec<Vec<S
     let (min, mut extras) = (total / targets.len(), total % targets.len());
     let mut free = Vec::new();
     for (topic, owners) in owners.iter().enumerate() {
-        free.extend(unowned(owners).map(|partition| (topic, partition)));
+        free.extend(unowned_partitions(owners).map(|partition| (topic, partition)));
     }
     // Members that already exceed the minimum keep the extra partitions.
     for target in targets.iter_mut().filter(|target| target.len() > min) {
@@ -72,7 +72,11 @@ fn assign_homogeneous(mut targets: Vec<Vec<Slot>>, owners: &Owners) -> Vec<Vec<S
     targets
 }
 
-fn assign_heterogeneous(spec: &GroupSpec<'_>, kept: &[Vec<Slot>], mut owners: Owners) -> Vec<Vec<Slot>> {
+fn assign_heterogeneous(
+    spec: &GroupSpec<'_>,
+    kept: &[Vec<IndexedPartition>],
+    mut owners: Owners,
+) -> Vec<Vec<IndexedPartition>> {
     let subscribers = spec.subscribers(0..kept.len());
     let mut loads: Vec<usize> = kept.iter().map(Vec::len).collect();
     let before = owners.clone();
@@ -165,6 +169,6 @@ fn balance_topic(
     true
 }
 
-fn unowned(owners: &[Option<usize>]) -> impl Iterator<Item = usize> {
+fn unowned_partitions(owners: &[Option<usize>]) -> impl Iterator<Item = usize> {
     (0..owners.len()).filter(|&partition| owners[partition].is_none())
 }

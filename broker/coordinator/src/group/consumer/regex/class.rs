@@ -12,13 +12,13 @@ const OTHER_UNICODE_CLASSES: &str = "Arabic Armenian Avestan Balinese Bamum Bata
     Phoenician Pi Ps Rejang Runic S Samaritan Saurashtra Sc Shavian Sinhala Sk Sm So Sundanese Syloti_Nagri Syriac Tagalog \
     Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic Unknown Vai Yi Z Zl Zp Zs";
 
-const DIGITS: Class = Class::ascii(b'0', b'9');
-const UPPER: Class = Class::ascii(b'A', b'Z');
-const LOWER: Class = Class::ascii(b'a', b'z');
+const DIGITS: Class = Class::ascii_range(b'0', b'9');
+const UPPER: Class = Class::ascii_range(b'A', b'Z');
+const LOWER: Class = Class::ascii_range(b'a', b'z');
 const LETTERS: Class = UPPER.or(LOWER);
-const DASH: Class = Class::ascii(b'-', b'-');
-const DOT: Class = Class::ascii(b'.', b'.');
-const UNDERSCORE: Class = Class::ascii(b'_', b'_');
+const DASH: Class = Class::ascii_range(b'-', b'-');
+const DOT: Class = Class::ascii_range(b'.', b'.');
+const UNDERSCORE: Class = Class::ascii_range(b'_', b'_');
 const PUNCTUATION: Class = DASH.or(DOT).or(UNDERSCORE);
 const WORD: Class = LETTERS.or(DIGITS).or(UNDERSCORE);
 
@@ -30,27 +30,27 @@ impl Class {
     pub(super) const NONE: Self = Self(0);
     pub(super) const ANY: Self = WORD.or(PUNCTUATION);
 
-    const fn ascii(first: u8, last: u8) -> Self {
+    const fn ascii_range(first: u8, last: u8) -> Self {
         Self((u128::MAX << first) & (u128::MAX >> (127 - last)))
     }
 
     /// The code points from `first` to `last`, plus their case variants if `ignores_case`.
     pub(super) fn range(first: u32, last: u32, ignores_case: bool) -> Self {
         let mut class = match first {
-            ..128 => Self::ascii(first as u8, last.min(127) as u8),
+            ..128 => Self::ascii_range(first as u8, last.min(127) as u8),
             _ => Self::NONE,
         };
         // The Kelvin sign and the long s case-fold to ASCII letters.
         for (other, letter) in [(0x212A, b'k'), (0x17F, b's')] {
             if ignores_case && (first..=last).contains(&other) {
-                class = class.or(Self::ascii(letter, letter));
+                class = class.or(Self::ascii_range(letter, letter));
             }
         }
-        class.folded(ignores_case)
+        class.case_folded_if(ignores_case)
     }
 
     /// `\d`, `\s`, `\w`, by the letter in lower case.
-    pub(super) fn perl(letter: char) -> Option<Self> {
+    pub(super) fn from_perl_escape(letter: char) -> Option<Self> {
         match letter {
             'd' => Some(DIGITS),
             's' => Some(Self::NONE),
@@ -60,7 +60,7 @@ impl Class {
     }
 
     /// `[:name:]`
-    pub(super) fn posix(name: &str) -> Option<Self> {
+    pub(super) fn from_posix_name(name: &str) -> Option<Self> {
         Some(match name {
             "alnum" => LETTERS.or(DIGITS),
             "alpha" => LETTERS,
@@ -71,13 +71,13 @@ impl Class {
             "punct" => PUNCTUATION,
             "upper" => UPPER,
             "word" => WORD,
-            "xdigit" => DIGITS.or(Self::ascii(b'a', b'f')).folded(true),
+            "xdigit" => DIGITS.or(Self::ascii_range(b'a', b'f')).case_folded_if(true),
             _ => return None,
         })
     }
 
     /// `\p{name}`
-    pub(super) fn unicode(name: &str) -> Option<Self> {
+    pub(super) fn from_unicode_name(name: &str) -> Option<Self> {
         Some(match name {
             "Any" => Self::ANY,
             "L" | "Latin" => LETTERS,
@@ -98,12 +98,12 @@ impl Class {
         Self(self.0 | other.0)
     }
 
-    pub(super) fn negated(self, is_negated: bool) -> Self {
+    pub(super) fn negated_if(self, is_negated: bool) -> Self {
         if is_negated { Self(!self.0) } else { self }
     }
 
     /// Adds the other case of each letter if `ignores_case`.
-    pub(super) fn folded(self, ignores_case: bool) -> Self {
+    pub(super) fn case_folded_if(self, ignores_case: bool) -> Self {
         let others = ((self.0 & UPPER.0) << 32) | ((self.0 & LOWER.0) >> 32);
         if ignores_case { Self(self.0 | others) } else { self }
     }

@@ -15,7 +15,7 @@ use node::metadata::image::Image;
 use regex::{Regex, RegexBuilder};
 
 use super::rebalance;
-use super::subscriptions::{ResolvedRegex, names_bytes};
+use super::subscriptions::{ResolvedRegex, names_memory_bytes};
 use crate::group::group_entry::Kind;
 use crate::group::runtime::Now;
 use crate::group::shard::Shard;
@@ -25,11 +25,11 @@ const LOG_TARGET: &str = "broker::group::consumer::regex";
 
 /// Minimum time between a group's lookups, so that a burst of new topics causes one assignment. Also a constant in
 /// Kafka.
-const MIN_INTERVAL_MS: u64 = 10_000;
+const MIN_LOOKUP_INTERVAL_MS: u64 = 10_000;
 
 /// The state of a group's regex lookups.
 #[derive(Debug, Default)]
-pub(super) struct Lookups {
+pub(super) struct RegexLookupState {
     is_running: bool,
     /// The monotonic start time and the metadata offset of the last lookup.
     last: Option<(u64, i64)>,
@@ -94,7 +94,7 @@ impl Shard {
         };
         let (used, resolved) = (
             group.data.subscriptions.regexes().len(),
-            group.data.subscriptions.resolved_count(),
+            group.data.subscriptions.resolved_regex_count(),
         );
         if used == 0 || group.data.lookups.is_running {
             return None;
@@ -103,11 +103,11 @@ impl Shard {
         if let Some((began_ms, offset)) = group.data.lookups.last.filter(|_| resolved > 0) {
             let age_ms = now.monotonic_ms.saturating_sub(began_ms);
             let is_old = age_ms > self.runtime.config.consumer.regex_refresh_interval_ms;
-            if age_ms <= MIN_INTERVAL_MS || !(resolved < used || offset != image.offset() || is_old) {
+            if age_ms <= MIN_LOOKUP_INTERVAL_MS || !(resolved < used || offset != image.offset() || is_old) {
                 return None;
             }
         }
-        group.data.lookups = Lookups {
+        group.data.lookups = RegexLookupState {
             is_running: true,
             last: Some((now.monotonic_ms, image.offset())),
         };
@@ -132,15 +132,15 @@ impl Shard {
         consumer.data.lookups.is_running = false;
         let mut needs_bump = false;
         for (regex, resolved) in result.found {
-            let before = consumer.data.subscriptions.resolved(&regex);
+            let before = consumer.data.subscriptions.resolved_regex(&regex);
             let is_redundant = before.is_some_and(|before| {
                 before.topics == resolved.topics || before.metadata_offset > resolved.metadata_offset
             });
-            if is_redundant || !consumer.data.subscriptions.uses(&regex) {
+            if is_redundant || !consumer.data.subscriptions.uses_regex(&regex) {
                 continue;
             }
-            let bytes_before = before.map_or(0, |before| names_bytes(&before.topics));
-            let added = names_bytes(&resolved.topics).saturating_sub(bytes_before);
+            let bytes_before = before.map_or(0, |before| names_memory_bytes(&before.topics));
+            let added = names_memory_bytes(&resolved.topics).saturating_sub(bytes_before);
             if added > 0 && !runtime.config.member_memory.fits(added) {
                 // An impossible metadata offset forces a retry.
                 consumer.data.lookups.last = Some((now.monotonic_ms, i64::MIN));
@@ -152,15 +152,15 @@ impl Shard {
                 || !resolved.topics.is_empty()
                 || members.any(|member| member.profile.subscription.regex == regex && !member.target.is_empty());
             drop(members);
-            consumer.set_resolved(&regex, resolved);
+            consumer.set_resolved_regex(&regex, resolved);
         }
         rebalance::maybe_bump_epoch(consumer, needs_bump, &runtime.image(), runtime);
-        group.write(Vec::new(), runtime);
+        group.append_changes(Vec::new(), runtime);
     }
 }
 
 /// Checks that RE2/J would accept the expression. Linear in its length.
-pub(super) fn check(regex: &str) -> Result<(), SyntaxError> {
+pub(super) fn check_syntax(regex: &str) -> Result<(), SyntaxError> {
     syntax::translate(regex).map(drop)
 }
 

@@ -3,7 +3,7 @@
 //! The syntaxes differ in `\Q…\E`, octal escapes, a literal `{`, `[` and `&&` in classes, `a**`, and flags. Topic names
 //! have no line breaks and must match entirely, so only the `i` flag matters, and lazy repetition is irrelevant.
 //!
-//! Deviation from Kafka: an expression is rejected if it nests deeper than [`MAX_DEPTH`], or exceeds [`MAX_SIZE`] with
+//! Deviation from Kafka: an expression is rejected if it nests deeper than [`MAX_DEPTH`], or exceeds [`MAX_EXPANDED_SIZE`] with
 //! its repetitions expanded.
 
 use std::collections::BTreeSet;
@@ -14,9 +14,9 @@ use thiserror::Error;
 use super::class::Class;
 
 const MAX_DEPTH: usize = 50;
-const MAX_SIZE: usize = 40_000;
+const MAX_EXPANDED_SIZE: usize = 40_000;
 /// The maximum repetition count, as in RE2/J.
-const MAX_COUNT: usize = 1_000;
+const MAX_REPEAT_COUNT: usize = 1_000;
 
 /// Why an expression is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -76,14 +76,14 @@ pub(super) fn translate(regex: &str) -> Result<String, SyntaxError> {
     };
     let mut was_repetition = false;
     while let Some(next) = translator.next() {
-        let counts = translator.repeat_bounds(next)?;
+        let counts = translator.parse_repeat_bounds(next)?;
         match counts {
             Some(_) if was_repetition => return Err(SyntaxError::Repetition),
-            Some((min, max)) => translator.repeat(min, max)?,
-            None => translator.item(next)?,
+            Some((min, max)) => translator.emit_repetition(min, max)?,
+            None => translator.translate_item(next)?,
         }
         was_repetition = counts.is_some();
-        if translator.size > MAX_SIZE || translator.open.len() > MAX_DEPTH {
+        if translator.size > MAX_EXPANDED_SIZE || translator.open.len() > MAX_DEPTH {
             return Err(SyntaxError::TooLarge);
         }
     }
@@ -106,14 +106,14 @@ impl<'a> Translator<'a> {
     }
 
     /// Consumes the input through `end`, and returns the text before it.
-    fn until(&mut self, end: &str) -> Option<&'a str> {
+    fn consume_through(&mut self, end: &str) -> Option<&'a str> {
         let (before, rest) = self.rest.split_once(end)?;
         self.rest = rest;
         Some(before)
     }
 
     /// Parses the minimum and maximum count if `first` starts a repetition operator.
-    fn repeat_bounds(&mut self, first: char) -> Result<Option<(usize, Option<usize>)>, SyntaxError> {
+    fn parse_repeat_bounds(&mut self, first: char) -> Result<Option<(usize, Option<usize>)>, SyntaxError> {
         let counts = match first {
             '*' => (0, None),
             '+' => (1, None),
@@ -128,12 +128,12 @@ impl<'a> Translator<'a> {
             _ => return Ok(None),
         };
         match counts {
-            (min, max) if (min..=MAX_COUNT).contains(&max.unwrap_or(min)) => Ok(Some(counts)),
+            (min, max) if (min..=MAX_REPEAT_COUNT).contains(&max.unwrap_or(min)) => Ok(Some(counts)),
             _ => Err(SyntaxError::Count),
         }
     }
 
-    fn repeat(&mut self, min: usize, max: Option<usize>) -> Result<(), SyntaxError> {
+    fn emit_repetition(&mut self, min: usize, max: Option<usize>) -> Result<(), SyntaxError> {
         self.eat("?");
         let once = self.last_size.ok_or(SyntaxError::Repetition)?;
         let all = once * max.unwrap_or(min).max(1);
@@ -144,7 +144,7 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    fn item(&mut self, first: char) -> Result<(), SyntaxError> {
+    fn translate_item(&mut self, first: char) -> Result<(), SyntaxError> {
         match first {
             '(' => self.open_group()?,
             ')' => {
@@ -158,30 +158,30 @@ impl<'a> Translator<'a> {
                 self.out.push('|');
                 self.last_size = None;
             }
-            '^' => self.assertion("^"),
-            '$' => self.assertion("$"),
-            '.' => self.class(Class::ANY),
+            '^' => self.emit_assertion("^"),
+            '$' => self.emit_assertion("$"),
+            '.' => self.emit_class(Class::ANY),
             '[' => {
-                let class = self.bracket()?;
-                self.class(class);
+                let class = self.parse_bracket_class()?;
+                self.emit_class(class);
             }
-            '\\' => self.escaped()?,
-            literal => self.literal(literal.into()),
+            '\\' => self.translate_escape()?,
+            literal => self.emit_literal(literal.into()),
         }
         Ok(())
     }
 
-    fn class(&mut self, class: Class) {
+    fn emit_class(&mut self, class: Class) {
         class.write(&mut self.out);
         self.size += 1;
         self.last_size = Some(1);
     }
 
-    fn literal(&mut self, code: u32) {
-        self.class(Class::range(code, code, self.ignores_case));
+    fn emit_literal(&mut self, code: u32) {
+        self.emit_class(Class::range(code, code, self.ignores_case));
     }
 
-    fn assertion(&mut self, text: &str) {
+    fn emit_assertion(&mut self, text: &str) {
         self.out.extend(["(?:", text, ")"]);
         self.size += 1;
         self.last_size = Some(1);
@@ -193,12 +193,12 @@ impl<'a> Translator<'a> {
             size_before: self.size,
         };
         if self.eat("?P<") || self.eat("?<") {
-            let name = self.until(">").ok_or(SyntaxError::Name)?;
+            let name = self.consume_through(">").ok_or(SyntaxError::Name)?;
             let is_word = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
             if !is_word || !self.names.insert(name) {
                 return Err(SyntaxError::Name);
             }
-        } else if self.eat("?") && !self.flags()? {
+        } else if self.eat("?") && !self.parse_flags()? {
             return Ok(());
         }
         self.open.push(open);
@@ -208,7 +208,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Parses flags. Returns true if they open a group, as in `(?i:`.
-    fn flags(&mut self) -> Result<bool, SyntaxError> {
+    fn parse_flags(&mut self) -> Result<bool, SyntaxError> {
         let (mut sets, mut lacks_flag) = (true, false);
         loop {
             match self.next() {
@@ -222,52 +222,56 @@ impl<'a> Translator<'a> {
     }
 
     /// Parses an escape sequence outside a character class.
-    fn escaped(&mut self) -> Result<(), SyntaxError> {
+    fn translate_escape(&mut self) -> Result<(), SyntaxError> {
         for (letter, assertion) in [("A", "^"), ("z", "$"), ("b", r"\b"), ("B", r"\B")] {
             if self.eat(letter) {
-                self.assertion(assertion);
+                self.emit_assertion(assertion);
                 return Ok(());
             }
         }
         if self.eat("Q") {
-            let quoted = self.until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.rest));
-            quoted.chars().for_each(|literal| self.literal(literal.into()));
-        } else if let Some(class) = self.escaped_class()? {
-            self.class(class);
+            let quoted = self
+                .consume_through(r"\E")
+                .unwrap_or_else(|| std::mem::take(&mut self.rest));
+            quoted.chars().for_each(|literal| self.emit_literal(literal.into()));
+        } else if let Some(class) = self.parse_class_escape()? {
+            self.emit_class(class);
         } else {
-            let code = self.escaped_character().ok_or(SyntaxError::Escape)?;
-            self.literal(code);
+            let code = self.parse_character_escape().ok_or(SyntaxError::Escape)?;
+            self.emit_literal(code);
         }
         Ok(())
     }
 
     /// Parses a class escape such as `\d` or `\pL`, after the backslash.
-    fn escaped_class(&mut self) -> Result<Option<Class>, SyntaxError> {
+    fn parse_class_escape(&mut self) -> Result<Option<Class>, SyntaxError> {
         let Some(letter @ ('d' | 's' | 'w' | 'p' | 'D' | 'S' | 'W' | 'P')) = self.rest.chars().next() else {
             return Ok(None);
         };
         self.next();
         let is_negated = letter.is_ascii_uppercase();
-        if let Some(class) = Class::perl(letter.to_ascii_lowercase()) {
-            return Ok(Some(class.negated(is_negated)));
+        if let Some(class) = Class::from_perl_escape(letter.to_ascii_lowercase()) {
+            return Ok(Some(class.negated_if(is_negated)));
         }
         let before = self.rest;
         let name = match self.next().ok_or(SyntaxError::Class)? {
-            '{' => self.until("}").ok_or(SyntaxError::Class)?,
+            '{' => self.consume_through("}").ok_or(SyntaxError::Class)?,
             letter => &before[..letter.len_utf8()],
         };
-        Ok(Some(self.named_class(name, Class::unicode)?.negated(is_negated)))
+        Ok(Some(
+            self.named_class(name, Class::from_unicode_name)?.negated_if(is_negated),
+        ))
     }
 
     /// Looks up a class by name; a leading `^` negates it.
     fn named_class(&self, name: &str, find: fn(&str) -> Option<Class>) -> Result<Class, SyntaxError> {
         let negated = name.strip_prefix('^');
         let class = find(negated.unwrap_or(name)).ok_or(SyntaxError::Class)?;
-        Ok(class.folded(self.ignores_case).negated(negated.is_some()))
+        Ok(class.case_folded_if(self.ignores_case).negated_if(negated.is_some()))
     }
 
     /// Parses a character escape, after the backslash.
-    fn escaped_character(&mut self) -> Option<u32> {
+    fn parse_character_escape(&mut self) -> Option<u32> {
         let octal_digits = self
             .rest
             .bytes()
@@ -282,7 +286,7 @@ impl<'a> Translator<'a> {
         Some(match self.next()? {
             'x' => {
                 let digits = if self.eat("{") {
-                    self.until("}")?
+                    self.consume_through("}")?
                 } else {
                     let (digits, rest) = self.rest.split_at_checked(2)?;
                     self.rest = rest;
@@ -303,43 +307,47 @@ impl<'a> Translator<'a> {
     }
 
     /// Parses a character class, after its `[`.
-    fn bracket(&mut self) -> Result<Class, SyntaxError> {
+    fn parse_bracket_class(&mut self) -> Result<Class, SyntaxError> {
         let is_negated = self.eat("^");
         // A leading `]` is a literal.
-        let mut class = self.bracket_item()?;
+        let mut class = self.parse_bracket_item()?;
         while !self.eat("]") {
-            class = class.or(self.bracket_item()?);
+            class = class.or(self.parse_bracket_item()?);
         }
-        Ok(class.negated(is_negated))
+        Ok(class.negated_if(is_negated))
     }
 
-    fn bracket_item(&mut self) -> Result<Class, SyntaxError> {
+    fn parse_bracket_item(&mut self) -> Result<Class, SyntaxError> {
         let before = self.rest;
         if before.len() > self.last_posix_end
             && self.eat("[:")
-            && let Some(name) = self.until(":]")
+            && let Some(name) = self.consume_through(":]")
         {
-            return self.named_class(name, Class::posix);
+            return self.named_class(name, Class::from_posix_name);
         }
         self.rest = before;
         if self.eat("\\")
-            && let Some(class) = self.escaped_class()?
+            && let Some(class) = self.parse_class_escape()?
         {
             return Ok(class);
         }
         self.rest = before;
-        let first = self.bracket_character()?;
+        let first = self.parse_bracket_character()?;
         let is_range = !self.rest.starts_with("-]") && self.eat("-");
-        let last = if is_range { self.bracket_character()? } else { first };
+        let last = if is_range {
+            self.parse_bracket_character()?
+        } else {
+            first
+        };
         if last < first {
             return Err(SyntaxError::Class);
         }
         Ok(Class::range(first, last, self.ignores_case))
     }
 
-    fn bracket_character(&mut self) -> Result<u32, SyntaxError> {
+    fn parse_bracket_character(&mut self) -> Result<u32, SyntaxError> {
         match self.next().ok_or(SyntaxError::OpenClass)? {
-            '\\' => self.escaped_character().ok_or(SyntaxError::Escape),
+            '\\' => self.parse_character_escape().ok_or(SyntaxError::Escape),
             literal => Ok(literal.into()),
         }
     }

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{SyntaxError, check, compile};
+use super::{SyntaxError, check_syntax, compile};
 
 #[test]
 fn regex_must_match_whole_topic_name() {
@@ -23,7 +23,7 @@ fn regex_must_match_whole_topic_name() {
 fn rejects_oversized_or_deeply_nested_regex() {
     let nested = |depth: usize| "(a|b".repeat(depth) + &")*".repeat(depth);
     for large in ["(.{1000}){1000}".to_owned(), nested(51)] {
-        assert_eq!(check(&large), Err(SyntaxError::TooLarge));
+        assert_eq!(check_syntax(&large), Err(SyntaxError::TooLarge));
     }
     for largest in ["(.{1,999}){40}".to_owned(), nested(50)] {
         assert!(compile(&largest).unwrap().is_match(&"a".repeat(40)), "{largest}");
@@ -33,6 +33,6 @@ fn rejects_oversized_or_deeply_nested_regex() {
 proptest! {
     #[test]
     fn accepted_regex_always_compiles(regex in r"([abipQEx0-2é(){}\[\]|*+?^$.,:<>\\-]|\(\?|\{1\}){0,10}") {
-        prop_assert_eq!(check(&regex).is_ok(), compile(&regex).is_ok());
+        prop_assert_eq!(check_syntax(&regex).is_ok(), compile(&regex).is_ok());
     }
 }

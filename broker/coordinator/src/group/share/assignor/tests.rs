@@ -1,6 +1,6 @@
 use uuid::Uuid;
 
-use super::assign_pool;
+use super::distribute_partitions;
 use crate::group::topics::TopicPartition;
 
 fn pool(partitions: usize) -> Vec<TopicPartition> {
@@ -10,7 +10,7 @@ fn pool(partitions: usize) -> Vec<TopicPartition> {
 /// Assigns a pool and checks the assignor's invariants.
 fn assign_checked(partitions: usize, before: &[Vec<TopicPartition>]) -> Vec<Vec<TopicPartition>> {
     let previous: Vec<&[TopicPartition]> = before.iter().map(Vec::as_slice).collect();
-    let mut shares = assign_pool(&pool(partitions), &previous);
+    let mut shares = distribute_partitions(&pool(partitions), &previous);
     let context = format!("{partitions} partitions, {before:?} became {shares:?}");
     let sizes = || shares.iter().map(Vec::len);
     let (min, max) = (sizes().min().unwrap(), sizes().max().unwrap());

@@ -10,7 +10,7 @@ use node::metadata::image::Image;
 use super::rig::{CLIENT, assignment, heartbeat, heartbeat_owning, join_request};
 use crate::group::consumer_protocol::{encode_assignment, read_assignment, read_subscription};
 use crate::group::tests::harness::{GROUP, Harness, subscription, text};
-use crate::group::topics::{TopicPartition, by_id, by_name};
+use crate::group::topics::{TopicPartition, group_by_topic_with_names, resolve_topic_ids};
 use crate::group::*;
 
 pub(super) const TOPICS: [&str; 5] = ["a1", "a2", "b1", "b2", "b3"];
@@ -163,7 +163,7 @@ impl Consumer {
             }
             Response::SyncGroup(body) if body.error_code == 0 => {
                 let assignment = read_assignment(&body.assignment);
-                self.reading = assignment.map_or(Vec::new(), |it| by_id(&it.partitions, image));
+                self.reading = assignment.map_or(Vec::new(), |it| resolve_topic_ids(&it.partitions, image));
                 self.next = NextRequest::Heartbeat;
                 return;
             }
@@ -212,7 +212,7 @@ fn assign(joined: &JoinGroupResponse, image: &Image) -> Vec<SyncGroupRequestAssi
     let given = joined.members.iter().zip(shares).map(|(member, share)| {
         SyncGroupRequestAssignment::default()
             .with_member_id(member.member_id.clone())
-            .with_assignment(encode_assignment(&[], by_name(share, image)))
+            .with_assignment(encode_assignment(&[], group_by_topic_with_names(share, image)))
     });
     given.collect()
 }

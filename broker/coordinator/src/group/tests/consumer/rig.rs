@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::group::tests::harness::{GROUP, Harness, Record, text, topic_name};
-use crate::group::topics::{TopicPartition, by_topic};
+use crate::group::topics::{TopicPartition, group_by_topic};
 use crate::group::*;
 
 pub(in crate::group::tests) const CLIENT: Client<'static> = Client {
@@ -90,7 +90,7 @@ pub(super) fn heartbeat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatReque
 
 /// A heartbeat that reports the owned partitions.
 pub(super) fn heartbeat_owning(member: &str, epoch: i32, owned: &[TopicPartition]) -> ConsumerGroupHeartbeatRequest {
-    let topics = by_topic(owned.iter().copied()).into_iter();
+    let topics = group_by_topic(owned.iter().copied()).into_iter();
     let topics = topics.map(|(id, indexes)| TopicPartitions::default().with_topic_id(id).with_partitions(indexes));
     heartbeat(member, epoch).with_topic_partitions(Some(topics.collect()))
 }

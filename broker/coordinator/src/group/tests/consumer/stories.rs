@@ -2,7 +2,7 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::ResourceType;
 
 use super::rig::{Rig, assignment, describe, heartbeat, heartbeat_owning, join_request};
-use crate::group::records::{ConsumerValue, Key, Part, read_key};
+use crate::group::records::{ConsumerValue, GroupRecordKey, Key, read_key};
 use crate::group::tests::harness::{GROUP, Harness, code, subscription, text};
 use crate::group::*;
 use crate::machine::VerifiedProducer;
@@ -388,7 +388,11 @@ fn rejects_truncated_records() {
         assert!((0..key.len()).all(|end| read_key(&key[..end]).is_err()));
         assert!(matches!(ConsumerValue::decode(&part, value), Ok(Some(_))));
         // The trailing tagged fields of these records are not read.
-        let needed = value.len() - usize::from(matches!(part, Part::Regex(_) | Part::Target(_) | Part::Current(_)));
+        let needed = value.len()
+            - usize::from(matches!(
+                part,
+                GroupRecordKey::Regex(_) | GroupRecordKey::Target(_) | GroupRecordKey::Current(_)
+            ));
         assert!((0..needed).all(|end| ConsumerValue::decode(&part, &value[..end]).is_err()));
     }
     assert_eq!(Vec::from_iter(kinds), [3, 5, 6, 7, 8, 16]);

@@ -21,8 +21,8 @@ use storage::planted::{Bug, plant};
 
 use super::rig::{alter_request, assignment, delete_request, group_id, heartbeat, logged_states, subscribe};
 use crate::group::group_entry::Kind;
-use crate::group::records::Part;
-use crate::group::records::share_group::SharePart;
+use crate::group::records::GroupRecordKey;
+use crate::group::records::share_group::ShareRecordKey;
 use crate::group::tests::consumer::rig::{CLIENT, Topics};
 use crate::group::tests::harness::{GROUP, Record, uuids};
 use crate::group::topics::TopicPartition;
@@ -341,11 +341,11 @@ impl World {
         };
         for part in group.record_keys() {
             let stored = group.stored.get(&part).cloned();
-            let Part::Share(part) = part else {
+            let GroupRecordKey::Share(part) = part else {
                 panic!("it has {part:?}")
             };
             // These records are written only after their first change.
-            let is_unwritten = stored.is_none() && matches!(part, SharePart::TargetEpoch | SharePart::States);
+            let is_unwritten = stored.is_none() && matches!(part, ShareRecordKey::TargetEpoch | ShareRecordKey::States);
             assert!(
                 is_unwritten || share.record_value(&part) == stored,
                 "{part:?} is not what is stored"

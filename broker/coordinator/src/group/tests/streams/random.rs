@@ -23,7 +23,7 @@ use storage::planted::{Bug, Defect, plant};
 
 use super::rig::*;
 use crate::group::group_entry::Kind;
-use crate::group::records::Part;
+use crate::group::records::GroupRecordKey;
 use crate::group::tests::consumer::rig::Topics;
 use crate::group::tests::harness::{GROUP, Record, text, topic_name, uuids};
 use crate::group::*;
@@ -342,7 +342,7 @@ impl World {
         if self.uncommitted.is_empty() {
             let loaded = streams::StreamsGroup::from_records(&group.id, &group.stored, &self.config).unwrap();
             for part in group.record_keys() {
-                let Part::Streams(own) = &part else {
+                let GroupRecordKey::Streams(own) = &part else {
                     panic!("{part:?} is left")
                 };
                 // The initial assignment epoch has no record.

@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, FindCoordinatorRequest};
 
-use super::{REVOCATION_HOLD, changes_subscription};
+use super::{REVOCATION_RESPONSE_DELAY, changes_subscription};
 use crate::api::test_node::{TestNode, name, text};
 
 fn heartbeat(epoch: i32, topics: Option<&[&str]>) -> ConsumerGroupHeartbeatRequest {
@@ -42,7 +42,7 @@ async fn delays_revocation_after_subscription_change() {
     let response = node.call(1, &heartbeat(joined.member_epoch, Some(&["a"]))).await;
     assert_eq!(response.assignment.unwrap().topic_partitions.len(), 1);
     // A lower bound holds however slow the machine is.
-    assert!(sent.elapsed() >= REVOCATION_HOLD);
+    assert!(sent.elapsed() >= REVOCATION_RESPONSE_DELAY);
 }
 
 #[test]

@@ -9,14 +9,14 @@ use security::acl::CLUSTER;
 use weir_network::connection::Request;
 
 use super::{
-    AuditEvent, AuditEvents, EventResult, decode_unless, detail_list, event, format_setting, request_event,
-    request_result, result,
+    AuditEvent, AuditEvents, EventResult, decode_unless_dry_run, format_detail_list, format_setting, keyed_event,
+    keyed_result, request_event, request_result,
 };
 use crate::api::Context;
 use crate::controller::decide::acls::{created_rule, filter_of, removed_rule};
 use crate::controller::describe::BROKER_LOGGER;
 
-fn cluster() -> Arc<str> {
+fn cluster_resource() -> Arc<str> {
     format!("Cluster:{CLUSTER}").into()
 }
 
@@ -38,7 +38,7 @@ fn event_per_detail(resource: String, details: impl Iterator<Item = String>) -> 
 }
 
 pub(in crate::api::guard) fn alter_configs(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = decode_unless(request, |it: &AlterConfigsRequest| it.validate_only)?;
+    let body = decode_unless_dry_run(request, |it: &AlterConfigsRequest| it.validate_only)?;
     let events = body.resources.iter().flat_map(|resource| {
         let kind = resource.resource_type;
         let settings = resource
@@ -51,13 +51,13 @@ pub(in crate::api::guard) fn alter_configs(_: &Context, request: &Request) -> Op
     Some(AuditEvents::new(events, |response: AlterConfigsResponse| {
         let results = response.responses.iter();
         results
-            .map(|it| result(&config_resource(it.resource_type, &it.resource_name), it.error_code))
+            .map(|it| keyed_result(&config_resource(it.resource_type, &it.resource_name), it.error_code))
             .collect()
     }))
 }
 
 pub(in crate::api::guard) fn incremental_alter_configs(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = decode_unless(request, |it: &IncrementalAlterConfigsRequest| it.validate_only)?;
+    let body = decode_unless_dry_run(request, |it: &IncrementalAlterConfigsRequest| it.validate_only)?;
     let events = body.resources.iter().flat_map(|resource| {
         let kind = resource.resource_type;
         let changes = resource.configs.iter().map(move |it| {
@@ -71,7 +71,7 @@ pub(in crate::api::guard) fn incremental_alter_configs(_: &Context, request: &Re
     Some(AuditEvents::new(events, |response: IncrementalAlterConfigsResponse| {
         let results = response.responses.iter();
         results
-            .map(|it| result(&config_resource(it.resource_type, &it.resource_name), it.error_code))
+            .map(|it| keyed_result(&config_resource(it.resource_type, &it.resource_name), it.error_code))
             .collect()
     }))
 }
@@ -80,16 +80,18 @@ pub(in crate::api::guard) fn create_acls(_: &Context, request: &Request) -> Opti
     let body: CreateAclsRequest = request.decode().ok()?;
     let creations = body.creations.iter().enumerate();
     let events = creations.map(|(i, creation)| match created_rule(creation) {
-        Some(rule) => event(
+        Some(rule) => keyed_event(
             &i.to_string(),
             format!("{}:{}", rule.resource, rule.name),
             Some(rule.to_string()),
         ),
-        None => event(&i.to_string(), cluster(), None),
+        None => keyed_event(&i.to_string(), cluster_resource(), None),
     });
     Some(AuditEvents::new(events, |response: CreateAclsResponse| {
         let results = response.results.iter().enumerate();
-        results.map(|(i, it)| result(&i.to_string(), it.error_code)).collect()
+        results
+            .map(|(i, it)| keyed_result(&i.to_string(), it.error_code))
+            .collect()
     }))
 }
 
@@ -101,7 +103,7 @@ pub(in crate::api::guard) fn delete_acls(_: &Context, request: &Request) -> Opti
         let resource = filter.resource.map_or("*", |it| it.name());
         let name = filter.name.as_deref().unwrap_or("*");
         let detail = format!("matching ACLs for {}", filter.principal.as_deref().unwrap_or("anybody"));
-        event(&i.to_string(), format!("{resource}:{name}"), Some(detail))
+        keyed_event(&i.to_string(), format!("{resource}:{name}"), Some(detail))
     });
     Some(AuditEvents::new(events, |response: DeleteAclsResponse| {
         let results = response.filter_results.iter().enumerate().flat_map(|(i, filter)| {
@@ -111,7 +113,7 @@ pub(in crate::api::guard) fn delete_acls(_: &Context, request: &Request) -> Opti
                 .map(|it| removed_rule(it).map(|rule| rule.to_string()));
             rules.chain([None]).map(move |detail| EventResult {
                 detail,
-                ..result(&i.to_string(), filter.error_code)
+                ..keyed_result(&i.to_string(), filter.error_code)
             })
         });
         results.collect()
@@ -123,7 +125,7 @@ pub(in crate::api::guard) fn alter_users(_: &Context, request: &Request) -> Opti
     let change = |name: &str, action: &str, mechanism: i8| {
         let bits = if mechanism == 1 { 256 } else { 512 };
         let detail = format!("{action} the credential for SCRAM-SHA-{bits}");
-        event(name, format!("User:{name}"), Some(detail))
+        keyed_event(name, format!("User:{name}"), Some(detail))
     };
     let deleted = body.deletions.iter().map(|it| change(&it.name, "remove", it.mechanism));
     let set = body.upsertions.iter().map(|it| change(&it.name, "set", it.mechanism));
@@ -131,7 +133,7 @@ pub(in crate::api::guard) fn alter_users(_: &Context, request: &Request) -> Opti
         deleted.chain(set),
         |response: AlterUserScramCredentialsResponse| {
             let results = response.results.iter();
-            results.map(|it| result(&it.user, it.error_code)).collect()
+            results.map(|it| keyed_result(&it.user, it.error_code)).collect()
         },
     ))
 }
@@ -179,7 +181,7 @@ fn quota_resource<'a>(parts: impl Iterator<Item = (&'a StrBytes, &'a Option<StrB
 }
 
 pub(in crate::api::guard) fn alter_quotas(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = decode_unless(request, |it: &AlterClientQuotasRequest| it.validate_only)?;
+    let body = decode_unless_dry_run(request, |it: &AlterClientQuotasRequest| it.validate_only)?;
     let events = body.entries.iter().flat_map(|entry| {
         let changes = entry.ops.iter().map(|it| match it.remove {
             true => format!("remove {}", it.key.as_str()),
@@ -191,20 +193,20 @@ pub(in crate::api::guard) fn alter_quotas(_: &Context, request: &Request) -> Opt
     Some(AuditEvents::new(events, |response: AlterClientQuotasResponse| {
         let results = response.entries.iter().map(|entry| {
             let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
-            result(&quota_resource(parts), entry.error_code)
+            keyed_result(&quota_resource(parts), entry.error_code)
         });
         results.collect()
     }))
 }
 
 pub(in crate::api::guard) fn update_features(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = decode_unless(request, |it: &UpdateFeaturesRequest| it.validate_only)?;
+    let body = decode_unless_dry_run(request, |it: &UpdateFeaturesRequest| it.validate_only)?;
     let levels = body
         .feature_updates
         .iter()
         .map(|it| format!("{}={}", it.feature.as_str(), it.max_version_level));
     Some(AuditEvents::new(
-        [request_event(cluster(), detail_list("set", levels))],
+        [request_event(cluster_resource(), format_detail_list("set", levels))],
         |response: UpdateFeaturesResponse| vec![request_result(response.error_code)],
     ))
 }

@@ -7,19 +7,27 @@ use weir_network::audit::Kind;
 use weir_network::connection::Request;
 use weir_wire::codec_gaps;
 
-use super::{AuditEvents, detail_list, event, request_result, result, summarize};
+use super::{AuditEvents, format_detail_list, keyed_event, keyed_result, request_result, summarize_error_codes};
 use crate::api::Context;
 
-fn group(id: &str) -> Arc<str> {
+fn group_resource(id: &str) -> Arc<str> {
     format!("Group:{id}").into()
 }
 
 pub(in crate::api::guard) fn delete_groups(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body = codec_gaps::delete_groups::decode(&request.body, request.header.api_version).ok()?;
-    let events = body.groups_names.iter().map(|id| event(id, group(id), None));
-    Some(AuditEvents::with_reader(events, |body, version| {
+    let events = body
+        .groups_names
+        .iter()
+        .map(|id| keyed_event(id, group_resource(id), None));
+    Some(AuditEvents::with_response_decoder(events, |body, version| {
         let results = codec_gaps::delete_groups::decode_response(body, version).ok()?.results;
-        Some(results.iter().map(|it| result(&it.group_id, it.error_code)).collect())
+        Some(
+            results
+                .iter()
+                .map(|it| keyed_result(&it.group_id, it.error_code))
+                .collect(),
+        )
     }))
 }
 
@@ -36,9 +44,13 @@ pub(in crate::api::guard) fn leave_group(_: &Context, request: &Request) -> Opti
         .members
         .iter()
         .map(|it| it.group_instance_id.as_ref().unwrap_or(&it.member_id).as_str());
-    let removal = event("", group(&body.group_id), detail_list("remove", members));
+    let removal = keyed_event(
+        "",
+        group_resource(&body.group_id),
+        format_detail_list("remove", members),
+    );
     Some(AuditEvents::new([removal], |response: LeaveGroupResponse| {
-        let each = response.members.iter().map(|it| result("", it.error_code));
+        let each = response.members.iter().map(|it| keyed_result("", it.error_code));
         each.chain([request_result(response.error_code)]).collect()
     }))
 }
@@ -47,7 +59,7 @@ pub(in crate::api::guard) fn leave_group(_: &Context, request: &Request) -> Opti
 pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request) -> Option<AuditEvents> {
     let body = codec_gaps::offset_commit::decode(&request.body, request.header.api_version).ok();
     let body = body.filter(|body| body.generation_id_or_member_epoch < 0)?;
-    let (group, image) = (group(&body.group_id), context.node.image());
+    let (group, image) = (group_resource(&body.group_id), context.node.image());
     let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
     let events = topics.map(|topic| {
         let name = image
@@ -56,12 +68,12 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
         let partitions = topic.partitions.iter();
         let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.committed_offset));
         let key = format!("{}{}", topic.topic_id, topic.name.as_str());
-        event(&key, group.clone(), detail_list(name, offsets))
+        keyed_event(&key, group.clone(), format_detail_list(name, offsets))
     });
     let mut events = AuditEvents::new(events, |response: OffsetCommitResponse| {
         let each = response.topics.iter().flat_map(|topic| {
             let key = format!("{}{}", topic.topic_id, topic.name.as_str());
-            summarize(&key, topic.partitions.iter().map(|it| it.error_code))
+            summarize_error_codes(&key, topic.partitions.iter().map(|it| it.error_code))
         });
         each.collect()
     });
@@ -71,49 +83,55 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
 
 pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: OffsetDeleteRequest = request.decode().ok()?;
-    let group = group(&body.group_id);
+    let group = group_resource(&body.group_id);
     let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
     let events = topics.map(|topic| {
         let partitions = topic.partitions.iter().map(|it| it.partition_index);
-        event(&topic.name, group.clone(), detail_list(topic.name.as_str(), partitions))
+        keyed_event(
+            &topic.name,
+            group.clone(),
+            format_detail_list(topic.name.as_str(), partitions),
+        )
     });
     Some(AuditEvents::new(events, |response: OffsetDeleteResponse| {
         let topics = response.topics.iter();
-        let each = topics.flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
+        let each = topics
+            .flat_map(|topic| summarize_error_codes(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
         each.chain([request_result(response.error_code)]).collect()
     }))
 }
 
 pub(in crate::api::guard) fn alter_share_offsets(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: AlterShareGroupOffsetsRequest = request.decode().ok()?;
-    let group = group(&body.group_id);
+    let group = group_resource(&body.group_id);
     let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
     let events = topics.map(|topic| {
         let partitions = topic.partitions.iter();
         let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.start_offset));
         let name = topic.topic_name.as_str();
-        event(name, group.clone(), detail_list(name, offsets))
+        keyed_event(name, group.clone(), format_detail_list(name, offsets))
     });
     Some(AuditEvents::new(events, |response: AlterShareGroupOffsetsResponse| {
         let topics = response.responses.iter();
-        let each =
-            topics.flat_map(|topic| summarize(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code)));
+        let each = topics.flat_map(|topic| {
+            summarize_error_codes(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code))
+        });
         each.chain([request_result(response.error_code)]).collect()
     }))
 }
 
 pub(in crate::api::guard) fn delete_share_offsets(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: DeleteShareGroupOffsetsRequest = request.decode().ok()?;
-    let group = group(&body.group_id);
+    let group = group_resource(&body.group_id);
     let events = body
         .topics
         .iter()
-        .map(|it| event(&it.topic_name, group.clone(), Some(it.topic_name.to_string())));
+        .map(|it| keyed_event(&it.topic_name, group.clone(), Some(it.topic_name.to_string())));
     Some(AuditEvents::new(events, |response: DeleteShareGroupOffsetsResponse| {
         let each = response
             .responses
             .iter()
-            .map(|it| result(&it.topic_name, it.error_code));
+            .map(|it| keyed_result(&it.topic_name, it.error_code));
         each.chain([request_result(response.error_code)]).collect()
     }))
 }

@@ -16,18 +16,18 @@ pub(super) use topics::*;
 use node::metadata::record::ConfigRecord;
 use weir_network::connection::Request;
 
-use super::auditor::{AuditEvent, AuditEvents, EventResult, TOP_LEVEL};
+use super::auditor::{AuditEvent, AuditEvents, EventResult, TOP_LEVEL_RESULT_KEY};
 use crate::api::Context;
 use crate::api::metadata_change::log::redacted_value;
 
 /// Returns `None` if the request does nothing auditable, or is malformed and thus has no effect.
-pub(super) type ReadEvents = fn(&Context, &Request) -> Option<AuditEvents>;
+pub(super) type AuditEventExtractor = fn(&Context, &Request) -> Option<AuditEvents>;
 
 /// Exceeds the length to which an audit line truncates its detail.
 const MAX_DETAIL_BYTES: usize = 2_500;
 
 /// An event whose result appears under `key` in the response.
-fn event(key: &str, resource: impl Into<Arc<str>>, detail: Option<String>) -> AuditEvent {
+fn keyed_event(key: &str, resource: impl Into<Arc<str>>, detail: Option<String>) -> AuditEvent {
     AuditEvent {
         key: Some(key.into()),
         resource: resource.into(),
@@ -46,10 +46,10 @@ fn request_event(resource: impl Into<Arc<str>>, detail: Option<String>) -> Audit
 
 /// An event whose result is keyed by topic name.
 fn topic_event(name: &str, detail: Option<String>) -> AuditEvent {
-    event(name, format!("Topic:{name}"), detail)
+    keyed_event(name, format!("Topic:{name}"), detail)
 }
 
-fn result(key: &str, code: i16) -> EventResult {
+fn keyed_result(key: &str, code: i16) -> EventResult {
     EventResult {
         key: Some(key.to_owned()),
         code,
@@ -59,14 +59,14 @@ fn result(key: &str, code: i16) -> EventResult {
 
 fn request_result(code: i16) -> EventResult {
     EventResult {
-        key: TOP_LEVEL,
+        key: TOP_LEVEL_RESULT_KEY,
         code,
         detail: None,
     }
 }
 
 /// Appends `items` to `prefix`, up to about [`MAX_DETAIL_BYTES`].
-fn detail_list<T: Display>(prefix: impl Display, items: impl IntoIterator<Item = T>) -> Option<String> {
+fn format_detail_list<T: Display>(prefix: impl Display, items: impl IntoIterator<Item = T>) -> Option<String> {
     let mut text = prefix.to_string();
     for item in items {
         if text.len() > MAX_DETAIL_BYTES {
@@ -78,9 +78,13 @@ fn detail_list<T: Display>(prefix: impl Display, items: impl IntoIterator<Item =
 }
 
 /// Reduces an event's per-partition codes to at most one success and the first error.
-fn summarize<C: Iterator<Item = i16> + Clone>(key: &str, mut codes: C) -> Vec<EventResult> {
+fn summarize_error_codes<C: Iterator<Item = i16> + Clone>(key: &str, mut codes: C) -> Vec<EventResult> {
     let found = [codes.clone().find(|code| *code == 0), codes.find(|code| *code != 0)];
-    found.into_iter().flatten().map(|code| result(key, code)).collect()
+    found
+        .into_iter()
+        .flatten()
+        .map(|code| keyed_result(key, code))
+        .collect()
 }
 
 /// Formats `NAME=VALUE`, hiding sensitive values.
@@ -102,6 +106,9 @@ fn is_secret(name: &str) -> bool {
 }
 
 /// The request's body, unless it is malformed or changes nothing.
-fn decode_unless<R: kafka_protocol::protocol::Request>(request: &Request, is_dry_run: fn(&R) -> bool) -> Option<R> {
+fn decode_unless_dry_run<R: kafka_protocol::protocol::Request>(
+    request: &Request,
+    is_dry_run: fn(&R) -> bool,
+) -> Option<R> {
     request.decode().ok().filter(|body| !is_dry_run(body))
 }

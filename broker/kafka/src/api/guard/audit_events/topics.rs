@@ -7,13 +7,13 @@ use weir_coordinator::transaction::by_topic;
 use weir_network::connection::Request;
 
 use super::{
-    AuditEvents, decode_unless, detail_list, event, format_setting, request_event, request_result, result, summarize,
-    topic_event,
+    AuditEvents, decode_unless_dry_run, format_detail_list, format_setting, keyed_event, keyed_result, request_event,
+    request_result, summarize_error_codes, topic_event,
 };
 use crate::api::Context;
 
 pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = decode_unless(request, |it: &CreateTopicsRequest| it.validate_only)?;
+    let body = decode_unless_dry_run(request, |it: &CreateTopicsRequest| it.validate_only)?;
     let events = body.topics.iter().map(|topic| {
         let sizes = format!(
             "partitions={} replicas={}",
@@ -23,11 +23,11 @@ pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Op
             .configs
             .iter()
             .map(|it| format_setting(ResourceType::Topic.code(), &it.name, it.value.as_deref()));
-        topic_event(&topic.name, detail_list(sizes, settings))
+        topic_event(&topic.name, format_detail_list(sizes, settings))
     });
     Some(AuditEvents::new(events, |response: CreateTopicsResponse| {
         let results = response.topics.iter();
-        results.map(|it| result(&it.name, it.error_code)).collect()
+        results.map(|it| keyed_result(&it.name, it.error_code)).collect()
     }))
 }
 
@@ -39,29 +39,29 @@ pub(in crate::api::guard) fn delete_topics(context: &Context, request: &Request)
         None => {
             let id = topic.topic_id.to_string();
             let name = image.topic_by_id(topic.topic_id).map_or(&*id, |topic| &topic.name);
-            event(&id, format!("Topic:{name}"), None)
+            keyed_event(&id, format!("Topic:{name}"), None)
         }
     });
     Some(AuditEvents::new(
         by_name.chain(others),
         |response: DeleteTopicsResponse| {
             let topics = || response.responses.iter();
-            let by_id = topics().map(|it| result(&it.topic_id.to_string(), it.error_code));
-            let by_name = topics().filter_map(|it| Some(result(it.name.as_ref()?, it.error_code)));
+            let by_id = topics().map(|it| keyed_result(&it.topic_id.to_string(), it.error_code));
+            let by_name = topics().filter_map(|it| Some(keyed_result(it.name.as_ref()?, it.error_code)));
             by_id.chain(by_name).collect()
         },
     ))
 }
 
 pub(in crate::api::guard) fn create_partitions(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = decode_unless(request, |it: &CreatePartitionsRequest| it.validate_only)?;
+    let body = decode_unless_dry_run(request, |it: &CreatePartitionsRequest| it.validate_only)?;
     let events = body
         .topics
         .iter()
         .map(|it| topic_event(&it.name, Some(format!("partitions={}", it.count))));
     Some(AuditEvents::new(events, |response: CreatePartitionsResponse| {
         let results = response.results.iter();
-        results.map(|it| result(&it.name, it.error_code)).collect()
+        results.map(|it| keyed_result(&it.name, it.error_code)).collect()
     }))
 }
 
@@ -71,12 +71,12 @@ pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> O
     let events = topics.map(|topic| {
         let partitions = topic.partitions.iter();
         let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.offset));
-        topic_event(&topic.name, detail_list("before", offsets))
+        topic_event(&topic.name, format_detail_list("before", offsets))
     });
     Some(AuditEvents::new(events, |response: DeleteRecordsResponse| {
         let topics = response.topics.iter();
         topics
-            .flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
+            .flat_map(|topic| summarize_error_codes(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
             .collect()
     }))
 }
@@ -88,12 +88,12 @@ pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -
         let ending = if markers.marker.commits { "commit" } else { "abort" };
         let action = format!("{ending} the transaction of producer {producer} in partitions");
         let topics = by_topic(&markers.partitions).into_iter();
-        topics.map(move |(topic, indexes)| topic_event(topic, detail_list(&action, indexes)))
+        topics.map(move |(topic, indexes)| topic_event(topic, format_detail_list(&action, indexes)))
     });
     Some(AuditEvents::new(events, |response: WriteTxnMarkersResponse| {
         let topics = response.markers.iter().flat_map(|markers| &markers.topics);
         topics
-            .flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
+            .flat_map(|topic| summarize_error_codes(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
             .collect()
     }))
 }
@@ -114,11 +114,12 @@ pub(in crate::api::guard) fn elect_leaders(_: &Context, request: &Request) -> Op
         .topic_partitions
         .iter()
         .flatten()
-        .map(|it| topic_event(&it.topic, detail_list(action, &it.partitions)));
+        .map(|it| topic_event(&it.topic, format_detail_list(action, &it.partitions)));
     Some(AuditEvents::new(named.chain(all), |response: ElectLeadersResponse| {
         let topics = response.replica_election_results.iter();
-        let each =
-            topics.flat_map(|topic| summarize(&topic.topic, topic.partition_result.iter().map(|it| it.error_code)));
+        let each = topics.flat_map(|topic| {
+            summarize_error_codes(&topic.topic, topic.partition_result.iter().map(|it| it.error_code))
+        });
         each.chain([request_result(response.error_code)]).collect()
     }))
 }
@@ -139,13 +140,14 @@ pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<
             ),
             None => format!("{}=cancel", it.partition_index),
         });
-        topic_event(&topic.name, detail_list("replicas", moves))
+        topic_event(&topic.name, format_detail_list("replicas", moves))
     });
     Some(AuditEvents::new(
         events.chain(rebalance),
         |response: AlterPartitionReassignmentsResponse| {
             let topics = response.responses.iter();
-            let each = topics.flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
+            let each = topics
+                .flat_map(|topic| summarize_error_codes(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
             each.chain([request_result(response.error_code)]).collect()
         },
     ))
@@ -159,12 +161,13 @@ pub(in crate::api::guard) fn move_replicas(_: &Context, request: &Request) -> Op
         let path = &dir.path[..dir.path.floor_char_boundary(MAX_PATH_BYTES)];
         let action = format!("to {path}: partitions");
         let topics = dir.topics.iter();
-        topics.map(move |it| topic_event(&it.name, detail_list(&action, &it.partitions)))
+        topics.map(move |it| topic_event(&it.name, format_detail_list(&action, &it.partitions)))
     });
     Some(AuditEvents::new(events, |response: AlterReplicaLogDirsResponse| {
         let topics = response.results.iter();
-        let each =
-            topics.flat_map(|topic| summarize(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code)));
+        let each = topics.flat_map(|topic| {
+            summarize_error_codes(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code))
+        });
         each.collect()
     }))
 }

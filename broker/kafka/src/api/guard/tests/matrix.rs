@@ -123,7 +123,7 @@ fn every_served_api_has_one_policy() {
     assert!(
         POLICIES
             .iter()
-            .all(|row| row.deny.is_none() || row.needs(Cluster).is_some())
+            .all(|row| row.deny.is_none() || row.required_operation(Cluster).is_some())
     );
 }
 
@@ -131,7 +131,7 @@ fn every_served_api_has_one_policy() {
 async fn api_without_a_policy_is_not_served() {
     let node = TestNode::start(&[]);
     let handler = crate::api::api_versions::handle;
-    assert!(crate::api::guard::wrap(&node.context, ApiKey::Vote as i16, handler).is_none());
+    assert!(crate::api::guard::guarded_handler(&node.context, ApiKey::Vote as i16, handler).is_none());
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ async fn light_batches_do_not_overtake_heavy_ones() {
         [(0, 0), (0, 1), (0, 4_001), (0, 4_002), (0, 7_002), (0, 7_012)]
     );
     let heavy = &node.context.validation_pool;
-    assert!(!heavy.is_busy(0));
+    assert!(!heavy.has_requests_from(0));
     assert_eq!(heavy.queued_bytes.load(Ordering::Relaxed), 0);
     assert_eq!(heavy.permits.available_permits(), pool_bytes() / MIB);
 }
@@ -101,13 +101,13 @@ async fn pool_enforces_memory_and_queue_limits() {
             pool.run(connection, slot, Some(64 << 20), 3, step)
         })
         .collect();
-    assert!(pool.is_busy(11));
+    assert!(pool.has_requests_from(11));
     for done in done {
         assert_eq!(done.await, Ok(0));
     }
     assert_eq!(MAX_RUNNING.load(Ordering::SeqCst), 2, "batches of 64 MiB at once");
-    assert!(!pool.is_busy(11));
-    assert!(pool.try_reserve(QUEUE_BYTES).is_some());
+    assert!(!pool.has_requests_from(11));
+    assert!(pool.try_reserve(MAX_QUEUED_BYTES).is_some());
     assert!(pool.try_reserve(1).is_none());
     pool.queued_bytes.store(0, Ordering::Relaxed);
     pool.close().await;

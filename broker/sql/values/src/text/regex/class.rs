@@ -3,7 +3,7 @@
 use crate::text::characters::{lower, upper};
 
 /// No character at or above this code point has case.
-const FIRST_CASELESS: u32 = 0x1f000;
+const FIRST_CASELESS_CODE_POINT: u32 = 0x1f000;
 
 #[derive(Clone, Default)]
 pub(super) struct Class {
@@ -12,10 +12,10 @@ pub(super) struct Class {
     ascii: u128,
     ranges: Vec<(u32, u32)>,
     /// Predicates with their expected results. A character is listed if any predicate returns the expected result.
-    tests: Vec<(Test, bool)>,
+    tests: Vec<(CharPredicate, bool)>,
 }
 
-pub(super) type Test = fn(char) -> bool;
+pub(super) type CharPredicate = fn(char) -> bool;
 
 impl Class {
     pub(super) fn contains(&self, c: char) -> bool {
@@ -30,12 +30,12 @@ impl Class {
     }
 
     /// Returns a bitmap of the matching ASCII characters.
-    pub(super) fn ascii(&self) -> u128 {
+    pub(super) fn ascii_bitmap(&self) -> u128 {
         if self.is_negated { !self.ascii } else { self.ascii }
     }
 
     /// The cost of [`Class::contains`], in steps.
-    pub(super) fn cost(&self) -> usize {
+    pub(super) fn match_cost(&self) -> usize {
         self.ranges.len() / 8 + self.tests.len()
     }
 
@@ -44,7 +44,7 @@ impl Class {
         (first..=last.min(127)).for_each(|code| self.ascii |= 1 << code);
         self.ranges.extend((last > 127).then_some((first, last)));
         let cased = first..if ignores_case {
-            last.saturating_add(1).min(FIRST_CASELESS)
+            last.saturating_add(1).min(FIRST_CASELESS_CODE_POINT)
         } else {
             0
         };
@@ -60,7 +60,7 @@ impl Class {
         cased.len()
     }
 
-    pub(super) fn add_test(&mut self, test: Test, result: bool) {
+    pub(super) fn add_predicate(&mut self, test: CharPredicate, result: bool) {
         (0..128u8).for_each(|code| self.ascii |= u128::from(test(code.into()) == result) << code);
         self.tests.push((test, result));
     }

@@ -33,10 +33,10 @@ pub(super) struct Subexpr {
     pub(super) is_greedy: Option<bool>,
     /// Whether the subexpression contains both greedy and non-greedy quantifiers.
     is_mixed: bool,
-    pub(super) shape: Shape,
+    pub(super) shape: SubexprKind,
 }
 
-pub(super) enum Shape {
+pub(super) enum SubexprKind {
     /// Contains no capture groups.
     Plain,
     Group(usize, Box<Subexpr>),
@@ -70,7 +70,7 @@ impl Program {
             match states.get(at) {
                 _ if std::mem::replace(&mut seen[at], true) => {}
                 None => first = u128::MAX,
-                Some(State::Class(class)) => first |= class.ascii(),
+                Some(State::Class(class)) => first |= class.ascii_bitmap(),
                 Some(State::Boundary(_)) => pending.push(at + 1),
                 Some(State::Fork(other)) => pending.extend([at + 1, *other]),
                 Some(State::Jump(end) | State::Look { end, .. }) => pending.push(*end),
@@ -87,16 +87,16 @@ impl Program {
 
 impl Subexpr {
     fn has_groups(&self) -> bool {
-        !matches!(self.shape, Shape::Plain)
+        !matches!(self.shape, SubexprKind::Plain)
     }
 
     /// Merges a child's greediness into this subexpression. The first child with a preference wins.
     fn merge_greediness(&mut self, inner: &Subexpr) {
-        self.is_mixed |= self.conflicts_with(inner);
+        self.is_mixed |= self.has_greediness_conflict(inner);
         self.is_greedy = self.is_greedy.or(inner.is_greedy);
     }
 
-    fn conflicts_with(&self, other: &Subexpr) -> bool {
+    fn has_greediness_conflict(&self, other: &Subexpr) -> bool {
         other.is_mixed || self.is_greedy.zip(other.is_greedy).is_some_and(|(one, two)| one != two)
     }
 }
@@ -107,7 +107,7 @@ impl Compiler {
         if self.nodes > MAX_NODES {
             return Err(too_complex());
         }
-        let mut part = self.begin();
+        let mut part = self.begin_subexpr();
         match *node {
             Node::Class(ref class) => self.states.push(State::Class(class.clone())),
             Node::Boundary(boundary) => self.states.push(State::Boundary(boundary)),
@@ -116,7 +116,7 @@ impl Compiler {
                 is_negated,
                 ref inner,
             } => {
-                let at = self.reserve();
+                let at = self.add_placeholder_state();
                 let end = self.compile(inner)?.states.end;
                 self.states[at] = State::Look {
                     is_ahead,
@@ -127,25 +127,25 @@ impl Compiler {
             Node::Group(number, ref inner) => {
                 let inner = self.compile(inner)?;
                 part.merge_greediness(&inner);
-                part.shape = Shape::Group(number, Box::new(inner));
+                part.shape = SubexprKind::Group(number, Box::new(inner));
             }
-            Node::Sequence(ref nodes) => self.sequence(nodes, &mut part)?,
-            Node::Choice(ref nodes) => self.choice(nodes, &mut part)?,
+            Node::Sequence(ref nodes) => self.compile_sequence(nodes, &mut part)?,
+            Node::Choice(ref nodes) => self.compile_alternation(nodes, &mut part)?,
             Node::Repeat(_, Quantifier { max: Some(0), .. }) => {}
-            Node::Repeat(ref inner, quantifier) => self.repeat(inner, quantifier, &mut part)?,
+            Node::Repeat(ref inner, quantifier) => self.compile_repetition(inner, quantifier, &mut part)?,
         }
         part.states.end = self.states.len();
         Ok(part)
     }
 
     /// Merges adjacent nodes into one subexpression if they have no groups and agree on greediness.
-    fn sequence(&mut self, nodes: &[Node], whole: &mut Subexpr) -> Result<()> {
-        let (mut parts, mut run) = (Vec::new(), self.begin());
+    fn compile_sequence(&mut self, nodes: &[Node], whole: &mut Subexpr) -> Result<()> {
+        let (mut parts, mut run) = (Vec::new(), self.begin_subexpr());
         for node in nodes {
             let part = self.compile(node)?;
             whole.merge_greediness(&part);
-            if part.has_groups() || run.conflicts_with(&part) {
-                parts.extend([std::mem::replace(&mut run, self.begin()), part]);
+            if part.has_groups() || run.has_greediness_conflict(&part) {
+                parts.extend([std::mem::replace(&mut run, self.begin_subexpr()), part]);
             } else {
                 run.merge_greediness(&part);
                 run.states.end = part.states.end;
@@ -154,20 +154,20 @@ impl Compiler {
         parts.push(run);
         parts.retain(|it| it.has_groups() || !it.states.is_empty());
         if parts.iter().any(Subexpr::has_groups) {
-            whole.shape = Shape::Sequence(parts);
+            whole.shape = SubexprKind::Sequence(parts);
         }
         Ok(())
     }
 
-    fn choice(&mut self, nodes: &[Node], whole: &mut Subexpr) -> Result<()> {
+    fn compile_alternation(&mut self, nodes: &[Node], whole: &mut Subexpr) -> Result<()> {
         let (mut parts, mut exits) = (Vec::new(), Vec::new());
         whole.is_greedy = Some(true);
         for (at, node) in nodes.iter().enumerate() {
-            let fork = (at + 1 < nodes.len()).then(|| self.reserve());
+            let fork = (at + 1 < nodes.len()).then(|| self.add_placeholder_state());
             parts.push(self.compile(node)?);
             whole.merge_greediness(&parts[at]);
             if let Some(fork) = fork {
-                exits.push(self.reserve());
+                exits.push(self.add_placeholder_state());
                 self.states[fork] = State::Fork(self.states.len());
             }
         }
@@ -175,20 +175,20 @@ impl Compiler {
             self.states[exit] = State::Jump(self.states.len());
         }
         if parts.iter().any(Subexpr::has_groups) {
-            whole.shape = Shape::Choice(parts);
+            whole.shape = SubexprKind::Choice(parts);
         }
         Ok(())
     }
 
     /// If a repetition is required, the last one becomes a separate subexpression, which sets the capture groups.
-    fn repeat(&mut self, node: &Node, quantifier: Quantifier, whole: &mut Subexpr) -> Result<()> {
-        let (Quantifier { min, max, is_greedy }, mut leading) = (quantifier, self.begin());
+    fn compile_repetition(&mut self, node: &Node, quantifier: Quantifier, whole: &mut Subexpr) -> Result<()> {
+        let (Quantifier { min, max, is_greedy }, mut leading) = (quantifier, self.begin_subexpr());
         for _ in 1..min {
             self.compile(node)?;
         }
         let (mut forks, mut last) = (Vec::new(), None);
         for _ in 0..max.map_or(1, |max| max - min) {
-            forks.push(self.reserve());
+            forks.push(self.add_placeholder_state());
             last = Some(self.compile(node)?);
         }
         if max.is_none() {
@@ -206,24 +206,24 @@ impl Compiler {
         whole.merge_greediness(&last);
         leading.is_greedy = whole.is_greedy;
         whole.shape = match min {
-            _ if !last.has_groups() => Shape::Plain,
-            0 => Shape::Repeat(Box::new(last), max),
-            _ => Shape::Sequence(vec![leading, last]),
+            _ if !last.has_groups() => SubexprKind::Plain,
+            0 => SubexprKind::Repeat(Box::new(last), max),
+            _ => SubexprKind::Sequence(vec![leading, last]),
         };
         Ok(())
     }
 
-    fn begin(&self) -> Subexpr {
+    fn begin_subexpr(&self) -> Subexpr {
         Subexpr {
             states: self.states.len()..self.states.len(),
             is_greedy: None,
             is_mixed: false,
-            shape: Shape::Plain,
+            shape: SubexprKind::Plain,
         }
     }
 
     /// Adds a state whose target is not known yet.
-    fn reserve(&mut self) -> usize {
+    fn add_placeholder_state(&mut self) -> usize {
         self.states.push(State::Jump(usize::MAX));
         self.states.len() - 1
     }

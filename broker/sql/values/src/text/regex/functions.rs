@@ -6,7 +6,7 @@ use super::search::{Groups, Search};
 use super::{Pattern, compile_cached, rust};
 use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
 use crate::array::collect;
-use crate::text::{length, like, prefix};
+use crate::text::{length, like, take_chars};
 use crate::{Call, Error, Function, Result, Type, Value};
 
 macro_rules! functions {
@@ -86,7 +86,10 @@ fn with_matches<T>(
     start: i64,
     consume: impl FnOnce(Matches<'_>) -> Result<T>,
 ) -> Result<T> {
-    let (pattern, skipped) = (compile_cached(pattern, flags, call.session)?, prefix(text, start - 1));
+    let (pattern, skipped) = (
+        compile_cached(pattern, flags, call.session)?,
+        take_chars(text, start - 1),
+    );
     let from = (length(skipped) == start - 1).then_some(skipped.len());
     let engine = match &*pattern {
         Pattern::Postgres(program) => Engine::Postgres(Search::new(program, text, call.session)),
@@ -96,7 +99,7 @@ fn with_matches<T>(
 }
 
 /// Removes `g` from the flags, and returns whether it was present.
-fn split_global(flags: &str) -> (String, bool) {
+fn strip_global_flag(flags: &str) -> (String, bool) {
     (flags.replace('g', ""), flags.contains('g'))
 }
 
@@ -109,7 +112,7 @@ fn flags(a: &[Value], at: usize) -> &str {
 }
 
 /// Reads an optional integer argument, which defaults to `min` and must not be less.
-fn parameter(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
+fn optional_int_argument(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
     match a.get(at).map_or(min, Value::int) {
         value if value < min => Err(Error::invalid(format!(
             "invalid value for parameter \"{name}\": {value}"
@@ -138,7 +141,7 @@ fn is_match(a: &[Value], flags: &str, call: &Call<'_>) -> Result<bool> {
 }
 
 fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (start, options) = (parameter(a, 2, "start", 1)?, flags(a, 3));
+    let (start, options) = (optional_int_argument(a, 2, "start", 1)?, flags(a, 3));
     let count = with_matches(call, text_and_pattern(a), options, start, |all| {
         all.map(|it| it.map(|_| 1)).sum()
     });
@@ -160,7 +163,7 @@ fn regexp_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn regexp_matches(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (options, is_global) = split_global(flags(a, 2));
+    let (options, is_global) = strip_global_flag(flags(a, 2));
     with_matches(call, text_and_pattern(a), &options, 1, |mut all| {
         let rows = std::iter::from_fn(|| all.next_groups()).take(if is_global { usize::MAX } else { 1 });
         collect(
@@ -177,9 +180,12 @@ fn substring(text: &str, pattern: &str, call: &Call<'_>) -> Result<Value> {
 }
 
 /// Returns the span of a capture group in the nth match. The group number is the argument after the flags.
-fn locate(a: &[Value], flags_at: usize, call: &Call<'_>) -> Result<Option<Range<usize>>> {
-    let (start, nth) = (parameter(a, 2, "start", 1)?, parameter(a, 3, "n", 1)?);
-    let group = parameter(a, flags_at + 1, "subexpr", 0)? as usize;
+fn nth_match_span(a: &[Value], flags_at: usize, call: &Call<'_>) -> Result<Option<Range<usize>>> {
+    let (start, nth) = (
+        optional_int_argument(a, 2, "start", 1)?,
+        optional_int_argument(a, 3, "n", 1)?,
+    );
+    let group = optional_int_argument(a, flags_at + 1, "subexpr", 0)? as usize;
     with_matches(call, text_and_pattern(a), flags(a, flags_at), start, |mut all| {
         all.by_ref().take(nth as usize - 1).try_for_each(|it| it.map(drop))?;
         // Without groups, group 1 is the whole match.
@@ -189,7 +195,7 @@ fn locate(a: &[Value], flags_at: usize, call: &Call<'_>) -> Result<Option<Range<
 }
 
 fn substr(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    Ok(locate(a, 4, call)?.map(|span| &a[0].text()[span]).into())
+    Ok(nth_match_span(a, 4, call)?.map(|span| &a[0].text()[span]).into())
 }
 
 fn instr(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -201,7 +207,7 @@ fn instr(a: &[Value], call: &Call<'_>) -> Result<Value> {
             )));
         }
     };
-    let at = locate(a, 5, call)?.map(|span| if wants_end { span.end } else { span.start });
+    let at = nth_match_span(a, 5, call)?.map(|span| if wants_end { span.end } else { span.start });
     Ok(at.map_or(0, |at| length(&a[0].text()[..at]) + 1).into())
 }
 
@@ -224,11 +230,15 @@ fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let has_start = call.types.get(3) == Some(&Int4);
-    let (options, is_global) = split_global(flags(a, if has_start { 5 } else { 3 }));
-    let start = if has_start { parameter(a, 3, "start", 1)? } else { 1 };
+    let (options, is_global) = strip_global_flag(flags(a, if has_start { 5 } else { 3 }));
+    let start = if has_start {
+        optional_int_argument(a, 3, "start", 1)?
+    } else {
+        1
+    };
     // 0 replaces all matches.
     let nth = if a.len() > 4 {
-        parameter(a, 4, "n", 0)?
+        optional_int_argument(a, 4, "n", 0)?
     } else {
         (!is_global).into()
     } as usize;
@@ -247,11 +257,11 @@ fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
                         Vec::new()
                     };
                     search.budget.spend(template.len())?;
-                    expand(template, text, &groups, &mut out, call)?;
+                    expand_replacement(template, text, &groups, &mut out, call)?;
                 }
                 Engine::Rust(search) => {
                     search.budget.spend(template.len())?;
-                    search.expand(template, &mut out, call.session)?;
+                    search.expand_replacement(template, &mut out, call.session)?;
                 }
             }
             if nth > 0 {
@@ -263,7 +273,13 @@ fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 /// `\1` to `\9` are groups, and `\&` is the whole match.
-fn expand(mut template: &str, text: &str, groups: &Groups, out: &mut String, call: &Call<'_>) -> Result<()> {
+fn expand_replacement(
+    mut template: &str,
+    text: &str,
+    groups: &Groups,
+    out: &mut String,
+    call: &Call<'_>,
+) -> Result<()> {
     let group = |number: u8| {
         groups
             .get(usize::from(number))

@@ -2,7 +2,7 @@
 //!
 //! Rust's libraries prefer the first alternative that matches, as Perl does. PostgreSQL takes the longest match and then divides it
 //! among the groups, so `a|ab` matches `ab`. That needs an engine of its own. Finding a match takes linear time without lookahead;
-//! a [`Budget`](super::Budget) bounds the rest.
+//! a [`MatchBudget`](super::Budget) bounds the rest.
 
 mod class;
 mod compile;
@@ -24,7 +24,7 @@ use crate::{Error, Result, Session};
 
 const MAX_PATTERN_BYTES: usize = 32 << 10;
 /// The number of compiled patterns that each thread caches.
-const MAX_CACHED: usize = 16;
+const MAX_CACHED_PATTERNS: usize = 16;
 
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Options {
@@ -43,7 +43,7 @@ impl Options {
         }
         let mut options = Options::default();
         for letter in flags.chars() {
-            options.set(letter, || {
+            options.set_flag(letter, || {
                 Error::invalid(format!("invalid regular expression option: \"{letter}\""))
             })?;
         }
@@ -56,7 +56,7 @@ impl Options {
         Ok(options)
     }
 
-    fn set(&mut self, letter: char, invalid: impl Fn() -> Error) -> Result<()> {
+    fn set_flag(&mut self, letter: char, invalid: impl Fn() -> Error) -> Result<()> {
         match letter {
             'c' | 'i' => self.ignores_case = letter == 'i',
             't' | 'x' => self.is_expanded = letter == 'x',
@@ -98,7 +98,7 @@ fn compile_cached(pattern: &str, flags: &str, session: &Session) -> Result<Rc<Pa
                 Err(error) => return Err(error),
             },
         );
-        cache.truncate(MAX_CACHED - 1);
+        cache.truncate(MAX_CACHED_PATTERNS - 1);
         cache.push_front((pattern.to_owned(), flags.to_owned(), compiled.clone()));
         Ok(compiled)
     })

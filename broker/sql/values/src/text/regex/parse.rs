@@ -2,14 +2,14 @@
 
 use std::rc::Rc;
 
-use super::class::{Class, Test};
+use super::class::{CharPredicate, Class};
 use super::{Options, too_complex};
-use crate::text::Budget;
-use crate::text::characters::{class, is_space, is_word, lower, upper};
+use crate::text::MatchBudget;
+use crate::text::characters::{is_space, is_word, lower, posix_class, upper};
 use crate::{Error, Result, Session};
 
 const MAX_DEPTH: usize = 50;
-const MAX_COUNT: u32 = 255;
+const MAX_REPEAT_COUNT: u32 = 255;
 
 pub(super) enum Node {
     Class(Rc<Class>),
@@ -38,7 +38,7 @@ pub(super) struct Quantifier {
 
 enum Escape {
     Code(u32),
-    Test(Test, bool),
+    Test(CharPredicate, bool),
     Boundary(Boundary),
 }
 
@@ -54,7 +54,7 @@ struct Parser<'a> {
     depth: usize,
     /// Parentheses in a lookahead or lookbehind do not capture.
     is_in_look: bool,
-    budget: Budget<'a>,
+    budget: MatchBudget<'a>,
 }
 
 /// Returns the syntax tree and the number of capture groups.
@@ -65,16 +65,16 @@ pub(super) fn parse(pattern: &str, options: Options, session: &Session) -> Resul
         groups: 0,
         depth: 0,
         is_in_look: false,
-        budget: Budget::new(0, session),
+        budget: MatchBudget::new(0, session),
     };
-    parser.prefixes()?;
+    parser.parse_embedded_options()?;
     if parser.options.is_literal {
         return Ok((
-            Node::Sequence(parser.rest.chars().map(|c| parser.literal(c.into())).collect()),
+            Node::Sequence(parser.rest.chars().map(|c| parser.literal_node(c.into())).collect()),
             0,
         ));
     }
-    let node = parser.choice()?;
+    let node = parser.parse_alternation()?;
     match parser.rest {
         "" => Ok((node, parser.groups)),
         _ => Err(invalid("parentheses () not balanced")),
@@ -82,7 +82,7 @@ pub(super) fn parse(pattern: &str, options: Options, session: &Session) -> Resul
 }
 
 impl Parser<'_> {
-    fn prefixes(&mut self) -> Result<()> {
+    fn parse_embedded_options(&mut self) -> Result<()> {
         if self.options.is_literal || self.take("***=") {
             self.options.is_literal = true;
             return Ok(());
@@ -95,17 +95,17 @@ impl Parser<'_> {
         {
             let (letters, rest) = rest.split_once(')').ok_or_else(|| invalid("invalid embedded option"))?;
             for letter in letters.chars() {
-                self.options.set(letter, || invalid("invalid embedded option"))?;
+                self.options.set_flag(letter, || invalid("invalid embedded option"))?;
             }
             self.rest = rest;
         }
         Ok(())
     }
 
-    fn choice(&mut self) -> Result<Node> {
-        let mut branches = vec![self.sequence()?];
+    fn parse_alternation(&mut self) -> Result<Node> {
+        let mut branches = vec![self.parse_sequence()?];
         while self.take("|") {
-            branches.push(self.sequence()?);
+            branches.push(self.parse_sequence()?);
         }
         Ok(if branches.len() == 1 {
             branches.remove(0)
@@ -114,17 +114,17 @@ impl Parser<'_> {
         })
     }
 
-    fn sequence(&mut self) -> Result<Node> {
+    fn parse_sequence(&mut self) -> Result<Node> {
         let mut nodes = Vec::new();
         self.skip_comments();
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
-            if self.quantifier()?.is_some() {
+            if self.parse_quantifier()?.is_some() {
                 return Err(invalid("quantifier operand invalid"));
             }
-            let atom = self.atom()?;
+            let atom = self.parse_atom()?;
             self.skip_comments();
             let is_constraint = matches!(atom, Node::Boundary(_) | Node::Look { .. });
-            nodes.push(match if is_constraint { None } else { self.quantifier()? } {
+            nodes.push(match if is_constraint { None } else { self.parse_quantifier()? } {
                 Some(quantifier) => Node::Repeat(Box::new(atom), quantifier),
                 None => atom,
             });
@@ -133,16 +133,16 @@ impl Parser<'_> {
         Ok(Node::Sequence(nodes))
     }
 
-    fn quantifier(&mut self) -> Result<Option<Quantifier>> {
+    fn parse_quantifier(&mut self) -> Result<Option<Quantifier>> {
         let before = self.rest;
         let (min, max, has_preference) = match self.next() {
             Some('*') => (0, None, true),
             Some('+') => (1, None, true),
             Some('?') => (0, Some(1), true),
-            Some('{') if let Some(min) = self.count() => {
+            Some('{') if let Some(min) = self.parse_repeat_count() => {
                 let is_range = self.take(",");
-                let max = if is_range { self.count() } else { Some(min) };
-                if !self.take("}") || !(min..=MAX_COUNT).contains(&max.unwrap_or(min)) {
+                let max = if is_range { self.parse_repeat_count() } else { Some(min) };
+                if !self.take("}") || !(min..=MAX_REPEAT_COUNT).contains(&max.unwrap_or(min)) {
                     return Err(invalid("invalid repetition count(s)"));
                 }
                 (min, max, is_range)
@@ -156,39 +156,39 @@ impl Parser<'_> {
         Ok(Some(Quantifier { min, max, is_greedy }))
     }
 
-    fn count(&mut self) -> Option<u32> {
+    fn parse_repeat_count(&mut self) -> Option<u32> {
         self.skip_spaces();
-        let count = self.number(10, 1, usize::MAX);
+        let count = self.parse_number(10, 1, usize::MAX);
         self.skip_spaces();
         count
     }
 
-    fn atom(&mut self) -> Result<Node> {
+    fn parse_atom(&mut self) -> Result<Node> {
         let is_multiline = self.options.anchors_match_lines;
         Ok(match self.next().unwrap_or_default() {
-            '(' => self.group()?,
+            '(' => self.parse_group()?,
             '[' if self.take("[:<:]]") => Node::Boundary(WORD_START),
             '[' if self.take("[:>:]]") => Node::Boundary(WORD_END),
-            '[' => Node::Class(self.brackets()?.into()),
+            '[' => Node::Class(self.parse_bracket_class()?.into()),
             '.' => Node::Class(self.negate(Class::default()).into()),
             '^' if is_multiline => Node::Boundary(|before, _| before.is_none_or(|c| c == '\n')),
             '$' if is_multiline => Node::Boundary(|_, after| after.is_none_or(|c| c == '\n')),
             '^' => Node::Boundary(START),
             '$' => Node::Boundary(END),
-            '\\' => match self.escape()? {
-                Escape::Code(code) => self.literal(code),
+            '\\' => match self.parse_escape()? {
+                Escape::Code(code) => self.literal_node(code),
                 Escape::Boundary(boundary) => Node::Boundary(boundary),
                 Escape::Test(test, result) => {
                     let mut class = Class::default();
-                    class.add_test(test, result);
+                    class.add_predicate(test, result);
                     Node::Class(class.into())
                 }
             },
-            c => self.literal(c.into()),
+            c => self.literal_node(c.into()),
         })
     }
 
-    fn group(&mut self) -> Result<Node> {
+    fn parse_group(&mut self) -> Result<Node> {
         let kind = ["?:", "?=", "?!", "?<=", "?<!"].into_iter().find(|it| self.take(it));
         let (was_in_look, number) = (self.is_in_look, self.groups + 1);
         let captures = kind.is_none() && !was_in_look;
@@ -198,7 +198,7 @@ impl Parser<'_> {
         if self.depth > MAX_DEPTH {
             return Err(too_complex());
         }
-        let inner = Box::new(self.choice()?);
+        let inner = Box::new(self.parse_alternation()?);
         (self.depth, self.is_in_look) = (self.depth - 1, was_in_look);
         match kind {
             _ if !self.take(")") => Err(invalid("parentheses () not balanced")),
@@ -212,17 +212,21 @@ impl Parser<'_> {
         }
     }
 
-    fn brackets(&mut self) -> Result<Class> {
+    fn parse_bracket_class(&mut self) -> Result<Class> {
         let (mut class, is_negated, mut is_first) = (Class::default(), self.take("^"), true);
         let is_range = |rest: &str| rest.starts_with('-') && !rest.starts_with("-]");
         while is_first || !self.take("]") {
             if !std::mem::take(&mut is_first) && is_range(self.rest) {
                 return Err(invalid("invalid character range"));
             }
-            match self.member()? {
+            match self.parse_class_member()? {
                 Escape::Code(first) => {
                     let is_range = is_range(self.rest) && self.take("-");
-                    match if is_range { self.member()? } else { Escape::Code(first) } {
+                    match if is_range {
+                        self.parse_class_member()?
+                    } else {
+                        Escape::Code(first)
+                    } {
                         Escape::Code(last) if first <= last => {
                             self.budget
                                 .spend(20 * class.add_range(first, last, self.options.ignores_case))?;
@@ -230,14 +234,14 @@ impl Parser<'_> {
                         _ => return Err(invalid("invalid character range")),
                     }
                 }
-                Escape::Test(test, result) => class.add_test(test, result),
+                Escape::Test(test, result) => class.add_predicate(test, result),
                 Escape::Boundary(_) => return Err(invalid("invalid escape \\ sequence")),
             }
         }
         Ok(if is_negated { self.negate(class) } else { class })
     }
 
-    fn member(&mut self) -> Result<Escape> {
+    fn parse_class_member(&mut self) -> Result<Escape> {
         let unbalanced = || invalid("brackets [] not balanced");
         match self.next().ok_or_else(unbalanced)? {
             '[' if self.rest.starts_with(['.', '=']) => {
@@ -247,18 +251,18 @@ impl Parser<'_> {
                 let name;
                 (name, self.rest) = self.rest.split_once(":]").ok_or_else(unbalanced)?;
                 let is_letter = self.options.ignores_case && matches!(name, "lower" | "upper");
-                let test = class(if is_letter { "alpha" } else { name });
+                let test = posix_class(if is_letter { "alpha" } else { name });
                 Ok(Escape::Test(
                     test.ok_or_else(|| invalid("invalid character class"))?,
                     true,
                 ))
             }
-            '\\' => self.escape(),
+            '\\' => self.parse_escape(),
             c => Ok(Escape::Code(c.into())),
         }
     }
 
-    fn escape(&mut self) -> Result<Escape> {
+    fn parse_escape(&mut self) -> Result<Escape> {
         let is_boundary: Boundary = |before, after| before.is_some_and(is_word) != after.is_some_and(is_word);
         let is_inside: Boundary = |before, after| before.is_some_and(is_word) == after.is_some_and(is_word);
         let code = |code: Option<u32>| code.filter(|it| *it < i32::MAX as u32).map(Escape::Code);
@@ -267,10 +271,10 @@ impl Parser<'_> {
             's' | 'S' => Ok(Some(Escape::Test(is_space, c == 's'))),
             'w' | 'W' => Ok(Some(Escape::Test(is_word, c == 'w'))),
             '1'..='9' => Err(Error::unsupported("a back reference in a regular expression")),
-            '0' => Ok(code(self.number(8, 0, 2))),
-            'x' => Ok(code(self.number(16, 1, 255))),
-            'u' => Ok(code(self.number(16, 4, 4))),
-            'U' => Ok(code(self.number(16, 8, 8))),
+            '0' => Ok(code(self.parse_number(8, 0, 2))),
+            'x' => Ok(code(self.parse_number(16, 1, 255))),
+            'u' => Ok(code(self.parse_number(16, 4, 4))),
+            'U' => Ok(code(self.parse_number(16, 8, 8))),
             'c' => Ok(code(self.next().map(|c| u32::from(c) & 31))),
             _ if let Some(at) = "AZmMyY".find(c) => Ok(Some(Escape::Boundary(
                 [START, END, WORD_START, WORD_END, is_boundary, is_inside][at],
@@ -284,7 +288,7 @@ impl Parser<'_> {
             .ok_or_else(|| invalid("invalid escape \\ sequence"))
     }
 
-    fn literal(&self, code: u32) -> Node {
+    fn literal_node(&self, code: u32) -> Node {
         let cased = char::from_u32(code).filter(|_| self.options.ignores_case);
         let mut class = Class::default();
         for code in cased.map_or([code, code], |c| [lower(c).into(), upper(c).into()]) {
@@ -301,7 +305,7 @@ impl Parser<'_> {
         class
     }
 
-    fn number(&mut self, radix: u32, min_digits: usize, max_digits: usize) -> Option<u32> {
+    fn parse_number(&mut self, radix: u32, min_digits: usize, max_digits: usize) -> Option<u32> {
         let digits = self.rest.chars().map_while(|c| c.to_digit(radix)).take(max_digits);
         let (count, number) = digits.fold((0, 0u32), |(count, sum), digit| {
             (count + 1, sum.saturating_mul(radix).saturating_add(digit))

@@ -9,7 +9,7 @@ use regex_automata::util::interpolate;
 use regex_automata::util::primitives::PatternID;
 
 use super::search::Groups;
-use crate::text::Budget;
+use crate::text::MatchBudget;
 use crate::{Result, Session};
 
 const MAX_AUTOMATON_BYTES: usize = 10 << 20;
@@ -35,12 +35,12 @@ pub(super) struct Search<'a> {
     step: usize,
     /// The capture groups of the last match.
     pub(super) groups: Groups,
-    pub(super) budget: Budget<'a>,
+    pub(super) budget: MatchBudget<'a>,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(automaton: &'a NFA, text: &'a str, session: &'a Session) -> Self {
-        let (seen, budget) = (vec![0; automaton.states().len()], Budget::new(text.len(), session));
+        let (seen, budget) = (vec![0; automaton.states().len()], MatchBudget::new(text.len(), session));
         Search {
             automaton,
             text,
@@ -111,7 +111,7 @@ impl<'a> Search<'a> {
     }
 
     /// Appends the replacement for the last match. `\1`, `$1` and `${name}` are groups.
-    pub(super) fn expand(&self, template: &str, out: &mut String, session: &Session) -> Result<()> {
+    pub(super) fn expand_replacement(&self, template: &str, out: &mut String, session: &Session) -> Result<()> {
         let mut parts = template.split('\\');
         let mut template = parts.next().unwrap_or_default().to_owned();
         for part in parts {

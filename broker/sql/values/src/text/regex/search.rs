@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::compile::{Program, Shape, State, Subexpr};
-use crate::text::Budget;
+use super::compile::{Program, State, Subexpr, SubexprKind};
+use crate::text::MatchBudget;
 use crate::{Result, Session};
 
 /// The span of the whole match, then of each capture group; `None` if the group did not participate.
@@ -18,7 +18,7 @@ pub(super) struct Search<'a> {
     step: usize,
     /// For each lookbehind evaluated so far, all positions at which it matches.
     lookbehinds: BTreeMap<usize, Vec<usize>>,
-    pub(super) budget: Budget<'a>,
+    pub(super) budget: MatchBudget<'a>,
 }
 
 impl<'a> Search<'a> {
@@ -29,7 +29,7 @@ impl<'a> Search<'a> {
             seen: vec![0; program.states.len()],
             step: 0,
             lookbehinds: BTreeMap::new(),
-            budget: Budget::new(text.len(), session),
+            budget: MatchBudget::new(text.len(), session),
         }
     }
 
@@ -56,21 +56,21 @@ impl<'a> Search<'a> {
     /// Assigns the capture groups of a subexpression that matches exactly `span`. Earlier subexpressions take priority.
     fn assign_groups(&mut self, part: &Subexpr, mut span: Range<usize>, groups: &mut Groups) -> Result<()> {
         match &part.shape {
-            Shape::Plain => {}
-            Shape::Group(number, inner) => {
+            SubexprKind::Plain => {}
+            SubexprKind::Group(number, inner) => {
                 groups[*number] = Some(span.clone());
                 self.assign_groups(inner, span, groups)?;
             }
-            Shape::Choice(branches) => {
+            SubexprKind::Choice(branches) => {
                 for branch in branches {
                     if self.matches_exactly(&branch.states, span.clone())? {
                         return self.assign_groups(branch, span, groups);
                     }
                 }
             }
-            Shape::Sequence(parts) => {
+            SubexprKind::Sequence(parts) => {
                 for next in parts {
-                    for end in self.match_ends(next, span.clone())? {
+                    for end in self.match_ends_by_preference(next, span.clone())? {
                         if self.matches_exactly(&(next.states.end..part.states.end), end..span.end)? {
                             self.assign_groups(next, span.start..end, groups)?;
                             span.start = end;
@@ -79,7 +79,7 @@ impl<'a> Search<'a> {
                     }
                 }
             }
-            Shape::Repeat(inner, max) => {
+            SubexprKind::Repeat(inner, max) => {
                 if let Some(last) = self.last_repetition(inner, max.map_or(usize::MAX, |it| it as usize), span)? {
                     self.assign_groups(inner, last, groups)?;
                 }
@@ -95,21 +95,24 @@ impl<'a> Search<'a> {
                 (part.is_greedy != Some(false) && self.matches_exactly(&part.states, span.clone())?).then_some(span),
             );
         }
-        let mut cuts = vec![(span.start, self.match_ends(part, span.clone())?.into_iter())];
+        let mut cuts = vec![(
+            span.start,
+            self.match_ends_by_preference(part, span.clone())?.into_iter(),
+        )];
         while let (count, Some((start, ends))) = (cuts.len(), cuts.last_mut()) {
             match ends.next() {
                 None => drop(cuts.pop()),
                 Some(end) if end == span.end => return Ok(Some(*start..end)),
                 Some(end) if end == *start || count == max => {}
-                Some(end) => cuts.push((end, self.match_ends(part, end..span.end)?.into_iter())),
+                Some(end) => cuts.push((end, self.match_ends_by_preference(part, end..span.end)?.into_iter())),
             }
         }
         Ok(None)
     }
 
     /// Returns the possible end positions of a match that starts at `span.start`, in order of preference.
-    fn match_ends(&mut self, part: &Subexpr, span: Range<usize>) -> Result<Vec<usize>> {
-        let mut ends = self.all_ends(&part.states, span, true)?;
+    fn match_ends_by_preference(&mut self, part: &Subexpr, span: Range<usize>) -> Result<Vec<usize>> {
+        let mut ends = self.all_match_ends(&part.states, span, true)?;
         if part.is_greedy != Some(false) {
             ends.reverse();
         }
@@ -117,10 +120,10 @@ impl<'a> Search<'a> {
     }
 
     fn matches_exactly(&mut self, states: &Range<usize>, span: Range<usize>) -> Result<bool> {
-        Ok(self.all_ends(states, span.clone(), true)?.last() == Some(&span.end))
+        Ok(self.all_match_ends(states, span.clone(), true)?.last() == Some(&span.end))
     }
 
-    fn all_ends(&mut self, states: &Range<usize>, span: Range<usize>, is_anchored: bool) -> Result<Vec<usize>> {
+    fn all_match_ends(&mut self, states: &Range<usize>, span: Range<usize>, is_anchored: bool) -> Result<Vec<usize>> {
         let mut ends = Vec::new();
         self.run(states, span, is_anchored, |found| {
             ends.extend(Some(found.end).filter(|end| ends.last() != Some(end)));
@@ -170,7 +173,7 @@ impl<'a> Search<'a> {
                         _ if state == states.end => starts_before = starts_before.min(report(start..at)),
                         _ if std::mem::replace(&mut self.seen[state], step) == step => {}
                         Some(State::Class(class)) => {
-                            cost += class.cost();
+                            cost += class.match_cost();
                             advanced.extend(next.is_some_and(|c| class.contains(c)).then_some((state + 1, start)));
                         }
                         Some(State::Boundary(accepts)) => {
@@ -203,7 +206,7 @@ impl<'a> Search<'a> {
         if is_ahead {
             return self.has_match(&states, at, true);
         } else if !self.lookbehinds.contains_key(&states.start) {
-            let ends = self.all_ends(&states, 0..self.text.len(), false)?;
+            let ends = self.all_match_ends(&states, 0..self.text.len(), false)?;
             self.lookbehinds.insert(states.start, ends);
         }
         Ok(self.lookbehinds[&states.start].binary_search(&at).is_ok())

@@ -1,4 +1,4 @@
-use super::Time::{Agreed, Unconfirmed};
+use super::ClusterTime::{Agreed, Unconfirmed};
 use super::*;
 
 const MONTH: i64 = 30 * 86_400_000;
@@ -13,7 +13,7 @@ fn new_agreement(nodes: i32) -> Agreement {
 
 impl Agreement {
     /// The first clock is this node's; the others are reported by nodes that have no agreed time.
-    fn observe(&mut self, clocks: &[i64], now_ms: u64) -> Time {
+    fn observe(&mut self, clocks: &[i64], now_ms: u64) -> ClusterTime {
         for (id, &system_ms) in (2..).zip(&clocks[1..]) {
             let agreed_ms = None;
             self.reports.insert(id, (Report { system_ms, agreed_ms }, now_ms));

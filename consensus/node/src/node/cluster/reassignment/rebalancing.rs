@@ -34,18 +34,19 @@ impl Node {
         };
         slot.take_if(|(known, _)| *known != epoch);
         let (_, executor) = slot.get_or_insert_with(|| (epoch, Executor::default()));
-        if !self.with_facts(settings, |facts| executor.prepare(&image, facts, source)) {
+        if !self.with_rebalance_inputs(settings, |facts| executor.prepare(&image, facts, source)) {
             return false;
         }
         let proposal = self.propose(|image| {
-            let Decision { records, response } = self.with_facts(settings, |facts| executor.advance(image, facts));
+            let Decision { records, response } =
+                self.with_rebalance_inputs(settings, |facts| executor.advance(image, facts));
             let response = (Job::running(image), records.iter().find_map(Job::stored_by), response);
             Decision { records, response }
         });
         match proposal {
             Ok(proposal) => {
                 let (before, stored, transfers) = proposal.response;
-                log_change(before, stored);
+                log_job_change(before, stored);
                 transfers
                     .into_iter()
                     .for_each(|(group, to)| self.ask_hand_over(group, to));
@@ -64,10 +65,10 @@ impl Node {
     pub fn preview_rebalance(&self, settings: &Settings, source: UsageSource<'_>, lists_moves: bool) -> Preview {
         let _one_at_a_time = self.reassignments.rebalancing.previewing.lock();
         let image = Arc::clone(&self.image());
-        self.with_facts(settings, |facts| rebalance::preview(&image, facts, source, lists_moves))
+        self.with_rebalance_inputs(settings, |facts| rebalance::preview(&image, facts, source, lists_moves))
     }
 
-    fn with_facts<T>(&self, settings: &Settings, decide: impl FnOnce(&Facts<'_>) -> T) -> T {
+    fn with_rebalance_inputs<T>(&self, settings: &Settings, decide: impl FnOnce(&Facts<'_>) -> T) -> T {
         let liveness = self.reassignments.rebalancing.liveness.lock().clone();
         decide(&Facts {
             settings,
@@ -105,7 +106,7 @@ impl Node {
 }
 
 /// Logs that the controller has started a job by itself, or has ended one.
-fn log_change(running: Option<Job>, stored: Option<Job>) {
+fn log_job_change(running: Option<Job>, stored: Option<Job>) {
     match (running, stored) {
         (None, Some(job)) if job.is_running() => log::info!(id = job.id, "starting an automatic rebalance"),
         (Some(_), Some(job)) if !job.is_running() => log::info!(

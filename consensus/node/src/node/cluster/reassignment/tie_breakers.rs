@@ -35,7 +35,7 @@ impl Node {
             };
             let mut listed = image.listed_replicas(partition.id, known).into_owned();
             listed.retain(may_lead);
-            partition.hand_back(listed, now_ms);
+            partition.hand_back_leadership(listed, now_ms);
         }
     }
 }

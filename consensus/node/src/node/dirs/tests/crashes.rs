@@ -11,7 +11,8 @@ use storage::disk::{Disk, SimulatedDisk};
 use storage::planted::{Bug, plant};
 
 use super::{
-    Mover, PATHS, commit_metadata, create, disks, move_all, read, request_move, run_until_idle, setting, start, write,
+    ActiveMove, PATHS, commit_metadata, create, disks, move_all, read, request_move, run_until_idle, setting, start,
+    write,
 };
 use crate::metadata::image::ResourceType;
 use crate::{CleanerSettings, Node, Partition};
@@ -99,7 +100,7 @@ impl Simulation {
     }
 
     fn run_until_halt(&mut self, node: &Node) {
-        let mut movers: [Mover; 3] = Default::default();
+        let mut movers: [ActiveMove; 3] = Default::default();
         let (halt_step, mut halt) = (self.random_below(STEPS / 2), None);
         for step in 0..STEPS {
             if step == halt_step {

@@ -37,7 +37,7 @@ fn await_commit(partition: &Partition, end: BatchEnd, meanwhile: impl Fn()) {
 fn stuck_lock_blocks_no_caller_and_its_directory_rejects_appends() {
     let node = start(&disks(1)).unwrap();
     let (hung, healthy) = (create_in_dir(&node, "hung", 1), create_in_dir(&node, "healthy", 2));
-    let watch = |seconds| (0..seconds).for_each(|_| node.context.dirs.watch_locks(1_000, &node.hosted));
+    let watch = |seconds| (0..seconds).for_each(|_| node.context.dirs.detect_stuck_locks(1_000, &node.hosted));
     for _ in 0..5 {
         let _held_briefly = hung.lock_replica();
         watch(1);

@@ -15,7 +15,7 @@ use storage::disk::{Disk, SimulatedDisk};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
-use super::moves::{MoveError, Mover};
+use super::moves::{ActiveMove, MoveError};
 use crate::fixture::{NODE_ID, TestNode};
 use crate::metadata::Decision;
 use crate::metadata::image::{Partition as Assignment, ResourceType};
@@ -115,7 +115,7 @@ fn request_move(node: &Node, partition: &Partition, dir_index: usize) -> Result<
 /// Runs all pending moves to completion.
 fn move_all(node: &Node) {
     for dir in node.context.dirs.online() {
-        let mut mover = Mover::default();
+        let mut mover = ActiveMove::default();
         while node.advance_moves(dir, &mut mover) {}
     }
     run_until_idle(node);

@@ -4,7 +4,10 @@ use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 
-use super::{FAST_PASS, LINGER, MIN_FAST_PASSES, MIN_IDLE_TIME, NextStep, SLOW_PASS, State, Urgency};
+use super::{
+    FAST_PASS_THRESHOLD, FAST_PASSES_BEFORE_INLINE, LINGER, MIN_IDLE_TIME, NextStep, SLOW_PASS_THRESHOLD, State,
+    Urgency,
+};
 
 const MICROSECOND: Duration = Duration::from_micros(1);
 /// The longest time between two events of the model.
@@ -25,7 +28,7 @@ fn after_fast_passes(count: i64) -> (State<u32>, Instant) {
 
 /// The partitions that a waiting request would flush inline.
 fn take_inline<T>(state: &mut State<T>, now: Instant) -> Option<Vec<T>> {
-    state.can_flush_inline(now).then(|| state.begin(now)).flatten()
+    state.can_flush_inline(now).then(|| state.begin_pass(now)).flatten()
 }
 
 #[test]
@@ -64,8 +67,8 @@ fn pending_when_awaited_write_does_not_suppress_wakeup() {
 
 #[test]
 fn empty_passes_do_not_count_as_fast() {
-    let (mut state, mut now) = after_fast_passes(MIN_FAST_PASSES - 1);
-    for _ in 0..MIN_FAST_PASSES {
+    let (mut state, mut now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE - 1);
+    for _ in 0..FAST_PASSES_BEFORE_INLINE {
         state.push(1, Urgency::Now, now);
         assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
         state.end_pass(state.running[0], false, now);
@@ -82,24 +85,27 @@ fn second_pass_starts_only_if_the_first_is_slow() {
     state.push(1, Urgency::Now, begun);
     assert_eq!(state.next_step(begun), NextStep::Pass(vec![1]));
     assert!(state.push(2, Urgency::Now, begun));
-    assert_eq!(state.next_step(begun), NextStep::SleepUntil(begun + SLOW_PASS));
+    assert_eq!(
+        state.next_step(begun),
+        NextStep::SleepUntil(begun + SLOW_PASS_THRESHOLD)
+    );
     // Further writes wake no thread: one is in a pass, and the other has a timer.
     assert!(!state.push(3, Urgency::Now, begun));
     state.next_check = None;
-    assert_eq!(state.next_step(begun + SLOW_PASS), NextStep::Pass(vec![2, 3]));
+    assert_eq!(state.next_step(begun + SLOW_PASS_THRESHOLD), NextStep::Pass(vec![2, 3]));
 }
 
 #[test]
 fn passes_stop_overlapping_after_the_slow_one() {
     let (mut state, slow) = (State::default(), Instant::now());
-    let now = slow + SLOW_PASS;
+    let now = slow + SLOW_PASS_THRESHOLD;
     for (partition, at) in [(1, slow), (2, now)] {
         state.push(partition, Urgency::Now, at);
         assert_eq!(state.next_step(at), NextStep::Pass(vec![partition]));
     }
     state.push(3, Urgency::Now, now);
     state.end_pass(slow, true, now);
-    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS));
+    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS_THRESHOLD));
 }
 
 #[test]
@@ -124,10 +130,10 @@ fn passes_overlap_if_cpu_cost_reaches_ring_write_time() {
 
 #[test]
 fn waiter_flushes_inline_after_enough_fast_passes() {
-    let (mut state, now) = after_fast_passes(MIN_FAST_PASSES - 1);
+    let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE - 1);
     state.push(1, Urgency::WhenAwaited, now);
     assert_eq!(take_inline(&mut state, now), None, "not often enough");
-    let (mut state, now) = after_fast_passes(MIN_FAST_PASSES);
+    let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE);
     assert_eq!(take_inline(&mut state, now), None, "there is nothing");
     state.push(1, Urgency::WhenAwaited, now);
     assert_eq!(
@@ -148,10 +154,10 @@ fn waiter_flushes_inline_after_enough_fast_passes() {
 
 #[test]
 fn long_stall_disables_inline_flushes_for_many_passes() {
-    let (mut state, mut now) = after_fast_passes(4 * MIN_FAST_PASSES);
+    let (mut state, mut now) = after_fast_passes(4 * FAST_PASSES_BEFORE_INLINE);
     state.push(1, Urgency::Now, now);
     assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
-    now += 100 * FAST_PASS;
+    now += 100 * FAST_PASS_THRESHOLD;
     state.end_pass(state.running[0], true, now);
     let mut passes = 0;
     loop {
@@ -166,7 +172,10 @@ fn long_stall_disables_inline_flushes_for_many_passes() {
         passes += 1;
     }
     // The penalty of 100 quarters, minus the earlier credit, plus the threshold.
-    assert_eq!(passes, 25 * MIN_FAST_PASSES - 4 * MIN_FAST_PASSES + MIN_FAST_PASSES);
+    assert_eq!(
+        passes,
+        25 * FAST_PASSES_BEFORE_INLINE - 4 * FAST_PASSES_BEFORE_INLINE + FAST_PASSES_BEFORE_INLINE
+    );
 }
 
 #[test]
@@ -177,7 +186,7 @@ fn stopped_queue_is_drained_before_threads_exit() {
     state.stopped = true;
     assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
     state.push(2, Urgency::Later, now);
-    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS));
+    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS_THRESHOLD));
     state.end_pass(state.running[0], true, now);
     assert_eq!(state.next_step(now), NextStep::Pass(vec![2]));
     state.end_pass(state.running[0], true, now);
@@ -237,7 +246,7 @@ impl Model {
         for pushed in queued {
             let waited = self.now - pushed;
             assert!(
-                waited <= LINGER + PAUSE + self.pass_time * (1 + u32::from(self.uses_ring)) + 2 * SLOW_PASS,
+                waited <= LINGER + PAUSE + self.pass_time * (1 + u32::from(self.uses_ring)) + 2 * SLOW_PASS_THRESHOLD,
                 "queued for {waited:?}"
             );
         }
@@ -245,9 +254,9 @@ impl Model {
             let waited = self.now - since;
             let limit = match self.uses_ring {
                 // The pass under way, and the commit delay.
-                true => 2 * self.pass_time + SLOW_PASS,
-                false if self.were_both_busy => self.pass_time + SLOW_PASS,
-                false => SLOW_PASS,
+                true => 2 * self.pass_time + SLOW_PASS_THRESHOLD,
+                false if self.were_both_busy => self.pass_time + SLOW_PASS_THRESHOLD,
+                false => SLOW_PASS_THRESHOLD,
             };
             assert!(waited <= limit + MICROSECOND, "awaited for {waited:?}");
         }
@@ -296,7 +305,7 @@ impl Model {
                 Thread::Flushing { until } if until <= self.now => {
                     self.state
                         .delay
-                        .synced(self.uses_ring.then_some(self.pass_time), self.now);
+                        .record_sync(self.uses_ring.then_some(self.pass_time), self.now);
                     self.requeue();
                     self.state.end_pass(until - self.pass_time, true, self.now);
                     self.threads[number] = Thread::Runnable;
@@ -374,7 +383,7 @@ proptest! {
         if will_hurry && model.inline_until.is_none() {
             model.expedite(0);
         }
-        model.run(LINGER + 2 * model.pass_time + 3 * SLOW_PASS);
+        model.run(LINGER + 2 * model.pass_time + 3 * SLOW_PASS_THRESHOLD);
         prop_assert!(model.state.is_empty());
     }
 }

@@ -13,7 +13,7 @@ use crate::metadata::image::Image;
 use crate::store::partition::Partition;
 
 /// The replication factor of a partition with a tie-breaker.
-const LISTED_REPLICAS: usize = 2;
+const LISTED_REPLICA_COUNT: usize = 2;
 const NO_NODE: i32 = -1;
 /// The pause between two attempts to hand the leadership back: writes are blocked while one fails. The previous leader is also passed
 /// over for this long, since it may be shutting down or starting.
@@ -28,12 +28,12 @@ pub(super) struct TieBreaker {
     listed_in_sync: AtomicUsize,
     /// The last leader on another node.
     previous_leader: AtomicI32,
-    hand_back: Mutex<HandBack>,
+    hand_back: Mutex<LeaderHandBackState>,
 }
 
 /// The attempts to hand the leadership back in one leader epoch. Times are on the monotonic clock.
 #[derive(Debug, Default)]
-struct HandBack {
+struct LeaderHandBackState {
     epoch: Option<i32>,
     since_ms: u64,
     next_ms: u64,
@@ -64,7 +64,7 @@ impl Partition {
     }
 
     /// The tie-breaker, if its copy does not count towards `min.insync.replicas`.
-    pub(super) fn uncounted_node(&self) -> Option<i32> {
+    pub(super) fn node_excluded_from_min_isr(&self) -> Option<i32> {
         let shares_rack = self.replication.in_sync.tie_breaker.shares_rack.load(Relaxed);
         self.tie_breaker().filter(|_| shares_rack)
     }
@@ -73,18 +73,20 @@ impl Partition {
     pub(super) fn min_replicas(&self) -> usize {
         let configured = self.settings().in_sync.min_replicas;
         match self.tie_breaker().is_some() && !Defect::MinIsrRequiresTieBreaker.is_planted() {
-            true => configured.min(LISTED_REPLICAS),
+            true => configured.min(LISTED_REPLICA_COUNT),
             false => configured,
         }
     }
 
     /// Whether the listed replicas that must have a committed batch have it; `None` if any copy counts.
     pub(super) fn is_on_listed_replicas(&self, end: BatchEnd) -> Option<bool> {
-        let uncounted = self.uncounted_node().filter(|_| !Defect::AckedInOneRack.is_planted())?;
+        let uncounted = self
+            .node_excluded_from_min_isr()
+            .filter(|_| !Defect::AckedInOneRack.is_planted())?;
         let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);
-        let wanted = self.min_replicas().max(in_sync).min(LISTED_REPLICAS);
+        let wanted = self.min_replicas().max(in_sync).min(LISTED_REPLICA_COUNT);
         let counts = |member| node_of(member) != Some(uncounted);
-        Some(wanted < LISTED_REPLICAS || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
+        Some(wanted < LISTED_REPLICA_COUNT || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
     }
 
     /// On the leader, counts the listed replicas in the ISR. Writes do not wait for one that has disconnected or whose
@@ -114,14 +116,14 @@ impl Partition {
     }
 
     /// On a tie-breaker that is leader, transfers leadership to one of the `listed` nodes that has caught up.
-    pub(crate) fn hand_back(&self, mut listed: Vec<i32>, now_ms: u64) {
+    pub(crate) fn hand_back_leadership(&self, mut listed: Vec<i32>, now_ms: u64) {
         let (state, epoch) = (&self.replication.in_sync.tie_breaker, self.leader_epoch());
         let mut hand_back = state.hand_back.lock();
         if hand_back.epoch != epoch {
-            *hand_back = HandBack {
+            *hand_back = LeaderHandBackState {
                 epoch,
                 since_ms: now_ms,
-                ..HandBack::default()
+                ..LeaderHandBackState::default()
             };
         }
         if now_ms < hand_back.since_ms + HAND_BACK_PAUSE_MS {

@@ -60,7 +60,7 @@ fn batches_are_acknowledged_while_the_ring_is_being_replaced() {
     let drain = scene.node.flusher().begin_drain().unwrap();
     assert_eq!(ring_files(&scene.disk).len(), 2);
     scene.produce(1, 100);
-    scene.node.flusher().finish(drain);
+    scene.node.flusher().finish_pass(drain);
     assert_eq!(size_of(&scene), LARGE);
     assert_eq!(scene.after_power_cut().ends(), [5, 1]);
 }

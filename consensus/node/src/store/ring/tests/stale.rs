@@ -116,7 +116,7 @@ fn replay_skips_batches_from_before_a_snapshot_install() {
             producers: bytes::Bytes::new(),
             producers_from: 10,
         };
-        let records = finish_install::records(&known, &manifest, Vec::new()).map(|it| (group, it));
+        let records = finish_install::journal_records(&known, &manifest, Vec::new()).map(|it| (group, it));
         journal.append(&Vec::from_iter(records)).unwrap();
         journal.sync().unwrap();
         let scene = scene.after_power_cut();
