@@ -1,7 +1,7 @@
 //! Identifies an appended batch, so that its writer can wait for the commit.
 
 use storage::log::LogReader;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 /// A batch's end offset and leader epoch. After a leader change, a different batch may have the same offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl BatchEnd {
         }
         // An offset without an epoch was deleted by retention, so it was committed.
         let epoch = reader.epoch_of(self.offset - 1);
-        match epoch.is_none_or(|epoch| epoch == self.epoch) || is_planted(Bug::WaiterByOffset) {
+        match epoch.is_none_or(|epoch| epoch == self.epoch) || Bug::WaiterByOffset.is_planted() {
             true => Fate::Committed,
             false => Fate::Overruled,
         }

@@ -6,7 +6,7 @@
 //!
 //! Raft reserves id 0 for "none", but 0 is a valid `node.id`. Node 0 is therefore encoded as 2³¹.
 
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 /// The Raft id of node 0: the maximum `node.id` plus one.
 const NODE_ZERO_RAFT_ID: u32 = 1 << 31;
@@ -21,7 +21,7 @@ pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
         Ok(id) => id,
         Err(_) => unreachable!("a node.id is at least 0, and the controller refuses replicas on others"),
     };
-    let epoch = if is_planted(Bug::MemberIdReused) {
+    let epoch = if Bug::MemberIdReused.is_planted() {
         FOUNDER
     } else {
         replica_epoch

@@ -269,6 +269,15 @@ pub const fn is_planted(_: Bug) -> bool {
     false
 }
 
+impl Bug {
+    /// Whether this bug is planted in this thread.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_planted(self) -> bool {
+        is_planted(self)
+    }
+}
+
 /// Like [`Bug`], which is released as an exhaustive enum and cannot grow. New bugs go here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

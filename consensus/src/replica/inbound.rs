@@ -5,7 +5,7 @@ use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use storage::journal::Record;
 use storage::log::{LogError, LogPosition};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, verify_crc};
 
 use super::log_start::is_start_entry;
@@ -226,7 +226,7 @@ impl Core {
         while !self.queued.is_empty() && self.is_journal_synced(self.barrier) {
             let Some(queued) = self.queued.front() else { break };
             let (header, index) = (queued.header, queued.entry);
-            let received_ms = match is_planted(Bug::ProducersByRecordTime) {
+            let received_ms = match Bug::ProducersByRecordTime.is_planted() {
                 true => header.max_timestamp,
                 false => queued.received_ms,
             };

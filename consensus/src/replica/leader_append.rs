@@ -3,7 +3,7 @@
 use raft::StateRole;
 use storage::journal::JournalPosition;
 use storage::log::{Appended, Log, LogError};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::producer_state::{SequenceCheck, SequenceError};
 use storage::record_batch::{Admission, Admitted, BatchHeader};
 
@@ -177,7 +177,7 @@ impl Core {
         Ok(match check? {
             SequenceCheck::New => None,
             SequenceCheck::Duplicate { last_offset, .. }
-                if is_planted(Bug::DedupeLostAtFailover)
+                if Bug::DedupeLostAtFailover.is_planted()
                     && log.reader().epoch_of(last_offset) != self.leadership.own_epoch() =>
             {
                 None

@@ -8,7 +8,7 @@ use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType};
 
 use storage::journal::{EntryKind, RaftEntry};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::remote_state::decode_remote_pointer;
 use super::{Core, Replica, State};
@@ -87,7 +87,7 @@ impl Replica {
 impl Core {
     /// Applies a committed entry that is neither a batch nor a membership change.
     pub(super) fn apply_log_start_entry(&mut self, entry: &Entry) {
-        if is_planted(Bug::DeletionKeptToItself) && self.node.raft.state != StateRole::Leader {
+        if Bug::DeletionKeptToItself.is_planted() && self.node.raft.state != StateRole::Leader {
             return;
         }
         if let Some(offset) = decode(&entry.data) {

@@ -11,7 +11,7 @@ use raft::StateRole;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
 };
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::{Core, Replica, State};
 use crate::error::{AppendError, MembershipError, ReplicaError};
@@ -169,7 +169,7 @@ impl Replica {
         let can_tell = raft.state == StateRole::Leader
             && raft.term == confirmation.term
             && raft.pending_conf_index < confirmation.index;
-        can_tell.then_some(core.applied >= confirmation.index || is_planted(Bug::SettledWithoutConfirmation))
+        can_tell.then_some(core.applied >= confirmation.index || Bug::SettledWithoutConfirmation.is_planted())
     }
 
     /// Whether the leader knows that `member` has all committed entries, so that it can become a voter without delaying
@@ -237,7 +237,7 @@ impl Core {
         let members = &self.node.store().conf_state;
         let own = self.node.raft.id;
         let votes = members.voters.contains(&own) || members.voters_outgoing.contains(&own);
-        if !votes && self.node.raft.state == StateRole::Leader && !is_planted(Bug::LeaderOutsideItsMembers) {
+        if !votes && self.node.raft.state == StateRole::Leader && !Bug::LeaderOutsideItsMembers.is_planted() {
             self.resign();
         }
     }

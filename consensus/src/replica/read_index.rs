@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use raft::ReadState;
 use raft::eraftpb::{Entry, Message, MessageType};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::{Replica, State};
 use crate::error::ReplicaError;
@@ -67,7 +67,7 @@ impl Replica {
     pub fn begin_reading(&mut self, round: u64) -> Result<(), ReplicaError> {
         self.with_core(|core| {
             let context = core.read_rounds.context(round);
-            if is_planted(Bug::ReadWithoutMajority) && core.leadership.established_epoch().is_some() {
+            if Bug::ReadWithoutMajority.is_planted() && core.leadership.established_epoch().is_some() {
                 let index = core.applied;
                 core.read_rounds.record(vec![ReadState {
                     index,

@@ -4,7 +4,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 use storage::journal::{Checkpoint, EntryKind, HardState, JournalPosition, RaftEntry, Record};
 use storage::log::LogPosition;
-use storage::planted::{Bug, Defect, is_planted};
+use storage::planted::{Bug, Defect};
 
 use super::inbound::is_batch;
 use super::membership::strip_protobuf;
@@ -59,7 +59,7 @@ impl Core {
             self.track_cached_batches(last_batch);
         }
         let has_journal_entry = records.iter().any(|(_, record)| matches!(record, Record::Entry(_)));
-        if has_journal_entry && !self.is_sole_member() && !is_planted(Bug::NoCommitBesideEntries) {
+        if has_journal_entry && !self.is_sole_member() && !Bug::NoCommitBesideEntries.is_planted() {
             // A replica that restarts with a membership change in its log must know whether the previous change is
             // committed.
             self.journaled_commit = self.node.raft.raft_log.committed;
@@ -133,7 +133,7 @@ impl Core {
                 kind,
                 payload: entry.data.clone(),
             };
-            if !is_planted(Bug::JournalEntryLost) {
+            if !Bug::JournalEntryLost.is_planted() {
                 records.push((self.group, Record::Entry(stored.clone())));
             }
             self.begin_epoch(entry.term);
@@ -200,7 +200,7 @@ impl Core {
             ..
         }) = self.unpersisted.front()
         {
-            let ackable = match (is_caching && !has_journal_entry) || is_planted(Bug::WatermarkAboveSyncedEnd) {
+            let ackable = match (is_caching && !has_journal_entry) || Bug::WatermarkAboveSyncedEnd.is_planted() {
                 true => self.written_index,
                 false => self.durable.0,
             };
@@ -226,7 +226,7 @@ impl Core {
     /// Releases the messages that depend only on the hard state, if it is synced.
     fn send_after_hard_state(&mut self) {
         if !self.awaiting_hard_state.is_empty()
-            && (self.is_journal_synced(self.hard_state_position) || is_planted(Bug::VoteBeforeSync))
+            && (self.is_journal_synced(self.hard_state_position) || Bug::VoteBeforeSync.is_planted())
         {
             self.outbound.append(&mut self.awaiting_hard_state);
         }
@@ -286,7 +286,7 @@ impl Core {
         let mark = self.node.store().log.reader().high_watermark().offset;
         let is_safe = end <= synced.max(mark).max(self.acked_unsynced_end) || self.durability == Durability::Written;
         assert!(
-            is_safe || is_planted(Bug::WatermarkAboveSyncedEnd),
+            is_safe || Bug::WatermarkAboveSyncedEnd.is_planted(),
             "the high watermark would move from {mark} to {end}, and the log is synced up to {synced}"
         );
     }
@@ -296,7 +296,7 @@ impl Core {
     pub(super) fn checkpoint_record(&self, applied: u64) -> Record {
         let raft_log = &self.node.raft.raft_log;
         let commit = raft_log.committed.min(raft_log.persisted);
-        match is_planted(Bug::CommitTakenBack) {
+        match Bug::CommitTakenBack.is_planted() {
             true => self.checkpoint_up_to(commit, applied),
             false => self.checkpoint_up_to(commit.max(self.journaled_commit), applied),
         }

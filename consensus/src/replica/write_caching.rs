@@ -7,7 +7,7 @@
 //! voters have them.
 
 use storage::journal::{Anchor, Caching, Checkpoint, GroupState, HardState, JournalPosition, Record};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::{Core, Durability, ELECTION_TICKS, Replica, State};
 use crate::raft_log::RaftLog;
@@ -63,11 +63,11 @@ impl WriteCache {
         }
         let last = raft_log.last_entry_index();
         self.journaled.is_on = false;
-        if !is_planted(Bug::LossForgotten) {
+        if !Bug::LossForgotten.is_planted() {
             self.journaled.lost_in = self.journaled.lost_in.max(raft_log.term_at(last).unwrap_or(0));
         }
         // A leader relies on acknowledgements for its whole term, so force a new term.
-        if !is_planted(Bug::LeaderNotToldOfLoss) {
+        if !Bug::LeaderNotToldOfLoss.is_planted() {
             raft_log.hard_state.term += 1;
             raft_log.hard_state.vote = raft::INVALID_ID;
         }

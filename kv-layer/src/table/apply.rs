@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use model::Result;
 use storage::log::Segment;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::BatchHeader;
 
 use super::Table;
@@ -56,7 +56,7 @@ impl Table {
         };
         let file = self.files.get_or_assign_number(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
-            if aborted.of(header).is_none() || is_planted(Bug::AbortedRowApplied) {
+            if aborted.of(header).is_none() || Bug::AbortedRowApplied.is_planted() {
                 self.apply_batch(header, batch, file.map(|file| (file, slice.position + at as u64)))?;
             }
             self.set_applied(header.next_offset());
@@ -118,7 +118,7 @@ impl Table {
     pub(crate) fn keys_written_since(&self, mut from: i64) -> Result<Vec<KeyHash>> {
         let mut written = HashSet::new();
         // An index can be ahead of `applied`, but not of the commit. The loop ends because reads outpace writes.
-        while from < self.last_stable_position().offset && !is_planted(Bug::SearchLooksOnce) {
+        while from < self.last_stable_position().offset && !Bug::SearchLooksOnce.is_planted() {
             let limit = self.last_stable_position();
             let Some(bytes) = read_log(&self.reader, from, limit)? else {
                 break;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::Result;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::Table;
 use crate::store::{Lock, UniqueKeys, Write};
@@ -29,7 +29,7 @@ impl Table {
             // Boxed, to keep the futures of ordinary reads small.
             Box::pin(self.await_stable(Some(key))).await?;
         }
-        if !self.locks.any_locked() || is_planted(Bug::HeldRowRead) {
+        if !self.locks.any_locked() || Bug::HeldRowRead.is_planted() {
             return Ok(());
         }
         match self.locks.write_lock_of(self.keydir.hash(key)) {

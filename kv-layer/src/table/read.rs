@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use storage::compression::Codec;
 use storage::log::Slice;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, Records};
 
 use super::Table;
@@ -181,7 +181,7 @@ impl Table {
     pub(crate) fn apply_for_keys(&self, hashes: &[KeyHash]) -> Result<()> {
         let end = self.reader.committed();
         let applied = self.applied_offset();
-        if applied >= end || is_planted(Bug::TableWithoutWindow) {
+        if applied >= end || Bug::TableWithoutWindow.is_planted() {
             return self.check_log_intact();
         }
         let is_pending = || {

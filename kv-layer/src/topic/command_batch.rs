@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use model::{End, Error, Result, Values, time};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::write::unique_violation;
 use super::{Snapshot, Topic};
@@ -492,7 +492,7 @@ impl CommandBatch {
             return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
-        let read_set = match is_planted(Bug::TurnRestsOnNothing) {
+        let read_set = match Bug::TurnRestsOnNothing.is_planted() {
             true => Vec::new(),
             false => self.read_set,
         };

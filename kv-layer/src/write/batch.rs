@@ -7,7 +7,7 @@ use model::{Error, Result};
 use parking_lot::Mutex;
 use storage::compression::Codec;
 use storage::log::LogError;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::precondition::no_op_outcome;
@@ -135,7 +135,7 @@ impl Table {
         for (queued, outcomes) in outcomes {
             let decided = |outcome| Decided {
                 depends_on: match appended {
-                    Ok(end) if matches!(outcome, Outcome::Written(_)) || !is_planted(Bug::RefusalAnsweredEarly) => end,
+                    Ok(end) if matches!(outcome, Outcome::Written(_)) || !Bug::RefusalAnsweredEarly.is_planted() => end,
                     _ => None,
                 },
                 outcome,

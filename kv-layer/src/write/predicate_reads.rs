@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{AsStored, Error, Matcher, PredicateRead, Ranking, Result, Revision, Shape, Values};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::Records;
 
 use crate::runtime::yield_now;
@@ -82,7 +82,7 @@ impl Table {
 
     /// Checks the records that [`Table::precheck_phantoms`] has not covered. The caller must hold the gate.
     pub(crate) fn check_phantoms(&self, searches: &PredicateReads) -> Result<(), Blocked> {
-        if searches.is_empty() || is_planted(Bug::SearchRestsOnNothing) {
+        if searches.is_empty() || Bug::SearchRestsOnNothing.is_planted() {
             return Ok(());
         }
         if !self.tracks_all_pending() {
@@ -96,7 +96,7 @@ impl Table {
         let max_bytes = searches.max_bytes_per_step();
         let is_phantom = |key: &Bytes, value: &[u8]| searches.is_phantom(i64::MAX, key, value);
         if let Some((lock, is_certain)) = self.locks.find_lock_by_value(max_bytes, is_phantom)
-            && !is_planted(Bug::HeldRowNotSought)
+            && !Bug::HeldRowNotSought.is_planted()
         {
             let locked = Blocked::Lock(lock);
             return Err(if is_certain { locked } else { or_timeout(locked) });

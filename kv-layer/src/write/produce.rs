@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use consensus::{Append, AppendError};
 use node::RowCheck;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{Admitted, BatchError, ProducedBatch, Record, Records};
 
 use crate::store::{Blocked, PendingRecord, expiry_of, view_is_read_only};
@@ -139,7 +139,7 @@ impl Table {
         if let Some(participant) = &self.participant {
             participant.admit_producer()?;
         }
-        if self.locks.any_locked() && !is_planted(Bug::HeldRowWritten) {
+        if self.locks.any_locked() && !Bug::HeldRowWritten.is_planted() {
             let keys = rows().filter_map(|record| record.key.as_ref());
             match self.locks.find_lock(keys.map(|key| self.keydir.hash(key))) {
                 Some(lock) => return Err(lock.producer_error()),

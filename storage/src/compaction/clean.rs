@@ -14,7 +14,7 @@ use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
 use crate::log::{
     BatchReader, CleanedWriter, Corruption, LogError, LogPosition, LogReader, NextBatch, Replacement, Segment,
 };
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords};
 use crate::txn_index::AbortedSet;
 
@@ -286,7 +286,7 @@ impl Clean {
                     left = left.saturating_sub(bytes.len() as u64);
                     self.stats.bytes_read += bytes.len() as u64;
                     let first = self.choice.first_dirty;
-                    if self.aborted.of(&header).is_some() && !is_planted(Bug::AbortedRecordMapped) {
+                    if self.aborted.of(&header).is_some() && !Bug::AbortedRecordMapped.is_planted() {
                         self.mapped_until = self.mapped_until.max(header.last_offset());
                         continue;
                     }

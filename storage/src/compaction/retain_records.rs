@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::{KeyHash, OffsetMap};
 use crate::compression::{Codec, compress, decompress};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::record_batch::{
     BatchError, BatchHeader, HEADER_LEN, KeyedRecord, KeyedRecords, TimestampType, put_varlong, varlong_len,
@@ -141,7 +141,7 @@ impl<'a> Filter<'a> {
         let discards = may_discard && (!is_control || self.is_past_horizon(header));
         let retain_empty = header.next_offset() == self.round_end
             || (header.has_producer()
-                && !is_planted(Bug::LastBatchOfProducerDropped)
+                && !Bug::LastBatchOfProducerDropped.is_planted()
                 && self
                     .producers
                     .get(&header.producer_id)
@@ -245,11 +245,11 @@ impl<'a> Filter<'a> {
             return true;
         }
         let Some(key) = key else { return false };
-        if !record.has_value && (is_past_horizon || is_planted(Bug::TombstoneDroppedAtOnce)) {
+        if !record.has_value && (is_past_horizon || Bug::TombstoneDroppedAtOnce.is_planted()) {
             return false;
         }
         match self.map.get(key) {
-            Some(latest) if is_planted(Bug::LatestRecordDropped) => offset > latest,
+            Some(latest) if Bug::LatestRecordDropped.is_planted() => offset > latest,
             latest => latest.is_none_or(|latest| offset >= latest),
         }
     }

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::record_batch::BatchHeader;
 use crate::txn_index::{Aborted, AbortedSet};
 
@@ -36,7 +36,7 @@ impl OpenTransactions {
                 entry: None,
             };
         }
-        let has_batches = self.0.remove(&header.producer_id) && !is_planted(Bug::MarkerDroppedEarly);
+        let has_batches = self.0.remove(&header.producer_id) && !Bug::MarkerDroppedEarly.is_planted();
         DiscardDecision {
             may_discard: !has_batches,
             entry: aborted.filter(|_| has_batches),

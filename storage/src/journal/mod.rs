@@ -75,7 +75,7 @@ pub use record::{
 };
 
 use crate::disk::{Disk, DiskFile, is_full, write_all_at};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use group_state::JournalImage;
 use record::NodeRecord;
 use rewrite::BufferedAppends;
@@ -273,7 +273,7 @@ impl Journal {
     /// A group's state, as of the last append.
     pub fn group(&self, group: GroupId) -> Option<GroupState> {
         let mut state = self.state.lock().image.groups.get(&group).cloned();
-        if is_planted(Bug::CutBelowSyncedMark)
+        if Bug::CutBelowSyncedMark.is_planted()
             && let Some(state) = &mut state
         {
             state.synced_mark = None;

@@ -14,7 +14,7 @@ use super::reader::LogPosition;
 use super::segment::create_or_truncate;
 use super::{Log, LogFiles};
 use crate::disk::{DiskFile, write_all_at};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::{offset_index, time_index};
 
 /// Recent producer snapshots to keep: the newest, and a fallback in case it is torn.
@@ -64,7 +64,7 @@ impl LogFlush {
                 .inspect_err(|_| self.shared.mark_sync_failed())
                 .map_err(|error| LogError::io("sync a file in", &self.files.dir, error))?;
         }
-        if self.directory && !is_planted(Bug::NewFileWithoutDirectorySync) {
+        if self.directory && !Bug::NewFileWithoutDirectorySync.is_planted() {
             self.files.sync_dirs()?;
         }
         self.check_sound()

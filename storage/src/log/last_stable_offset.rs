@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::Log;
 use super::reader::{LogPosition, Watermarks};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 
 /// Maximum number of ended transactions tracked individually. Recovery of a whole log can exceed it before the commit
 /// point is known; the oldest are then merged, and wait for a later marker.
@@ -35,7 +35,7 @@ impl UnstableTxns {
     /// Records the marker offset of the transaction that started at `first`.
     pub(super) fn end_txn(&mut self, first: i64, marker: i64) {
         let location = self.open.remove(&first).flatten();
-        if is_planted(Bug::StableBeforeMarkerCommitted) {
+        if Bug::StableBeforeMarkerCommitted.is_planted() {
             return;
         }
         while self.ended.back().is_some_and(|(_, (later, _))| *later > first) {

@@ -15,7 +15,7 @@ use super::last_stable_offset::UnstableTxns;
 use super::read_committed::{SCAN_CHUNK_BYTES, segment_index};
 use super::{Log, Segment};
 use crate::disk::read_exact_at;
-use crate::planted::{Bug, Defect, is_planted};
+use crate::planted::{Bug, Defect};
 use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
@@ -262,7 +262,7 @@ impl Log {
         }
         producers.adopt_below(&self.producers, end);
         self.producers = producers;
-        if !is_planted(Bug::CutMarkerStillEnds) {
+        if !Bug::CutMarkerStillEnds.is_planted() {
             self.unstable.reset(end, self.producers.open_transactions());
         }
         self.publish_has_open_txn();

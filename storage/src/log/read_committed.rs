@@ -13,7 +13,7 @@ use super::read_checks::VerifyLevel;
 use super::reader::{Fetched, LogPosition, LogReader};
 use super::segment::Segment;
 use super::segment_txn_index::UnloadedAborts;
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::record_batch::Marker;
 use crate::txn_index::{self, Aborted, Finder};
 
@@ -102,7 +102,7 @@ impl LogReader {
         let path = self.files.path(segment.base_offset(), TXN_INDEX);
         if let Some(tally) = unloaded.tally {
             let content = self.files.read_rebuildable_file(&path)?.unwrap_or_default();
-            let entries = match is_planted(Bug::TxnIndexTrusted) {
+            let entries = match Bug::TxnIndexTrusted.is_planted() {
                 true => Some(txn_index::decode(&content).filter(|s| s.last_offset < until).collect()),
                 false => tally.find_in(&content),
             };

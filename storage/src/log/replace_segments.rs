@@ -24,7 +24,7 @@ use super::segment_txn_index::Aborts;
 use crate::compaction::CleanError;
 use crate::disk::{DiskFile, write_all_at};
 use crate::journal::CleanedSegment;
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::record_batch::BatchHeader;
 use crate::txn_index::{self, Aborted};
 use crate::{offset_index, time_index};
@@ -119,7 +119,7 @@ impl CleanedWriter {
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
-        if !is_planted(Bug::CleanedWithoutSync) {
+        if !Bug::CleanedWithoutSync.is_planted() {
             let path = || self.files.path(self.base_offset, &format!("{LOG}.{CLEANED}"));
             self.file
                 .sync_data()

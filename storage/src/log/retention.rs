@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::error::LogError;
 use super::files::SNAPSHOT;
 use super::{Log, Segment};
-use crate::planted::{Bug, Defect, is_planted};
+use crate::planted::{Bug, Defect};
 use crate::producer_state::ProducerStates;
 
 /// Local retention limits of a tiered log, which replace `retention.ms` and `retention.bytes`.
@@ -76,7 +76,7 @@ impl Log {
             let end = segments
                 .get(position + 1)
                 .map_or(self.reader.end().offset, |next| next.base_offset());
-            let goes_along = count > 0 && is_planted(Bug::RetentionDeletesActiveEnd);
+            let goes_along = count > 0 && Bug::RetentionDeletesActiveEnd.is_planted();
             let is_active = position + 1 == segments.len();
             if (end > mark && !goes_along) || (segment.size() == 0 && is_active) {
                 break;

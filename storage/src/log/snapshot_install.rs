@@ -19,7 +19,7 @@ use super::sibling_dirs::name_beside;
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::journal::{CleanedSegment, EpochStart};
 use crate::leader_epochs::LeaderEpochs;
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, HEADER_LEN, Marker, verify_crc};
 use crate::txn_index::{self, Aborted, Finder, Witness};
@@ -341,7 +341,7 @@ impl IncomingLog {
     /// is durable on return.
     pub fn finish(self, end: i64) -> Result<Vec<CleanedSegment>, IncomingError> {
         let is_complete = self.current.is_none() && self.segments.last().is_none_or(|last| last.end_offset == end);
-        if !is_complete && !is_planted(Bug::PartialInstall) {
+        if !is_complete && !Bug::PartialInstall.is_planted() {
             return Err(invalid("too few segments"));
         }
         let others = [
@@ -430,7 +430,7 @@ impl IncomingSegment {
 }
 
 fn sync(file: &dyn DiskFile) -> io::Result<()> {
-    match is_planted(Bug::InstallBeforeSync) {
+    match Bug::InstallBeforeSync.is_planted() {
         true => Ok(()),
         false => file.sync_data(),
     }

@@ -19,7 +19,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 
 /// Bytes of one entry.
 pub const ENTRY_SIZE: usize = 8;
@@ -191,7 +191,7 @@ impl<'a> OffsetIndexView<'a> {
     /// The last entry at or before `offset`.
     pub fn entry_at_or_before(&self, offset: i64) -> Option<OffsetEntry> {
         let mut slot = self.entries_below(offset.saturating_add(1));
-        if is_planted(Bug::IndexOffByOne) && slot < self.len() {
+        if Bug::IndexOffByOne.is_planted() && slot < self.len() {
             slot += 1;
         }
         slot.checked_sub(1).map(|slot| self.entry(slot))

@@ -7,7 +7,7 @@
 mod tests;
 
 use super::{NO_EPOCH, NO_SEQUENCE, ProducerStates, SequenceCheck, SequenceError, is_coordinator_batch};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::record_batch::{Admission, Admitted, BatchHeader, Guard, Marker};
 
 impl ProducerStates {
@@ -106,7 +106,7 @@ impl ProducerStates {
             Some(known) => guard.log_end < known.markers_below,
             None => guard.log_end < self.markers_below,
         };
-        if (guard.leader_epoch != leader_epoch || may_have_ended) && !is_planted(Bug::GuardOutlivesMarker) {
+        if (guard.leader_epoch != leader_epoch || may_have_ended) && !Bug::GuardOutlivesMarker.is_planted() {
             return Err(SequenceError::StaleGuard { producer_id });
         }
         // The coordinator has ended the earlier transaction, so its marker was lost, as in an unclean recovery. This transaction's

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::shard::Shard;
 use super::{records, txn_offsets};
@@ -17,7 +17,11 @@ impl Shard {
             if let Some(value) = &group.stored_metadata {
                 checkpoint.put(-1, &records::metadata_key(&group.id), value);
             }
-            for (part, value) in group.stored.iter().filter(|_| !is_planted(Bug::MembersNotInCheckpoint)) {
+            for (part, value) in group
+                .stored
+                .iter()
+                .filter(|_| !Bug::MembersNotInCheckpoint.is_planted())
+            {
                 checkpoint.put(-1, &part.encode_key(&group.id), value);
             }
             for (topic, partition, offset) in group.offsets.iter() {

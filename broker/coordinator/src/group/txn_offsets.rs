@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::Marker;
 
 use super::appends::{Change, TransactionalAppend, Waiter};
@@ -35,7 +35,7 @@ impl PendingOffsets {
     /// Whether an open transaction has an offset for this partition.
     pub(crate) fn contains(&self, topic: &str, partition: i32) -> bool {
         self.0.values().any(|offsets| offsets.get(topic, partition).is_some())
-            && !is_planted(Bug::PendingTakenForStable)
+            && !Bug::PendingTakenForStable.is_planted()
     }
 
     /// The partitions with pending offsets.
@@ -52,7 +52,7 @@ impl PendingOffsets {
     }
 
     pub(super) fn write_checkpoint(&self, group_id: &str, checkpoint: &mut checkpoint::Writer) {
-        for (producer_id, offsets) in self.0.iter().filter(|_| !is_planted(Bug::PendingNotInCheckpoint)) {
+        for (producer_id, offsets) in self.0.iter().filter(|_| !Bug::PendingNotInCheckpoint.is_planted()) {
             for (topic, partition, offset) in offsets.iter() {
                 let key = records::offset_key(group_id, topic, partition);
                 let key = [&PENDING_KEY_PREFIX[..], &producer_id.to_be_bytes(), &key].concat();
@@ -124,7 +124,7 @@ impl Shard {
             };
             let ended = group.pending.0.remove(&marker.producer_id);
             let committed = ended
-                .filter(|_| marker.commits || is_planted(Bug::AbortedOffsetsCount))
+                .filter(|_| marker.commits || Bug::AbortedOffsetsCount.is_planted())
                 .unwrap_or_default();
             for (topic, partition, offset) in committed.iter() {
                 let before = group.offsets.get(topic, partition);

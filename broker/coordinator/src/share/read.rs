@@ -8,7 +8,7 @@ use std::task::Waker;
 
 use storage::disk::read_exact_at;
 use storage::log::{Fetched, LogError, LogPosition};
-use storage::planted::{Bug, Defect, is_planted};
+use storage::planted::{Bug, Defect};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use storage::txn_index::Aborted;
 use weir_wire::Part;
@@ -133,7 +133,7 @@ pub fn find(
     waker: &Waker,
 ) -> Result<Found, ReadError> {
     let visible = Visible::of(partition.reader());
-    let limit = if is_planted(Bug::OpenRecordShared) {
+    let limit = if Bug::OpenRecordShared.is_planted() {
         visible.committed
     } else {
         visible.end(isolation)
@@ -235,7 +235,7 @@ impl BatchCollector {
         let next_abort = aborted.range((producer, base)..=(producer, i64::MAX)).next();
         let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
         let is_aborted = is_data
-            && !is_planted(Bug::AbortedRecordShared)
+            && !Bug::AbortedRecordShared.is_planted()
             && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
         self.found.batches.push(Batch {
             offsets: base..header.next_offset(),

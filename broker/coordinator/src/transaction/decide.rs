@@ -9,7 +9,7 @@
 //!   epoch after a timeout.
 
 use kafka_protocol::ResponseError;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::state::{Partitions, Producer, Status, Transaction};
 
@@ -109,7 +109,7 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, 
                 TransactionResponse {
                     producer: *producer,
                     unlisted: (partitions.difference(&stored.partitions))
-                        .filter(|_| !is_planted(Bug::UnlistedVouchedFor))
+                        .filter(|_| !Bug::UnlistedVouchedFor.is_planted())
                         .cloned()
                         .collect(),
                 }
@@ -131,7 +131,7 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, 
 
 /// Aborts an open transaction on the coordinator's initiative, fencing its producer.
 pub(super) fn abort(open: &Transaction, input: DecisionInput) -> Decision {
-    if is_planted(Bug::TimeOutKeepsEpoch) {
+    if Bug::TimeOutKeepsEpoch.is_planted() {
         return Decision::AbortFirst(to_prepared_state(open, false, input));
     }
     prepare_with_epoch_bump(open, false, input).map_or(Decision::NeedsId, Decision::AbortFirst)
@@ -156,8 +156,8 @@ fn init_producer(stored: &Transaction, known: Option<Producer>, timeout_ms: i32,
         // A retry after a lost response.
         Some(known) if Some(known) == stored.previous && !is_open => empty(current),
         Some(known) if known != current => reject(ResponseError::ProducerFenced),
-        _ if is_open && !is_planted(Bug::SuccessorLeavesOpen) => abort(stored, input),
-        _ if is_planted(Bug::SuccessorSharesEpoch) => empty(current),
+        _ if is_open && !Bug::SuccessorLeavesOpen.is_planted() => abort(stored, input),
+        _ if Bug::SuccessorSharesEpoch.is_planted() => empty(current),
         _ if current.is_epoch_exhausted() => init_with_new_id(known, timeout_ms, input),
         _ => empty(current.with_next_epoch()),
     }
@@ -183,7 +183,7 @@ fn add_partitions(stored: &Transaction, partitions: &Partitions, bumps_epoch: bo
         // Adding partitions proves that the producer has received its current epoch.
         previous: None,
         status: Status::Ongoing,
-        partitions: match is_planted(Bug::AddForgetsPartitions) {
+        partitions: match Bug::AddForgetsPartitions.is_planted() {
             true => partitions.clone(),
             false => stored.partitions.union(partitions).cloned().collect(),
         },
@@ -210,12 +210,12 @@ fn end_txn_v2(stored: &Transaction, producer: Producer, commits: bool, input: De
     if is_complete
         && (stored.previous == Some(producer) || (stored.bumps_epoch && is_previous_epoch(producer, stored.producer)))
     {
-        return match (stored.status == Status::CompleteCommit) == commits || is_planted(Bug::AbortTakenForRepeat) {
+        return match (stored.status == Status::CompleteCommit) == commits || Bug::AbortTakenForRepeat.is_planted() {
             true => Decision::Respond(Ok(stored.producer.into())),
             false => reject(ResponseError::InvalidTxnState),
         };
     }
-    let is_accepted = is_planted(Bug::LateEndHitsNext) && is_previous_epoch(producer, stored.producer);
+    let is_accepted = Bug::LateEndHitsNext.is_planted() && is_previous_epoch(producer, stored.producer);
     match check_producer(stored, if is_accepted { stored.producer } else { producer }) {
         Err(error) => reject(error),
         // An abort bumps the epoch even without an open transaction, because a batch may be in flight.

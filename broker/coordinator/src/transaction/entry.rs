@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::TransactionConfig;
 use super::decide::TransactionRequest;
@@ -80,10 +80,10 @@ impl Entry {
             let elapsed_ms = u64::try_from(now.wall_ms.saturating_sub(since_ms)).unwrap_or(0);
             full_ms.saturating_sub(elapsed_ms).max(grace_ms.min(full_ms))
         });
-        if is_planted(Bug::MarkersNotResumed) {
+        if Bug::MarkersNotResumed.is_planted() {
             self.pending_markers.clear();
         }
-        if is_planted(Bug::LoadedNeverTimesOut) && self.status() == Some(Status::Ongoing) {
+        if Bug::LoadedNeverTimesOut.is_planted() && self.status() == Some(Status::Ongoing) {
             self.due_ms = u64::MAX;
         }
     }

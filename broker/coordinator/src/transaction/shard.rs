@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::decide::{self, Decision, DecisionInput, TransactionRequest, TransactionResponse};
 use super::entry::{Entry, InFlight, QueuedRequest};
@@ -129,7 +129,7 @@ impl Shard {
             entry.in_flight = None;
             entry
                 .pending_markers
-                .retain(|partition| !written.contains(partition) && !is_planted(Bug::FailedMarkerCounts));
+                .retain(|partition| !written.contains(partition) && !Bug::FailedMarkerCounts.is_planted());
             if !entry.pending_markers.is_empty() {
                 let backoff_ms = INITIAL_BACKOFF_MS << entry.tries.min(16);
                 entry.due_ms = now.monotonic_ms.saturating_add(backoff_ms.min(MAX_BACKOFF_MS));
@@ -278,7 +278,7 @@ impl Runtime {
         }
         self.orders.push_back(Order::Markers {
             id: id.clone(),
-            producer: match is_planted(Bug::MarkersNameNextId) {
+            producer: match Bug::MarkersNameNextId.is_planted() {
                 true => decided.next_producer(),
                 false => decided.producer,
             },

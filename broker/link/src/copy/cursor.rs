@@ -6,7 +6,7 @@
 //! Offset gaps at the source are filled with empty batches, because the Raft log cannot have gaps.
 
 use bytes::Bytes;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, ProducedBatch, verify_crc, without_records};
 
 const MAX_BATCH_OFFSETS: i64 = i32::MAX as i64;
@@ -59,7 +59,7 @@ impl Cursor {
             end,
             last: last
                 .map(LastBatch::Local)
-                .filter(|_| !is_planted(Bug::LinkResumesUnseen)),
+                .filter(|_| !Bug::LinkResumesUnseen.is_planted()),
             is_compared: false,
             must_match: false,
             source_start: 0,

@@ -4,7 +4,7 @@
 //! So no node deletes its replica while the group may still need it.
 
 use storage::journal::GroupId;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use crate::Decision;
 use crate::image::{Image, Partition, Placement, TieBreakerEntry};
@@ -16,7 +16,7 @@ pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option
     if partition.target().eq(target.iter().copied()) {
         return None;
     }
-    let stays = |node: &&i32| !target.contains(node) && !is_planted(Bug::TargetDropsMembers);
+    let stays = |node: &&i32| !target.contains(node) && !Bug::TargetDropsMembers.is_planted();
     let rest = || partition.replicas.iter().filter(stays).copied();
     // A replica that was being removed counts as new, because the Raft group may have removed it already.
     let is_new = |node: &&i32| {

@@ -20,7 +20,7 @@ use storage::compaction::{
 };
 use storage::journal::{GroupId, Record};
 use storage::log::{HeaderWalk, LogConfig, LogError, Replacement, Step};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::disk_space::DiskSpaces;
 use super::segment_changes::SegmentChanges;
@@ -436,7 +436,7 @@ impl Cleaner {
                 return Ok(false);
             }
         }
-        if !is_planted(Bug::CleanedBeforeJournal) {
+        if !Bug::CleanedBeforeJournal.is_planted() {
             // After a failed sync, the next startup determines whether the old or the new segments are valid.
             self.context.journal.sync().map_err(|error| error.to_string())?;
         }
@@ -456,7 +456,7 @@ impl Cleaner {
             None => return Ok(false),
         }
         let in_place = [(partition.id, Record::CleanedInPlace)];
-        if is_planted(Bug::CleanedBeforeJournal) {
+        if Bug::CleanedBeforeJournal.is_planted() {
             return Ok(true);
         }
         let recorded = self

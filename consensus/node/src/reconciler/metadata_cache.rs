@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use consensus::AppendError;
 use parking_lot::Mutex;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -216,7 +216,7 @@ impl Metadata {
     /// Resets the appended image at the start of each leader epoch. After an error, nothing may be appended.
     fn prepare_append(&self, appended: &mut AppendedState, log: &Partition) -> Result<(), MetadataError> {
         let epoch = log.established_epoch();
-        if epoch.is_some() && appended.epoch != epoch && !is_planted(Bug::DecidedOnLostRecords) {
+        if epoch.is_some() && appended.epoch != epoch && !Bug::DecidedOnLostRecords.is_planted() {
             // Records appended in this node's previous epoch may be lost, and everything now in the log is committed.
             appended.state = self.committed_state(log)?;
             appended.epoch = epoch;

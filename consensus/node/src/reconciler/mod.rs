@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use storage::disk::is_full;
 use storage::journal::{CleanedSegment, GroupId, JournalError};
 use storage::log::{LogError, LogFiles, StopKind, install_dir};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use crate::base::log;
@@ -180,7 +180,7 @@ impl Reconciler {
     fn persist_commit_index(&self, before: &Image, after: &Image) -> Result<(), MetadataError> {
         let is_new = before.offset() != after.offset();
         let metadata = self.hosted.metadata();
-        if !metadata.has_company() || !is_new || is_planted(Bug::DeedsNotNoted) {
+        if !metadata.has_company() || !is_new || Bug::DeedsNotNoted.is_planted() {
             return Ok(());
         }
         let recorded = metadata.with_replica(|replica| {
@@ -408,7 +408,7 @@ impl Reconciler {
     /// Whether the image refers to this node's current data directory. An older image describes the replicas of a
     /// replaced disk; recreating those would let them vote without their Raft state.
     fn is_data_dir_registered(&self, image: &Image) -> bool {
-        is_planted(Bug::EmptyDiskVotes)
+        Bug::EmptyDiskVotes.is_planted()
             || self.identity.is_none_or(|identity| {
                 let known = image.broker(self.node_id).and_then(|broker| broker.directory);
                 // The bootstrap node registers its directory later.

@@ -17,7 +17,7 @@ use consensus::{Append, AppendError};
 use model::{Error, Result};
 use parking_lot::Mutex;
 use storage::log::LogPosition;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, ProducedBatch};
 use tokio::sync::watch;
 
@@ -133,7 +133,7 @@ impl Table {
 
     /// Blocks table writes until all Kafka transactions are finished and applied. The caller must hold the gate.
     pub(crate) fn check_no_transaction(&self) -> Result<(), Blocked> {
-        if is_planted(Bug::WriteBehindOpenTransaction) {
+        if Bug::WriteBehindOpenTransaction.is_planted() {
             return Ok(());
         }
         if self.reader.is_in_transaction() {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{KEYS, LogFiles, Segment};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use storage::txn_index::Aborted;
 
@@ -92,7 +92,7 @@ impl SegmentCoverage {
 
     /// Whether a segment still starts with this prefix.
     fn matches(&self, segment: &Segment) -> bool {
-        if is_planted(Bug::KeyListOfAnotherState) {
+        if Bug::KeyListOfAnotherState.is_planted() {
             return self.base == segment.base_offset();
         }
         let size = segment.size();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{Error, Result};
 use storage::log::{KEYS, LogFiles, NewFile, Segment};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::BatchHeader;
 use storage::txn_index::{Aborted, AbortedSet};
 
@@ -79,13 +79,13 @@ impl KeyListWriter {
             let at = position + at as u64;
             self.covered.last = LastBatch::new(at, header);
             self.covered.next_offset = header.next_offset();
-            if self.aborted.1.of(header).is_some() && !is_planted(Bug::AbortedRowListed) {
+            if self.aborted.1.of(header).is_some() && !Bug::AbortedRowListed.is_planted() {
                 return Ok(());
             }
             let times = table.write_times(header, batch)?;
             let at = Some((0, at));
             for_each_key(header, batch, at, table.max_decompressed, |key, location, value| {
-                if value.is_none() && is_planted(Bug::DeletionNotListed) {
+                if value.is_none() && Bug::DeletionNotListed.is_planted() {
                     return;
                 }
                 let hash = table.keydir.hash(key);

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use model::{Error, Result};
 use node::metadata::decide::is_table;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::part::{PartResult, assign_offsets, build_batch};
 use super::unique_values::TxnValues;
@@ -201,7 +201,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
 /// Waits until the records on which the outcomes depend are durable.
 async fn await_dependencies(parts: &[TxnPart], results: &[PartResult]) -> Result<()> {
     for (part, results) in parts.iter().zip(results) {
-        if let Some(end) = results.depends_on.filter(|_| !is_planted(Bug::DecidedOnUncommitted)) {
+        if let Some(end) = results.depends_on.filter(|_| !Bug::DecidedOnUncommitted.is_planted()) {
             part.table.await_commit(end).await?;
         }
         if part.table.is_partitioned() && part.table.has_unique_index() {

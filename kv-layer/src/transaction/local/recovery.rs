@@ -7,7 +7,7 @@ use model::{Error, Result};
 use node::Partition;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::in_flight::{InFlightPart, decision_key};
 use crate::store::{OnlyIf, Write};
@@ -132,7 +132,7 @@ impl LocalCoordinator {
             .keep_uncleaned(Some(from.min(table.partition.uncleaned_from())));
         let written = find_txn_ids(table, from, end)?;
         for (txn_id, part) in parts {
-            if !written.contains_key(&txn_id) || is_planted(Bug::DecisionCarriedOutTwice) {
+            if !written.contains_key(&txn_id) || Bug::DecisionCarriedOutTwice.is_planted() {
                 let appended = table.append_locked_rows(&part.rows).await?;
                 table.settled(appended).await?;
             }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use model::{Error, Index, Result, encode};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use crate::runtime::yield_now;
 use crate::store::{Constraint, UniqueState, key_text};
@@ -176,7 +176,7 @@ impl Table {
         // Records from before the constraint have no claims, so they must be in the index.
         self.index_all_appended().await?;
         let mut duplicates = None;
-        if is_planted(Bug::SharedValuesSoughtFirst) {
+        if Bug::SharedValuesSoughtFirst.is_planted() {
             duplicates = Some(self.find_duplicates(constraint).await?);
         }
         if !constraint.state.borrow().blocks_writes() {

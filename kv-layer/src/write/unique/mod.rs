@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::{Append, AppendError};
 use model::{Error, Result};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::{BatchError, ProducedBatch, Record};
 
 use crate::store::{Blocked, Constraint, KeyHash, Lock, OnlyIf, UniqueKeys, Violation, Write, key_text};
@@ -71,7 +71,7 @@ impl Table {
 
     /// The lock of a transaction that may take or free one of these values. The caller must hold the gate.
     pub(crate) fn find_value_lock(&self, encoded: &UniqueKeys) -> Option<Arc<Lock>> {
-        if !self.locks.any_locked() || is_planted(Bug::HeldValueTaken) {
+        if !self.locks.any_locked() || Bug::HeldValueTaken.is_planted() {
             return None;
         }
         let constraints = encoded
@@ -92,7 +92,7 @@ impl Table {
     /// The rows that currently have a value, including uncommitted ones.
     pub(super) fn value_owners(&self, constraint: &Constraint, value: &[u8]) -> Vec<ValueOwner> {
         let mut owners = Vec::new();
-        if !is_planted(Bug::UniqueWithoutWindow) {
+        if !Bug::UniqueWithoutWindow.is_planted() {
             let claims = constraint.claims.lock();
             owners.extend(claims.get(value).iter().map(|claim| ValueOwner {
                 hash: claim.hash,
@@ -137,7 +137,7 @@ impl Table {
             return Ok(None);
         }
         if let Some(duplicate) = self.partition.repeat_of(batch, now_ms)?
-            && !is_planted(Bug::RepeatCheckedAgain)
+            && !Bug::RepeatCheckedAgain.is_planted()
         {
             return Ok(Some(duplicate));
         }

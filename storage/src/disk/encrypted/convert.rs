@@ -18,7 +18,7 @@ use super::{
     skips_file_encryption,
 };
 use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, remove_if_there, replace_file, write_all_at};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::ring::{RingName, reencrypt_ring};
 
 const COPY_CHUNK_BYTES: u64 = 1 << 20;
@@ -184,7 +184,7 @@ impl ConversionPass {
             read_exact_at(&*old, chunk, position)?;
             write_all_at(&*new, &[chunk], position)?;
         }
-        if !is_planted(Bug::ConvertedWithoutSync) {
+        if !Bug::ConvertedWithoutSync.is_planted() {
             new.sync_data()?;
         }
         inner.rename(&temporary, path)?;

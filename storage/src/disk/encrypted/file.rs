@@ -15,7 +15,7 @@ use super::cipher::{BLOCK, Cipher};
 use super::header::{HEADER_LEN, Header};
 use super::{KEYRING, Keys};
 use crate::disk::{DiskFile, write_all_at};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 
 /// Maximum size of one read and of one write, which bounds their temporary buffers.
 const MAX_READ: usize = 256 << 10;
@@ -163,7 +163,7 @@ impl EncryptedFile {
         cipher.encrypt(&mut chain, span.prefix_len)?;
         let header_bytes = header.encode();
         // Rewrite even a cached header: after a failed sync it may be missing from the device.
-        let mut done = match found.is_some() && is_planted(Bug::HeaderWrittenOnce) {
+        let mut done = match found.is_some() && Bug::HeaderWrittenOnce.is_planted() {
             true => header_bytes.len(),
             false => 0,
         };
@@ -262,7 +262,7 @@ impl DiskFile for EncryptedFile {
 
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         if position == 0
-            && !is_planted(Bug::HeaderOfTheCacheTrusted)
+            && !Bug::HeaderOfTheCacheTrusted.is_planted()
             && self.read_header(READ_UNCACHED)? != self.header()?
         {
             return self.read_zeroes(buf, position);

@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 use super::cipher::cipher_error;
 use super::{EncryptionError, Entropy};
 use crate::disk::{Disk, read_exact_at, replace_file};
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 
 /// The keyring's file in the data directory.
 pub const KEYRING: &str = "weir.keyring";
@@ -263,7 +263,7 @@ impl Keyring {
         let ring = match found {
             Some(ring) if ring.master == master.id() && ring.is_converting == is_converting && !ring.needs_repair => {
                 // The previous process may have been killed between the rename and the directory sync.
-                if !is_planted(Bug::KeyringUsedUnsynced) {
+                if !Bug::KeyringUsedUnsynced.is_planted() {
                     disk.sync_dir(dir).map_err(EncryptionError::io("sync", dir))?;
                 }
                 return Ok(ring);

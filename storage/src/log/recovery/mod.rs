@@ -31,7 +31,7 @@ use super::replace_segments::RENAME_ORDER;
 use super::{Log, LogConfig, Segment};
 use crate::journal::{GroupState, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
-use crate::planted::{Bug, is_planted};
+use crate::planted::Bug;
 use crate::record_batch::BatchHeader;
 use crate::ring::RingBatches;
 pub use corrupt::still_damaged;
@@ -455,7 +455,7 @@ impl Recovery<'_> {
             log.shared
                 .set_durable_snapshot(log.snapshots.last().copied().unwrap_or(0));
         }
-        if is_planted(Bug::DedupeStateLostAtRestart) {
+        if Bug::DedupeStateLostAtRestart.is_planted() {
             log.producers = self.config.empty_producers();
         }
         if self.stop != StopKind::Clean {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use node::metadata::image::Image;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::group::ConsumerGroup;
 use super::member::{Member, PARTITION_BYTES, Profile};
@@ -196,7 +196,7 @@ pub(crate) fn resume_deadlines(group: &mut ConsumerGroup, runtime: &mut Runtime)
     let group_timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group
         .members_mut()
-        .filter(|_| !is_planted(Bug::LoadedMemberNeverExpires))
+        .filter(|_| !Bug::LoadedMemberNeverExpires.is_planted())
     {
         let classic = member.profile.classic.as_ref();
         let timeout_ms = classic.map_or(group_timeout_ms, |classic| classic.session_timeout_ms);

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use node::metadata::image::Image;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::group::ConsumerGroup;
@@ -30,7 +30,7 @@ pub(super) fn next_assignment(
     let can_move = match current.state {
         MemberState::Stable => current.epoch != group.target_epoch(),
         MemberState::Revoking => {
-            !may_still_own_any(owned, &current.revoking) || is_planted(Bug::RevocationTakenForDone)
+            !may_still_own_any(owned, &current.revoking) || Bug::RevocationTakenForDone.is_planted()
         }
         MemberState::Waiting => true,
     };
@@ -73,7 +73,7 @@ fn step_towards_target(
             continue;
         }
         // A partition that this member has just revoked is free.
-        if group.is_owned(partition) && !current.revoking.contains(partition) && !is_planted(Bug::HeldPartitionGiven) {
+        if group.is_owned(partition) && !current.revoking.contains(partition) && !Bug::HeldPartitionGiven.is_planted() {
             state = MemberState::Waiting;
         } else {
             assigned.push((partition, epoch));

@@ -10,7 +10,7 @@ mod tests;
 use std::sync::Arc;
 
 use node::metadata::image::Image;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::group::ShareGroup;
 use super::member::Member;
@@ -31,7 +31,7 @@ pub(super) fn assignable_partitions(
         states
             .initializing
             .get(&id)
-            .filter(|_| is_planted(Bug::ShareAssignedWithoutState))
+            .filter(|_| Bug::ShareAssignedWithoutState.is_planted())
     };
     let listed = id.and_then(|id| Some((id, states.initialized.get(&id).or_else(|| too_early(id))?)));
     listed

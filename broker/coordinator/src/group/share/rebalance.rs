@@ -1,7 +1,7 @@
 //! Rebalances a share group: membership changes, epochs and target assignments.
 
 use node::metadata::image::Image;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::group::ShareGroup;
 use super::member::{CurrentAssignment, PARTITION_BYTES};
@@ -32,7 +32,7 @@ pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: 
 pub(super) fn targets_are_outdated(group: &mut ShareGroup, image: &Image) -> bool {
     if group.data.cache.targets_current
         || group.target_epoch() != group.epoch()
-        || is_planted(Bug::ShareNewStatesUnassigned)
+        || Bug::ShareNewStatesUnassigned.is_planted()
     {
         return false;
     }
@@ -127,7 +127,7 @@ pub(crate) fn resume_timers(group: &mut ShareGroup, runtime: &mut Runtime) {
             .deadlines
             .set_if_absent(DeadlineKind::Heartbeat, timeout_ms, runtime);
     }
-    let is_deleting = !group.state_partitions().deleting.is_empty() && !is_planted(Bug::ShareDeletionNotResumed);
+    let is_deleting = !group.state_partitions().deleting.is_empty() && !Bug::ShareDeletionNotResumed.is_planted();
     if is_deleting || !group.state_partitions().initializing.is_empty() {
         state_requests::back_off(group, runtime);
     }

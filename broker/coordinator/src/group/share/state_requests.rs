@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::group::ShareGroup;
@@ -166,7 +166,7 @@ pub(super) fn initialize(
     runtime: &mut Runtime,
 ) {
     if offsets.keys().any(|&it| group.state_partitions().is_initializing(it))
-        && !is_planted(Bug::ShareStateAskedInSameEpoch)
+        && !Bug::ShareStateAskedInSameEpoch.is_planted()
     {
         group.bump_epoch(group.metadata_hash());
         runtime.counters.share_epochs += 1;
@@ -237,7 +237,7 @@ pub(super) fn append_changes_and_intent(group: &mut Group, runtime: &mut Runtime
     if let Some(work) = runtime.share_orders.pending.get_mut(&group.id)
         && !std::mem::replace(&mut work.intent_appended, true)
     {
-        if is_planted(Bug::ShareOrderBeforeRecord) {
+        if Bug::ShareOrderBeforeRecord.is_planted() {
             return runtime.share_orders.ready.push_back(work.order.clone());
         }
         let append = group.records_append.and_then(|id| runtime.appends.get_mut(id));

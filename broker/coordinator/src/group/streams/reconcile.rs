@@ -5,7 +5,7 @@
 //! them. Roles change in place, so that state stores stay open: an active task becomes a standby during revocation, and
 //! a standby remains until it can become active.
 
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::group::StreamsGroup;
 use super::member::{CurrentAssignment, Member, OwnedTasks, Role, Task, Tasks};
@@ -20,7 +20,7 @@ pub(super) fn next_assignment(
 ) -> Option<CurrentAssignment> {
     let current = &member.current;
     let may_own = |tasks: &OwnedTasks| {
-        let if_omitted = !is_planted(Bug::SilenceTakenForRevocation);
+        let if_omitted = !Bug::SilenceTakenForRevocation.is_planted();
         owned.map_or(if_omitted, |owned| tasks.keys().any(|task| owned.contains(task)))
     };
     let epoch_while_revoking = match current.state {
@@ -82,6 +82,6 @@ fn can_take_task(group: &StreamsGroup, member: &Member, role: Role, task: Task) 
     let own = [Role::Active, Role::Standby].into_iter();
     let own = own.filter(|role| member.current.assigned.contains_key(&(*role, task)));
     let is_twice_in_process = in_process.count() > own.count();
-    (!is_active_twice || is_planted(Bug::HeldTaskGiven))
-        && (!is_twice_in_process || is_planted(Bug::TaskTwiceInProcess))
+    (!is_active_twice || Bug::HeldTaskGiven.is_planted())
+        && (!is_twice_in_process || Bug::TaskTwiceInProcess.is_planted())
 }

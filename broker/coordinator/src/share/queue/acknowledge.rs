@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use kafka_protocol::ResponseError;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::{Cause, DeliveryState, OffsetRun, Queue};
 use crate::share::{Refused, Rules};
@@ -88,14 +88,14 @@ impl Queue {
             let offset = run.offsets.start;
             match (&mut run.state, ack.verdict) {
                 (DeliveryState::Acquired { member, .. }, _)
-                    if &**member != sender && !is_planted(Bug::VerdictOfOtherCounts) =>
+                    if &**member != sender && !Bug::VerdictOfOtherCounts.is_planted() =>
                 {
                     return invalid(format!("Offset {offset} is acquired by another member."));
                 }
                 (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if !rules.may_renew => {
                     return invalid("Lock renewal is disabled: share.renew.acknowledge.enable is false.".into());
                 }
-                (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if is_planted(Bug::RenewalInVain) => {}
+                (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if Bug::RenewalInVain.is_planted() => {}
                 (DeliveryState::Acquired { until_ms, .. }, AcknowledgeType::Renew) => *until_ms = renewed_ms,
                 (DeliveryState::Acquired { .. }, AcknowledgeType::Accept) => run.state = DeliveryState::Accepted,
                 (DeliveryState::Acquired { .. }, AcknowledgeType::Gap) => run.state = DeliveryState::Archived,

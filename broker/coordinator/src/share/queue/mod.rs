@@ -26,7 +26,7 @@ mod tests;
 use std::ops::Range;
 use std::sync::Arc;
 
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 pub use acknowledge::{AcknowledgeType, Acknowledgement};
 pub use acquire::{AcquireRequest, Acquired, Batch};
@@ -136,7 +136,7 @@ impl Queue {
         for span in &stored.spans {
             let offsets = span.first.max(queue.end_offset())..span.last.saturating_add(1);
             let state = match span.state {
-                Span::ACCEPTED if !is_planted(Bug::AcceptedLoadedAsAvailable) => DeliveryState::Accepted,
+                Span::ACCEPTED if !Bug::AcceptedLoadedAsAvailable.is_planted() => DeliveryState::Accepted,
                 Span::ARCHIVED => DeliveryState::Archived,
                 Span::ARCHIVING if span.deliveries < rules.delivery_limit => DeliveryState::Archiving(Cause::Rejected),
                 Span::ARCHIVING => DeliveryState::Archiving(Cause::Exhausted),
@@ -192,7 +192,7 @@ impl Queue {
         let spans = self.runs.iter().filter_map(|run| {
             let (state, deliveries) = match run.state {
                 DeliveryState::Available => (Span::AVAILABLE, run.deliveries),
-                DeliveryState::Acquired { .. } if is_planted(Bug::HeldSavedAsSettled) => {
+                DeliveryState::Acquired { .. } if Bug::HeldSavedAsSettled.is_planted() => {
                     (Span::ARCHIVED, run.deliveries)
                 }
                 // A delivery in progress is not counted.
@@ -236,7 +236,7 @@ impl Queue {
     /// Records that the coordinator has committed this version.
     pub fn saved(&mut self, version: Version) {
         assert!(version <= self.version, "only what has happened is saved");
-        let version = if is_planted(Bug::SaveCoversLaterChanges) {
+        let version = if Bug::SaveCoversLaterChanges.is_planted() {
             self.version
         } else {
             version

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 use storage::journal::GroupId;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use uuid::Uuid;
 
@@ -68,7 +68,7 @@ impl MetadataCatchUp {
                 Err(TryRecvError::Closed) => request(),
             },
             Some(applying) => applying,
-            None if is_planted(Bug::MoveByOldMetadata) => MetadataCatchUp::Applying(0),
+            None if Bug::MoveByOldMetadata.is_planted() => MetadataCatchUp::Applying(0),
             None => request(),
         }
     }

@@ -14,7 +14,7 @@ use remote::Pointer;
 use storage::disk::{NoSpace, read_exact_at};
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use crate::base::{METADATA_TOPIC_ID, log};
 use crate::node::Node;
@@ -264,7 +264,7 @@ impl Node {
         for segment in manifest.segments.iter().copied().enumerate() {
             match self.transfer_segment(partition, &mut incoming, segment, source, bytes) {
                 Ok(()) => {}
-                Err(InstallError::BrokeOff(_)) if is_planted(Bug::PartialInstall) => break,
+                Err(InstallError::BrokeOff(_)) if Bug::PartialInstall.is_planted() => break,
                 Err(error @ InstallError::BrokeOff(_)) => return incoming.pause().map_err(Into::into).and(Err(error)),
                 Err(error) => {
                     if matches!(error, InstallError::Refused(IncomingError::Wrong(_))) {

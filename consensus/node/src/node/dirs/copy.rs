@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use storage::disk::{DiskFile, read_exact_at, remove_if_there, write_all_at};
 use storage::log::{CLEANED, DELETED, ENTRIES, INDEX, KEYS, LOG, LogFiles, LogReader, Segment, TIME_INDEX, parse_name};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use crate::store::dirs::LogDir;
 
@@ -136,7 +136,7 @@ impl LogCopy {
                 _ => self.precopied.get(&entry.name).copied().filter(|it| *it == len),
             };
             if from != Some(len) {
-                let syncs = !is_planted(Bug::MovedBeforeSync);
+                let syncs = !Bug::MovedBeforeSync.is_planted();
                 self.copy_range(&entry.name, &*file, from.unwrap_or(0)..len, syncs)?;
             }
         }

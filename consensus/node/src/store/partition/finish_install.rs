@@ -13,7 +13,7 @@ use storage::journal::{
     Anchor, Caching, Checkpoint, CleanedSegment, GroupId, GroupState, HardState, Journal, JournalError, Record,
 };
 use storage::log::{LogError, LogPosition, install_dir};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 
 use super::Partition;
 use crate::data_dir::partition_dir::{dir_exists, remove_or_mark_stray};
@@ -59,7 +59,7 @@ pub(crate) fn journal_records(
 ) -> impl Iterator<Item = Record> + use<> {
     let Manifest { end, index, term, .. } = *manifest;
     // Keep the replica's term and vote, but the term must be at least that of the installed log.
-    let hard_state = match known.hard_state.term >= term && !is_planted(Bug::InstallDropsVote) {
+    let hard_state = match known.hard_state.term >= term && !Bug::InstallDropsVote.is_planted() {
         true => known.hard_state,
         false => HardState { term, vote: 0 },
     };

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use consensus::ReplicaError;
 use storage::journal::{GroupId, Home, Moving, Record};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::open::OpenPartition;
@@ -40,7 +40,7 @@ impl OpenPartition<'_> {
             return Err(ReplicaError::Poisoned(reason.to_owned()));
         }
         if self.state.home.moving == Moving::Arriving {
-            if !is_planted(Bug::MovedBeforeJournal) {
+            if !Bug::MovedBeforeJournal.is_planted() {
                 self.journal.sync()?;
             }
             let unavailable =

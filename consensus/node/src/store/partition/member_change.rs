@@ -11,7 +11,7 @@ use consensus::{Replica, ReplicaError};
 use storage::disk::{Disk, move_dir};
 use storage::journal::{Home, Record};
 use storage::log::StopKind;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::open::OpenPartition;
@@ -45,7 +45,7 @@ impl OpenPartition<'_> {
                 Some(remote) => self.recover_unclean_tiered(recovery.term, remote),
                 None => self.recover_unclean(recovery.term),
             },
-            _ if self.state.member.is_some() && !is_planted(Bug::SuccessorKeepsLog) => {
+            _ if self.state.member.is_some() && !Bug::SuccessorKeepsLog.is_planted() => {
                 self.retire_log(is_excluded).map_err(unavailable)?;
                 self.write_journal(vec![Record::GroupRemoved, own])
             }

@@ -33,7 +33,7 @@ use consensus::{Append, AppendError, BatchEnd, Durability, Fate, Leadership, Rep
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::log::LogReader;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::producer_state::ProducerStates;
 use storage::record_batch::ProducedBatch;
 
@@ -222,9 +222,9 @@ impl Partition {
     /// Whether a batch is committed, still pending, or overwritten by another leader.
     pub fn fate(&self, end: BatchEnd) -> Fate {
         match end.fate(&self.reader) {
-            _ if is_planted(Bug::AckBeforeSync) => Fate::Committed,
+            _ if Bug::AckBeforeSync.is_planted() => Fate::Committed,
             Fate::Overruled
-                if is_planted(Bug::IdBlockByOffset) && self.id.topic_id == crate::base::METADATA_TOPIC_ID =>
+                if Bug::IdBlockByOffset.is_planted() && self.id.topic_id == crate::base::METADATA_TOPIC_ID =>
             {
                 Fate::Committed
             }

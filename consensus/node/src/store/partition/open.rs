@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use storage::disk::{is_lost, remove_if_there, write_all_at};
 use storage::journal::{GroupId, GroupState, Journal};
 use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, StopKind};
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::remote_recovery::RemoteRecoveries;
@@ -122,7 +122,7 @@ impl OpenPartition<'_> {
         };
         let mut recovered = match recovered {
             Err(LogError::Damaged(damage)) => unreadable(damage.to_string()),
-            Err(error) if is_planted(Bug::RefusalTakenForDamage) => unreadable(error.to_string()),
+            Err(error) if Bug::RefusalTakenForDamage.is_planted() => unreadable(error.to_string()),
             recovered => recovered.map_err(|error| ReplicaError::Unavailable(error.to_string()))?,
         };
         if let Some(damage) = &recovered.damage {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use tokio::sync::oneshot;
 
 use super::Partition;
@@ -124,7 +124,7 @@ impl Partition {
     /// Like [`Partition::confirm_lead`], for a result that was read in `epoch`, which may have ended.
     pub fn confirm_lead_in(&self, epoch: i32) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
-        if !self.has_company() || is_planted(Bug::DeposedCoordinatorAnswers) {
+        if !self.has_company() || Bug::DeposedCoordinatorAnswers.is_planted() {
             _ = sender.send(());
         } else if self.leader_epoch() == Some(epoch) {
             self.replication.reads.0.lock().push(Some(epoch), sender);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::Result;
-use storage::planted::{Bug, is_planted};
+use storage::planted::Bug;
 use storage::record_batch::Records;
 
 use crate::store::{Row, for_each_batch, read_log, unavailable};
@@ -30,7 +30,7 @@ impl RowsSince {
         let table = &self.table;
         let limit = table.reader.high_watermark();
         let from = self.next.max(table.reader.start_offset());
-        if from >= limit.offset || is_planted(Bug::RowsSinceSavedLost) {
+        if from >= limit.offset || Bug::RowsSinceSavedLost.is_planted() {
             return Ok(false);
         }
         let Some(bytes) = read_log(&table.reader, from, limit)? else {
