@@ -9,7 +9,6 @@ mod links;
 mod remote_state;
 pub mod serve;
 mod task;
-mod views;
 pub mod wire;
 
 pub use weir_cli as cli;

@@ -16,7 +16,7 @@ NOT_PRODUCT = ("tests", "bench", "compat-tests")
 # The crates that make up the broker, and which of them each may depend on, directly or not. Any other product crate may depend on
 # none of them, except as listed in LIBRARIES.
 BASE = {"weir-wire", "weir-metrics", "weir-coordinator", "weir-config"}
-SERVER = {"weir-network", "weir-registry", "weir-kafka", "weir-gateways"}
+SERVER = {"weir-network", "weir-registry", "weir-kafka", "weir-gateways", "weir-view-runtime"}
 BROKER_CRATES: dict[str, set[str]] = {
     "weir-wire": set(),
     "weir-metrics": {"weir-wire"},
@@ -25,6 +25,7 @@ BROKER_CRATES: dict[str, set[str]] = {
     "weir-network": BASE,
     "weir-registry": BASE | {"weir-network"},
     "weir-kafka": BASE | {"weir-network", "weir-registry"},
+    "weir-view-runtime": BASE | {"weir-network", "weir-registry", "weir-kafka"},
     "weir-health": set(),
     "weir-gateways": BASE | {"weir-network", "weir-registry", "weir-health"},
     "weir-cli": BASE | {"weir-health"},

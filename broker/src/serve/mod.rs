@@ -52,7 +52,7 @@ use weir_network::traces::Traces;
 use self::ephemeral::EphemeralDir;
 use self::gateways::Gateways;
 use self::maintenance::Maintenance;
-use crate::views::Views;
+use crate::task::BackgroundTask;
 use crate::{links, remote_state};
 use advertised_check::Environment;
 pub use error::ServeError;
@@ -273,7 +273,7 @@ async fn serve(
     let admin_paths = gateways.open();
     let links = links::start(&context, gateways.internal_client(), &metrics);
     let remote_state = remote_state::start(&context, gateways.internal_client());
-    let views = Views::start(&context, &tables, &metrics);
+    let views = BackgroundTask::start(|stop_rx| weir_view_runtime::Views::start(&context, &tables, &metrics, stop_rx));
     watchdog::start(&context, &tables, &metrics);
     for listener in listeners {
         listener.serve(&server, &authenticators);

@@ -20,6 +20,8 @@ use super::source::checked_records;
 use super::stall::StallDetector;
 use super::{View, Views};
 
+const LOG_TARGET: &str = "broker::views::replica";
+
 /// How often a follower applies its log and checks whether it leads.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a repeated failure.
@@ -109,7 +111,7 @@ pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
         task.must_reload |= result.is_err();
         let mut pause = FOLLOW_INTERVAL;
         if let Err(problem) = result.unwrap_or_else(|_| Err("internal error: see the broker's log".to_owned())) {
-            tracing::debug!(partition = %replica.partition, problem, "the view cannot continue; will retry");
+            tracing::debug!(target: LOG_TARGET, partition = %replica.partition, problem, "the view cannot continue; will retry");
             replica.stall.lock().record_failure(problem, Instant::now());
             if failed_at
                 .replace(Instant::now())

@@ -1,4 +1,4 @@
-//! The runtime of materialized views. The logic is in `weir-view`; this module does the I/O.
+//! The runtime of materialized views. The logic is in `weir-view`; this crate does the I/O.
 //!
 //! Each local replica of a view has a task ([`replica`]) that follows its log, and that [pulls](leader) from the source's leaders while
 //! it leads. [`source`] answers those pulls, [`readers`] holds back reads until a view is fresh enough, and [`rpc`] connects the brokers.
@@ -24,14 +24,13 @@ use storage::journal::GroupId;
 use tables::{Layout, Tables, ViewService, is_view};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 use uuid::Uuid;
 use weir_kafka::api::Context;
 use weir_metrics::Metrics;
 use weir_view::{Definition, Mapper, RESUME_SETTING, SETTING};
 
-use crate::task::BackgroundTask;
 use cache::BatchCache;
 use replica::Replica;
 
@@ -41,7 +40,8 @@ const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 const MIN_SUPERVISE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The views of one broker.
-pub(crate) struct Views {
+#[doc(hidden)]
+pub struct Views {
     context: Arc<Context>,
     node: Arc<Node>,
     tables: Arc<Tables>,
@@ -66,8 +66,13 @@ struct View {
 }
 
 impl Views {
-    /// Call this after the schema registry is set up. No view appends after the task has stopped.
-    pub(crate) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) -> BackgroundTask {
+    /// Call this after the schema registry is set up. The task ends after `stop_rx` completes, and then no view appends.
+    pub fn start(
+        context: &Arc<Context>,
+        tables: &Arc<Tables>,
+        metrics: &Metrics,
+        stop_rx: oneshot::Receiver<()>,
+    ) -> JoinHandle<()> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let views = Arc::new(Views {
             context: context.clone(),
@@ -85,7 +90,7 @@ impl Views {
             let views = views.clone();
             cluster.serve_views(move |request| Box::pin(views.clone().respond(request)));
         }
-        BackgroundTask::start(|stop_rx| tokio::spawn(views.supervise(stop_rx)))
+        tokio::spawn(views.supervise(stop_rx))
     }
 
     async fn supervise(self: Arc<Self>, mut stop_rx: oneshot::Receiver<()>) {
