@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use crate::starter::{Weir, log};
@@ -62,9 +63,9 @@ fn take_data(mut broker: Weir) -> tempfile::TempDir {
 
 /// Starts one of three nodes in the background.
 fn start_node(node: i32, data: tempfile::TempDir, secret: &Path) -> std::thread::JoinHandle<Weir> {
-    // No other test has these addresses.
-    let process = 1 + std::process::id() % 250;
-    let nodes = [1, 2, 3].map(|node| format!("{node}@127.{process}.217.{node}:9391"));
+    static SUBNET: LazyLock<String> = LazyLock::new(crate::starter::unique_subnet);
+    let subnet = &*SUBNET;
+    let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391"));
     let secret = secret.to_owned();
     std::thread::spawn(move || {
         Weir::start_with(data, |command| {

@@ -15,12 +15,10 @@ mod scattered;
 
 const KEYS: usize = 24;
 
-/// A cluster in which each node has two log directories. `subnet` keeps the clusters of this file apart from all others.
-fn cluster(subnet: u8, size: usize) -> Vec<Weir> {
-    let process = 1 + std::process::id() % 250;
-    let nodes: Vec<_> = (1..=size)
-        .map(|node| format!("{node}@127.{process}.{subnet}.{node}:9391"))
-        .collect();
+/// A cluster in which each node has two log directories.
+fn cluster(size: usize) -> Vec<Weir> {
+    let subnet = crate::starter::unique_subnet();
+    let nodes: Vec<_> = (1..=size).map(|node| format!("{node}@{subnet}.{node}:9391")).collect();
     let start = |node: usize| {
         let (nodes, data) = (nodes.join(","), tempfile::tempdir().unwrap());
         std::thread::spawn(move || {
@@ -149,7 +147,7 @@ fn create(broker: &Weir, partitions: &str) {
 
 #[test]
 fn replicated_table_loses_no_key_when_log_directory_fails() {
-    let brokers = cluster(200, 3);
+    let brokers = cluster(3);
     create(&brokers[0], "12");
     for key in keys() {
         retry_http(&brokers[0], &format!("PUT /kv/t/{key}"), "{}");

@@ -13,15 +13,17 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts the brokers of one cluster. The first three bootstrap it.
 struct Nodes {
-    /// Distinguishes the addresses of concurrent tests.
-    number: u8,
+    subnet: String,
     state: TempDir,
 }
 
 impl Nodes {
-    fn bootstrap(number: u8) -> (Self, Vec<Weir>) {
+    fn bootstrap() -> (Self, Vec<Weir>) {
         let state = tempfile::tempdir().unwrap();
-        let nodes = Nodes { number, state };
+        let nodes = Nodes {
+            subnet: crate::starter::unique_subnet(),
+            state,
+        };
         let brokers = thread::scope(|scope| {
             let nodes = &nodes;
             let starting = [1, 2, 3].map(|id| scope.spawn(move || nodes.start(id)));
@@ -31,7 +33,7 @@ impl Nodes {
     }
 
     fn start(&self, id: i32) -> Weir {
-        let address = |id| format!("127.{}.{}.{id}:9392", 1 + std::process::id() % 250, self.number);
+        let address = |id| format!("{}.{id}:9392", self.subnet);
         let founders = [1, 2, 3].map(|id| format!("{id}@{}", address(id))).join(",");
         Weir::start_with(tempfile::tempdir().unwrap(), |command| {
             command.args(["--node-id", &id.to_string(), "--cluster", &founders]);
@@ -89,7 +91,7 @@ fn sorted_lines(text: &str) -> Vec<&str> {
 
 #[test]
 fn rebalance_fills_new_broker_after_cancelled_attempt() {
-    let (nodes, mut brokers) = Nodes::bootstrap(210);
+    let (nodes, mut brokers) = Nodes::bootstrap();
     brokers[0].ok(&["topic", "create", "t", "-p", "16", "-r", "3"], "");
     let written: String = (0..200).map(|number| format!("key{number}:{number}\n")).collect();
     for index in 0..16 {
@@ -162,7 +164,7 @@ fn rebalance_survives_controller_loss_and_recreates_its_replicas() {
     if std::env::var("WEIR_TEST_SIZE").as_deref() != Ok("full") {
         return;
     }
-    let (nodes, mut brokers) = Nodes::bootstrap(211);
+    let (nodes, mut brokers) = Nodes::bootstrap();
     brokers[0].ok(&["topic", "create", "t", "-p", "2", "-r", "3"], "");
     let written = format!("{}\n", "x".repeat(100_000)).repeat(180);
     for index in ["0", "1"] {

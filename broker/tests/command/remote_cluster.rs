@@ -1,7 +1,6 @@
 //! The `weir` crate against three brokers: a client need not know which broker has a row.
 
 use std::process::Stdio;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -18,11 +17,8 @@ async fn start_cluster() -> (Database, Vec<Weir>) {
 
 /// Like `start_cluster`, with `data` as the first broker's directory and this default replication factor.
 pub(crate) async fn start_cluster_with(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
-    static CLUSTERS: AtomicU8 = AtomicU8::new(0);
-    let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-    // No other test uses these addresses.
-    let process = 1 + (std::process::id() % 250) as u8;
-    let nodes = [1, 2, 3].map(|node| format!("{node}@127.{process}.{cluster}.{node}:9391"));
+    let subnet = crate::starter::unique_subnet();
+    let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391"));
     let (nodes, folder) = (nodes.join(","), tempfile::tempdir().unwrap());
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret of three brokers").unwrap();

@@ -317,10 +317,8 @@ fn any_broker_reports_cluster_wide_remote_status() {
     let folder = tempfile::tempdir().unwrap();
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret of three brokers").unwrap();
-    let process = 1 + std::process::id() % 250;
-    let nodes = [1, 2, 3]
-        .map(|node| format!("{node}@127.{process}.244.{node}:9392"))
-        .join(",");
+    let subnet = crate::starter::unique_subnet();
+    let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9392")).join(",");
     let start = |node: &str, data| {
         let secret = secret.to_str().unwrap();
         let options = ["--node-id", node, "--cluster", &nodes, "--cluster-secret-file", secret];

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -181,4 +182,14 @@ pub(crate) fn captured(output: Output) -> CliOutput {
 /// Runs `weir log` on a file or directory.
 pub(crate) fn log(args: &[&str], path: &Path) -> CliOutput {
     captured(weir().arg("log").args(args).arg(path).output().unwrap())
+}
+
+/// The first three octets of loopback addresses that no other test in this process uses.
+pub(crate) fn unique_subnet() -> String {
+    static NEXT: AtomicU8 = AtomicU8::new(0);
+    format!(
+        "127.{}.{}",
+        1 + std::process::id() % 250,
+        NEXT.fetch_add(1, Ordering::Relaxed)
+    )
 }

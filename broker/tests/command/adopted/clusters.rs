@@ -14,17 +14,20 @@ use crate::starter::{CliOutput, captured, serve, weir};
 /// Three nodes, each with a directory named by its id.
 struct Cluster {
     home: TempDir,
-    /// Makes this cluster's loopback addresses unique among the tests.
-    number: u8,
+    subnet: String,
     nodes: [Option<Child>; 3],
 }
 
 impl Cluster {
-    fn new(number: u8) -> Self {
+    fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
         std::fs::write(home.path().join("secret"), "a secret of three brokers").unwrap();
         let nodes = [None, None, None];
-        Cluster { home, number, nodes }
+        Cluster {
+            home,
+            subnet: crate::starter::unique_subnet(),
+            nodes,
+        }
     }
 
     fn dir(&self, name: impl ToString) -> std::path::PathBuf {
@@ -32,7 +35,7 @@ impl Cluster {
     }
 
     fn host(&self, node: usize) -> String {
-        format!("127.{}.{}.{node}", 1 + std::process::id() % 250, 200 + self.number)
+        format!("{}.{node}", self.subnet)
     }
 
     fn command(&self, node: usize, data: &Path) -> Command {
@@ -139,7 +142,7 @@ fn kafka_cluster() -> [Kafka; 3] {
 
 #[test]
 fn a_cluster_is_adopted_backed_up_and_restored_broker_by_broker() {
-    let (kafka, mut cluster) = (kafka_cluster(), Cluster::new(0));
+    let (kafka, mut cluster) = (kafka_cluster(), Cluster::new());
     let all = ["--brokers", "1,2,3", "--from", kafka[1].path().to_str().unwrap()];
     let adopted = [1, 2, 3].map(|node| success_json(&adopt(&kafka[node - 1], &cluster.dir(node), &all)));
     assert!(adopted.iter().all(|it| it["fingerprint"] == adopted[0]["fingerprint"]));
@@ -184,7 +187,7 @@ fn a_cluster_is_adopted_backed_up_and_restored_broker_by_broker() {
         "the other replicas have the leader's records"
     );
 
-    let mut restored = Cluster::new(1);
+    let mut restored = Cluster::new();
     for node in 1..=3 {
         cluster.kill(node);
         let mut command = weir();
@@ -233,7 +236,7 @@ fn a_broker_is_not_adopted_if_records_may_be_missing() {
 #[test]
 fn a_corrupt_adopted_segment_is_not_replicated() {
     let metadata = topic("t", 77, &[(&[1, 2], &[1, 2]), (&[1, 2], &[1, 2])]);
-    let (mut kafka, mut cluster) = ([1, 2].map(|node| Kafka::new(node, &metadata)), Cluster::new(2));
+    let (mut kafka, mut cluster) = ([1, 2].map(|node| Kafka::new(node, &metadata)), Cluster::new());
     for index in 0..2 {
         kafka[0].write_log("t", index, &[&[Plain("a"), Plain("b")], &[Plain("c")]]);
     }

@@ -244,7 +244,7 @@ fn placement(broker: &Weir) -> Vec<BTreeSet<u64>> {
 
 #[test]
 fn results_do_not_depend_on_placement_and_are_never_partial() {
-    let (single, mut brokers) = (Weir::start(), cluster(201, 6));
+    let (single, mut brokers) = (Weir::start(), cluster(6));
     fill_and_convert(&single, 1);
     fill_and_convert(&brokers[0], 3);
     let mut held = BTreeMap::<u64, usize>::new();

@@ -315,11 +315,8 @@ fn oauth_token_authenticates_until_it_expires() {
 /// All nodes try to create the admin user concurrently, and each forwards token requests to the controller.
 #[test]
 fn users_and_delegation_tokens_replicate_to_all_nodes() {
-    // No other test uses these addresses.
-    let process = 1 + (std::process::id() % 250) as u8;
-    let nodes = [1, 2, 3]
-        .map(|node| format!("{node}@127.{process}.151.{node}:9391"))
-        .join(",");
+    let subnet = crate::starter::unique_subnet();
+    let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391")).join(",");
     let secret = NamedTempFile::new().unwrap();
     fs::write(&secret, "a secret of three brokers").unwrap();
     let starting = [1, 2, 3].map(|node| {

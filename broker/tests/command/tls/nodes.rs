@@ -21,12 +21,11 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn new(number: u8) -> Self {
-        // No other test uses these addresses.
-        let process = 1 + std::process::id() % 250;
+    fn new() -> Self {
+        let subnet = crate::starter::unique_subnet();
         let root = TestCa::new("root");
         Nodes {
-            hosts: [1, 2, 3].map(|node| format!("127.{process}.{number}.{node}")),
+            hosts: [1, 2, 3].map(|node| format!("{subnet}.{node}")),
             secret: root.file("secret", "a secret of three brokers"),
             root,
         }
@@ -67,7 +66,7 @@ impl Nodes {
 
 #[tokio::test]
 async fn rolling_restart_enables_peer_tls() {
-    let nodes = &Nodes::new(200);
+    let nodes = &Nodes::new();
     let mut brokers = thread::scope(|scope| {
         let starting = [0, 1, 2].map(|node| scope.spawn(move || nodes.start(node, tempfile::tempdir().unwrap(), &[])));
         starting.map(|broker| broker.join().unwrap())
@@ -144,7 +143,7 @@ async fn rolling_restart_enables_peer_tls() {
 
 #[test]
 fn a_third_node_relays_for_one_whose_connections_are_refused() {
-    let nodes = &Nodes::new(203);
+    let nodes = &Nodes::new();
     let mut brokers = thread::scope(|scope| {
         let start = |node: usize| nodes.start(node, tempfile::tempdir().unwrap(), &nodes.tls(node));
         let starting = [0, 1, 2].map(|node| scope.spawn(move || start(node)));
@@ -183,7 +182,7 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
 #[test]
 fn a_third_node_relays_for_a_link_that_hangs_without_closing() {
     static HANGS: AtomicBool = AtomicBool::new(false);
-    let nodes = &Nodes::new(204);
+    let nodes = &Nodes::new();
     let mut brokers = thread::scope(|scope| {
         let starting = [0, 1, 2].map(|node| scope.spawn(move || nodes.start(node, tempfile::tempdir().unwrap(), &[])));
         starting.map(|broker| broker.join().unwrap())
@@ -251,7 +250,7 @@ fn has_full_isr(broker: &Weir) -> bool {
 
 #[test]
 fn node_with_unusable_peer_tls_settings_fails_to_start() {
-    let (nodes, other, data) = (Nodes::new(201), TestCa::new("other"), tempfile::tempdir().unwrap());
+    let (nodes, other, data) = (Nodes::new(), TestCa::new("other"), tempfile::tempdir().unwrap());
     let of_controllers = [
         "controller.listener.names=CONTROLLER",
         "listener.security.protocol.map=CONTROLLER:SSL",
@@ -279,7 +278,7 @@ fn node_with_unusable_peer_tls_settings_fails_to_start() {
 /// Two of the three nodes also use encryption at rest, each with its own key.
 #[test]
 fn nodes_restart_with_dynamic_keystore_and_encryption_keys() {
-    let nodes = &Nodes::new(202);
+    let nodes = &Nodes::new();
     let key = |node: usize| {
         nodes
             .root

@@ -84,7 +84,7 @@ fn a_view_is_paused_and_unreadable_while_its_owner_is_denied() {
 
 #[test]
 fn followers_and_other_brokers_do_not_serve_a_paused_view() {
-    let brokers = super::cluster::cluster(143, &ACLS);
+    let brokers = super::cluster::cluster(&ACLS);
     let first = &brokers[0];
     eventually(
         || match first.cli(&["topic", "create", "t", "-r", "3", "--if-not-exists"]) {

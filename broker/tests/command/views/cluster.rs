@@ -7,12 +7,10 @@ use serde_json::json;
 use super::{feed, get, rows, run, sales, totals, wait};
 use crate::starter::Weir;
 
-/// Starts three brokers. Each test needs its own `subnet`.
-pub(super) fn cluster(subnet: u8, options: &'static [&'static str]) -> Vec<Weir> {
-    let process = 1 + std::process::id() % 250;
-    let nodes: Vec<_> = (1..=3)
-        .map(|node| format!("{node}@127.{process}.{subnet}.{node}:9391"))
-        .collect();
+/// Starts three brokers.
+pub(super) fn cluster(options: &'static [&'static str]) -> Vec<Weir> {
+    let subnet = crate::starter::unique_subnet();
+    let nodes: Vec<_> = (1..=3).map(|node| format!("{node}@{subnet}.{node}:9391")).collect();
     let start = |node: usize| {
         let (nodes, data) = (nodes.join(","), tempfile::tempdir().unwrap());
         std::thread::spawn(move || {
@@ -32,7 +30,7 @@ pub(super) fn cluster(subnet: u8, options: &'static [&'static str]) -> Vec<Weir>
 
 #[test]
 fn sums_stay_exact_when_a_leader_is_killed() {
-    let mut brokers = cluster(142, &[]);
+    let mut brokers = cluster(&[]);
     let first = &brokers[0];
     super::eventually(
         || match first.cli(&["topic", "create", "sales", "-p", "6", "-r", "3", "--if-not-exists"]) {

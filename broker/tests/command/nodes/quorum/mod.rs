@@ -30,7 +30,7 @@ fn critical_voters(status: &Value) -> Vec<i64> {
 
 #[test]
 fn replaced_node_becomes_voter_again_and_quorum_survives_rack_loss() {
-    let mut nodes = Nodes::new(210);
+    let mut nodes = Nodes::new();
     let list = nodes.voters(&[1, 2, 3]);
     for (id, rack) in [(1, "a"), (2, "b"), (3, "c"), (4, "a")] {
         nodes.add(id, COMBINED, &[&list, &format!("broker.rack={rack}")]);
@@ -56,7 +56,7 @@ fn replaced_node_becomes_voter_again_and_quorum_survives_rack_loss() {
 
 #[test]
 fn controllers_hold_no_partitions_and_brokers_do_not_vote() {
-    let mut nodes = Nodes::new(211);
+    let mut nodes = Nodes::new();
     let list = nodes.bootstrap_servers(&[1, 2, 3]);
     for id in [4, 5] {
         nodes.add(
@@ -108,7 +108,7 @@ fn controllers_hold_no_partitions_and_brokers_do_not_vote() {
 
 #[test]
 fn one_controller_serves_three_brokers() {
-    let mut nodes = Nodes::new(212);
+    let mut nodes = Nodes::new();
     let list = nodes.voters(&[1]);
     nodes.add(1, "controller", &[&list]);
     nodes.await_ready();
@@ -136,10 +136,10 @@ fn one_controller_serves_three_brokers() {
 
 #[test]
 fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
-    let mut source = Nodes::new(218);
+    let mut source = Nodes::new();
     let list = source.voters(&[1]);
     source.add(1, COMBINED, &[&list]);
-    let mut nodes = Nodes::new(219);
+    let mut nodes = Nodes::new();
     let list = nodes.voters(&[1]);
     nodes.add(1, "controller", &[&list]);
     for id in [2, 3] {
@@ -189,7 +189,7 @@ fn five_voters_tolerate_two_failures_and_are_recovered_after_three() {
     if !is_full_size() {
         return;
     }
-    let mut nodes = Nodes::new(213);
+    let mut nodes = Nodes::new();
     let (all, list) = ([1, 2, 3, 4, 5], nodes.voters(&[1, 2, 3, 4, 5]));
     all.into_iter().for_each(|id| nodes.add(id, COMBINED, &[&list]));
     nodes.await_ready();

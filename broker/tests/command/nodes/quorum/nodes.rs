@@ -22,12 +22,11 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    /// Each test needs its own `number`.
-    pub(crate) fn new(number: u8) -> Self {
+    pub(crate) fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("secret"), "the secret of this cluster").unwrap();
         Nodes {
-            network: format!("127.{}.{number}", 1 + std::process::id() % 250),
+            network: crate::starter::unique_subnet(),
             folder,
             running: BTreeMap::new(),
         }
