@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use super::Problem;
-use super::dialogue::Request;
 use super::request::begin_request;
+use super::workload::Request;
 use crate::wire::{Put as _, Reader, end_frame};
 
 const CREATE_TOPICS: (i16, i16) = (19, 2);

@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use super::Problem;
 use super::admin::Admin;
+use super::basic::ProduceOptions;
 use super::layout::Layout;
 use super::measure::{self, Percentiles, measure_until};
-use super::steady::ProduceOptions;
 
 /// Options of `catch-up`.
 #[derive(Debug, clap::Args)]

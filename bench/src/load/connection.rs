@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::time::Instant;
 
 use super::Problem;
-use super::dialogue::{Latencies, Request, ResponseStats, Workload};
 use super::stream::{Stream, Tls};
+use super::workload::{Latencies, Request, ResponseStats, Workload};
 
 /// Length of a frame's size prefix.
 const SIZE_PREFIX_BYTES: usize = 4;

@@ -8,13 +8,13 @@ use storage::compression::Codec;
 
 use super::Problem;
 use super::admin::Admin;
+use super::basic::{RecordOptions, Target};
 use super::connection::Connection;
-use super::dialogue::{Latencies, Request, ResponseStats, Workload};
 use super::fetch::{Fetch, FetchLimits, SendTimes};
 use super::measure::{Report, Span, measure};
 use super::plan::EndToEndLoad;
 use super::produce::{Batch, Produce};
-use super::steady::{RecordOptions, Target};
+use super::workload::{Latencies, Request, ResponseStats, Workload};
 
 /// High enough that a slow response never delays a request.
 const IN_FLIGHT: usize = 100_000;

@@ -11,8 +11,8 @@ use rustix::time::Timespec;
 
 use super::Problem;
 use super::connection::Connection;
-use super::dialogue::{Latencies, ResponseStats};
 use super::poller::Poller;
+use super::workload::{Latencies, ResponseStats};
 
 /// Small enough to stay in the CPU cache.
 const READ_BUFFER_BYTES: usize = 256 << 10;

@@ -8,10 +8,10 @@ use storage::compression::Codec;
 
 use super::Problem;
 use super::admin::{ADMIN_TIMEOUT, Admin};
-use super::dialogue::Workload;
+use super::basic::Target;
 use super::layout::Layout;
 use super::produce::{Batch, Produce};
-use super::steady::Target;
+use super::workload::Workload;
 
 const ACKS_ALL: i16 = -1;
 /// Requests in flight when the leader is killed, so that its followers' logs may differ.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::Problem;
-use super::dialogue::{Latencies, Request, ResponseStats, Workload, micros};
 use super::request::{begin_request, set_correlation, set_i64};
+use super::workload::{Latencies, Request, ResponseStats, Workload, micros};
 use crate::wire::{Malformed, Put as _, Reader, end_frame};
 
 pub(super) const FETCH: (i16, i16) = (1, 11);

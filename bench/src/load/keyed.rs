@@ -11,13 +11,13 @@ use storage::record_batch::BatchBuilder;
 
 use super::Problem;
 use super::admin::Admin;
+use super::basic::Target;
 use super::connection::Connection;
-use super::dialogue::{Latencies, Request, ResponseStats, Workload, micros};
 use super::fetch::FETCH;
 use super::measure::{Report, Span, measure};
 use super::produce::{PRODUCE, TIMEOUT_MS};
 use super::request::{begin_request, set_correlation};
-use super::steady::Target;
+use super::workload::{Latencies, Request, ResponseStats, Workload, micros};
 use crate::wire::{Malformed, Put as _, Reader, end_frame};
 
 // The defaults of the Java clients.

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::Problem;
 use super::connection::Connection;
-use super::dialogue::Latencies;
 use super::engine::{Counts, run_event_loop};
+use super::workload::Latencies;
 use crate::process::{Cpu, Process};
 
 /// How often the broker's memory is sampled.

@@ -1,9 +1,9 @@
 //! The load generator, for any Kafka broker. It reports its own CPU time, which shows whether it is the bottleneck.
 
 mod admin;
+mod basic;
 mod catch_up;
 mod connection;
-mod dialogue;
 mod end_to_end;
 mod engine;
 mod failover;
@@ -20,8 +20,8 @@ mod poller;
 mod produce;
 mod request;
 mod start;
-mod steady;
 mod stream;
+mod workload;
 
 use std::error::Error;
 use std::io;
@@ -33,13 +33,13 @@ use crate::wire::Malformed;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Creates a topic and waits until every partition responds
-    Topic(steady::CreateTopicOptions),
+    Topic(basic::CreateTopicOptions),
     /// Deletes a topic
-    DeleteTopic(steady::DeleteTopic),
+    DeleteTopic(basic::DeleteTopic),
     /// Produces pre-built batches, unthrottled or at a fixed rate
-    Produce(steady::ProduceOptions),
+    Produce(basic::ProduceOptions),
     /// Fetches partitions repeatedly from the beginning
-    Fetch(steady::FetchOptions),
+    Fetch(basic::FetchOptions),
     /// Measures producer-to-consumer latency at a fixed rate
     EndToEnd(end_to_end::Options),
     /// Runs keyed producers and consumers over many partitions, and measures end-to-end latency

@@ -8,8 +8,8 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
 use super::Problem;
-use super::dialogue::{Latencies, Request, ResponseStats, Workload, micros};
 use super::request::{begin_request, set_correlation, set_i32};
+use super::workload::{Latencies, Request, ResponseStats, Workload, micros};
 use crate::wire::{Put as _, Reader, end_frame};
 
 /// API key and version. v7 is the oldest with all the features needed here.

@@ -11,9 +11,9 @@ use storage::compression::Codec;
 
 use super::Problem;
 use super::admin::Admin;
-use super::dialogue::Workload;
+use super::basic::Target;
 use super::produce::{Batch, Produce};
-use super::steady::Target;
+use super::workload::Workload;
 
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY_INTERVAL: Duration = Duration::from_micros(500);

@@ -1,6 +1,6 @@
 //! `weir acl` against a broker with an authorizer. On a plaintext listener, every client is ANONYMOUS.
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 #[test]
 fn acls_are_created_explained_enforced_removed_and_audited() {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::starter::{Weir, captured, weir};
+use crate::harness::{Weir, captured, weir};
 
 #[test]
 fn connection_failure_suggests_bootstrap_server_flag() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::tables::{http, start};
 
 const ORDERS: &str = r#"a:{"name":"ann","total":5,"items":[{"sku":"a","qty":0},{"sku":"b","qty":5}]}

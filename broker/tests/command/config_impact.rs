@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use client::admin::{ConfigChange, Resource};
 use serde_json::json;
 
-use crate::starter::{CliOutput, Weir};
+use crate::harness::{CliOutput, Weir};
 use crate::tables::{http, start};
 
 /// Runs a command whose arguments have no spaces.

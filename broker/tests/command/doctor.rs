@@ -8,7 +8,7 @@ use flate2::read::GzDecoder;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
 
-use crate::starter::{CliOutput, Weir, captured, weir};
+use crate::harness::{CliOutput, Weir, captured, weir};
 
 /// Parses stdout as JSON, regardless of the exit status.
 fn stdout_json(said: &CliOutput) -> Value {

@@ -2,7 +2,7 @@
 
 use weir::Weir as Database;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_database_and_broker_read_each_others_writes() {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::{NamedTempFile, TempDir};
 
-use crate::starter::{Weir, captured, log, ready_line, serve};
+use crate::harness::{Weir, captured, log, ready_line, serve};
 
 /// Plaintext that the test puts in every key, value, header, group id and setting.
 const MARKER: &str = "Marmalade";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 #[test]
 fn topic_commands_print_table_json_and_yaml() {

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 use serde_json::{Value, json};
 
-use crate::starter::{Weir, log, weir_with};
+use crate::harness::{Weir, log, weir_with};
 
 #[test]
 fn offset_reset_skips_deleted_topic() {

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use crate::starter::{Weir, captured, weir, weir_with};
+use crate::harness::{Weir, captured, weir, weir_with};
 
 #[test]
 fn errors_suggest_the_correct_usage() {

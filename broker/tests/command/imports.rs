@@ -5,7 +5,7 @@ mod folders;
 mod keys;
 mod topics;
 
-use crate::starter::{Weir, captured};
+use crate::harness::{Weir, captured};
 
 /// The rows of a table as JSON Lines with `_key` first, sorted.
 fn rows(weir: &Weir, table: &str) -> Vec<String> {

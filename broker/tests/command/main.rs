@@ -2,22 +2,22 @@
 
 mod access;
 mod adopted;
-mod broken;
+mod changing_topics;
 mod clusters;
 mod conditions;
 mod config_impact;
-mod damage;
+mod corruption;
+mod disconnects;
 mod doctor;
 mod embedded;
 mod encryption;
 mod formats;
 mod groups;
-mod growing;
+mod harness;
 mod hints;
 mod imports;
 mod metadata_snapshots;
 mod metrics;
-mod no_rows;
 mod nodes;
 mod partial_tables;
 mod queries;
@@ -38,8 +38,8 @@ mod secured;
 mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]
 mod shared;
+mod skipped_records;
 mod stalls;
-mod starter;
 mod table_admin;
 mod table_service;
 mod table_settings;

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use crate::starter::{Weir, log};
+use crate::harness::{Weir, log};
 
 /// Settings that snapshot after every change and trim the log up to the snapshot.
 const EAGER_SNAPSHOTS: [&str; 4] = [
@@ -63,7 +63,7 @@ fn take_data(mut broker: Weir) -> tempfile::TempDir {
 
 /// Starts one of three nodes in the background.
 fn start_node(node: i32, data: tempfile::TempDir, secret: &Path) -> std::thread::JoinHandle<Weir> {
-    static SUBNET: LazyLock<String> = LazyLock::new(crate::starter::unique_subnet);
+    static SUBNET: LazyLock<String> = LazyLock::new(crate::harness::unique_subnet);
     let subnet = &*SUBNET;
     let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391"));
     let secret = secret.to_owned();

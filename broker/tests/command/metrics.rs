@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// The expected scrape without values, in any order: each family's help and type, and each series with its labels.
 const SERIES: &str = include_str!("metrics.txt");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::starter::{CliOutput, captured, weir};
+use crate::harness::{CliOutput, captured, weir};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const RECORDS: usize = 100;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::harness::{Weir, weir};
 use crate::redis::Client;
-use crate::starter::{Weir, weir};
 use crate::tables::{HttpResponse, http};
 
 mod scattered;
@@ -17,7 +17,7 @@ const KEYS: usize = 24;
 
 /// A cluster in which each node has two log directories.
 fn cluster(size: usize) -> Vec<Weir> {
-    let subnet = crate::starter::unique_subnet();
+    let subnet = crate::harness::unique_subnet();
     let nodes: Vec<_> = (1..=size).map(|node| format!("{node}@{subnet}.{node}:9391")).collect();
     let start = |node: usize| {
         let (nodes, data) = (nodes.join(","), tempfile::tempdir().unwrap());

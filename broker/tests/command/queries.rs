@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::tables::{http, start};
 
 /// Starts a broker with a three-partition `users` table.

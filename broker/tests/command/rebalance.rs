@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::starter::{Weir, captured, weir_with};
+use crate::harness::{Weir, captured, weir_with};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -21,7 +21,7 @@ impl Nodes {
     fn bootstrap() -> (Self, Vec<Weir>) {
         let state = tempfile::tempdir().unwrap();
         let nodes = Nodes {
-            subnet: crate::starter::unique_subnet(),
+            subnet: crate::harness::unique_subnet(),
             state,
         };
         let brokers = thread::scope(|scope| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::starter::{Weir, captured, weir_with};
+use crate::harness::{Weir, captured, weir_with};
 
 #[test]
 fn records_round_trip_and_group_offsets_can_be_reset() {

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// A minimal RESP client.
 pub(crate) struct Client {

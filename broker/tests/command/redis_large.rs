@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::harness::Weir;
 use crate::redis::{Client, start};
-use crate::starter::Weir;
 use crate::tables::http;
 
 fn numbered(count: usize, word: impl Fn(usize) -> String) -> String {

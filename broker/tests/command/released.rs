@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 const TOPICS: [&str; 3] = ["orders", "latest", "grown"];
 

@@ -10,8 +10,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::RemoveRaftVoterRequest;
 use serde_json::Value;
 
+use crate::harness::{CliOutput, captured, weir};
 use crate::secured::wire::Conn;
-use crate::starter::{CliOutput, captured, weir};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const QUOTA: [&str; 4] = ["quota", "set", "producer_byte_rate=1MB", "--default-user"];

@@ -12,8 +12,8 @@ mod renames;
 #[expect(dead_code, reason = "it is a program, too")]
 mod users;
 
+use crate::harness::Weir;
 use crate::shared::run_all;
-use crate::starter::Weir;
 
 async fn start_and_connect() -> (Database, Weir) {
     let weir = Weir::start_with(tempfile::tempdir().unwrap(), |_| {});

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use weir::Weir as Database;
 
+use crate::harness::Weir;
 use crate::shared::watch::told;
 use crate::shared::{User, run_all, user};
-use crate::starter::Weir;
 
 /// Starts three brokers and connects a client. Successive calls connect to a different broker first.
 async fn start_cluster() -> (Database, Vec<Weir>) {
@@ -17,7 +17,7 @@ async fn start_cluster() -> (Database, Vec<Weir>) {
 
 /// Like `start_cluster`, with `data` as the first broker's directory and this default replication factor.
 pub(crate) async fn start_cluster_with(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
-    let subnet = crate::starter::unique_subnet();
+    let subnet = crate::harness::unique_subnet();
     let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391"));
     let (nodes, folder) = (nodes.join(","), tempfile::tempdir().unwrap());
     let secret = folder.path().join("secret");

@@ -12,7 +12,7 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use tempfile::{TempDir, tempdir};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::tables::http;
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines,

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
+use crate::harness::{CliOutput, Weir, captured, log, weir};
 use crate::nodes::quorum::{Nodes, is_full_size};
 use crate::remote_restore::Transaction;
-use crate::starter::{CliOutput, Weir, captured, log, weir};
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines, tiering_options,
 };

@@ -1,6 +1,6 @@
 //! `weir restore --from-remote`, and ordinary backups of tiered topics, with a folder as the remote store.
 
-mod damage;
+mod corruption;
 mod takeover;
 
 use std::fs;
@@ -18,8 +18,8 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use tempfile::{TempDir, tempdir};
 
+use crate::harness::{CliOutput, Weir, captured, weir};
 use crate::nodes::quorum::Nodes;
-use crate::starter::{CliOutput, Weir, captured, weir};
 use crate::tables::http;
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines, tiering_options,

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::starter::{CliOutput, Weir};
+use crate::harness::{CliOutput, Weir};
 use crate::tiered::{await_tiered, create_tiered, eventually, files_in, open_tiered, produce_lines, tiering_options};
 
 /// A broker whose topic `events` has 250 records only in the store, and 50 only on its disk.
@@ -251,7 +251,7 @@ fn health_reports_misconfigured_store_and_lost_objects() {
     let data = stop_cleanly(weir);
     std::fs::remove_file(&files_in(&store, ".segment")[0]).unwrap();
     let weir = open_tiered(data, &store, &[]);
-    let mut consumer = crate::starter::weir_with(&weir, &["consume", "events", "--exit"]);
+    let mut consumer = crate::harness::weir_with(&weir, &["consume", "events", "--exit"]);
     let mut consumer = consumer.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let finding = await_finding(&weir, "remote_damaged");
     _ = consumer.kill();
@@ -317,7 +317,7 @@ fn any_broker_reports_cluster_wide_remote_status() {
     let folder = tempfile::tempdir().unwrap();
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret of three brokers").unwrap();
-    let subnet = crate::starter::unique_subnet();
+    let subnet = crate::harness::unique_subnet();
     let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9392")).join(",");
     let start = |node: &str, data| {
         let secret = secret.to_str().unwrap();

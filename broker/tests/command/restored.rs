@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::starter::{Weir, captured, weir, weir_with};
+use crate::harness::{Weir, captured, weir, weir_with};
 use crate::tables::{http, start};
 
 fn path(dir: &TempDir, name: &str) -> String {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::starter::{Weir, ready_field, ready_line, serve, weir};
+use crate::harness::{Weir, ready_field, ready_line, serve, weir};
 
 #[test]
 fn keeps_serving_when_stderr_is_full() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::tiered::{eventually, open_tiered};
 
 const SHORT_TIMEOUT: [&str; 2] = ["--set", "weir.health.stall.timeout.ms=500"];

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::starter::{Weir, captured};
+use crate::harness::{Weir, captured};
 use crate::tables::start;
 
 fn words(command: &str) -> Vec<&str> {

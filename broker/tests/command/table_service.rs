@@ -10,8 +10,8 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 
+use crate::harness::Weir;
 use crate::remote_cluster::start_cluster_with;
-use crate::starter::Weir;
 use crate::tables::{http, start};
 
 /// A length-delimited protobuf field of less than 128 bytes.

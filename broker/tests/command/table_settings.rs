@@ -1,6 +1,6 @@
 //! Table settings: the memory limit, the partitioner and key types.
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 fn create_table(weir: &Weir, topic: &str, partitions: &str, settings: &[&str]) {
     let mut command = vec!["topic", "create", topic, "-p", partitions];

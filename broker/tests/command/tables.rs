@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// An HTTP response. `head` is lowercased.
 pub(crate) struct HttpResponse {

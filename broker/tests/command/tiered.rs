@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// The options of a broker that tiers to this folder without delay.
 pub(crate) fn tiering_options(store: &Path) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines,
 };
@@ -30,7 +30,7 @@ fn assert_unreadable(weir: &Weir) {
     assert!(said.err.contains("KAFKA_STORAGE_ERROR"), "{}", said.err);
 }
 
-fn alter(weir: &Weir, topic: &str, settings: &[&str]) -> crate::starter::CliOutput {
+fn alter(weir: &Weir, topic: &str, settings: &[&str]) -> crate::harness::CliOutput {
     let settings = settings.iter().flat_map(|it| ["--set", it]);
     weir.cli(&Vec::from_iter(
         ["topic", "alter", topic, "--yes"].into_iter().chain(settings),

@@ -10,7 +10,7 @@ use serde_json::json;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// Writes a record into the topic `t`, in a transaction that it leaves open.
 pub(crate) async fn begin(weir: &Weir, id: &'static str) {

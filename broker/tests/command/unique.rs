@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::tables::{http, start};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::starter::weir;
+use crate::harness::weir;
 
 const IGNORING: &str = "IGNORING VENDOR SETTINGS";
 

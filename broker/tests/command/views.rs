@@ -1,8 +1,8 @@
 //! Materialized views on one broker.
 
 mod access;
+mod backups_and_links;
 mod cluster;
-mod copies;
 mod restores;
 
 use std::io::{BufRead, BufReader, Write};
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::harness::{CliOutput, Weir, captured};
 use crate::redis::Client;
-use crate::starter::{CliOutput, Weir, captured};
 use crate::tables::http;
 
 /// Runs a command whose arguments have no spaces.

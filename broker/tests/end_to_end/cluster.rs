@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir, tempdir};
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 use crate::{kill, records, run, wait_for};
 
 struct Cluster {

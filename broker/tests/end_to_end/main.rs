@@ -1,16 +1,16 @@
 //! The main uses of the real binary, for plain `cargo test`. They need no root, no other program, and no address but 127.0.0.1.
 
 mod cluster;
-mod one_broker;
 #[expect(dead_code, reason = "the tests in `command` use the rest")]
-#[path = "../command/starter.rs"]
-mod starter;
+#[path = "../command/harness.rs"]
+mod harness;
+mod one_broker;
 
 use std::io::Write;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use starter::Weir;
+use harness::Weir;
 
 /// Long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use tempfile::{TempDir, tempdir};
 
-use crate::starter::{Weir, ready_field, weir};
+use crate::harness::{Weir, ready_field, weir};
 use crate::{http, kill, records, run, wait_for};
 
 fn start(data: TempDir) -> Weir {

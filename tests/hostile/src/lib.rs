@@ -10,7 +10,6 @@
 
 pub mod attack;
 pub mod failing_calls;
-pub mod good;
 pub mod latency;
 pub mod metrics;
 pub mod peer;
@@ -18,3 +17,4 @@ pub mod raw;
 pub mod small_disk;
 pub mod steady;
 pub mod watch;
+pub mod well_behaved;

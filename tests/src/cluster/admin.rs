@@ -13,7 +13,7 @@ use node::{DeleteRecordsError, Node, Partition, Place};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::fragile::{FRAGILE, Fragile};
+use super::lossy_topic::{FRAGILE, Fragile};
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 

@@ -18,7 +18,7 @@ use weir_coordinator::service::share::SharePartitionManager;
 use weir_coordinator::service::{Broker, PeerRequest};
 use weir_coordinator::share::Rules;
 
-use super::stage::Host;
+use super::executor::Host;
 
 /// One incarnation of a broker.
 pub(super) struct SimulatedBroker {

@@ -213,7 +213,7 @@ impl History {
                 (partition.id, own.map_or(0, |it| it.member))
             });
         let log = self.logs.entry(lineage).or_default();
-        log.has_unseen |= is_corrupt && now.leader_epoch.is_some() && &*partition.topic == super::fragile::FRAGILE;
+        log.has_unseen |= is_corrupt && now.leader_epoch.is_some() && &*partition.topic == super::lossy_topic::FRAGILE;
         // Nothing new is recorded from a corrupt node. The others may install its snapshot instead of the batches that it trimmed.
         let has_trimmed_unseen = is_corrupt && partition.id.topic_id == node::METADATA_TOPIC_ID && now.start > 0;
         log.has_gaps |= partition.settings().log.compact || log.has_unseen || has_trimmed_unseen;

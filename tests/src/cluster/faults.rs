@@ -8,7 +8,7 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC
 use storage::disk::simulated::Fault;
 
 use super::admin::partitions_of;
-use super::fragile::{FRAGILE, Fragile};
+use super::lossy_topic::{FRAGILE, Fragile};
 use super::member::{DATA, Member};
 use super::world::{Event, World};
 use super::{Clients, Workload};

@@ -14,7 +14,7 @@ use weir_coordinator::error_codes::of_append;
 use weir_coordinator::machine::Machine;
 
 use super::broker::SimulatedBroker;
-use super::stage::{Host, Stage, TopicPartition};
+use super::executor::{Host, Stage, TopicPartition};
 
 /// How long a handler waits for a commit or for a coordinator's response.
 const HANDLER_TIMEOUT_MS: u64 = 2_000;

@@ -2,41 +2,41 @@
 //!
 //! The nodes run the real broker code without sockets. Producers write to the leaders while faults are injected, alone
 //! and combined: kills, power loss, network partitions, pauses, disk errors and stalls, delayed and broken connections.
-//! A majority of each partition's replicas keep their disks, except for the [`fragile`] topic.
+//! A majority of each partition's replicas keep their disks, except for the [`lossy_topic`] topic.
 //!
 //! Checked continuously: one leader per term; all nodes agree on committed batches; each acknowledged batch is stored
 //! exactly once; no producer id is allocated twice. After the faults end, all partitions must accept writes and their
 //! replicas must converge.
 //!
-//! [`transactions`] and [`groups`] have separate runs with the same faults. [`plots`] has scripted fault scenarios. The
+//! [`transactions`] and [`groups`] have separate runs with the same faults. [`scenarios`] has scripted fault scenarios. The
 //! [`combined`] runs mix all features, and most of them use the clients and checks of [`tiering`].
 
 mod admin;
-mod answers;
 mod broker;
-mod calm;
 mod check;
 mod combined;
-mod damage;
+mod corruption;
+mod executor;
 mod faults;
-mod fragile;
 mod groups;
 mod handler;
 mod idle;
 mod install;
 mod link;
+mod lossy_topic;
 mod member;
 mod network;
 mod offsets;
 mod peer_requests;
-mod plots;
+mod pending_requests;
 mod producer;
-mod promises;
 mod quorum;
+mod raft_invariants;
 mod rebalancing;
+mod recovery;
 mod restarts;
+mod scenarios;
 mod snapshots;
-mod stage;
 mod tie_breakers;
 mod tiering;
 mod transactions;
@@ -45,7 +45,7 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::simulation::{Broken, Report, Violation};
-pub use plots::Scenario;
+pub use scenarios::Scenario;
 pub use tiering::Workload;
 use world::World;
 

@@ -19,8 +19,8 @@ use weir_coordinator::share::Key;
 use weir_wire::RequestHeader;
 
 use super::broker::Call;
+use super::executor::Stage;
 use super::handler::Handler;
-use super::stage::Stage;
 
 /// Most connections break after this long without a response. Some never do, to exercise the broker's own timeouts.
 const CONNECTION_TIMEOUT_MS: u64 = 600;

@@ -6,8 +6,8 @@ use storage::log::LogError;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
-use super::answers::{PendingWrite, WriteKind};
-use super::fragile::FRAGILE;
+use super::lossy_topic::FRAGILE;
+use super::pending_requests::{PendingWrite, WriteKind};
 use super::world::World;
 use crate::simulation::{Broken, Random};
 

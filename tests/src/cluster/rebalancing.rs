@@ -16,7 +16,7 @@ use node::metadata::record::{Record, TopicRecord};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::fragile::FRAGILE;
+use super::lossy_topic::FRAGILE;
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 

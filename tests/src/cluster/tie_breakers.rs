@@ -14,8 +14,8 @@ use uuid::Uuid;
 
 use super::Clients;
 use super::admin::partitions_of;
-use super::answers::PendingWrite;
-use super::fragile::FRAGILE;
+use super::lossy_topic::FRAGILE;
+use super::pending_requests::PendingWrite;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 

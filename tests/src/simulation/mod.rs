@@ -9,11 +9,11 @@
 //! Topics whose names start with `w` use `write.caching`: a power cut or a failed sync may lose a suffix of their
 //! acknowledged batches, but a kill must not.
 
+mod bit_flips;
 mod clients;
 mod clock;
 mod encryption;
 mod faults;
-mod flips;
 mod invariants;
 mod model;
 mod random;

@@ -10,6 +10,7 @@ use storage::journal::GroupId;
 use weir_coordinator::coordinator::Coordinators;
 
 use super::Options;
+use super::bit_flips::Flip;
 use super::clients::compacted::is_compacted;
 use super::clients::groups::GroupClients;
 use super::clients::members::Members;
@@ -18,7 +19,6 @@ use super::clients::producer::{Producer, WaitingProduce};
 use super::clock::SimulatedClock;
 use super::encryption::Keys;
 use super::faults::{FaultHistory, PlannedStop};
-use super::flips::Flip;
 use super::model::{Compacted, PartitionModel, SentBatch};
 use super::random::Random;
 use super::report::{Broken, Report};

@@ -10,7 +10,7 @@ use super::aggregate::{RowwiseAgg, append_sort_key, row_bytes};
 use super::evaluate::{Evaluator, zip_row_sets};
 use super::program::OuterColumnValues;
 use super::subquery::get_or_try_init;
-use super::{Runtime, choice};
+use super::{Runtime, generic_aggregates};
 use crate::tree::{AggregateImpl, ColumnId, InterpretedPlan, Kind, Op, PlanStep, Relation, Scalar};
 use crate::{Fault, Result};
 
@@ -125,9 +125,9 @@ impl Interpreter<'_> {
             };
             let aggregate = match (&call.reducer, call.reducer.name()) {
                 (AggregateImpl::Rowwise(aggregate), _) => *aggregate,
-                (_, "min") => &choice::MIN,
-                (_, "max") => &choice::MAX,
-                _ => &choice::COUNT,
+                (_, "min") => &generic_aggregates::MIN,
+                (_, "max") => &generic_aggregates::MAX,
+                _ => &generic_aggregates::COUNT,
             };
             RowwiseAgg::new(aggregate, call, &scalar.operands, scalar.of, self.runtime)
         });

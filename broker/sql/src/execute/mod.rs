@@ -7,8 +7,8 @@
 mod aggregate;
 pub(crate) mod arrays;
 mod cancellable;
-mod choice;
 mod evaluate;
+mod generic_aggregates;
 mod guard;
 mod in_order;
 mod inline;
@@ -20,7 +20,7 @@ mod runtime;
 mod subquery;
 mod window_guard;
 
-pub(crate) use choice::{FIRST, LAST, MAX, MIN};
+pub(crate) use generic_aggregates::{FIRST, LAST, MAX, MIN};
 pub(crate) use guard::INITIAL_COPY_BATCH_ROWS;
 pub(crate) use inline::MaterializedRows;
 pub(crate) use library::DataFusionCall;

@@ -1,12 +1,12 @@
 //! Queries over topics in memory.
 
-mod answers;
 mod catalogs;
 mod limits;
 mod memory;
 mod protocol;
-mod pushed;
+mod pushdown;
 mod released;
+mod results;
 
 use std::sync::Arc;
 use std::time::Duration;

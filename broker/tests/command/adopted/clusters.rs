@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::kafka::Batch::Plain;
 use super::kafka::{Kafka, migration, topic};
 use super::{adopt, assert_refused, eventually, success_json};
-use crate::starter::{CliOutput, captured, serve, weir};
+use crate::harness::{CliOutput, captured, serve, weir};
 
 /// Three nodes, each with a directory named by its id.
 struct Cluster {
@@ -25,7 +25,7 @@ impl Cluster {
         let nodes = [None, None, None];
         Cluster {
             home,
-            subnet: crate::starter::unique_subnet(),
+            subnet: crate::harness::unique_subnet(),
             nodes,
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::starter::{CliOutput, Weir, captured, log, weir};
+use crate::harness::{CliOutput, Weir, captured, log, weir};
 use kafka::Batch::{Abort, Commit, Plain, Txn};
 use kafka::{Kafka, migration, topic};
 

@@ -1,7 +1,7 @@
 //! `weir kv import --encoding`.
 
 use super::{assert_contains, import, rows};
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 fn import_as(weir: &Weir, encoding: &str, bytes: &[u8], status: i32) -> String {
     import(weir, &["t", "-", "--key", "id", "--encoding", encoding], bytes, status)

@@ -1,7 +1,7 @@
 //! Imports with nested and generated keys.
 
 use super::{assert_contains, import, rows};
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 #[test]
 fn key_path_can_be_nested_and_literal_dotted_column_wins() {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{assert_contains, import, rows};
-use crate::starter::{Weir, captured};
+use crate::harness::{Weir, captured};
 
 fn export(weir: &Weir, format: &str) -> Vec<u8> {
     let output = weir.run(&["kv", "export", "t", "-", "--format", format], b"");

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::{check_by_key, cluster, create, eventually, redis, retry_http};
+use crate::harness::{Weir, weir_with};
 use crate::redis::Client;
-use crate::starter::{Weir, weir_with};
 use crate::tables::http;
 
 const ROWS: usize = 300;

@@ -2,9 +2,9 @@
 
 mod certificates;
 mod controllers;
-mod doors;
+mod gateways;
 mod logins;
-mod strangers;
+mod unauthenticated;
 mod users;
 pub(crate) mod wire;
 
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::starter::{Weir, ready_field, weir};
+use crate::harness::{Weir, ready_field, weir};
 use wire::Conn;
 
 const USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="alice-secret" user_bob="bob-secret";"#;

@@ -14,7 +14,7 @@ use tempfile::{NamedTempFile, TempDir, tempdir};
 
 use super::eventually;
 use super::wire::Conn;
-use crate::starter::{CliOutput, Weir, captured, log, weir, weir_with};
+use crate::harness::{CliOutput, Weir, captured, log, weir, weir_with};
 
 /// Returns the command for a broker with SASL, ACLs and the initial user `admin`.
 fn serve(data: &TempDir, admins_password: &str) -> Command {
@@ -315,7 +315,7 @@ fn oauth_token_authenticates_until_it_expires() {
 /// All nodes try to create the admin user concurrently, and each forwards token requests to the controller.
 #[test]
 fn users_and_delegation_tokens_replicate_to_all_nodes() {
-    let subnet = crate::starter::unique_subnet();
+    let subnet = crate::harness::unique_subnet();
     let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391")).join(",");
     let secret = NamedTempFile::new().unwrap();
     fs::write(&secret, "a secret of three brokers").unwrap();

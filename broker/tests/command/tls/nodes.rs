@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use weir::Weir as Database;
 
 use super::{TestCa, wait_until};
-use crate::starter::{Weir, captured, serve};
+use crate::harness::{Weir, captured, serve};
 use crate::{redis, transactions};
 
 struct Nodes {
@@ -22,7 +22,7 @@ struct Nodes {
 
 impl Nodes {
     fn new() -> Self {
-        let subnet = crate::starter::unique_subnet();
+        let subnet = crate::harness::unique_subnet();
         let root = TestCa::new("root");
         Nodes {
             hosts: [1, 2, 3].map(|node| format!("{subnet}.{node}")),

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 
 use super::{TestCa, wait_until};
-use crate::starter::{Weir, weir};
+use crate::harness::{Weir, weir};
 
 #[test]
 fn certificates_from_config_providers_are_reloaded() {

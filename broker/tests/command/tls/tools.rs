@@ -9,7 +9,7 @@ use security::client::Settings;
 use weir::Weir as Database;
 
 use super::{TIMEOUT, TestCa};
-use crate::starter::{CliOutput, Weir, captured, weir};
+use crate::harness::{CliOutput, Weir, captured, weir};
 
 const USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_ana="her-secret";"#;
 const LOGIN: &str = "sasl.mechanism=PLAIN\nsasl.username=ana\nsasl.password=her-secret";

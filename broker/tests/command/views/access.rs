@@ -8,8 +8,8 @@ use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, Alte
 use serde_json::json;
 
 use super::{await_state, await_stopped, eventually, feed, get, rows, rows_at, run, run_err, wait};
+use crate::harness::Weir;
 use crate::redis::Client;
-use crate::starter::Weir;
 use crate::tables::http;
 
 pub(super) const ACLS: [&str; 4] = [

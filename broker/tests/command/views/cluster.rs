@@ -5,18 +5,18 @@ use std::process::Stdio;
 use serde_json::json;
 
 use super::{feed, get, rows, run, sales, totals, wait};
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// Starts three brokers.
 pub(super) fn cluster(options: &'static [&'static str]) -> Vec<Weir> {
-    let subnet = crate::starter::unique_subnet();
+    let subnet = crate::harness::unique_subnet();
     let nodes: Vec<_> = (1..=3).map(|node| format!("{node}@{subnet}.{node}:9391")).collect();
     let start = |node: usize| {
         let (nodes, data) = (nodes.join(","), tempfile::tempdir().unwrap());
         std::thread::spawn(move || {
             let secret = data.path().join("secret");
             std::fs::write(&secret, "the secret of a test cluster").unwrap();
-            let mut command = crate::starter::serve(&data.path().join("data"));
+            let mut command = crate::harness::serve(&data.path().join("data"));
             command
                 .args(["--node-id", &node.to_string(), "--cluster", &nodes])
                 .args(options);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use super::{await_stopped, eventually, feed, get, rows, rows_at, run, sales, totals};
-use crate::starter::{Weir, captured, weir};
+use crate::harness::{Weir, captured, weir};
 use crate::tiered::open_tiered;
 
 const TIERED: &str = "-c remote.storage.enable=true -c segment.ms=1";

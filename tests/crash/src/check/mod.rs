@@ -1,14 +1,14 @@
 //! Reads all data back from a running broker and verifies it against the ledger.
 
-mod judge;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use judge::{FoundRecord, Guarantee, Verdict, verify_partition};
+pub use verify::{FoundRecord, Guarantee, Verdict, verify_partition};
 
 use crate::client::{Acks, Brokers, ClientError, EARLIEST, LATEST, ProducerIdentity, TopicDescription};
 use crate::ledger::{CommitEntry, Ledger, PartitionId, PartitionLedger};

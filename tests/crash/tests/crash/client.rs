@@ -6,9 +6,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crash_tests::client::{Acks, ClientError, Committed, Connection, EARLIEST, LATEST, NewTopic};
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
 use crash_tests::payload;
-use crash_tests::scene::Fixture;
 use storage::compression::Codec;
 
 const TIMESTAMP: i64 = 1_790_000_000_000;

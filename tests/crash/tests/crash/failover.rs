@@ -11,8 +11,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crash_tests::client::{Acks, ClientError, Connection, ProducerIdentity};
 use crash_tests::cluster::{Addresses, Cluster, MAX_WAIT, create_topic, short_intervals, without_rebalancing};
-use crash_tests::ending::StopOnDrop;
 use crash_tests::payload;
+use crash_tests::stop_on_drop::StopOnDrop;
 use crash_tests::summary::{Durations, from_env, print_status};
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crash_tests::check::{Guarantee, ReadBack};
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::{Ledger, Totals};
 use crash_tests::load::Load;
-use crash_tests::scene::Fixture;
 use crash_tests::summary::{Durations, from_env, print_status};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

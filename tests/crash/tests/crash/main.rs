@@ -1,11 +1,11 @@
 //! The binary under load while it is killed, loses power or has its files corrupted.
 
 mod client;
-mod cluster_answers;
-mod cluster_damage;
+mod cluster_corruption;
 mod cluster_moves;
-mod cluster_operated;
+mod cluster_operations;
 mod cluster_power_cuts;
+mod cluster_protocol;
 mod failover;
 mod kills;
 mod no_controller;

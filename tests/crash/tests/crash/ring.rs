@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crash_tests::client::{Acks, Connection, NewTopic};
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Fixture;
 use crash_tests::{binary, payload};
 use power_cut::{CutPoint, PowerCutDisk};
 use rand::RngExt;

@@ -9,8 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use crash_tests::client::{Acks, Connection};
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Fixture;
 use crash_tests::summary::{from_env, print_status};
 use rand::RngExt;
 use storage::compression::Codec;

@@ -11,7 +11,7 @@ use storage::offset_index::OffsetIndexView;
 use storage::producer_state::ProducerStates;
 use storage::time_index::TimeIndexView;
 
-use super::mend;
+use super::checksums;
 use super::template::{File, KILLED, STOPPED, disk_of};
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};
@@ -52,7 +52,7 @@ fn content(choices: &mut Choices<'_>, matches: impl Fn(&str) -> bool) -> Vec<u8>
 fn snapshot(choices: &mut Choices<'_>) {
     let mut bytes = content(choices, |name| name.ends_with(".snapshot"));
     if choices.percent(85) {
-        mend::snapshot(&mut bytes);
+        checksums::snapshot(&mut bytes);
     }
     match ProducerStates::decode_snapshot(&bytes, MAX_PRODUCERS) {
         Err(error) => assert!(!error.to_string().is_empty()),
@@ -187,7 +187,7 @@ fn metadata_record(choices: &mut Choices<'_>) {
 fn journal(choices: &mut Choices<'_>) {
     let mut bytes = content(choices, |name| name.ends_with(".journal"));
     if choices.percent(80) {
-        mend::journal(&mut bytes);
+        checksums::journal(&mut bytes);
     }
     let mut journals = STOPPED
         .iter()

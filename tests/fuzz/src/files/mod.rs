@@ -4,8 +4,8 @@
 //! stray files. Checks that the node starts or reports why not, that its data is readable, that offline verification
 //! terminates, and that it restarts after a graceful stop.
 
+mod checksums;
 mod decoders;
-mod mend;
 mod start;
 mod template;
 

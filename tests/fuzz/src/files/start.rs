@@ -11,7 +11,7 @@ use storage::log::{LogFiles, verify};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
-use super::mend::fix_checksums;
+use super::checksums::fix_checksums;
 use super::template::{File, KILLED, STOPPED, disk_of};
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};

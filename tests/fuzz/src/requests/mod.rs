@@ -8,7 +8,7 @@
 //! A node is reused for many inputs, so reproducing a failure may need the earlier inputs ([`crate::history`]).
 
 pub mod counters;
-mod harvest;
+mod known_values;
 mod plausible;
 mod world;
 

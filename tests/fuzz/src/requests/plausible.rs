@@ -5,7 +5,7 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use uuid::Uuid;
 
-use super::harvest::{KnownValues, Membership};
+use super::known_values::{KnownValues, Membership};
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};
 use crate::schema::{Field, Kind, Value, Values};

@@ -20,7 +20,7 @@ use storage::disk::SimulatedDisk;
 use tokio::runtime::Runtime;
 
 use super::counters::count;
-use super::harvest::{KnownValues, Membership};
+use super::known_values::{KnownValues, Membership};
 use super::plausible::PlausibleValues;
 use crate::choices::Choices;
 use crate::mutate::mutate;

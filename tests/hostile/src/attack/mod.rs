@@ -6,8 +6,8 @@ mod reading;
 mod records;
 mod sizes;
 mod state;
-mod strangers;
 mod telemetry;
+mod unauthenticated;
 
 pub use counts::Ones;
 
@@ -94,30 +94,38 @@ pub const ATTACKS: &[Attack] = &[
 
 /// Attacks on a SASL listener before authentication. The flag says whether the listener uses TLS.
 pub const UNAUTHENTICATED_ATTACKS: &[(Attack, bool)] = &[
-    (attack("silence", 4, strangers::silent, &["weir.max.handshakes"]), true),
-    (attack("hellos of TLS", 4, strangers::hellos, &[]), true),
+    (
+        attack("silence", 4, unauthenticated::silent, &["weir.max.handshakes"]),
+        true,
+    ),
+    (attack("hellos of TLS", 4, unauthenticated::hellos, &[]), true),
     (
         attack(
             "endless hellos",
             4,
-            strangers::incomplete_hellos,
+            unauthenticated::incomplete_hellos,
             &["weir.max.handshakes"],
         ),
         true,
     ),
-    (attack("noise", 4, strangers::corrupt_hellos, &[]), true),
+    (attack("noise", 4, unauthenticated::corrupt_hellos, &[]), true),
     (attack("array counts", 3, counts::huge_counts, &[]), false),
     (
         attack("declared sizes", 4, sizes::declared, &["sasl.server.max.receive.size"]),
         false,
     ),
     (
-        attack("half logins", 4, strangers::incomplete_logins, &["weir.max.handshakes"]),
+        attack(
+            "half logins",
+            4,
+            unauthenticated::incomplete_logins,
+            &["weir.max.handshakes"],
+        ),
         false,
     ),
-    (attack("guessing", 4, strangers::wrong_sasl_passwords, &[]), false),
+    (attack("guessing", 4, unauthenticated::wrong_sasl_passwords, &[]), false),
     (
-        attack("guessing at doors", 4, strangers::wrong_gateway_passwords, &[]),
+        attack("guessing at doors", 4, unauthenticated::wrong_gateway_passwords, &[]),
         false,
     ),
 ];

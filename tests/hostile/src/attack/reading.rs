@@ -6,8 +6,8 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 
 use super::Target;
-use crate::good::TOPIC;
 use crate::raw::{RawClient, array, frame, text};
+use crate::well_behaved::TOPIC;
 
 const CONNECTIONS_PER_THREAD: usize = 30;
 const PAUSE: Duration = Duration::from_millis(20);

@@ -5,8 +5,8 @@ use std::io;
 use kafka_protocol::messages::ApiKey;
 
 use super::Target;
-use crate::good::TOPIC;
 use crate::raw::{RawClient, array, frame, text};
+use crate::well_behaved::TOPIC;
 
 /// Creates fetch sessions with 500 partitions each.
 pub(super) fn fetch_sessions(target: &Target<'_>) -> io::Result<()> {

@@ -12,13 +12,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crash_tests::broker_process::Broker;
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Fixture;
 use crash_tests::summary::{from_env, print_status};
 use hostile_tests::attack::{ATTACKS, Attack, UNAUTHENTICATED_ATTACKS, prepare, run};
-use hostile_tests::good::{ClientStats, GoodClients};
 use hostile_tests::metrics::{limits, rss_anon};
 use hostile_tests::watch::MemoryWatch;
+use hostile_tests::well_behaved::{ClientStats, GoodClients};
 
 /// Maximum RssAnon under attack, in bytes.
 const MAX_MEMORY: u64 = 300_000_000;

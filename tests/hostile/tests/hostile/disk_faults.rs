@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crash_tests::broker_process::Broker;
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Fixture;
 use crash_tests::summary::print_status;
 use hostile_tests::failing_calls::FailingCalls;
 use hostile_tests::metrics::get;

@@ -1,8 +1,8 @@
 //! The binary with malicious clients and failing disks.
 
+mod array_counts;
 mod attacks;
-mod claims;
 mod disk_faults;
 mod peer_port;
-mod refusing_hosts;
-mod stops;
+mod resource_limits;
+mod shutdown;

@@ -10,8 +10,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use weir_coordinator::group::Response;
 
+use super::ownership::LogicalTime;
 use super::protocol::{Protocol, Unit};
-use super::roll::LogicalTime;
 use super::wire::{OnTimeout, offsets_partition};
 use super::{Handler, SUBSCRIBED, Stage};
 use crate::cluster::handler::result_of;

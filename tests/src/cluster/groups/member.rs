@@ -7,8 +7,8 @@ use std::rc::Rc;
 use kafka_protocol::ResponseError;
 
 use super::commits::{self, Commit};
+use super::ownership::{GroupView, MemberState};
 use super::protocol::{Heartbeat, HeartbeatReply, Protocol, Subscription, Unit};
-use super::roll::{GroupView, MemberState};
 use super::wire::{Address, OnTimeout, offsets_partition};
 use super::{REBALANCE_MS, SESSION_MS, Stage};
 

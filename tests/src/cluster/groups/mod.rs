@@ -1,7 +1,7 @@
 //! Simulates groups with server-side assignment under all cluster faults.
 //!
 //! The coordinators, their records and the log cleaner are the real code. A [`member`] sends its [`protocol`]'s
-//! heartbeats over a simulated [`wire`]. [`roll`] checks partition ownership, and [`commits`] checks offsets. After the
+//! heartbeats over a simulated [`wire`]. [`ownership`] checks partition ownership, and [`commits`] checks offsets. After the
 //! faults end, every partition must be assigned. After the members disappear, their groups must become empty.
 //!
 //! A run has a [`consumer`] group, a [`streams`] group, and a [`share`] group, whose members also acquire and
@@ -10,8 +10,8 @@
 mod commits;
 mod consumer;
 mod member;
+mod ownership;
 mod protocol;
-mod roll;
 mod share;
 mod streams;
 mod wire;
@@ -24,15 +24,15 @@ use uuid::Uuid;
 use weir_coordinator::group::{Bounded, GroupConfig};
 
 use super::admin::FIRST_TOPIC_ID;
-use super::stage::{Host, POLL_INTERVAL_MS, Tasks};
+use super::executor::{Host, POLL_INTERVAL_MS, Tasks};
 use super::world::{Event, World};
 use crate::simulation::Broken;
 use commits::Commits;
 use member::Member;
+use ownership::Roster;
 use protocol::Protocol;
-use roll::Roster;
 
-type Stage = super::stage::Stage<Ledger>;
+type Stage = super::executor::Stage<Ledger>;
 type Handler<'a> = super::handler::Handler<'a, Ledger>;
 
 /// The permanent topics that members subscribe to. Only the first has records.

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::{Client, Response, Shard};
 
-use super::roll::GroupView;
+use super::ownership::GroupView;
 use super::{Handler, Stage};
 
 /// A unit of assignment: a partition, or the streams task that reads it.

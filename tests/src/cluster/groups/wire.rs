@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 
 use super::{Handler, Stage};
-use crate::cluster::stage::TopicPartition;
+use crate::cluster::executor::TopicPartition;
 
 const REQUEST_TIMEOUT_MS: u64 = 400;
 

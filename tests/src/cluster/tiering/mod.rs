@@ -3,19 +3,19 @@
 //!
 //! A run has one partition, and sometimes a transient topic. The [`model`] holds every committed record. It is compared
 //! with what replicas serve ([`readers`]), the store's contents ([`objects`]), and the remote pointers and log start
-//! offsets ([`replicas`]). The [`faults`] sometimes begin with a scripted scenario ([`plots`]). Afterwards everything
-//! must catch up ([`calm`]).
+//! offsets ([`replicas`]). The [`faults`] sometimes begin with a scripted scenario ([`scenarios`]). Afterwards everything
+//! must catch up ([`recovery`]).
 
-mod calm;
 mod faults;
 mod model;
 mod objects;
 mod plan;
-mod plots;
 mod process;
 mod producer;
 mod readers;
+mod recovery;
 mod replicas;
+mod scenarios;
 mod settings;
 mod table;
 

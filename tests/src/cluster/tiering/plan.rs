@@ -7,10 +7,10 @@ use node::tiering::RemoteSettings;
 use uuid::Uuid;
 
 use super::model::Policy;
-use super::plots::Scenario;
+use super::scenarios::Scenario;
 use super::settings::CHANGEABLE;
 use crate::cluster::admin::FIRST_TOPIC_ID;
-use crate::cluster::fragile::FRAGILE;
+use crate::cluster::lossy_topic::FRAGILE;
 use crate::cluster::world::World;
 use crate::simulation::Random;
 

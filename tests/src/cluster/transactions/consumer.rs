@@ -10,7 +10,7 @@ use storage::record_batch::{BatchHeader, Marker, Records};
 use super::Stage;
 use super::ledger::{Ledger, Scan};
 use super::wire::{Reply, Request};
-use crate::cluster::stage::TopicPartition;
+use crate::cluster::executor::TopicPartition;
 use crate::simulation::Broken;
 
 const MAX_BATCH_BYTES: usize = 1 << 20;

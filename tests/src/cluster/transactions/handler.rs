@@ -12,9 +12,9 @@ use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalP
 
 use super::ledger::Ledger;
 use super::wire::{Identity, Reply, ReplyResult, ReplySlot, Request};
+use crate::cluster::executor::TopicPartition;
 use crate::cluster::handler::{Handler, result_of};
 use crate::cluster::offsets::{commit_request, fetch_request};
-use crate::cluster::stage::TopicPartition;
 
 impl Handler<'_, Ledger> {
     pub(super) async fn serve(&self, request: Request, caller: &ReplySlot) -> ReplyResult {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use node::Isolation;
 
 use super::COMPACTED;
-use crate::cluster::stage::TopicPartition;
+use crate::cluster::executor::TopicPartition;
 use crate::simulation::Broken;
 
 const ONE_OUTCOME: &str = "a transaction is committed or aborted, and never both";

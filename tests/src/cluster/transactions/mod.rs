@@ -17,13 +17,13 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
 use node::{Isolation, Visible};
 use weir_coordinator::transaction::{Shard, TransactionConfig};
 
-use super::stage::{Host, POLL_INTERVAL_MS, Tasks, TopicPartition};
+use super::executor::{Host, POLL_INTERVAL_MS, Tasks, TopicPartition};
 use super::world::{Event, World};
 use crate::simulation::Broken;
 use ledger::{Ledger, Scan};
 use producer::Client;
 
-type Stage = super::stage::Stage<Ledger>;
+type Stage = super::executor::Stage<Ledger>;
 
 const COMPACTED: &str = "compacted";
 /// The topics of a run with transactions, and their partition counts.

@@ -14,7 +14,7 @@ use super::consumer::fetch_committed_offset;
 use super::ledger::TxnNumber;
 use super::wire::{Identity, Reply, ReplyResult, Request, offsets_partition};
 use super::{ID_EXPIRATION_MS, data_partitions};
-use crate::cluster::stage::TopicPartition;
+use crate::cluster::executor::TopicPartition;
 
 /// Few keys, so that compaction has records to remove.
 const KEYS: u64 = 6;

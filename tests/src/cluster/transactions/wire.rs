@@ -12,8 +12,8 @@ use weir_coordinator::transaction::{Producer, TransactionRequest, TransactionRes
 use weir_coordinator::service::transaction::is_retriable;
 
 use super::Stage;
+use crate::cluster::executor::TopicPartition;
 use crate::cluster::handler::Handler;
-use crate::cluster::stage::TopicPartition;
 
 const REQUEST_TIMEOUT_MS: u64 = 400;
 const RETRY_TIMEOUT_MS: u64 = 3_000;

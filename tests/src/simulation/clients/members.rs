@@ -5,7 +5,7 @@
 //! until a client changes the group. Generations never decrease. Offsets of a group with members are kept, and those of
 //! an empty group expire.
 
-mod heard;
+mod responses;
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 
 use super::calendar::{MONTHS, WEEKDAYS, checked_date};
 use super::convert::round_timestamp;
-use super::found::ParsedFields;
+use super::parsed_fields::ParsedFields;
 use super::pattern::{self, Field, Key, Node, ROMAN_MONTHS};
 use super::tokens::is_space;
 use crate::Type::{Date, Text, TimestampTz};

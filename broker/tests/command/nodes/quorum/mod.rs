@@ -6,7 +6,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::starter::{captured, weir};
+use crate::harness::{captured, weir};
 pub(crate) use nodes::Nodes;
 
 const COMBINED: &str = "broker,controller";

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::starter::{CliOutput, captured, weir};
+use crate::harness::{CliOutput, captured, weir};
 
 /// Generous, for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -26,7 +26,7 @@ impl Nodes {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("secret"), "the secret of this cluster").unwrap();
         Nodes {
-            network: crate::starter::unique_subnet(),
+            network: crate::harness::unique_subnet(),
             folder,
             running: BTreeMap::new(),
         }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crash_tests::client::Connection;
 use crash_tests::cluster::{Addresses, Cluster, MAX_WAIT, create_topic, short_intervals, without_rebalancing};
-use crash_tests::ending::StopOnDrop;
+use crash_tests::stop_on_drop::StopOnDrop;
 use crash_tests::summary::{Durations, from_env, print_status};
 use rand::RngExt;
 

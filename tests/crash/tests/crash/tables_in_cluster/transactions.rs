@@ -7,7 +7,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 use crash_tests::cluster::{Addresses, Cluster, create_topic, short_intervals, without_rebalancing};
-use crash_tests::ending::StopOnDrop;
+use crash_tests::stop_on_drop::StopOnDrop;
 use crash_tests::summary::{from_env, print_status};
 use rand::RngExt;
 

@@ -8,9 +8,9 @@ use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, Marker};
 
 use super::queue_partition;
+use crate::cluster::executor::TopicPartition;
 use crate::cluster::groups::wire::OnTimeout;
 use crate::cluster::groups::{Handler, Stage};
-use crate::cluster::stage::TopicPartition;
 
 /// Produces until draining starts.
 pub(super) async fn write(stage: Rc<Stage>, index: i32) {

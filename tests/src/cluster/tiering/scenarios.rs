@@ -7,9 +7,9 @@ use node::tiering::RemoteSettings;
 use remote::simulated::{Faults, ready};
 use remote::{Manifest, Round};
 
-use super::calm::require;
 use super::faults::{HEALTHY, OUTAGE};
 use super::plan::{ENABLE, LOCAL_BYTES};
+use super::recovery::require;
 use crate::cluster::FIRST_COMBINED;
 use crate::cluster::world::World;
 use crate::simulation::{Broken, Random};

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::harness::Weir;
 use crate::redis::Client;
-use crate::starter::Weir;
 use crate::tables::{http, start};
 
 fn get(weir: &Weir, path: &str) -> Value {

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use crash_tests::client::{Acks, Connection, NewTopic};
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Fixture;
 use crash_tests::summary::print_status;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest};

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crash_tests::client::{Acks, Connection, EARLIEST, LATEST, NewTopic};
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
 use crash_tests::payload;
-use crash_tests::scene::Fixture;
 use hostile_tests::metrics::get;
 use hostile_tests::small_disk::Overlay;
 use power_cut::PowerCutDisk;

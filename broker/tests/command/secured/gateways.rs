@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::wire::Conn;
 use super::{SecuredBroker, eventually};
-use crate::starter::{captured, weir};
+use crate::harness::{captured, weir};
 
 const ACL_SETTINGS: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

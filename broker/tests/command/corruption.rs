@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::starter::{Weir, captured, log};
+use crate::harness::{Weir, captured, log};
 
 #[test]
 fn files_are_dumped_and_verified() {

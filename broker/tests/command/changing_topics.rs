@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Stdio};
 
-use crate::starter::{Weir, weir_with};
+use crate::harness::{Weir, weir_with};
 
 /// Starts a consumer and waits for its first line of output.
 fn start_consumer(weir: &Weir, more: &[&str]) -> (Child, BufReader<ChildStdout>) {

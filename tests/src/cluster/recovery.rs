@@ -9,8 +9,8 @@ use node::{FaultKind, METADATA_TOPIC_ID, Node, Partition, PartitionFault};
 use storage::journal::GroupId;
 
 use super::admin::{TRANSIENT, partitions_of};
-use super::fragile::{FRAGILE, Fragile};
 use super::groups::GroupWorkload;
+use super::lossy_topic::{FRAGILE, Fragile};
 use super::member::Member;
 use super::transactions::Transactions;
 use super::world::World;

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use broker::wire::versions::APIS;
+use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
-use crash_tests::scene::Fixture;
 use crash_tests::summary::print_status;
 use fuzz_bodies::schema::MESSAGES;
 use hostile_tests::attack::Ones;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use weir::Weir as Database;
 
-use crate::starter::Weir;
+use crate::harness::Weir;
 
 /// Number of concurrent clients, each incrementing its own counter.
 const COUNTERS: usize = 4;

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{eventually, feed, rows, rows_at, run, sales, totals};
-use crate::starter::{Weir, captured, weir};
+use crate::harness::{Weir, captured, weir};
 
 fn broker_with_totals() -> Weir {
     let weir = Weir::start();
