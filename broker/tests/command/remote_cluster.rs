@@ -1,6 +1,7 @@
 //! The `weir` crate against three brokers: a client need not know which broker has a row.
 
 use std::process::Stdio;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ async fn start_cluster() -> (Database, Vec<Weir>) {
 
 /// Like `start_cluster`, with `data` as the first broker's directory and this default replication factor.
 pub(crate) async fn start_cluster_with(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
+    static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
     let subnet = crate::harness::unique_subnet();
     let nodes = [1, 2, 3].map(|node| format!("{node}@{subnet}.{node}:9391"));
     let (nodes, folder) = (nodes.join(","), tempfile::tempdir().unwrap());
@@ -38,7 +40,7 @@ pub(crate) async fn start_cluster_with(data: tempfile::TempDir, replicas: u8) ->
     let starting = [1, 2, 3].map(start);
     let brokers = starting.map(|broker| broker.join().unwrap());
     // Rotate the bootstrap broker, so that it is sometimes the leader, a follower, or no replica at all.
-    let first = usize::from(cluster) % brokers.len();
+    let first = CLUSTERS.fetch_add(1, Ordering::Relaxed) % brokers.len();
     let addresses: Vec<_> = brokers
         .iter()
         .cycle()

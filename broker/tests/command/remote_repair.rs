@@ -212,7 +212,7 @@ fn unclean_recovery_of_lagging_replica_resumes_at_remote_end() {
     if !is_full_size() {
         return;
     }
-    let (mut nodes, store) = (Nodes::new(231), tempdir().unwrap());
+    let (mut nodes, store) = (Nodes::new(), tempdir().unwrap());
     let mut settings = tiering_options(store.path());
     settings.retain(|it| it != "--set");
     settings.push(nodes.voters(&[1, 2, 3]));

@@ -398,7 +398,7 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
         let said = captured(command.stdin(fs::File::open(input).unwrap()).output().unwrap());
         assert_eq!(said.code, Some(0), "{}", said.err);
     };
-    let mut old = Nodes::new(241);
+    let mut old = Nodes::new();
     (1..=3).for_each(|id| start(&mut old, id));
     old.await_ready();
     let create = format!("topic create t -p 2 -r 2 --if-not-exists -c {TIERED} -c segment.ms=1");
@@ -413,7 +413,7 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
     );
     drop(old);
 
-    let mut new = Nodes::new(242);
+    let mut new = Nodes::new();
     let fingerprints = [1, 2, 3].map(|id| {
         let layout = ["--brokers=2,3", "--controller=1", &format!("--node-id={id}")];
         let said = restore_into(&new.data_dir(id), store, &layout);

@@ -29,7 +29,7 @@ fn quorum(wire: &mut Conn) -> (Vec<ReplicaState>, Vec<ReplicaState>) {
 
 #[test]
 fn voters_are_added_and_removed_on_the_controller_listener() {
-    let mut nodes = Nodes::new(214);
+    let mut nodes = Nodes::new();
     let list = nodes.bootstrap_servers(&[1]);
     nodes.add(1, "controller", &[&list]);
     nodes.add(2, "controller", &[&list]);
@@ -98,7 +98,7 @@ fn voters_are_added_and_removed_on_the_controller_listener() {
 
 #[test]
 fn controller_listener_enforces_authentication_and_acls() {
-    let (mut nodes, authority) = (Nodes::new(215), TestCa::new("ours"));
+    let (mut nodes, authority) = (Nodes::new(), TestCa::new("ours"));
     let hosts = [1, 2].map(|id| nodes.controller_address(id).replace(":9493", ""));
     let (trusted, keys) = (nodes.folder.path().join("ca.pem"), nodes.folder.path().join("node.pem"));
     let names = [&hosts[..], &["localhost".to_owned()]].concat();
