@@ -1,11 +1,14 @@
 //! A node in memory for this crate's tests: a simulated disk, and a flusher on a thread of its own.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::Arc;
 
 use consensus::Durability;
+use consensus::{FOUNDER, member_of};
 use storage::compaction::CompactionConfig;
 use storage::compression::Codec;
+use storage::disk::Disk;
 use storage::disk::simulated::SimulatedDisk;
 use storage::log::LogConfig;
 use storage::planted::Defect;
@@ -16,6 +19,7 @@ use crate::metadata::Decision;
 use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
 use crate::{Clock, Node, NodeThreads, OpenNode, PartitionSettings, SystemClock, TopicSettings};
+use crate::{ClusterIdentity, Meta, write_meta};
 
 pub(crate) const NODE_ID: i32 = 1;
 
@@ -130,6 +134,24 @@ impl Drop for TestNode {
         }
         self.node.stop();
     }
+}
+
+/// The disk of a new node in the cluster that [`NODE_ID`] bootstraps. Its directory id is its node id.
+pub(crate) fn cluster_disk(node_id: i32) -> SimulatedDisk {
+    let identity = ClusterIdentity {
+        directory: Uuid::from_u128(node_id as u128),
+        first: member_of(NODE_ID, FOUNDER),
+        own: member_of(node_id, FOUNDER),
+    };
+    let meta = Meta {
+        cluster_id: "test-cluster".into(),
+        node_id,
+        place: Some(identity),
+    };
+    let (disk, dir) = (SimulatedDisk::new(1), Path::new("/data"));
+    disk.create_dir_all(dir).unwrap();
+    write_meta(&disk, dir, &meta).unwrap();
+    disk
 }
 
 /// Topic settings that support only the properties used by the tests.

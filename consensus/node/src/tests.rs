@@ -1,6 +1,7 @@
 //! Reopening a failed replica, and opening many partitions after a process kill.
 
 mod clock;
+mod cluster;
 mod deleted;
 mod metadata;
 mod releases;

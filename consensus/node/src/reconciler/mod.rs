@@ -408,12 +408,11 @@ impl Reconciler {
     /// Whether the image refers to this node's current data directory. An older image describes the replicas of a
     /// replaced disk; recreating those would let them vote without their Raft state.
     fn is_data_dir_registered(&self, image: &Image) -> bool {
-        Bug::EmptyDiskVotes.is_planted()
-            || self.identity.is_none_or(|identity| {
-                let known = image.broker(self.node_id).and_then(|broker| broker.directory);
-                // The bootstrap node registers its directory later.
-                known.map_or(identity.first == identity.own, |known| known.id == identity.directory)
-            })
+        self.identity.is_none_or(|identity| {
+            let known = image.broker(self.node_id).and_then(|broker| broker.directory);
+            // The bootstrap node registers its directory later.
+            known.map_or(identity.first == identity.own, |known| known.id == identity.directory)
+        }) || Bug::EmptyDiskVotes.is_planted()
     }
 
     /// The partitions assigned to this node: topic, index and assignment.

@@ -9,7 +9,7 @@ use storage::disk::simulated::Fault;
 use storage::disk::{Disk, SimulatedDisk};
 
 use super::append;
-use crate::fixture::{NODE_ID, TestNode};
+use crate::fixture::{NODE_ID, TestNode, cluster_disk};
 use crate::metadata::Decision;
 use crate::metadata::record::{Record, TopicRecord};
 use crate::store::fault::FaultKind;
@@ -57,19 +57,7 @@ async fn metadata_replica_recovers_when_disk_space_is_freed() {
 
 #[test]
 fn failed_metadata_replica_reports_loss_of_leadership() {
-    let (disk, dir, own) = (SimulatedDisk::new(1), Path::new("/data"), member_of(NODE_ID, FOUNDER));
-    let meta = Meta {
-        cluster_id: "test-cluster".into(),
-        node_id: NODE_ID,
-        place: Some(ClusterIdentity {
-            directory: uuid::Uuid::max(),
-            first: own,
-            own,
-        }),
-    };
-    disk.create_dir_all(dir).unwrap();
-    write_meta(&disk, dir, &meta).unwrap();
-    let node = TestNode::restart(disk);
+    let node = TestNode::restart(cluster_disk(NODE_ID));
     let has_leader = || {
         node.node
             .peers()

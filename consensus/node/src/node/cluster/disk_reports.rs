@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use consensus::{PeerMessage, RemoteState};
 use storage::journal::GroupId;
-use storage::planted::Defect;
 
 use crate::node::Node;
 use crate::store::partition::Partition;
@@ -46,9 +45,7 @@ impl Node {
         let (topics, image) = (self.hosted.topics.load_full(), self.image());
         let led = topics.partitions().filter(|it| it.established_epoch().is_some());
         let states = led.filter_map(|it| {
-            let state = it
-                .remote_state()
-                .filter(|_| !Defect::RemoteFullFollowerNotTold.is_planted())?;
+            let state = it.remote_state()?;
             Some((it.id, image.partition(it.id)?.member(to)?, state.encode()))
         });
         self.send_state_frames(to, &Vec::from_iter(states));

@@ -10,7 +10,6 @@
 use std::sync::Arc;
 
 use consensus::{Membership, MembershipChange, node_of};
-use storage::planted::Defect;
 
 use crate::metadata::features::has_level_2;
 use crate::metadata::image::Partition as Assignment;
@@ -38,7 +37,7 @@ impl Node {
             true => topics.partitions().filter(is_affected).cloned().collect(),
             false => Vec::new(),
         };
-        if !partitions.is_empty() && !Defect::StopSkipsDemotion.is_planted() {
+        if !partitions.is_empty() {
             self.peers.stopping.add_this_node();
             self.announce_if_stopping();
         }
@@ -154,9 +153,7 @@ fn next_membership_change(
         }
         (&[voter], [], &[learner]) if is_assigned(voter) && is_assigned(learner) => {
             let voters = vec![voter.min(learner), voter.max(learner)];
-            let is_due =
-                state_of(learner) == OtherReplicaState::CaughtUp && !Defect::DemotedReplicaNotPromoted.is_planted();
-            is_due.then_some(MembershipChange::Enter(voters))
+            (state_of(learner) == OtherReplicaState::CaughtUp).then_some(MembershipChange::Enter(voters))
         }
         (&[first, second], [_], _) if is_assigned(first) && is_assigned(second) => Some(MembershipChange::Leave),
         _ => None,

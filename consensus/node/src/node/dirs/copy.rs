@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -85,7 +86,8 @@ impl LogCopy {
                 committed.position.min(segment.size())
             };
             let len = end.min(from + budget - bytes).max(from);
-            match self.copy_range(&file_name(base, LOG), &**segment.file(), from..len, true) {
+            let copy = self.copy_range(&file_name(base, LOG), &**segment.file(), from..len);
+            match copy.and_then(|copy| copy.sync_data()) {
                 // Retention or compaction removed the segment meanwhile. The next step picks up its replacement.
                 Err(_) if !log.segments().iter().any(|it| Arc::ptr_eq(it, segment)) => {
                     self.segments.insert(base, CopiedSegment::default()); // marks the copy as stale
@@ -136,8 +138,10 @@ impl LogCopy {
                 _ => self.precopied.get(&entry.name).copied().filter(|it| *it == len),
             };
             if from != Some(len) {
-                let syncs = !Bug::MovedBeforeSync.is_planted();
-                self.copy_range(&entry.name, &*file, from.unwrap_or(0)..len, syncs)?;
+                let copy = self.copy_range(&entry.name, &*file, from.unwrap_or(0)..len)?;
+                if !Bug::MovedBeforeSync.is_planted() {
+                    copy.sync_data()?;
+                }
             }
         }
         self.to.disk.sync_dir(&self.dir)?;
@@ -169,7 +173,7 @@ impl LogCopy {
         let copy = || {
             let file = from.disk.open(&from.dir.join(&name))?;
             let len = file.len()?;
-            self.copy_range(&name, &*file, 0..len, true).map(|()| len)
+            self.copy_range(&name, &*file, 0..len)?.sync_data().map(|()| len)
         };
         match copy() {
             Ok(len) => {
@@ -182,14 +186,8 @@ impl LogCopy {
         }
     }
 
-    /// Appends a byte range of `source` to its copy. A range that starts at 0 recreates the file.
-    fn copy_range(
-        &self,
-        name: &str,
-        source: &dyn DiskFile,
-        bytes: std::ops::Range<u64>,
-        syncs: bool,
-    ) -> io::Result<()> {
+    /// Appends a byte range of `source` to its copy, and returns the copy unsynced. A range that starts at 0 recreates the file.
+    fn copy_range(&self, name: &str, source: &dyn DiskFile, bytes: Range<u64>) -> io::Result<Arc<dyn DiskFile>> {
         let path = self.dir.join(name);
         let file = match bytes.start {
             0 => remove_if_there(&*self.to.disk, &path).and_then(|()| self.to.disk.create(&path))?,
@@ -201,7 +199,7 @@ impl LogCopy {
             read_exact_at(source, chunk, position)?;
             write_all_at(&*file, &[chunk], position)?;
         }
-        if syncs { file.sync_data() } else { Ok(()) }
+        Ok(file)
     }
 }
 

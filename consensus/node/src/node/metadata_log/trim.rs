@@ -38,11 +38,10 @@ impl Node {
     fn advance_metadata_start(&self) -> Result<(), MetadataError> {
         let (committed, metadata) = (self.metadata.published_state(), self.hosted.metadata());
         let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
-        let trims_early = Defect::TrimmedBeforeSnapshotIsSynced.is_planted();
-        let newest = match trims_early {
-            true => committed.snapshots.last_header.map(|(offset, _)| offset),
-            false => committed.snapshots.newest,
-        };
+        let mut newest = committed.snapshots.newest;
+        if Defect::TrimmedBeforeSnapshotIsSynced.is_planted() {
+            newest = committed.snapshots.last_header.map(|(offset, _)| offset);
+        }
         let Some(newest) = newest.filter(|_| is_level_2 || self.meta.place.is_none()) else {
             return Ok(());
         };
@@ -67,7 +66,9 @@ impl Node {
         let Some(cutoff) = cutoff else { return Ok(()) };
         let log = CommittedLog::of(reader);
         for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
-            if read_payload(&log, base)?.is_some() || (trims_early && base == newest) {
+            if read_payload(&log, base)?.is_some()
+                || (base == newest && Defect::TrimmedBeforeSnapshotIsSynced.is_planted())
+            {
                 self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
                 self.retention.apply_start_offsets(&[(metadata.clone(), base)]);
                 break;

@@ -77,7 +77,7 @@ impl Leader {
             progress,
             began_ms: now_ms,
             counter: 0,
-            is_reconciled: Defect::RemoteUncommittedManifestIgnored.is_planted(),
+            is_reconciled: false,
             deletes: VecDeque::new(),
             // At a random time, so that sweeps are spread, and happen even if leaders change more often.
             sweep_ms: now_ms + tiering.runtime.random() % tiering.settings().sweep_interval_ms.max(1),
@@ -90,6 +90,9 @@ impl Leader {
 
     /// Runs the work that is due. Returns whether to run again immediately.
     pub(super) async fn run(&mut self, node: &Node, tiering: &Tiering) -> Result<bool, TaskError> {
+        if Defect::RemoteUncommittedManifestIgnored.is_planted() {
+            self.is_reconciled = true;
+        }
         let partition = self.partition.clone();
         let mut task = Task {
             node,
@@ -308,23 +311,19 @@ impl<'a> Task<'a> {
         }
         let (epoch, bytes) = (self.leader.epoch, pointer.encode());
         self.propose(|replica| replica.propose_pointer(epoch, &bytes)).await?;
-        if let Some(mut state) = self.partition.remote_state()
-            && Defect::RemoteRemovalByUncommittedPointer.is_planted()
+        if Defect::RemoteRemovalByUncommittedPointer.is_planted()
+            && let Some(mut state) = self.partition.remote_state()
         {
             state.pointer = bytes.into();
             self.partition.learn_remote_state(state);
         }
         // No timeout: while this node leads, the pointer may still be committed, and the next round must build on it.
-        let give_up_ms = self.now_ms() + 500;
         while self
             .partition
             .last_pointer()
             .is_none_or(|it| it.manifest != pointer.manifest)
         {
             self.sleep_and_check_leading().await?;
-            if Defect::RemoteProposalTimesOut.is_planted() && self.now_ms() > give_up_ms {
-                return Err(TaskError::Deposed);
-            }
         }
         self.leader.has_orphans = false;
         self.leader
@@ -446,11 +445,13 @@ impl<'a> Task<'a> {
     /// Whether the controller confirms that the topic settings used by this task are current.
     pub(super) async fn confirm_settings(&self) -> bool {
         let log = self.partition.settings().log.clone();
-        Defect::RemoteDisabledOnUnconfirmedSettings.is_planted()
-            || (self.tiering.confirm_metadata(self.node).await
-                && !super::repair_store::may_have_stale_settings(self.node)
-                && self.partition.remote_rules() == self.rules
-                && self.partition.settings().log == log)
+        if Defect::RemoteDisabledOnUnconfirmedSettings.is_planted() {
+            return true;
+        }
+        self.tiering.confirm_metadata(self.node).await
+            && !super::repair_store::may_have_stale_settings(self.node)
+            && self.partition.remote_rules() == self.rules
+            && self.partition.settings().log == log
     }
 
     pub(super) async fn sleep_and_check_leading(&self) -> Result<(), TaskError> {

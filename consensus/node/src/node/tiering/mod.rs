@@ -313,11 +313,12 @@ impl Tiering {
     }
 }
 
+/// The epoch in which this node may run rounds. Only after its first commit does a leader know the latest pointer.
 fn leader_epoch_of(partition: &Partition) -> Option<i32> {
-    match Defect::RemoteRoundBeforeEstablished.is_planted() {
-        true => partition.leader_epoch(),
-        false => partition.established_epoch(),
+    if Defect::RemoteRoundBeforeEstablished.is_planted() {
+        return partition.leader_epoch();
     }
+    partition.established_epoch()
 }
 
 fn not_configured() -> RemoteError {

@@ -177,7 +177,9 @@ impl Tiering {
 
 /// The markers that end the transactions which are open at the remote end.
 fn closing_transaction_markers(manifest: Option<&Manifest>) -> Vec<Marker> {
-    let manifest = manifest.filter(|_| !Defect::RemoteRecoveryLeavesTransactions.is_planted());
+    if Defect::RemoteRecoveryLeavesTransactions.is_planted() {
+        return Vec::new();
+    }
     let open = manifest.into_iter().flat_map(|it| &it.open_transactions);
     open.map(|it| Marker {
         producer_id: it.producer_id,

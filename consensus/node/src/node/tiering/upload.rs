@@ -44,11 +44,12 @@ impl Task<'_> {
         let from = self.partition.start_offset().max(pointer.map_or(0, |it| it.end()));
         // Read the watermarks first, so that the segments contain the markers of all stable records.
         let (marks, segments) = (reader.watermarks(), reader.segments());
-        let stable = match () {
-            () if Defect::RemoteUploadAboveWatermark.is_planted() => reader.end_offset(),
-            () if Defect::RemoteUploadOfOpenTransaction.is_planted() => marks.committed.offset,
-            () => marks.stable.offset,
-        };
+        let mut stable = marks.stable.offset;
+        if Defect::RemoteUploadAboveWatermark.is_planted() {
+            stable = reader.end_offset();
+        } else if Defect::RemoteUploadOfOpenTransaction.is_planted() {
+            stable = marks.committed.offset;
+        }
         let (end, due_end) = match self.rules.is_enabled && !self.rules.is_copy_disabled {
             true => {
                 let (end, due_end) = self.due_end_offsets(&segments, from, stable)?;

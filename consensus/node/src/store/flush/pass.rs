@@ -224,11 +224,10 @@ impl FlushPass {
                 .iter()
                 .for_each(|(partition, _, _)| partition.check_healthy());
         }
-        let ignores_failures = Defect::RingFreedAfterFailedSync.is_planted();
         let succeeded = self
             .flushes
             .iter()
-            .filter(|(_, _, result)| result.is_ok() || ignores_failures);
+            .filter(|(_, _, result)| result.is_ok() || Defect::RingFreedAfterFailedSync.is_planted());
         if let Some(drain) = self.drain {
             for (partition, _, _) in &self.flushes {
                 partition.end_segment_sync();

@@ -192,6 +192,10 @@ impl Partition {
         self.member
     }
 
+    pub(crate) fn is_metadata(&self) -> bool {
+        self.id.topic_id == crate::base::METADATA_TOPIC_ID
+    }
+
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }
@@ -221,14 +225,12 @@ impl Partition {
 
     /// Whether a batch is committed, still pending, or overwritten by another leader.
     pub fn fate(&self, end: BatchEnd) -> Fate {
+        if Bug::AckBeforeSync.is_planted() {
+            return Fate::Committed;
+        }
         match end.fate(&self.reader) {
-            _ if Bug::AckBeforeSync.is_planted() => Fate::Committed,
-            Fate::Overruled
-                if Bug::IdBlockByOffset.is_planted() && self.id.topic_id == crate::base::METADATA_TOPIC_ID =>
-            {
-                Fate::Committed
-            }
             Fate::Committed if self.is_trimmed_metadata(end) => Fate::Overruled,
+            Fate::Overruled if self.is_metadata() && Bug::IdBlockByOffset.is_planted() => Fate::Committed,
             fate => fate,
         }
     }
@@ -236,7 +238,7 @@ impl Partition {
     /// Whether a batch of the metadata was trimmed, and another leader's may have replaced it before. Such a decision must not be
     /// acknowledged: a block of producer ids could be handed out twice.
     fn is_trimmed_metadata(&self, end: BatchEnd) -> bool {
-        self.id.topic_id == crate::base::METADATA_TOPIC_ID && {
+        self.is_metadata() && {
             let start = self.reader.start_offset();
             (1..=start).contains(&end.offset) && self.reader.epoch_of(start) != Some(end.epoch)
         }

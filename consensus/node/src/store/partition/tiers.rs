@@ -87,11 +87,10 @@ impl Partition {
 
     /// The local retention limits, if tiering is on. Only the leader then applies `retention.*`.
     pub(crate) fn local_retention(&self, rules: &RemoteRules) -> Option<LocalRetention> {
-        let uploaded_end = match self.remote_pointer() {
-            _ if Defect::RemoteRetentionByConfig.is_planted() && !rules.is_enabled => return None,
-            None if Defect::RemoteRetentionByConfig.is_planted() => i64::MAX,
-            pointer => pointer?.end(),
-        };
+        let mut uploaded_end = self.remote_pointer().map(|it| it.end());
+        if Defect::RemoteRetentionByConfig.is_planted() {
+            uploaded_end = rules.is_enabled.then(|| uploaded_end.unwrap_or(i64::MAX));
+        }
         // A compacted replica that is ahead of the leader's expiry would read all that it has cleaned from the store.
         let log = &self.settings().log;
         let own = |local, total| {
@@ -105,16 +104,15 @@ impl Partition {
         Some(LocalRetention {
             ms: own(rules.local_retention_ms, log.retention_ms),
             bytes: own(rules.local_retention_bytes, log.retention_bytes),
-            uploaded_end,
+            uploaded_end: uploaded_end?,
         })
     }
 
     /// The local cleaner works only below this offset. Call it after reading the last stable offset.
     pub(crate) fn cleanable_end(&self) -> i64 {
         match self.remote_pointer() {
-            None => i64::MAX,
-            Some(_) if Defect::RemoteCleanerAboveEnd.is_planted() => i64::MAX,
-            Some(pointer) => pointer.end(),
+            Some(pointer) if !Defect::RemoteCleanerAboveEnd.is_planted() => pointer.end(),
+            _ => i64::MAX,
         }
     }
 

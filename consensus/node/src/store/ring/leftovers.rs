@@ -113,14 +113,14 @@ impl LogDir {
     /// recovery's initial sync may fail.
     pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
         let mut batches = RingBatches::default();
-        if Defect::FurtherRingNotReplayed.is_planted() && !self.is_first() {
+        if !self.is_first() && Defect::FurtherRingNotReplayed.is_planted() {
             return Ok(batches);
         }
         for leftover in self.ring.leftovers.lock().iter() {
-            let found = match Defect::RingReplayIgnoresTopicId.is_planted() {
-                true => leftover.batches.values().next(),
-                false => leftover.batches.get(&group),
-            };
+            let mut found = leftover.batches.get(&group);
+            if Defect::RingReplayIgnoresTopicId.is_planted() {
+                found = leftover.batches.values().next();
+            }
             batches.merge(found.cloned().unwrap_or_default());
         }
         let state = self.ring.state.lock();
@@ -129,7 +129,9 @@ impl LogDir {
             .filter(|_| state.pins.contains(group))
             .map(|ring| ring.name());
         drop(state);
-        if let Some(name) = pinned.filter(|_| !Defect::RingSkippedAtReopen.is_planted()) {
+        if let Some(name) = pinned
+            && !Defect::RingSkippedAtReopen.is_planted()
+        {
             let mut contents = RingContents::read(&*self.disk, &self.path, name)?;
             batches.merge(contents.batches.remove(&group).unwrap_or_default());
         }

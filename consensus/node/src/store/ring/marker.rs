@@ -30,9 +30,6 @@ impl NodeContext {
     /// Unlists and removes a ring that is no longer needed. Housekeeping retries after an I/O error; replaying the ring
     /// meanwhile is harmless.
     pub(super) fn remove_ring(&self, dir: &LogDir, mut name: RingName) {
-        if Defect::RingNeverRemoved.is_planted() {
-            return;
-        }
         if Defect::RingRemovedBeforeUnlisted.is_planted() {
             dir.remove_ring_file(name);
         }

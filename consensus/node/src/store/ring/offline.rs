@@ -28,10 +28,11 @@ pub fn read_rings(
     dir_of: impl Fn(Uuid) -> Option<PathBuf>,
 ) -> io::Result<Vec<StoppedRing>> {
     let mut rings = Vec::new();
-    let listed = listed_rings(disk, data_dir).map_err(io::Error::other)?;
-    for listed in listed.iter().filter(|_| !Defect::RingIgnoredByTools.is_planted()) {
+    for listed in listed_rings(disk, data_dir).map_err(io::Error::other)? {
         let first = listed.dir.is_nil().then(|| data_dir.to_owned());
-        if let Some(dir) = first.or_else(|| dir_of(listed.dir)) {
+        if let Some(dir) = first.or_else(|| dir_of(listed.dir))
+            && !Defect::RingIgnoredByTools.is_planted()
+        {
             let name = find_ring_file(disk, &dir, listed.id)?;
             let contents = RingContents::read(disk, &dir, name);
             rings.push(StoppedRing { dir, name, contents });

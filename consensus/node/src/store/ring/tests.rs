@@ -351,7 +351,6 @@ fn ring_locks_out_older_releases_until_clean_shutdown() {
         while_running == "format=1001" && is_gone && is_complete && is_restarted
     };
     assert_detects(Defect::RingFormatNotRaised, scenario);
-    assert_detects(Defect::RingNeverRemoved, scenario);
 }
 
 /// Whether a node has all its batches after a power cut at each disk operation of `interrupted`.

@@ -6,13 +6,13 @@ mod lag;
 mod pending_work;
 mod recovery;
 mod repair;
+mod rounds;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use consensus::{FOUNDER, member_of};
 use remote::simulated::{SimulatedRuntime, SimulatedStore, ready};
 use remote::{Bucket, Footer, Inspection, Inspector, Runtime};
 use storage::compression::Codec;
@@ -22,13 +22,13 @@ use storage::journal::GroupId;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch, Records};
 use uuid::Uuid;
 
-use crate::fixture::{NODE_ID, TestNode};
+use crate::fixture::{NODE_ID, TestNode, cluster_disk};
 use crate::metadata::Decision;
 use crate::metadata::features::SUPPORTED;
 use crate::metadata::image::{self, Image, ResourceType};
 use crate::metadata::record::{Record, TopicRecord};
 use crate::tiering::{RemoteSettings, RemoteStorage, TieredRead};
-use crate::{Clock, ClusterIdentity, Isolation, Meta, Node, Partition, write_meta};
+use crate::{Clock, Isolation, Node, Partition};
 
 const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -66,7 +66,7 @@ struct Fixture {
     node: Arc<Node>,
 }
 
-struct RuntimeClock(Arc<SimulatedRuntime>);
+pub(super) struct RuntimeClock(pub(super) Arc<SimulatedRuntime>);
 
 impl Clock for RuntimeClock {
     fn wall_ms(&self) -> i64 {
@@ -81,19 +81,7 @@ impl Clock for RuntimeClock {
 impl Fixture {
     /// A node that has written these entries, and uploaded what it can.
     fn with(configs: &[(&str, &str)], entries: &[Entry]) -> Self {
-        let (disk, own) = (SimulatedDisk::new(1), member_of(NODE_ID, FOUNDER));
-        let identity = ClusterIdentity {
-            directory: Uuid::from_u128(1),
-            first: own,
-            own,
-        };
-        let meta = Meta {
-            cluster_id: "test-cluster".into(),
-            node_id: NODE_ID,
-            place: Some(identity),
-        };
-        disk.create_dir_all(Path::new("/data")).unwrap();
-        write_meta(&disk, Path::new("/data"), &meta).unwrap();
+        let disk = cluster_disk(NODE_ID);
         let rig = Self::start(disk, SimulatedStore::new(SimulatedRuntime::new(0)).direct(), 1);
         rig.commit_metadata(|_| SUPPORTED.iter().map(|it| it.at_max()).collect());
         let topic = Record::Topic(TopicRecord {

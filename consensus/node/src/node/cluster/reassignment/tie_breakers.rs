@@ -3,8 +3,6 @@
 //! A tie-breaker must be able to win an election, since it may be the only survivor with the last committed records. It leads only
 //! until a listed replica has caught up.
 
-use storage::planted::Defect;
-
 use crate::metadata::decide::maintain_tie_breakers;
 use crate::node::Node;
 
@@ -19,7 +17,7 @@ impl Node {
     /// Hands the partitions that this node leads as a tie-breaker to listed replicas. Called on every tick.
     pub(super) fn hand_back_leaderships(&self) {
         let image = self.image();
-        if !image.has_any_tie_breakers() || Defect::TieBreakerKeepsLeadership.is_planted() {
+        if !image.has_any_tie_breakers() {
             return;
         }
         let (topics, now_ms) = (self.hosted.topics.load_full(), self.context.clock.monotonic_ms());

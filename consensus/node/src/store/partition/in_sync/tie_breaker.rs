@@ -72,17 +72,16 @@ impl Partition {
     /// `min.insync.replicas`, as it applies to this partition.
     pub(super) fn min_replicas(&self) -> usize {
         let configured = self.settings().in_sync.min_replicas;
-        match self.tie_breaker().is_some() && !Defect::MinIsrRequiresTieBreaker.is_planted() {
-            true => configured.min(LISTED_REPLICA_COUNT),
-            false => configured,
-        }
+        self.tie_breaker()
+            .map_or(configured, |_| configured.min(LISTED_REPLICA_COUNT))
     }
 
     /// Whether the listed replicas that must have a committed batch have it; `None` if any copy counts.
     pub(super) fn is_on_listed_replicas(&self, end: BatchEnd) -> Option<bool> {
-        let uncounted = self
-            .node_excluded_from_min_isr()
-            .filter(|_| !Defect::AckedInOneRack.is_planted())?;
+        let uncounted = self.node_excluded_from_min_isr()?;
+        if Defect::AckedInOneRack.is_planted() {
+            return None;
+        }
         let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);
         let wanted = self.min_replicas().max(in_sync).min(LISTED_REPLICA_COUNT);
         let counts = |member| node_of(member) != Some(uncounted);

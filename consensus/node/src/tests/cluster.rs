@@ -1,0 +1,188 @@
+//! Three nodes on simulated disks, driven by one thread, with a network that loses nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Buf, BytesMut};
+use consensus::{FOUNDER, RemoteState};
+use remote::simulated::{SimulatedRuntime, SimulatedStore};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::tiered::RuntimeClock;
+use crate::fixture::{TestNode, batch, cluster_disk};
+use crate::metadata::decide::move_replicas;
+use crate::metadata::features::WEIR;
+use crate::metadata::image::{self, Broker, ResourceType};
+use crate::metadata::record::{Directory, Record, TopicRecord};
+use crate::tiering::{RemoteSettings, RemoteStorage};
+use crate::transport::{Frame, Outbox, remote_states};
+use crate::{Commit, Node, Partition, PartitionSettings};
+
+const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
+const NODES: [i32; 3] = [1, 2, 3];
+
+struct Cluster {
+    runtime: Arc<SimulatedRuntime>,
+    nodes: BTreeMap<i32, Arc<Node>>,
+    /// By sender and receiver.
+    links: BTreeMap<(i32, i32), Arc<Outbox>>,
+}
+
+impl Cluster {
+    /// A cluster with one partition, which node 1 leads.
+    fn with_replicas(replicas: &[i32]) -> Self {
+        let runtime = SimulatedRuntime::new(1);
+        let nodes = BTreeMap::from(NODES.map(|id| {
+            let mut options = TestNode::open_options(&cluster_disk(id), 0, Arc::new(RuntimeClock(runtime.clone())));
+            options.node_id = id;
+            (id, options.run().unwrap())
+        }));
+        let pairs = NODES.into_iter().flat_map(|from| NODES.map(|to| (from, to)));
+        let pairs = pairs.filter(|(from, to)| from != to);
+        let links = pairs
+            .map(|(from, to)| ((from, to), nodes[&from].connect_peer(to)))
+            .collect();
+        let cluster = Cluster { runtime, nodes, links };
+        let brokers = NODES.map(|id| Broker {
+            id,
+            epoch: 0,
+            incarnation_id: Uuid::max(),
+            endpoints: Vec::new(),
+            rack: None,
+            fenced: false,
+            directory: Some(Directory {
+                id: Uuid::from_u128(id as u128),
+                epoch: FOUNDER,
+            }),
+            further_dirs: 0,
+        });
+        cluster.commit(brokers.iter().map(Broker::record).chain([WEIR.at_max()]));
+        cluster.run_until(|| cluster.nodes[&1].has_metadata_voters());
+        let topic = TopicRecord {
+            name: "t".to_owned(),
+            topic_id: GROUP.topic_id,
+        };
+        let partition = image::Partition::created(replicas, replicas).record(GROUP.topic_id, 0);
+        cluster.commit([Record::Topic(topic), Record::Partition(partition)]);
+        cluster.run_until(|| cluster.partition(1).full_followers(cluster.now_ms()).len() == replicas.len() - 1);
+        cluster
+    }
+
+    /// Node 3 is the tie-breaker.
+    fn with_tie_breaker() -> Self {
+        let cluster = Self::with_replicas(&NODES);
+        cluster.commit(move_replicas(&cluster.nodes[&1].image(), GROUP, &NODES, Some(3)));
+        assert_eq!(cluster.partition(1).tie_breaker(), Some(3));
+        cluster
+    }
+
+    fn commit(&self, records: impl IntoIterator<Item = Record>) {
+        self.run_until(|| self.nodes[&1].metadata_partition().is_writable());
+        let end = self.nodes[&1]
+            .propose(|_| records.into_iter().collect())
+            .unwrap()
+            .end
+            .unwrap();
+        self.run_until(|| self.nodes.values().all(|it| *it.applied().borrow() >= end.offset));
+    }
+
+    fn partition(&self, node: i32) -> Arc<Partition> {
+        self.nodes[&node].topics().partition("t", 0).unwrap()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.nodes[&1].clock().monotonic_ms()
+    }
+
+    fn take_frames(&self, from: i32, to: i32) -> Vec<Frame> {
+        let (mut bytes, mut frames) = (BytesMut::new(), Vec::new());
+        self.links[&(from, to)].take(&mut bytes);
+        while let Ok(len) = bytes.try_get_u32() {
+            frames.push(Frame::decode(bytes.split_to(len as usize).freeze()).unwrap());
+        }
+        frames
+    }
+
+    #[track_caller]
+    fn run_until(&self, condition: impl Fn() -> bool) {
+        let deadline_ms = self.now_ms() + 20_000;
+        while !condition() {
+            assert!(self.now_ms() < deadline_ms, "timed out");
+            self.runtime.run_for(20);
+            for node in self.nodes.values() {
+                node.tick();
+                node.housekeep();
+                (0..8).take_while(|_| node.go_on()).for_each(drop);
+            }
+            for &(from, to) in self.links.keys() {
+                self.nodes[&to].receive_all(from, self.take_frames(from, to).into_iter());
+            }
+        }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // The runtime's tasks keep the nodes alive.
+        self.runtime.stop();
+    }
+}
+
+#[test]
+fn stopping_node_gives_up_its_vote_in_a_group_of_two() {
+    let cluster = Cluster::with_replicas(&[1, 2]);
+    cluster.nodes[&2].begin_demotions();
+    let leader = cluster.partition(1);
+    cluster.run_until(|| leader.members().voters == [leader.member()]);
+}
+
+#[test]
+fn tie_breaker_transfers_leadership_to_a_listed_replica() {
+    let cluster = Cluster::with_tie_breaker();
+    assert!(cluster.partition(1).transfer_leader(Some(3), cluster.now_ms()));
+    cluster.run_until(|| cluster.partition(3).leader_epoch().is_some());
+    cluster.run_until(|| cluster.partition(2).leader_epoch().is_some());
+}
+
+#[test]
+fn min_isr_of_three_does_not_require_the_tie_breaker() {
+    let mut cluster = Cluster::with_tie_breaker();
+    cluster.links.retain(|(from, to), _| *from != 3 && *to != 3);
+    let leader = cluster.partition(1);
+    let mut settings = PartitionSettings::clone(&leader.settings());
+    settings.in_sync.min_replicas = 3;
+    leader.set_settings(Arc::new(settings));
+    let end = cluster.nodes[&1].append(&leader, &batch(b"v")).unwrap().end();
+    let commit = Commit::new(leader, end);
+    cluster.run_until(|| commit.is_done());
+}
+
+#[test]
+fn leader_sends_its_remote_pointer_to_a_follower_with_a_full_disk() {
+    let cluster = Cluster::with_replicas(&NODES);
+    cluster.nodes[&1].start_tiering(RemoteStorage {
+        store: Arc::new(SimulatedStore::new(cluster.runtime.clone()).direct()),
+        runtime: cluster.runtime.clone(),
+        keys: None,
+        settings: RemoteSettings {
+            interval_ms: 50,
+            ..RemoteSettings::default()
+        },
+    });
+    cluster.commit([Record::config(
+        ResourceType::Topic,
+        "t",
+        "remote.storage.enable",
+        Some(&"true".to_owned()),
+    )]);
+    cluster.run_until(|| cluster.partition(1).remote_pointer().is_some());
+    cluster.nodes[&1].receive(3, Frame::Full);
+    let sent = cluster.take_frames(1, 3).into_iter().find_map(|frame| match frame {
+        Frame::Raft(remote_states::REMOTE_STATES_GROUP, message) => remote_states::decode(&message).next(),
+        _ => None,
+    });
+    let (group, member, state) = sent.expect("a remote state was sent");
+    assert_eq!((group, member), (GROUP, cluster.partition(3).member()));
+    assert_eq!(RemoteState::decode(&state), cluster.partition(1).remote_state());
+}
