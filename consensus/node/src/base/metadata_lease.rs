@@ -70,11 +70,14 @@ impl MetadataLease {
         self.is_standalone || (confirmed_ms > 0 && now_ms < confirmed_ms + METADATA_LEASE_MS)
     }
 
-    /// Whether the metadata was confirmed after this time. If not, a confirmation is requested.
+    /// Whether a request that was sent after this time has confirmed the metadata.
+    pub(crate) fn is_confirmed_after(&self, decided_ms: u64) -> bool {
+        self.is_standalone || self.confirmed_ms.load(Ordering::Acquire) > decided_ms
+    }
+
+    /// Like [`Self::is_confirmed_after`], but requests a confirmation if there is none.
     pub(crate) fn check_confirmed_after(&self, decided_ms: u64) -> bool {
-        let is_confirmed = self.is_standalone
-            || self.confirmed_ms.load(Ordering::Acquire) > decided_ms
-            || Defect::DeletesOnUnconfirmedSettings.is_planted();
+        let is_confirmed = self.is_confirmed_after(decided_ms) || Defect::DeletesOnUnconfirmedSettings.is_planted();
         if !is_confirmed {
             self.is_urgent.store(true, Ordering::Relaxed);
         }
@@ -109,7 +112,7 @@ impl MetadataLease {
         if let Renewal::Applying { sent_ms, end } = *renewal
             && source.applied_end() >= end
         {
-            self.confirmed_ms.store(sent_ms, Ordering::Release);
+            self.confirmed_ms.fetch_max(sent_ms, Ordering::Release);
             *renewal = Renewal::idle_after(sent_ms);
         }
     }

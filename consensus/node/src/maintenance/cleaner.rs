@@ -118,8 +118,9 @@ pub struct CleanRound {
     partition: Arc<Partition>,
     clean: Clean,
     counted: CleanStats,
-    /// When the round was planned and with which settings, until the controller has confirmed them.
-    unconfirmed: Option<(u64, Arc<LogConfig>)>,
+    planned_ms: u64,
+    /// The settings with which the round was planned, until the controller has confirmed them.
+    unconfirmed: Option<Arc<LogConfig>>,
 }
 
 impl CleanRound {
@@ -225,7 +226,8 @@ impl Cleaner {
             partition,
             clean,
             counted: CleanStats::default(),
-            unconfirmed: Some((self.context.clock.monotonic_ms(), log)),
+            planned_ms: self.context.clock.monotonic_ms(),
+            unconfirmed: Some(log),
         })
     }
 
@@ -251,8 +253,8 @@ impl Cleaner {
 
     /// Advances a round by about `budget` bytes of I/O. Returns the round if it is unfinished, and the bytes of I/O.
     pub fn step(&self, mut round: CleanRound, budget: u64) -> (Option<CleanRound>, u64) {
-        if let Some((planned_ms, config)) = &round.unconfirmed {
-            let is_confirmed = self.context.lease.check_confirmed_after(*planned_ms);
+        if let Some(config) = &round.unconfirmed {
+            let is_confirmed = self.context.lease.check_confirmed_after(round.planned_ms);
             if !is_confirmed && self.has_metadata_lease() {
                 return (Some(round), 0);
             }
@@ -277,7 +279,7 @@ impl Cleaner {
         let bytes = self.update_counters(&mut round);
         let has_more = match progress {
             Ok(Progress::More) => true,
-            Ok(Progress::Replace(replacement)) => match self.swap_in_segment(&partition, &replacement) {
+            Ok(Progress::Replace(replacement)) => match self.swap_in_segment(&round, &replacement) {
                 Ok(true) => true,
                 Ok(false) => {
                     // Retention removed the segments first, or the journal is out of space. Both are transient, so the
@@ -426,7 +428,12 @@ impl Cleaner {
     }
 
     /// Swaps in a cleaned segment, and returns whether it did. Blocks retention meanwhile.
-    fn swap_in_segment(&self, partition: &Arc<Partition>, replacement: &Replacement) -> Result<bool, String> {
+    fn swap_in_segment(&self, round: &CleanRound, replacement: &Replacement) -> Result<bool, String> {
+        let partition = &round.partition;
+        assert!(
+            self.context.lease.is_confirmed_after(round.planned_ms),
+            "{partition} is being compacted before the controller has confirmed its settings"
+        );
         let _no_removal = self.segments.lock(partition.dir());
         let recorded = partition.with_replica(|replica| replica.note_replacement(replacement));
         match recorded {

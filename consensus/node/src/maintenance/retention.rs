@@ -144,6 +144,12 @@ impl Retention {
                 None => 0,
             });
             let base = replica.expired_locally_before(now_ms, local)?;
+            if let Some((base, local)) = base.zip(local) {
+                assert!(
+                    base <= local.uploaded_end.max(replica.reader().start_offset()),
+                    "{partition} would lose records below {base} that are neither uploaded nor deleted"
+                );
+            }
             Ok(base.map(|base| (base, (partition.settings().log.clone(), rules))))
         });
         if let Some((base, config)) = decided.flatten() {

@@ -90,6 +90,7 @@ impl Node {
     ) -> Result<(), MetadataError> {
         let (before, end) = self.append_part(epoch, &SnapshotPart::Header)?;
         let offset = end - 1;
+        debug_assert_eq!(before.end(), offset, "the snapshot's image does not end at its header");
         match snapshot::encode(&before.image, &before.history) {
             Ok(payload) => {
                 log::info!(offset, bytes = payload.len(), "writing a metadata snapshot");

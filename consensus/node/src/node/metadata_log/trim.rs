@@ -69,6 +69,10 @@ impl Node {
             if read_payload(&log, base)?.is_some()
                 || (base == newest && Defect::TrimmedBeforeSnapshotIsSynced.is_planted())
             {
+                assert!(
+                    base < committed.end(),
+                    "the metadata log would be trimmed beyond the applied image"
+                );
                 self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
                 self.retention.apply_start_offsets(&[(metadata.clone(), base)]);
                 break;

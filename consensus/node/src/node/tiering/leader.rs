@@ -227,10 +227,12 @@ impl<'a> Task<'a> {
             None => Ok(()),
         };
         let is_behind = uploadable.is_some_and(|it| manifest.end < it.end);
+        let uploaded_end = manifest.end;
         let compacted = match is_behind || uploaded.is_err() {
             true => Ok(false),
             false => self.compact(writer, &mut manifest, &mut garbage).await,
         };
+        assert_eq!(manifest.end, uploaded_end, "compaction moved the remote end");
         let is_changed =
             compacted == Ok(true) || (manifest.log_start, manifest.end) != (pointer.log_start, pointer.end());
         let has_failed = uploaded.is_err() || compacted.is_err();
@@ -297,6 +299,11 @@ impl<'a> Task<'a> {
         mut garbage: Garbage,
     ) -> Result<(), TaskError> {
         let (group, pointer) = (self.partition.id, manifest.pointer());
+        assert_eq!(
+            manifest.id.round,
+            self.round(),
+            "the manifest is not of the current round"
+        );
         garbage.needs_sweep |= std::mem::replace(&mut self.leader.has_orphans, true);
         garbage
             .objects
@@ -405,6 +412,11 @@ impl<'a> Task<'a> {
         Ok(reader)
     }
 
+    fn round(&self) -> Round {
+        let Leader { epoch, counter, .. } = *self.leader;
+        Round { epoch, counter }
+    }
+
     /// Starts a new round and returns its writer.
     pub(super) fn new_round_writer(&mut self, reader: &Reader) -> Writer {
         self.leader.counter += 1;
@@ -412,10 +424,7 @@ impl<'a> Task<'a> {
         Writer {
             bucket: reader.bucket().clone(),
             group: self.partition.id,
-            round: Round {
-                epoch: self.leader.epoch,
-                counter: self.leader.counter,
-            },
+            round: self.round(),
             runtime: self.tiering.runtime.clone(),
             slots: self.tiering.slots.clone(),
             segment_bytes: settings.segment_bytes,

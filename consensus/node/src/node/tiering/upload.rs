@@ -60,6 +60,10 @@ impl Task<'_> {
             }
             false => (from, from),
         };
+        assert!(
+            end <= from.max(marks.stable.offset),
+            "records above the last stable offset were chosen for upload"
+        );
         self.leader
             .progress
             .lock()

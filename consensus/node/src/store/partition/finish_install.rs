@@ -41,6 +41,10 @@ pub(crate) fn commit(
     manifest: &Manifest,
     segments: Vec<CleanedSegment>,
 ) -> Result<(), LogError> {
+    assert!(
+        partition.is_closed(),
+        "the log of {partition} is being replaced while it is open"
+    );
     let (group, dir) = (partition.id, &partition.reader().files().dir);
     let known = journal.group(group).unwrap_or_default();
     let records: Vec<_> = journal_records(&known, manifest, segments)

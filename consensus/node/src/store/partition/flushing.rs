@@ -94,6 +94,11 @@ impl Partition {
             return None;
         }
         let flush = replica.take_flush(checkpoint);
+        // A drain unpins a partition that has nothing to flush.
+        debug_assert!(
+            flush.is_some() || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
+            "{self} has nothing to flush, but some of its batches are durable only in the ring"
+        );
         // `take_flush` also runs the Raft work that appends deferred, which may have failed.
         if flush.is_none() && replica.role() == Role::Down {
             drop(replica);

@@ -43,6 +43,10 @@ impl Drain {
     pub(crate) fn end<'a>(self, flusher: &Flusher, synced: impl Iterator<Item = &'a Arc<Partition>>) {
         let (dir, Drain { ring, head, orphans }) = (flusher.dir(), self);
         let mut state = dir.ring.state.lock();
+        assert!(
+            state.pins.len() == 0 || state.ring().is_some_and(|active| Arc::ptr_eq(active, &ring)),
+            "the drain of one ring is about to remove the pins of another"
+        );
         synced.for_each(|it| state.pins.unpin_below(it.id, Arc::as_ptr(it), head));
         for (group, pin, is_synced) in orphans {
             if is_synced || Defect::RingFreedAfterFailedSync.is_planted() {

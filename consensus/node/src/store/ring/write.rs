@@ -160,6 +160,10 @@ impl DirRing {
         if self.is_active() {
             let mut state = self.state.lock();
             for partition in partitions {
+                assert!(
+                    partition.queued.load(Ordering::SeqCst) && partition.is_syncing_segments(),
+                    "{partition} is being unpinned outside its flush, so the ring may have newer batches"
+                );
                 state.pins.unpin_below(partition.id, Arc::as_ptr(partition), u64::MAX);
                 state.backlog.remove(partition.id);
             }
