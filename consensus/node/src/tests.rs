@@ -51,6 +51,19 @@ async fn reopens_replica_after_panic() {
 }
 
 #[tokio::test]
+async fn deleting_a_topic_drops_its_reopen_backoff() {
+    let node = TestNode::start();
+    node.create_topic("t", 1, &[]).await;
+    let (id, backoff) = (
+        node.node.topics().partition("t", 0).unwrap().id,
+        &node.node.reconciler.backoff,
+    );
+    backoff.lock().mark_reopened(id);
+    node.delete_topic("t").await;
+    assert!(!backoff.lock().was_reopened(id));
+}
+
+#[tokio::test]
 async fn creating_transaction_state_topic_raises_format() {
     let mut node = TestNode::start();
     let disk = node.disk.clone();

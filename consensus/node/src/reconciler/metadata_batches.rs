@@ -1,9 +1,10 @@
 //! Reads the verified batches of the metadata log, from a running replica or from the files of a stopped node.
 
 use std::io;
+use std::path::Path;
 
 use bytes::Bytes;
-use storage::disk::read_exact_at;
+use storage::disk::{is_lost, read_exact_at};
 use storage::log::{HeaderWalk, LOG, LogError, LogFiles, LogPosition, LogReader, Step, parse_name};
 use storage::record_batch::{BatchHeader, verify_crc};
 
@@ -65,7 +66,10 @@ pub(crate) struct OfflineLog<'a> {
 
 impl<'a> OfflineLog<'a> {
     pub(crate) fn open(files: &'a LogFiles, end: i64) -> Result<Self, MetadataError> {
-        let entries = files.disk.list(&files.dir).map_err(unreadable)?;
+        let entries = files
+            .disk
+            .list(&files.dir)
+            .map_err(|error| read_error(&files.dir, 0, error))?;
         let mut bases: Vec<i64> = entries
             .iter()
             .filter_map(|entry| parse_name(&entry.name))
@@ -84,7 +88,9 @@ impl BatchSource for OfflineLog<'_> {
     fn scan(&self, from: i64, visit: &mut Visitor<'_>) -> Result<(), MetadataError> {
         let mut next = from;
         for base in self.bases.iter().filter(|base| **base >= from) {
-            let file = self.files.disk.open(&self.files.path(*base, LOG)).map_err(unreadable)?;
+            let path = self.files.path(*base, LOG);
+            let unreadable = |error| read_error(&path, *base, error);
+            let file = self.files.disk.open(&path).map_err(unreadable)?;
             let size = file.len().map_err(unreadable)?;
             let mut walk = HeaderWalk::new(file.clone(), 0, size);
             while next < self.end
@@ -125,6 +131,10 @@ pub(crate) fn corrupt(offset: i64, reason: impl ToString) -> MetadataError {
     MetadataError::Content { offset, reason }
 }
 
-fn unreadable(error: io::Error) -> MetadataError {
-    corrupt(0, error)
+/// Only data that the device has lost counts as corrupt: the remedy for corruption discards records.
+fn read_error(path: &Path, offset: i64, error: io::Error) -> MetadataError {
+    match is_lost(&error) {
+        true => corrupt(offset, error),
+        false => LogError::plain_io("read", path.to_owned(), error).into(),
+    }
 }

@@ -24,9 +24,12 @@ pub fn drop_corrupt_metadata(
 ) -> Result<Option<i64>, MetadataError> {
     let log = OfflineLog::open(files, group.synced_mark.map_or(0, |mark| mark.next_offset))?;
     let can_start_log = |base: &i64| group.anchors.contains_key(base) || group.cleaned.contains_key(base);
-    let is_intact = |base: &i64| matches!(read_payload(&log, *base), Ok(Some(_)));
-    let mut later = log.segments().into_iter().filter(|base| *base > corrupt_offset);
-    let Some(snapshot) = later.find(|base| can_start_log(base) && is_intact(base)) else {
+    let intact = |base| match read_payload(&log, base) {
+        Ok(None) | Err(MetadataError::Content { .. }) => None,
+        read => Some(read.map(|_| base)),
+    };
+    let later = log.segments().into_iter().filter(|base| *base > corrupt_offset);
+    let Some(snapshot) = later.filter(can_start_log).find_map(intact).transpose()? else {
         return Ok(None);
     };
     let disk = &*files.disk;

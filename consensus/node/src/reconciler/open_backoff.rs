@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use consensus::ReplicaError;
 use storage::journal::GroupId;
+use uuid::Uuid;
 
 use crate::store::fault::PartitionFault;
 
@@ -13,6 +14,8 @@ const INITIAL_BACKOFF_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 10;
 /// Caps the backoff after I/O errors at 8 seconds.
 const MAX_DOUBLINGS_FOR_DISK: u32 = 3;
+/// The backoff starts over if a replica has not failed for this long after its last delay.
+const RESET_AFTER_MS: u64 = 3_600_000;
 
 /// The attempts to reopen partitions since the node started.
 #[derive(Default)]
@@ -37,6 +40,9 @@ impl OpenBackoff {
             _ => MAX_DOUBLINGS,
         };
         let (count, next_ms) = self.reopened.entry(id).or_default();
+        if now_ms >= *next_ms + RESET_AFTER_MS {
+            *count = 0;
+        }
         let allowed = *next_ms <= now_ms;
         if allowed {
             *next_ms = now_ms + (INITIAL_BACKOFF_MS << max_doublings.min(*count));
@@ -85,6 +91,11 @@ impl OpenBackoff {
         !self.unopened.is_empty()
     }
 
+    /// Forgets that the partitions of a deleted topic were reopened.
+    pub(crate) fn forget_topic(&mut self, topic_id: Uuid) {
+        self.reopened.retain(|id, _| id.topic_id != topic_id);
+    }
+
     /// Drops the failures of partitions that no longer exist.
     pub(crate) fn retain(&mut self, exists: impl Fn(GroupId) -> bool) {
         self.unopened.retain(|&id, _| exists(id));
@@ -95,13 +106,21 @@ impl OpenBackoff {
 mod tests {
     use super::*;
 
-    const ID: GroupId = GroupId::new(uuid::Uuid::nil(), 0);
+    const ID: GroupId = GroupId::new(Uuid::nil(), 0);
 
     #[test]
     fn reopen_backoff_doubles() {
         let (mut backoff, failure) = (OpenBackoff::default(), ReplicaError::Panicked("broken".to_owned()));
         for (now_ms, allowed) in [(0, true), (999, false), (1_000, true), (2_999, false), (3_000, true)] {
             assert_eq!(backoff.try_reopen(ID, &failure, now_ms), allowed, "{now_ms}");
+        }
+    }
+
+    #[test]
+    fn backoff_resets_after_an_hour_without_failures() {
+        let (mut backoff, failure) = (OpenBackoff::default(), ReplicaError::Panicked("broken".to_owned()));
+        for now_ms in [0, 1_000, 3_000, 2 * RESET_AFTER_MS, 2 * RESET_AFTER_MS + 1_000] {
+            assert!(backoff.try_reopen(ID, &failure, now_ms), "{now_ms}");
         }
     }
 

@@ -41,6 +41,7 @@ impl Reconciler {
                 partition.close();
                 self.remove_directory(partition, after);
             }
+            self.backoff.lock().forget_topic(topic.id);
             if let Some(observer) = self.observer.get() {
                 observer.removed(&topic.name, topic.id);
             }

@@ -72,6 +72,13 @@ fn failed_metadata_replica_reports_loss_of_leadership() {
 }
 
 #[test]
+fn io_error_on_a_stopped_log_is_not_reported_as_corruption() {
+    let files = storage::log::LogFiles::new(Arc::new(SimulatedDisk::new(1)), "/unmounted".into());
+    let error = crate::replay_files(&files, 1, "test-cluster").unwrap_err();
+    assert!(matches!(error, crate::MetadataError::Log(_)), "{error}");
+}
+
+#[test]
 fn propose_calls_decide_even_if_metadata_log_is_unreadable() {
     let mut node = TestNode::start();
     node.stop_threads();

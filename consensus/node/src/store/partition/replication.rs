@@ -267,8 +267,7 @@ impl Partition {
             && let Some(mut replica) = self.try_lock_replica()
         {
             if self.is_closed() {
-                replication.inbox.lock().clear();
-                replication.inbox_len.store(0, Ordering::SeqCst);
+                self.clear_inbox();
                 replication.tick_pending.store(false, Ordering::SeqCst);
                 return false;
             }

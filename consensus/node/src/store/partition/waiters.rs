@@ -121,9 +121,11 @@ impl Waiters {
         }
     }
 
-    /// Drops the waiters of finished fetches, whose handle has no other owner.
+    /// Drops the waiters whose requests have ended. Those for a commit are bounded by the uncommitted batches.
     pub(crate) fn prune(&mut self) {
         self.fetches.retain(|fetch| Arc::strong_count(fetch) > 1);
+        self.writable.retain(|sender| !sender.is_closed());
+        self.flushes.retain(|sender| !sender.is_closed());
     }
 }
 
@@ -145,5 +147,19 @@ impl Ord for CommitWaiter {
     /// The heap's top is the lowest offset.
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         other.end.offset.cmp(&self.end.offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prune_drops_only_abandoned_waiters() {
+        let mut waiters = Waiters::default();
+        let _waiting = (waiters.wait_writable(), waiters.wait_flush());
+        drop((waiters.wait_writable(), waiters.wait_flush()));
+        waiters.prune();
+        assert_eq!((waiters.writable.len(), waiters.flushes.len()), (1, 1));
     }
 }
