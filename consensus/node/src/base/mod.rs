@@ -1,6 +1,7 @@
 //! Basics that depend on no other module of this crate: time, ids and logging.
 
 pub(crate) mod clock;
+pub(crate) mod last_seen;
 pub(crate) mod log;
 pub(crate) mod log_limiter;
 pub(crate) mod metadata_lease;

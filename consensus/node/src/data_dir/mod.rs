@@ -104,7 +104,7 @@ impl Format {
             version: number % FORMAT_FLAG_ENCRYPTED,
             is_encrypted: number % FORMAT_FLAG_RING >= FORMAT_FLAG_ENCRYPTED,
             rings: text.lines().filter_map(ring).collect(),
-            joining: roster::property_value(text, "joining").and_then(|id| id.trim().parse().ok()),
+            joining: parse_property(text, "joining"),
         }
     }
 
@@ -322,13 +322,9 @@ fn read_format(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
 
 fn write_with_format(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
     let (format, rings, joining) = (format.number(), format.rings, format.joining);
-    let Meta {
-        cluster_id,
-        node_id,
-        place,
-    } = meta;
+    let (cluster_id, node_id) = (&meta.cluster_id, meta.node_id);
     let mut text = format!("format={format}\ncluster.id={cluster_id}\nnode.id={node_id}\n");
-    if let Some(ClusterIdentity { directory, first, own }) = place {
+    if let Some(ClusterIdentity { directory, first, own }) = meta.place {
         text += &format!("directory.id={directory}\nmetadata.first={first}\nmetadata.own={own}\n");
     } else if let Some(id) = joining {
         text += &format!("joining={id}\n");
@@ -344,9 +340,7 @@ fn parse_meta(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), Dat
     }
     let value = |key: &str| roster::property_value(text, key).map(str::trim);
     let unreadable = || DataDirError::Unreadable(path.to_path_buf());
-    let found: u32 = value("format")
-        .and_then(|value| value.parse().ok())
-        .ok_or_else(unreadable)?;
+    let found: u32 = parse_property(text, "format").ok_or_else(unreadable)?;
     let format = Format::parse(found, text);
     if found > FORMAT && !(format.number() == found && (FORMAT_STANDALONE..=FORMAT).contains(&format.version)) {
         return Err(DataDirError::Future {
@@ -359,22 +353,21 @@ fn parse_meta(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), Dat
     }
     let meta = Meta {
         cluster_id: value("cluster.id").ok_or_else(unreadable)?.to_string(),
-        node_id: value("node.id")
-            .and_then(|value| value.parse().ok())
-            .ok_or_else(unreadable)?,
+        node_id: parse_property(text, "node.id").ok_or_else(unreadable)?,
         place: match value("directory.id") {
             None => None,
-            Some(directory) => {
-                let member = |key| value(key).and_then(|value| value.parse().ok()).ok_or_else(unreadable);
-                Some(ClusterIdentity {
-                    directory: directory.parse().map_err(|_| unreadable())?,
-                    first: member("metadata.first")?,
-                    own: member("metadata.own")?,
-                })
-            }
+            Some(directory) => Some(ClusterIdentity {
+                directory: directory.parse().map_err(|_| unreadable())?,
+                first: parse_property(text, "metadata.first").ok_or_else(unreadable)?,
+                own: parse_property(text, "metadata.own").ok_or_else(unreadable)?,
+            }),
         },
     };
     Ok((meta, format))
+}
+
+fn parse_property<T: std::str::FromStr>(text: &str, key: &str) -> Option<T> {
+    roster::property_value(text, key)?.trim().parse().ok()
 }
 
 /// Returns the absolute path without a trailing slash.

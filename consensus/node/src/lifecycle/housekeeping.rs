@@ -64,9 +64,7 @@ impl Node {
             self.scrubber.verify_suspected_corruption(partition);
             let reader = partition.reader();
             reader.retry_read();
-            // Reserved disk space is not available to user topics.
-            let is_out_of_space = self.space.of_partition(partition).is_full() && !partition.topic.starts_with("__");
-            if reader.refuses_writes() && !is_out_of_space {
+            if reader.refuses_writes() && !self.space.is_full_for(partition) {
                 let now_ms = self.context.clock.wall_ms();
                 partition.with_replica(|replica| replica.retry_write(now_ms));
                 self.flusher.push(partition, Urgency::Later);
@@ -114,7 +112,7 @@ impl Node {
             .dirs
             .online()
             .for_each(|dir| dir.remove_leftover_rings(&self.context));
-        let open_rings = self.flusher.all_flushers().filter(|lane| !lane.close_ring()).count();
+        let open_rings = self.flusher.all_flushers().filter(|it| !it.close_ring()).count();
         let is_clean =
             open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
         if !is_clean {

@@ -83,7 +83,7 @@ impl NodeThreads {
 impl Drop for NodeThreads {
     fn drop(&mut self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.ticker.iter().for_each(|clock| clock.thread().unpark());
+        self.ticker.iter().for_each(|ticker| ticker.thread().unpark());
         self.ticker.take().into_iter().for_each(join);
         self.stop_flushers();
         self.dir_threads.stop();

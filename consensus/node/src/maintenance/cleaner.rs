@@ -19,7 +19,7 @@ use storage::compaction::{
     Choice, Clean, CleanError, CleanOptions, CleanStats, LastBatch, Progress, SegmentFacts, choose,
 };
 use storage::journal::{GroupId, Record};
-use storage::log::{HeaderWalk, LogConfig, LogError, Replacement, Step};
+use storage::log::{HeaderWalk, LogConfig, LogError, LogFiles, Replacement, Segment, Step};
 use storage::planted::Bug;
 
 use super::disk_space::DiskSpaces;
@@ -28,6 +28,7 @@ use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::flush::Flusher;
+use crate::store::journal::JournalExt;
 use crate::store::partition::{HostedPartitions, Partition, Visible};
 
 const LOG_TARGET: &str = "broker::node::upkeep::cleaner";
@@ -144,15 +145,14 @@ struct Candidate {
 
 impl Cleaner {
     pub(crate) fn new(
-        hosted: Arc<HostedPartitions>,
         flusher: Arc<Flusher>,
         removals: Arc<Removals>,
         segments: Arc<SegmentChanges>,
         space: Arc<DiskSpaces>,
     ) -> Self {
         Cleaner {
-            context: flusher.context().clone(),
-            hosted,
+            context: flusher.context.clone(),
+            hosted: flusher.hosted.clone(),
             flusher,
             removals,
             segments,
@@ -160,16 +160,6 @@ impl Cleaner {
             state: Mutex::default(),
             counters: CleanerCounters::default(),
         }
-    }
-
-    /// The wall time used for compaction decisions.
-    pub(crate) fn stable_wall_ms(&self) -> i64 {
-        self.segments.stable_wall_ms()
-    }
-
-    /// Takes the first sample for clock jump detection.
-    pub(crate) fn init_clock_jump_detection(&self) {
-        self.segments.init_clock_jump_detection();
     }
 
     /// Starts a round on the dirtiest log that is due, if any. The caller must step it to completion or call
@@ -277,33 +267,17 @@ impl Cleaner {
         }
         let progress = round.clean.step(budget, || last_batch_per_producer(&partition));
         let bytes = self.update_counters(&mut round);
-        let has_more = match progress {
-            Ok(Progress::More) => true,
+        match progress {
+            Ok(Progress::More) => return (Some(round), bytes),
             Ok(Progress::Replace(replacement)) => match self.swap_in_segment(&round, &replacement) {
-                Ok(true) => true,
-                Ok(false) => {
-                    // Retention removed the segments first, or the journal is out of space. Both are transient, so the
-                    // backoff does not grow.
-                    let until_ms = self.context.clock.monotonic_ms() + RETRY_MS;
-                    self.state.lock().deferred.insert(partition.id, until_ms);
-                    false
-                }
-                Err(error) => {
-                    self.mark_uncleanable(&partition, &error);
-                    false
-                }
+                Ok(true) => return (Some(round), bytes),
+                // Retention removed the segments first, or the journal is out of space. Both are transient, so the
+                // backoff does not grow.
+                Ok(false) => self.defer(&partition, RETRY_MS),
+                Err(error) => self.mark_uncleanable(&partition, &error),
             },
-            Ok(Progress::Done { dirty_from }) => {
-                self.end_round(&round, dirty_from);
-                false
-            }
-            Err(error) => {
-                self.fail_round(&partition, error);
-                false
-            }
-        };
-        if has_more {
-            return (Some(round), bytes);
+            Ok(Progress::Done { dirty_from }) => self.end_round(&round, dirty_from),
+            Err(error) => self.fail_round(&partition, error),
         }
         self.abandon(round);
         (None, bytes)
@@ -341,7 +315,7 @@ impl Cleaner {
             if has_max_lag && partition.with_replica(|replica| replica.roll_for_compaction(now_ms)) == Some(true) {
                 self.flusher.sync_segments(partition);
             }
-            match self.choose_cleanable_range(partition, now_ms) {
+            match self.choose_cleanable_range(partition, now_ms, first_timestamp) {
                 Ok(Some(choice)) => {
                     max_dirty = max_dirty.max(choice.dirty_ratio());
                     let partition = partition.clone();
@@ -362,42 +336,26 @@ impl Cleaner {
         found
     }
 
-    fn choose_cleanable_range(&self, partition: &Partition, now_ms: i64) -> Result<Option<Choice>, LogError> {
+    /// `oldest` gives the timestamp from which a segment's `max.compaction.lag.ms` counts.
+    pub(crate) fn choose_cleanable_range(
+        &self,
+        partition: &Partition,
+        now_ms: i64,
+        oldest: fn(&Segment, &LogFiles) -> Result<i64, LogError>,
+    ) -> Result<Option<Choice>, LogError> {
         let reader = partition.reader();
         let segments = reader.segments();
-        let facts: Vec<SegmentFacts> = segments
-            .iter()
-            .map(|segment| SegmentFacts {
-                base_offset: segment.base_offset(),
-                size: segment.size(),
-            })
-            .collect();
+        let facts = Vec::from_iter(segments.iter().map(|segment| SegmentFacts {
+            base_offset: segment.base_offset(),
+            size: segment.size(),
+        }));
         let stable_end = Visible::of(reader).stable.offset.min(partition.uncleaned_from());
         let stable_end = stable_end.min(partition.cleanable_end());
-        let newest = |index: usize| {
-            let newest = segments[index].newest(reader.files())?;
-            Ok(newest.map_or(-1, |(timestamp, _)| timestamp))
-        };
-        let oldest = |index: usize| {
-            let segment = &segments[index];
-            let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
-            let path = || reader.files().path(segment.base_offset(), storage::log::LOG);
-            match walk.step() {
-                Ok(Step::Batch { header, .. }) => Ok(header.max_timestamp),
-                Ok(_) => Ok(-1),
-                Err(source) => Err(LogError::plain_io("read", path(), source)),
-            }
-        };
+        let newest = |index: usize| newest_timestamp(&segments[index], reader.files());
+        let oldest = |index: usize| oldest(&segments[index], reader.files());
         let config = &partition.settings().log.compaction;
-        choose(
-            &facts,
-            self.context.journal.dirty_from(partition.id),
-            stable_end,
-            config,
-            now_ms,
-            newest,
-            oldest,
-        )
+        let dirty_from = self.context.journal.dirty_from(partition.id);
+        choose(&facts, dirty_from, stable_end, config, now_ms, newest, oldest)
     }
 
     /// Whether a round can start on this log. Requests a flush if the first uncleanable segment is not durable yet.
@@ -436,12 +394,9 @@ impl Cleaner {
         );
         let _no_removal = self.segments.lock(partition.dir());
         let recorded = partition.with_replica(|replica| replica.note_replacement(replacement));
-        match recorded {
-            Some(Readiness::Ready) => {}
-            Some(Readiness::Later | Readiness::Never) | None => {
-                replacement.discard();
-                return Ok(false);
-            }
+        if !matches!(recorded, Some(Readiness::Ready)) {
+            replacement.discard();
+            return Ok(false);
         }
         if !Bug::CleanedBeforeJournal.is_planted() {
             // After a failed sync, the next startup determines whether the old or the new segments are valid.
@@ -462,15 +417,10 @@ impl Cleaner {
             }
             None => return Ok(false),
         }
-        let in_place = [(partition.id, Record::CleanedInPlace)];
         if Bug::CleanedBeforeJournal.is_planted() {
             return Ok(true);
         }
-        let recorded = self
-            .context
-            .journal
-            .append(&in_place)
-            .and_then(|_| self.context.journal.sync());
+        let recorded = self.context.journal.commit(partition.id, [Record::CleanedInPlace]);
         recorded.map(|_| true).map_err(|error| error.to_string())
     }
 
@@ -494,8 +444,7 @@ impl Cleaner {
         }
         self.state.lock().uncleanable.remove(&partition.id);
         if clean.stopped_at_kept_record() {
-            let until_ms = self.context.clock.monotonic_ms() + storage::compaction::KEEP_MS as u64;
-            self.state.lock().deferred.insert(partition.id, until_ms);
+            self.defer(partition, storage::compaction::KEEP_MS as u64);
         }
         log::info!(
             %partition, dirty_from, read = stats.bytes_read, replaced = stats.bytes_replaced, written = stats.bytes_written,
@@ -514,6 +463,11 @@ impl Cleaner {
             CleanError::Log(LogError::Full { .. }) => self.defer_for_space(partition, 0),
             error @ (CleanError::Log(_) | CleanError::Batch { .. }) => self.mark_uncleanable(partition, &error),
         }
+    }
+
+    fn defer(&self, partition: &Partition, delay_ms: u64) {
+        let until_ms = self.context.clock.monotonic_ms() + delay_ms;
+        self.state.lock().deferred.insert(partition.id, until_ms);
     }
 
     /// Records a failure and schedules a retry with exponential backoff.
@@ -564,10 +518,8 @@ impl Cleaner {
         let mut state = self.state.lock();
         let is_compacted = |id: &GroupId| topics.partition(*id).is_some_and(|it| it.settings().log.compact);
         state.uncleanable.retain(|id, _| is_compacted(id));
-        let (count, bytes) = (
-            state.uncleanable.len() as u64,
-            state.uncleanable.values().map(|entry| entry.bytes).sum(),
-        );
+        let count = state.uncleanable.len() as u64;
+        let bytes = state.uncleanable.values().map(|entry| entry.bytes).sum();
         self.counters.left_out.store(count, Ordering::Relaxed);
         self.counters.left_out_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -585,6 +537,21 @@ impl Cleaner {
             .bytes_replaced
             .fetch_add(now.bytes_replaced - before.bytes_replaced, Ordering::Relaxed);
         read + written
+    }
+}
+
+/// A segment's largest timestamp, or -1.
+pub(crate) fn newest_timestamp(segment: &Segment, files: &LogFiles) -> Result<i64, LogError> {
+    Ok(segment.newest(files)?.map_or(-1, |(timestamp, _)| timestamp))
+}
+
+/// The largest timestamp of a segment's first batch, or -1.
+fn first_timestamp(segment: &Segment, files: &LogFiles) -> Result<i64, LogError> {
+    let path = || files.path(segment.base_offset(), storage::log::LOG);
+    match HeaderWalk::new(segment.file().clone(), 0, segment.size()).step() {
+        Ok(Step::Batch { header, .. }) => Ok(header.max_timestamp),
+        Ok(_) => Ok(-1),
+        Err(source) => Err(LogError::plain_io("read", path(), source)),
     }
 }
 

@@ -15,6 +15,7 @@ use storage::log::LogError;
 
 use super::retention::Retention;
 use crate::base::log;
+use crate::store::journal::JournalExt;
 use crate::store::partition::Partition;
 
 const LOG_TARGET: &str = "broker::node::upkeep::delete_records";
@@ -113,14 +114,9 @@ impl Retention {
             }
             // The replica lock keeps a partition's start offsets in order in the journal. Include the progress mark, so
             // that recovery never finds a log start above the known commit offset.
-            let records: Vec<_> = replica
-                .take_mark()
-                .into_iter()
-                .chain([Record::StartOffset { offset }])
-                .map(|record| (partition.id, record))
-                .collect();
-            if let Err(error) = self.context.journal.append(&records) {
-                replica.mark_refused();
+            let mut records = replica.take_mark();
+            records.push(Record::StartOffset { offset });
+            if let Err(error) = self.context.journal.append_with_mark(replica, records) {
                 return Ok(Err(DeleteRecordsError::Storage(error.to_string())));
             }
             replica.with_log(|log| log.note_start(offset))?;

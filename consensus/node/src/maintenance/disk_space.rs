@@ -15,7 +15,13 @@ pub(crate) struct DiskSpaces(Vec<DiskSpace>);
 
 impl DiskSpaces {
     pub(crate) fn new(context: &Arc<NodeContext>, reserve_bytes: u64) -> Self {
-        let space = |dir: &Arc<LogDir>| DiskSpace::new(context.clone(), dir.clone(), reserve_bytes);
+        let space = |dir: &Arc<LogDir>| DiskSpace {
+            context: context.clone(),
+            dir: dir.clone(),
+            reserve_bytes,
+            available: AtomicI64::new(i64::MAX),
+            logged_full: AtomicBool::new(false),
+        };
         DiskSpaces(context.dirs.all().iter().map(space).collect())
     }
 
@@ -31,6 +37,11 @@ impl DiskSpaces {
     pub(crate) fn of_partition(&self, partition: &Partition) -> &DiskSpace {
         self.of_dir(partition.dir())
     }
+
+    /// Whether only the reserve is left, and the partition may not use it. Internal topics may.
+    pub(crate) fn is_full_for(&self, partition: &Partition) -> bool {
+        self.of_partition(partition).is_full() && !partition.topic.starts_with("__")
+    }
 }
 
 /// The free space of a directory above the reserve, which is kept for the journal, offsets and deletions.
@@ -45,16 +56,6 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
-    fn new(context: Arc<NodeContext>, dir: Arc<LogDir>, reserve_bytes: u64) -> Self {
-        DiskSpace {
-            context,
-            dir,
-            reserve_bytes,
-            available: AtomicI64::new(i64::MAX),
-            logged_full: AtomicBool::new(false),
-        }
-    }
-
     /// Whether only the reserve is left, in which case produce requests are rejected.
     pub(crate) fn is_full(&self) -> bool {
         self.available.load(Ordering::Relaxed) <= 0

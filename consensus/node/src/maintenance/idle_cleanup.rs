@@ -24,13 +24,8 @@ impl IdleCleanup {
         }
     }
 
-    /// Takes the first sample for clock jump detection.
-    pub(crate) fn init_clock_jump_detection(&self) {
-        let _ = self.sample_clock();
-    }
-
     /// Returns the wall time, and how far it jumped forward since the last sample.
-    fn sample_clock(&self) -> (i64, i64) {
+    pub(crate) fn sample_clock(&self) -> (i64, i64) {
         let (wall, monotonic) = (self.context.clock.wall_ms(), self.context.clock.monotonic_ms());
         (wall, self.clock.lock().jumped(wall, monotonic))
     }

@@ -13,6 +13,7 @@ pub use cleaner::{CleanRound, Cleaner, CleanerCounters, CleanerSettings};
 pub use delete_records::DeleteRecordsError;
 pub use scrub::{ScrubCounters, Scrubber};
 
+pub(crate) use cleaner::newest_timestamp;
 pub(crate) use disk_space::DiskSpaces;
 pub(crate) use idle_cleanup::IdleCleanup;
 pub(crate) use retention::Retention;

@@ -19,6 +19,7 @@ use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::flush::Flusher;
+use crate::store::journal::JournalExt;
 use crate::store::partition::{HostedPartitions, Partition};
 
 const LOG_TARGET: &str = "broker::node::upkeep::retention";
@@ -47,15 +48,14 @@ struct PendingExpiry {
 
 impl Retention {
     pub(crate) fn new(
-        hosted: Arc<HostedPartitions>,
         flusher: Arc<Flusher>,
         removals: Arc<Removals>,
         segments: Arc<SegmentChanges>,
         idle: Arc<IdleCleanup>,
     ) -> Self {
         Retention {
-            context: flusher.context().clone(),
-            hosted,
+            context: flusher.context.clone(),
+            hosted: flusher.hosted.clone(),
             flusher,
             removals,
             segments,
@@ -63,11 +63,6 @@ impl Retention {
             unconfirmed: Mutex::default(),
             to_trim: Mutex::default(),
         }
-    }
-
-    /// See [`SegmentChanges::expiry_clock_ms`].
-    pub(crate) fn expiry_clock_ms(&self) -> Option<i64> {
-        self.segments.expiry_clock_ms()
     }
 
     /// Cancels the scheduled removal of uploaded segments, and returns the first local offset. `None` while segments are being removed
@@ -98,7 +93,7 @@ impl Retention {
 
     /// Finds the expired segments in a directory. They are removed after syncing reaches the first retained segment.
     pub(crate) fn run(&self, dir: &LogDir) {
-        let now = self.expiry_clock_ms();
+        let now = self.segments.expiry_clock_ms();
         // The logs were opened before the cluster time was known.
         self.idle.adjust_for_clock_jump();
         self.schedule_confirmed_expiries();
@@ -119,7 +114,7 @@ impl Retention {
             }
             has_tiered = true;
             let first_bytes = partition.reader().segments().first().map_or(0, |it| it.size());
-            self.plan_expiry(partition, self.expiry_clock_ms(), |local| LocalRetention {
+            self.plan_expiry(partition, self.segments.expiry_clock_ms(), |local| LocalRetention {
                 bytes: partition.reader().size().saturating_sub(first_bytes.max(wanted_bytes)) as i64,
                 ..local
             });
@@ -227,32 +222,20 @@ impl Retention {
         }
         let recorded = partition.with_replica(|replica| {
             let Some(synced) = replica.synced_end().filter(|end| end.segment_base >= base) else {
-                return Ok(None);
+                return Ok(Ok(RemovalOutcome::NeedsFlush));
             };
             if !replica.with_log(|log| log.remembers_producers(base, synced.offset))? {
-                return Ok(None);
+                return Ok(Ok(RemovalOutcome::NeedsFlush));
             }
-            let Some(anchor) = replica.anchor_for(base) else {
-                return Ok(Some(Err(
-                    "the journal has no anchor for the new first segment".to_string()
-                )));
+            let Some(mut records) = replica.anchor_for(base) else {
+                return Ok(Err("the journal has no anchor for the new first segment".to_string()));
             };
-            let records: Vec<_> = anchor
-                .into_iter()
-                .chain(replica.take_mark())
-                .chain([Record::AnchorsDropped { below: base }])
-                .map(|record| (partition.id, record))
-                .collect();
-            let recorded = self.context.journal.append(&records);
-            if recorded.is_err() {
-                replica.mark_refused();
-            }
-            Ok(Some(recorded.map_err(|error| error.to_string())))
+            records.extend(replica.take_mark());
+            records.push(Record::AnchorsDropped { below: base });
+            let recorded = self.context.journal.append_with_mark(replica, records);
+            Ok(recorded.map(|()| RemovalOutcome::Recorded).map_err(|it| it.to_string()))
         });
-        match recorded.flatten() {
-            Some(recorded) => recorded.map(|_| RemovalOutcome::Recorded),
-            None => Ok(RemovalOutcome::NeedsFlush),
-        }
+        recorded.unwrap_or(Ok(RemovalOutcome::NeedsFlush))
     }
 
     /// Step two of a removal. The journal must have been synced.

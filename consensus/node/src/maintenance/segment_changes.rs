@@ -48,9 +48,4 @@ impl SegmentChanges {
     pub(crate) fn stable_wall_ms(&self) -> i64 {
         self.expiry_clock_ms().unwrap_or_else(|| self.context.clock.wall_ms())
     }
-
-    /// Takes the first sample for clock jump detection.
-    pub(crate) fn init_clock_jump_detection(&self) {
-        self.expiry_clock_ms();
-    }
 }

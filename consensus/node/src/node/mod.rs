@@ -9,12 +9,12 @@ pub(crate) mod tiering;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::Guard;
 use consensus::{Append, AppendError};
-use storage::disk::{Disk, NoSpace};
+use storage::disk::Disk;
 use storage::journal::Journal;
 use storage::log::LogError;
 use storage::record_batch::{Marker, ProducedBatch};
@@ -24,13 +24,15 @@ use uuid::Uuid;
 use crate::base::clock::Clock;
 use crate::base::clock::cluster::ClusterClock;
 use crate::data_dir::Meta;
-use crate::maintenance::{Cleaner, DeleteRecordsError, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber};
+use crate::maintenance::{
+    Cleaner, DeleteRecordsError, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber, SegmentChanges,
+};
 use crate::metadata::Decision;
 use crate::metadata::image::{History, Image, Overrides};
 use crate::reconciler::locator::Locator;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::{MetadataError, Proposal};
-use crate::reconciler::{NewControllerFlag, Reconciler, TopicObserver};
+use crate::reconciler::{Reconciler, TopicObserver};
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::NOT_RESPONDING;
@@ -39,7 +41,7 @@ use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
 use crate::store::subscribers::Errands;
 use crate::transport::Peers;
-use cluster::{FullLeaderReportDue, OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
+use cluster::{OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
 use dirs::moves::PendingMoves;
 use metadata_log::MetadataMaintenance;
 
@@ -56,6 +58,7 @@ pub struct Node {
     pub(crate) space: Arc<DiskSpaces>,
     pub(crate) moves: PendingMoves,
     pub(crate) removals: Arc<Removals>,
+    pub(crate) segments: Arc<SegmentChanges>,
     pub(crate) retention: Retention,
     pub(crate) cleaner: Cleaner,
     pub(crate) scrubber: Scrubber,
@@ -67,10 +70,12 @@ pub struct Node {
     pub(crate) cluster_clock: Arc<ClusterClock>,
     /// See [`Node::is_metadata_stale`].
     pub(crate) is_stale: AtomicBool,
-    pub(crate) full_report_due: FullLeaderReportDue,
+    /// Whether all leaderships of this node must be reported again.
+    pub(crate) full_report_due: AtomicBool,
     pub(crate) installs: SnapshotInstalls,
     pub(crate) reassignments: Reassignments,
-    pub(crate) newly_elected: Arc<NewControllerFlag>,
+    /// Whether this node has become the controller since the last check.
+    pub(crate) newly_elected: Arc<AtomicBool>,
     pub(crate) offline: OfflineReplicas,
     pub(crate) rebuilds: RebuildBackoff,
     pub(crate) tiering: OnceLock<Arc<tiering::Tiering>>,
@@ -266,23 +271,13 @@ impl Node {
 
     /// Fails for a user topic if only reserved space is left on this disk, or on too many replicas' disks to commit.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
-        if !self.space.of_partition(partition).is_full() || partition.topic.starts_with("__") {
-            return match partition
-                .peer_disks
-                .is_quorum_full
-                .load(std::sync::atomic::Ordering::Relaxed)
-            {
-                false => Ok(()),
-                true => Err(LogError::Unavailable {
-                    dir: partition.reader().files().dir.clone(),
-                    reason: "the disks of too many other replicas are full".to_owned(),
-                }),
-            };
+        if self.space.is_full_for(partition) {
+            return Err(partition.disk_full_error());
         }
-        Err(LogError::Full {
-            path: partition.reader().files().dir.clone(),
-            room: NoSpace::Device,
-        })
+        if partition.peer_disks.is_quorum_full.load(Ordering::Relaxed) {
+            return Err(partition.unavailable_error("the disks of too many other replicas are full"));
+        }
+        Ok(())
     }
 
     /// Like [`Node::append_awaited`], for the partition's [`Gate`](crate::Gate), which has already validated the batch
@@ -306,8 +301,7 @@ impl Node {
         append: impl FnOnce(&Partition, &ProducedBatch, i64) -> Result<Append, AppendError>,
     ) -> Result<Append, AppendError> {
         if partition.dir().is_blocked() {
-            let (dir, reason) = (partition.reader().files().dir.clone(), NOT_RESPONDING.to_owned());
-            return Err(LogError::Unavailable { dir, reason }.into());
+            return Err(partition.unavailable_error(NOT_RESPONDING).into());
         }
         let append = || append(partition, batch, self.context.clock.wall_ms());
         let append = match partition.has_company() {

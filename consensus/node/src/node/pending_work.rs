@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use storage::compaction::{KEEP_MS, SegmentFacts, choose};
-use storage::log::{LocalRetention, LogError};
+use storage::compaction::KEEP_MS;
+use storage::log::LocalRetention;
 
 use super::Node;
 use crate::base::watchdog::{Pending, Work};
+use crate::maintenance::newest_timestamp;
 use crate::metadata::decide::is_table;
 use crate::metadata::features::has_level_2;
 use crate::metadata::image::Image;
@@ -79,7 +80,7 @@ impl Node {
     #[doc(hidden)]
     pub fn pending_work(&self, delays: Delays) -> Vec<Pending> {
         let (image, topics) = (self.image().clone(), self.hosted.topics.load_full());
-        let (metadata, wall_ms) = (self.hosted.metadata(), self.cleaner.stable_wall_ms());
+        let (metadata, wall_ms) = (self.hosted.metadata(), self.segments.stable_wall_ms());
         let mut all = self.pending_tiering(wall_ms);
         all.extend(pending_commit(&metadata).map(|it| it.of(&metadata.topic, 0)));
         let is_behind = image.offset() + 1 < metadata.reader().committed();
@@ -101,12 +102,9 @@ impl Node {
                     .and_then(|ms| Some(self.pending_compaction(partition, &image, wall_ms)?.after(ms))),
                 pending_retention(partition, wall_ms).map(|it| it.after(delays.retention_ms)),
             ];
-            all.extend(
-                pending
-                    .into_iter()
-                    .flatten()
-                    .map(|it| it.of(&partition.topic, partition.id.partition)),
-            );
+            for pending in pending.into_iter().flatten() {
+                all.push(pending.of(&partition.topic, partition.id.partition));
+            }
         }
         all
     }
@@ -149,22 +147,14 @@ impl Node {
     fn pending_compaction(&self, partition: &Partition, image: &Image, wall_ms: i64) -> Option<Pending> {
         let (settings, reader) = (partition.settings(), partition.reader());
         let config = settings.log.compact.then_some(settings.log.compaction)?;
-        let segments = Some(reader.segments()).filter(|it| it.len() > 1)?;
-        let facts = Vec::from_iter(segments.iter().map(|it| SegmentFacts {
-            base_offset: it.base_offset(),
-            size: it.size(),
-        }));
-        let end = reader
-            .watermarks()
-            .stable
-            .offset
-            .min(partition.uncleaned_from())
-            .min(partition.cleanable_end());
+        if reader.segments().len() <= 1 {
+            return None;
+        }
         // Use the cached newest timestamp in place of the oldest. This can only make compaction appear due later.
-        let newest = |at: usize| Ok::<_, LogError>(segments[at].newest(reader.files())?.map_or(-1, |it| it.0));
-        let dirty_from = self.context.journal.dirty_from(partition.id);
-        let choice = choose(&facts, dirty_from, end, &config, wall_ms, newest, newest).ok()?;
-        let mut pending = COMPACTION_STALLED.at(choice.filter(|it| it.is_due(&config))?.first_dirty);
+        let choice = self
+            .cleaner
+            .choose_cleanable_range(partition, wall_ms, newest_timestamp);
+        let mut pending = COMPACTION_STALLED.at(choice.ok()?.filter(|it| it.is_due(&config))?.first_dirty);
         // The cleaner waits for a table's idempotency keys, and for replicas that are away.
         if is_table(image, &partition.topic) {
             pending = pending.after(KEEP_MS as u64);

@@ -36,6 +36,7 @@ use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::fault::{FaultKind, PartitionFault};
 use crate::store::flush::{Flusher, Urgency};
+use crate::store::journal::JournalExt;
 use crate::store::partition::open::OpenPartition;
 use crate::store::partition::remote_recovery::RemoteRecoveries;
 use crate::store::partition::{HostedPartitions, Partition, finish_install};
@@ -65,10 +66,6 @@ pub trait TopicObserver: Send + Sync {
     /// The configuration of topics or brokers changed.
     fn configured(&self, image: &Image);
 }
-
-/// Whether this node has become the controller since the last check.
-#[derive(Debug, Default)]
-pub(crate) struct NewControllerFlag(pub(crate) AtomicBool);
 
 /// Keeps the node's partitions in line with the metadata.
 pub(crate) struct Reconciler {
@@ -100,38 +97,38 @@ pub(crate) struct Reconciler {
 }
 
 /// Applies the metadata whenever more of it is committed.
-pub(crate) struct ApplyMetadata(Arc<Errand>, Arc<NewControllerFlag>);
+pub(crate) struct ApplyMetadata {
+    task: Arc<Errand>,
+    newly_elected: Arc<AtomicBool>,
+}
 
 impl ApplyMetadata {
-    pub(crate) fn new(
-        tasks: &Arc<Errands>,
-        reconciler: &Arc<Reconciler>,
-        newly_elected: &Arc<NewControllerFlag>,
-    ) -> Self {
-        let reconciler = Arc::downgrade(reconciler);
+    pub(crate) fn new(reconciler: &Arc<Reconciler>, newly_elected: Arc<AtomicBool>) -> Self {
+        let weak = Arc::downgrade(reconciler);
         let run = move || {
-            if let Some(reconciler) = reconciler.upgrade()
+            if let Some(reconciler) = weak.upgrade()
                 && let Err(error) = reconciler.apply_metadata()
                 && let Some(repeated) = reconciler.context.rate_limit_log("applying metadata", &error)
             {
                 log::error!(%error, repeated, "cannot apply committed metadata");
             }
         };
-        ApplyMetadata(tasks.errand(run), newly_elected.clone())
+        let task = reconciler.tasks.errand(run);
+        ApplyMetadata { task, newly_elected }
     }
 }
 
 impl Follower for ApplyMetadata {
     fn committed(&self, _: i64) {
-        self.0.ask();
+        self.task.ask();
     }
 
     fn leads(&self, epoch: Option<i32>) {
-        self.1.0.store(epoch.is_some(), Ordering::Release);
+        self.newly_elected.store(epoch.is_some(), Ordering::Release);
     }
 
     fn failed(&self) {
-        self.1.0.store(false, Ordering::Release);
+        self.newly_elected.store(false, Ordering::Release);
         log::error!("the metadata log is out of service; this node applies no topic changes until it recovers");
     }
 }
@@ -184,28 +181,18 @@ impl Reconciler {
             return Ok(());
         }
         let recorded = metadata.with_replica(|replica| {
-            let records: Vec<_> = replica.take_mark().into_iter().map(|it| (metadata.id, it)).collect();
+            let mark = replica.take_mark();
             // A failed replica returns no mark, whatever it has committed.
             replica.check_sound()?;
-            let recorded = self
-                .context
-                .journal
-                .append(&records)
-                .and_then(|_| self.context.journal.sync());
-            if recorded.is_err() {
-                replica.mark_refused();
-            }
-            Ok(recorded)
+            let recorded = self.context.journal.commit(metadata.id, mark);
+            Ok(recorded.inspect_err(|_| replica.mark_refused()))
         });
-        match recorded {
-            Some(Err(error)) => Err(MetadataError::Journal(error)),
-            Some(Ok(_)) => Ok(()),
-            None => Err(MetadataError::OutOfService),
-        }
+        let recorded = recorded.ok_or(MetadataError::OutOfService)?;
+        recorded.map_err(MetadataError::Journal)
     }
 
     /// Replaces a partition's log with the leader's files. Returns `false` if the log has caught up or is busy.
-    pub(crate) fn install_log_snapshot(
+    pub(crate) fn install_log(
         &self,
         (group, files): (GroupId, &Path),
         manifest: &Manifest,
@@ -222,9 +209,8 @@ impl Reconciler {
         if !finish_install::close_for_install(&partition, manifest, || ()) {
             return Ok(false);
         }
-        self.hosted.topics.update(|topics| topics.remove_partition(group));
+        self.hosted.topics.remove(group);
         let placed = finish_install::commit(&partition, &self.context.journal, manifest, segments);
-        // A partition that was open in this run is recovered as after a process kill.
         self.backoff.lock().mark_reopened(group);
         self.open_topics(&self.metadata.image_full(), false, None);
         placed.map(|()| true)
@@ -234,7 +220,6 @@ impl Reconciler {
     /// closed instance until then. The caller must hold the `applying` lock.
     pub(crate) fn reopen_moved_partition(&self, partition: &Partition) {
         partition.mark_for_reopen();
-        // A partition that was open in this run is recovered as after a process kill.
         self.backoff.lock().mark_reopened(partition.id);
         self.open_topics(&self.metadata.image_full(), false, None);
     }
@@ -328,9 +313,7 @@ impl Reconciler {
         let is_candidate = |it: &Partition| !it.is_placeholder() && !it.is_moving() && !it.dir().is_stalled();
         for partition in topics.partitions().filter(|it| is_candidate(it)) {
             if self.close_for_reopen(partition) {
-                self.hosted
-                    .topics
-                    .update(|topics| topics.remove_partition(partition.id));
+                self.hosted.topics.remove(partition.id);
                 has_closed = true;
             }
         }
@@ -575,14 +558,10 @@ impl Reconciler {
         };
         let (flush_queue, counters) = self.flusher.for_dir(&dir).queue_and_counters();
         let settings = self.settings_of(&topic.name, image);
-        let remote = |_| {
-            (
-                &self.remote_recoveries,
-                self.remote_rules_of(&topic.name, &settings, image),
-            )
-        };
+        let remote_rules = || self.remote_rules_of(&topic.name, &settings, image);
+        let unclean_recovery = assignment.refounded();
         OpenPartition {
-            remote: assignment.refounded().map(remote),
+            remote: unclean_recovery.map(|_| (&self.remote_recoveries, remote_rules())),
             topic: topic.name.clone(),
             id,
             files: LogFiles::new(dir.disk.clone(), dir.partition_path(&topic.name, id)),
@@ -598,7 +577,7 @@ impl Reconciler {
                 .map(|&node| member_of(node, FOUNDER))
                 .collect(),
             is_in_cluster: self.identity.is_some(),
-            unclean_recovery: assignment.refounded(),
+            unclean_recovery,
             journal: &self.context.journal,
             flush_queue,
             counters,

@@ -51,7 +51,7 @@ impl OpenBackoff {
         allowed
     }
 
-    /// Records that a replica is reopened without having failed.
+    /// Records that a replica is reopened without having failed, so that it is recovered as after a process kill.
     pub(crate) fn mark_reopened(&mut self, id: GroupId) {
         self.reopened.entry(id).or_default();
     }

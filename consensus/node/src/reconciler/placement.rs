@@ -98,8 +98,8 @@ impl PartitionPlacer<'_> {
                 all[partition.dir().index].partitions += 1;
             }
         }
-        for (index, update_loads) in std::mem::take(existing) {
-            all[index].partitions += update_loads;
+        for (index, count) in std::mem::take(existing) {
+            all[index].partitions += count;
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::base::log;
 use crate::data_dir::partition_dir::{self, DELETE_SUFFIX};
 use crate::metadata::image::Image;
 use crate::store::dirs::LogDir;
+use crate::store::journal::JournalExt;
 use crate::store::partition::member_change::remove_corrupt_dirs;
 use crate::store::partition::{Partition, Topics};
 
@@ -104,8 +105,7 @@ impl Reconciler {
         if is_elsewhere {
             // A future replica here is a different Raft member, so this one's journal state must be gone before the
             // directory name is reused.
-            let gone = self.context.journal.append(&[(partition.id, Record::GroupRemoved)]);
-            if let Err(error) = gone.and_then(|_| self.context.journal.sync()) {
+            if let Err(error) = self.context.journal.commit(partition.id, [Record::GroupRemoved]) {
                 // The journal may still describe this log after a restart, and would then count its files as lost.
                 log::warn!(%partition, %error, "cannot record the replica's removal in the journal; its files stay until the next start");
                 return;
@@ -178,12 +178,9 @@ impl Reconciler {
             // The flusher may still touch the files while the partition is queued.
             if !partition.is_queued() {
                 if !partition.is_placeholder() {
-                    // A partition that was open in this run is recovered as after a process kill.
                     self.backoff.lock().mark_reopened(partition.id);
                 }
-                self.hosted
-                    .topics
-                    .update(|topics| topics.remove_partition(partition.id));
+                self.hosted.topics.remove(partition.id);
             }
         }
         any

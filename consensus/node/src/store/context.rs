@@ -31,6 +31,20 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
+    pub(crate) fn new(dirs: Dirs, clock: Arc<dyn Clock>, journal: Journal, is_new: bool, lease: MetadataLease) -> Self {
+        NodeContext {
+            disk: dirs.first().disk.clone(),
+            data_dir: dirs.first().path.clone(),
+            is_new,
+            dirs,
+            clock,
+            journal: Arc::new(journal),
+            lease,
+            meta_lock: Mutex::default(),
+            log_limiter: Mutex::default(),
+        }
+    }
+
     /// Rate-limits a recurring log message to once a minute. Returns `None` to suppress it, otherwise the number of
     /// suppressed repeats, if any.
     pub(crate) fn rate_limit_log(&self, what: &str, error: &dyn Display) -> Option<Option<u64>> {

@@ -23,21 +23,18 @@ const LOW_SPACE_DELAY_MS: u64 = 500;
 /// Files and directories scheduled for removal.
 pub(crate) struct Removals {
     context: Arc<NodeContext>,
-    waiting: Mutex<PendingRemovals>,
-}
-
-#[derive(Default)]
-struct PendingRemovals {
-    dirs: Vec<(u64, PathBuf)>,
+    /// Each entry begins with the time at which it is due.
+    dirs: Mutex<Vec<(u64, PathBuf)>>,
     /// Files of partitions that still exist.
-    files: Vec<(u64, LogFiles, Vec<PathBuf>)>,
+    files: Mutex<Vec<(u64, LogFiles, Vec<PathBuf>)>>,
 }
 
 impl Removals {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Removals {
             context,
-            waiting: Mutex::default(),
+            dirs: Mutex::default(),
+            files: Mutex::default(),
         }
     }
 
@@ -54,26 +51,26 @@ impl Removals {
             "the directory of {partition} was to be removed, and it serves"
         );
         let due_ms = self.due_ms(partition);
-        self.waiting.lock().dirs.push((due_ms, dir));
+        self.dirs.lock().push((due_ms, dir));
     }
 
     /// Schedules the removal of a moved partition's old directory.
     pub(crate) fn remove_moved_dir(&self, dir: PathBuf) {
         let due_ms = self.context.clock.monotonic_ms() + MOVED_DIR_DELAY_MS;
-        self.waiting.lock().dirs.push((due_ms, dir));
+        self.dirs.lock().push((due_ms, dir));
     }
 
     /// Schedules the removal of files of a live partition.
     pub(crate) fn remove_files(&self, partition: &Partition, paths: Vec<PathBuf>) {
         let due_ms = self.due_ms(partition);
         let files = partition.reader().files().clone();
-        self.waiting.lock().files.push((due_ms, files, paths));
+        self.files.lock().push((due_ms, files, paths));
     }
 
     /// Shortens the delay of pending file removals in a log directory that needs space.
     pub(crate) fn expedite(&self, log_dir: &LogDir) {
         let due_ms = self.context.clock.monotonic_ms() + LOW_SPACE_DELAY_MS;
-        let files = &mut self.waiting.lock().files;
+        let mut files = self.files.lock();
         for (at_ms, ..) in files.iter_mut().filter(|(_, it, _)| it.dir.starts_with(&log_dir.path)) {
             *at_ms = due_ms.min(*at_ms);
         }
@@ -83,33 +80,23 @@ impl Removals {
     pub(crate) fn run(&self, log_dir: &LogDir) {
         let now_ms = self.context.clock.monotonic_ms();
         let retry_ms = now_ms + RETRY_MS;
-        let (dirs, files) = self.waiting.lock().take_due(now_ms, &log_dir.path);
-        for dir in dirs {
+        let is_due = |at_ms: u64, dir: &Path| at_ms <= now_ms && dir.starts_with(&log_dir.path);
+        let dirs = Vec::from_iter(self.dirs.lock().extract_if(.., |(at, dir)| is_due(*at, dir)));
+        let files = Vec::from_iter(self.files.lock().extract_if(.., |(at, it, _)| is_due(*at, &it.dir)));
+        for (_, dir) in dirs {
             if !is_removed(&dir, log_dir.disk.remove_dir_all(&dir)) {
-                self.waiting.lock().dirs.push((retry_ms, dir));
+                self.dirs.lock().push((retry_ms, dir));
             }
         }
-        for (files, mut paths) in files {
+        for (_, files, mut paths) in files {
             // A deleted topic's files are removed with its directory, and these paths may now belong to another topic.
             let Some(present) = files.hold() else { continue };
             paths.retain(|path| !is_removed(path, files.remove_aside(path)));
             drop(present);
             if !paths.is_empty() {
-                self.waiting.lock().files.push((retry_ms, files, paths));
+                self.files.lock().push((retry_ms, files, paths));
             }
         }
-    }
-}
-
-impl PendingRemovals {
-    fn take_due(&mut self, now_ms: u64, log_dir: &Path) -> (Vec<PathBuf>, Vec<(LogFiles, Vec<PathBuf>)>) {
-        let is_due = |at: u64, dir: &Path| at <= now_ms && dir.starts_with(log_dir);
-        let dirs = self.dirs.extract_if(.., |(at, dir)| is_due(*at, dir));
-        let files = self.files.extract_if(.., |(at, files, _)| is_due(*at, &files.dir));
-        (
-            dirs.map(|(_, dir)| dir).collect(),
-            files.map(|(_, files, paths)| (files, paths)).collect(),
-        )
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod deferred_removal;
 pub(crate) mod dirs;
 pub mod fault;
 pub(crate) mod flush;
+pub(crate) mod journal;
 pub(crate) mod partition;
 pub(crate) mod ring;
 pub(crate) mod subscribers;

@@ -69,9 +69,9 @@ async fn expiry_clock_follows_forward_jump_only_after_delay() {
     let node = &node.node;
     let now = clock.wall_ms();
     clock.wall_ms.fetch_add(10 * DAY_MS, Ordering::Relaxed);
-    assert_eq!(node.cleaner().stable_wall_ms(), now, "it may be wrong for a moment");
+    assert_eq!(node.segments.stable_wall_ms(), now, "it may be wrong for a moment");
     clock.advance(INTERVAL_MS / 2);
-    assert_eq!(node.cleaner().stable_wall_ms(), now + INTERVAL_MS as i64 / 2);
+    assert_eq!(node.segments.stable_wall_ms(), now + INTERVAL_MS as i64 / 2);
     clock.advance(INTERVAL_MS);
-    assert_eq!(node.cleaner().stable_wall_ms(), clock.wall_ms());
+    assert_eq!(node.segments.stable_wall_ms(), clock.wall_ms());
 }

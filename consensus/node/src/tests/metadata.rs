@@ -1,19 +1,16 @@
 //! The metadata replica fails and is reopened.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use consensus::{FOUNDER, member_of};
+use storage::disk::SimulatedDisk;
 use storage::disk::simulated::Fault;
-use storage::disk::{Disk, SimulatedDisk};
 
 use super::append;
 use crate::fixture::{NODE_ID, TestNode, cluster_disk};
 use crate::metadata::Decision;
 use crate::metadata::record::{Record, TopicRecord};
 use crate::store::fault::FaultKind;
-use crate::{ClusterIdentity, Meta, write_meta};
 
 fn wait_until(mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();

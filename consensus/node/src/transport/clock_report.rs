@@ -8,27 +8,21 @@
 //! ```
 
 use bytes::Buf;
-use consensus::{Heartbeat, PeerMessage};
+use consensus::PeerMessage;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use super::frame::{OutboundFrame, empty_message};
 use crate::base::clock::agreement::Report;
 
 /// No topic has this id, and no partition this index.
 pub(crate) const CLOCK_REPORT_GROUP: GroupId = GroupId::new(Uuid::nil(), -3);
 
-pub(super) fn encode(report: Report) -> PeerMessage {
-    let empty = Heartbeat {
-        from: 0,
-        to: 0,
-        term: 0,
-        commit: 0,
-        is_response: false,
-    };
-    let mut peer = empty.into_message();
+pub(crate) fn encode(report: Report) -> OutboundFrame {
+    let mut peer = empty_message();
     let times = std::iter::once(report.system_ms).chain(report.agreed_ms);
     peer.message.context = times.flat_map(i64::to_be_bytes).collect();
-    peer
+    OutboundFrame::Reserved(CLOCK_REPORT_GROUP, peer)
 }
 
 pub(crate) fn decode(peer: &PeerMessage) -> Option<Report> {

@@ -14,7 +14,7 @@ impl Peers {
     /// Sends the queued frames now, unless this thread is batching.
     pub(crate) fn dispatch(&self) {
         if !IS_BATCHING.get() {
-            self.for_each(|_, outbox| outbox.dispatch());
+            self.for_each(|outbox| outbox.dispatch());
         }
     }
 
@@ -29,7 +29,7 @@ impl Peers {
     pub(crate) fn batch_append<T>(&self, is_awaited: bool, append: impl FnOnce() -> T) -> T {
         let appended = defer_dispatch(append);
         if !is_awaited {
-            self.for_each(|_, outbox| outbox.wake_if_not_empty());
+            self.for_each(|outbox| outbox.wake_if_not_empty());
         }
         appended
     }

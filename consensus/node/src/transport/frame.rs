@@ -8,15 +8,13 @@
 //! are appended.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use consensus::{LogProgress, Outbound, PeerMessage};
+use consensus::{Heartbeat, LogProgress, Outbound, PeerMessage};
 use crc32c::crc32c;
 use storage::journal::GroupId;
 use storage::log::Slice;
 use uuid::Uuid;
 
-use super::clock_report::{self, CLOCK_REPORT_GROUP};
 use super::heartbeats::COALESCED_HEARTBEATS_GROUP;
-use crate::base::clock::agreement::Report;
 
 /// The maximum frame size. A message holds at most 1 MiB of batches, unless a single batch is larger.
 pub const MAX_FRAME: usize = 160 << 20;
@@ -129,10 +127,8 @@ pub(crate) enum OutboundFrame {
     Raft(GroupId, Outbound),
     /// See [`super::heartbeats`].
     Heartbeats(PeerMessage),
-    /// See [`super::remote_states`].
-    RemoteStates(PeerMessage),
-    /// See [`clock_report`].
-    Clock(Report),
+    /// A message for a reserved group id: see [`super::remote_states`] and [`super::clock_report`].
+    Reserved(GroupId, PeerMessage),
     LeaderReports(Vec<LeaderReport>),
     Alive(i64),
     Reassigned(GroupId, i32),
@@ -163,13 +159,9 @@ impl OutboundFrame {
                 put_group(&mut head, COALESCED_HEARTBEATS_GROUP);
                 message.encode(&mut head);
             }
-            OutboundFrame::RemoteStates(message) => {
-                put_group(&mut head, super::remote_states::REMOTE_STATES_GROUP);
+            OutboundFrame::Reserved(group, message) => {
+                put_group(&mut head, group);
                 message.encode(&mut head);
-            }
-            OutboundFrame::Clock(report) => {
-                put_group(&mut head, CLOCK_REPORT_GROUP);
-                clock_report::encode(report).encode(&mut head);
             }
             OutboundFrame::LeaderReports(led) => led.iter().for_each(|led| put_leader_report(&mut head, led)),
             OutboundFrame::OfflineReplicas(all) => all.iter().for_each(|replica| replica.encode(&mut head)),
@@ -203,10 +195,7 @@ impl OutboundFrame {
 
     fn kind(&self) -> u8 {
         match self {
-            OutboundFrame::Raft(..)
-            | OutboundFrame::Heartbeats(_)
-            | OutboundFrame::RemoteStates(_)
-            | OutboundFrame::Clock(_) => KIND_RAFT,
+            OutboundFrame::Raft(..) | OutboundFrame::Heartbeats(_) | OutboundFrame::Reserved(..) => KIND_RAFT,
             OutboundFrame::LeaderReports(_) => KIND_LEADER_REPORTS,
             OutboundFrame::Alive(_) => KIND_ALIVE,
             OutboundFrame::Reassigned(..) => KIND_REASSIGNED,
@@ -221,16 +210,9 @@ impl OutboundFrame {
 impl Frame {
     /// Decodes a frame without its length prefix. Returns `None` if it is invalid.
     pub fn decode(mut bytes: Bytes) -> Option<Frame> {
-        if bytes.len() < HEAD_OVERHEAD {
-            return None;
-        }
-        let kind = bytes.get_u8();
-        let len = bytes.get_u32() as usize;
-        if bytes.len() < len.checked_add(4)? {
-            return None;
-        }
-        let mut head = bytes.split_to(len);
-        if bytes.get_u32() != crc32c(&head) {
+        let kind = bytes.try_get_u8().ok()?;
+        let mut head = get_length_prefixed(&mut bytes)?;
+        if bytes.try_get_u32().ok()? != crc32c(&head) {
             return None;
         }
         match kind {
@@ -290,12 +272,25 @@ pub(super) fn put_group(out: &mut BytesMut, group: GroupId) {
 }
 
 pub(super) fn get_group(head: &mut Bytes) -> Option<GroupId> {
-    if head.len() < GROUP_ID_LEN {
-        return None;
-    }
-    let topic_id = Uuid::from_u128(head.get_u128());
-    let partition = head.get_i32();
-    Some(GroupId { topic_id, partition })
+    let topic_id = Uuid::from_u128(head.try_get_u128().ok()?);
+    Some(GroupId::new(topic_id, head.try_get_i32().ok()?))
+}
+
+pub(super) fn get_length_prefixed(bytes: &mut Bytes) -> Option<Bytes> {
+    let len = bytes.try_get_u32().ok()? as usize;
+    (bytes.len() >= len).then(|| bytes.split_to(len))
+}
+
+/// A Raft message from no member, to carry the data of an [`OutboundFrame::Reserved`].
+pub(super) fn empty_message() -> PeerMessage {
+    let empty = Heartbeat {
+        from: 0,
+        to: 0,
+        term: 0,
+        commit: 0,
+        is_response: false,
+    };
+    empty.into_message()
 }
 
 fn put_leader_report(out: &mut BytesMut, report: &LeaderReport) {
@@ -308,20 +303,16 @@ fn put_leader_report(out: &mut BytesMut, report: &LeaderReport) {
 }
 
 fn get_leader_report(head: &mut Bytes) -> Option<LeaderReport> {
-    let group = get_group(head)?;
-    let epoch = (head.len() >= 4).then(|| head.get_i32())?;
-    let (in_sync, indispensable) = (get_nodes(head)?, get_nodes(head)?);
     Some(LeaderReport {
-        group,
-        epoch,
-        in_sync,
-        indispensable,
+        group: get_group(head)?,
+        epoch: head.try_get_i32().ok()?,
+        in_sync: get_nodes(head)?,
+        indispensable: get_nodes(head)?,
     })
 }
 
 fn get_nodes(head: &mut Bytes) -> Option<Box<[i32]>> {
-    let count = usize::from((!head.is_empty()).then(|| head.get_u8())?);
-    (head.len() >= 4 * count).then(|| (0..count).map(|_| head.get_i32()).collect())
+    (0..head.try_get_u8().ok()?).map(|_| head.try_get_i32().ok()).collect()
 }
 
 #[cfg(test)]

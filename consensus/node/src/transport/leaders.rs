@@ -64,8 +64,7 @@ impl Leaders {
 
     /// The leader of a partition.
     pub fn of(&self, group: GroupId) -> Option<KnownLeader> {
-        let known = self.known.read();
-        known.get(&group).filter(|known| !known.in_sync.is_empty()).cloned()
+        self.last_known_leader(group).filter(|known| !known.in_sync.is_empty())
     }
 
     /// The last known leader epoch. `None` for a new partition that has not had a leader.

@@ -21,6 +21,7 @@ use consensus::{Outbound, node_of};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
+use crate::base::last_seen::LastSeen;
 pub(crate) use frame::OutboundFrame;
 pub use frame::{Frame, LENGTH, LeaderReport, MAX_FRAME, OfflineReplica};
 pub use leaders::{KnownLeader, Leaders};
@@ -40,7 +41,8 @@ pub struct Peers {
     relays: Mutex<BTreeMap<i32, i32>>,
     leaders: Leaders,
     pub(crate) backlog: backlog::Backlog,
-    pub(crate) full_disks: FullDisks,
+    /// The nodes that recently reported a full disk, and so should get no leaderships.
+    pub(crate) full_disks: LastSeen<FULL_DISK_TTL_MS>,
     pub(crate) stopping: stopping::StoppingNodes,
 }
 
@@ -83,9 +85,8 @@ impl Peers {
     }
 
     /// Visits the outbox of each connected peer.
-    pub(crate) fn for_each(&self, mut visit: impl FnMut(i32, &Outbox)) {
-        let outboxes = self.outboxes.load();
-        outboxes.iter().for_each(|(node_id, outbox)| visit(*node_id, outbox));
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&Outbox)) {
+        self.outboxes.load().values().for_each(|outbox| visit(outbox));
     }
 
     /// Calls `act` with the node's outbox, if the node is connected.
@@ -93,6 +94,11 @@ impl Peers {
         if let Some(outbox) = self.outboxes.load().get(&node_id) {
             act(outbox);
         }
+    }
+
+    /// Queues a frame for a node, if it is connected.
+    pub(crate) fn send(&self, node_id: i32, frame: OutboundFrame) {
+        self.with_outbox(node_id, |outbox| outbox.push(frame));
     }
 
     /// The nodes that are connected.
@@ -116,23 +122,5 @@ impl Peers {
     /// The partition leaders, as reported by the leaders themselves.
     pub fn leaders(&self) -> &Leaders {
         &self.leaders
-    }
-}
-
-/// When each peer last reported a full disk, on the monotonic clock.
-#[derive(Debug, Default)]
-pub(crate) struct FullDisks(Mutex<BTreeMap<i32, u64>>);
-
-impl FullDisks {
-    pub(crate) fn record(&self, node_id: i32, now_ms: u64) {
-        self.0.lock().insert(node_id, now_ms);
-    }
-
-    /// Whether a node recently reported a full disk, and so should get no leaderships.
-    pub(crate) fn contains(&self, node_id: i32, now_ms: u64) -> bool {
-        self.0
-            .lock()
-            .get(&node_id)
-            .is_some_and(|at_ms| now_ms < at_ms + FULL_DISK_TTL_MS)
     }
 }

@@ -10,11 +10,11 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use consensus::{Heartbeat, PeerMessage};
+use consensus::PeerMessage;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::frame::{get_group, put_group};
+use super::frame::{OutboundFrame, empty_message, get_group, put_group};
 
 /// No topic has this id, and no partition this index.
 pub(crate) const REMOTE_STATES_GROUP: GroupId = GroupId::new(Uuid::nil(), -2);
@@ -57,15 +57,8 @@ impl DiskReport {
     }
 }
 
-pub(crate) fn encode(states: &[(GroupId, u64, Vec<u8>)]) -> PeerMessage {
-    let empty = Heartbeat {
-        from: 0,
-        to: 0,
-        term: 0,
-        commit: 0,
-        is_response: false,
-    };
-    let mut peer = empty.into_message();
+pub(crate) fn encode(states: &[(GroupId, u64, Vec<u8>)]) -> OutboundFrame {
+    let mut peer = empty_message();
     for (group, member, state) in states {
         let mut data = BytesMut::new();
         put_group(&mut data, *group);
@@ -73,7 +66,7 @@ pub(crate) fn encode(states: &[(GroupId, u64, Vec<u8>)]) -> PeerMessage {
         data.put_slice(state);
         peer.message.entries.push_default().data = data.freeze();
     }
-    peer
+    OutboundFrame::Reserved(REMOTE_STATES_GROUP, peer)
 }
 
 pub(crate) fn decode(peer: &PeerMessage) -> impl Iterator<Item = (GroupId, u64, Bytes)> {

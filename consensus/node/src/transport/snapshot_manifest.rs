@@ -1,9 +1,13 @@
 //! The wire format of a snapshot's manifest: the list of files that a leader offers to a lagging replica.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::Offer;
 use storage::journal::EpochStart;
 use storage::log::Outline;
+
+use super::frame::get_length_prefixed;
 
 /// The eight fixed-size fields at the start.
 const HEADER_LEN: usize = 8 * 8;
@@ -51,6 +55,23 @@ impl Manifest {
             segments: offer.segments.iter().map(|(outline, _)| *outline).collect(),
             producers: offer.producers.clone().into(),
             producers_from: offer.producers_from,
+        }
+    }
+
+    /// Describes a log that this node has written itself. Its last entry has Raft index 1.
+    pub(crate) fn of_new_log(offsets: Range<i64>, term: u64, members: Vec<u8>, epochs: Vec<EpochStart>) -> Self {
+        Manifest {
+            needed: (1, term),
+            end: offsets.end,
+            index: 1,
+            term,
+            members: members.into(),
+            members_index: 1,
+            epochs,
+            start_offset: offsets.start,
+            segments: Vec::new(),
+            producers: Bytes::new(),
+            producers_from: offsets.end,
         }
     }
 
@@ -136,11 +157,6 @@ fn decode_segment_outline(bytes: &mut Bytes) -> Option<Outline> {
             stamps => Some(stamps.try_into().ok()?),
         },
     })
-}
-
-fn get_length_prefixed(bytes: &mut Bytes) -> Option<Bytes> {
-    let len = bytes.try_get_u32().ok()? as usize;
-    (bytes.len() >= len).then(|| bytes.split_to(len))
 }
 
 #[cfg(test)]

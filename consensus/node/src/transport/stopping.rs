@@ -1,9 +1,8 @@
 //! Which nodes have announced an orderly stop: see [`two_voters`](crate::node::cluster::two_voters).
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use crate::base::last_seen::LastSeen;
 
 /// In place of a node id in [`Frame::HandOver`](super::Frame::HandOver): the sender is stopping. Sent at every tick.
 pub(crate) const STOPPING_SENTINEL: i32 = -1;
@@ -16,7 +15,7 @@ const LAST_RESPONSE_GRACE_MS: u64 = 1_500;
 #[derive(Debug, Default)]
 pub(crate) struct StoppingNodes {
     this_node: AtomicBool,
-    announced_ms: Mutex<BTreeMap<i32, u64>>,
+    pub(crate) others: LastSeen<ANNOUNCEMENT_TTL_MS>,
 }
 
 impl StoppingNodes {
@@ -28,32 +27,14 @@ impl StoppingNodes {
         self.this_node.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn announce(&self, node_id: i32, now_ms: u64) {
-        self.announced_ms.lock().insert(node_id, now_ms);
-    }
-
-    pub(crate) fn contains(&self, node_id: i32, now_ms: u64) -> bool {
-        let announced = self.announced_ms.lock();
-        announced
-            .get(&node_id)
-            .is_some_and(|at| now_ms < at + ANNOUNCEMENT_TTL_MS)
-    }
-
     /// Whether this node or another one is stopping.
     pub(crate) fn has_any(&self, now_ms: u64) -> bool {
-        self.has_this_node()
-            || self
-                .announced_ms
-                .lock()
-                .values()
-                .any(|at| now_ms < at + ANNOUNCEMENT_TTL_MS)
+        self.has_this_node() || self.others.contains_any(now_ms)
     }
 
     /// Whether what a leader saw of a node at `seen_ms` may be from a process that was stopping.
     pub(crate) fn was_stopping(&self, node_id: i32, seen_ms: u64) -> bool {
-        let announced = self.announced_ms.lock();
-        announced
-            .get(&node_id)
-            .is_some_and(|at| seen_ms < at + LAST_RESPONSE_GRACE_MS)
+        let announced_ms = self.others.last_ms(node_id);
+        announced_ms.is_some_and(|at| seen_ms < at + LAST_RESPONSE_GRACE_MS)
     }
 }

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use storage::disk::Disk;
 use storage::journal::Journal;
 use storage::leader_epochs::recovery_epoch;
@@ -36,22 +35,10 @@ impl RecoverMetadata {
         }
         let (journal, recovered) = Journal::open(disk.clone(), &data_dir)?;
         journal.keep_witness()?;
-        let boot_id = disk.boot_id(&data_dir).map_err(|source| StartError::Io {
-            path: "the boot id".into(),
-            source,
-        })?;
+        let boot_id = super::read_boot_id(&*disk, &data_dir)?;
         let boot_id = crate::data_dir::roster::boot_id_of_stopped(&*disk, &data_dir, boot_id)?;
-        let context = NodeContext {
-            dirs: Dirs::single(disk.clone(), data_dir.clone()),
-            disk,
-            data_dir,
-            clock: Arc::new(SystemClock::default()),
-            is_new: recovered.is_new,
-            journal: Arc::new(journal),
-            lease: MetadataLease::new(true),
-            meta_lock: Default::default(),
-            log_limiter: Mutex::default(),
-        };
+        let (dirs, clock) = (Dirs::single(disk, data_dir), Arc::new(SystemClock::default()));
+        let context = NodeContext::new(dirs, clock, journal, recovered.is_new, MetadataLease::new(true));
         let shared = MetadataReplicaResources::default();
         let opening = |stop| shared.open_options(&context, &meta, metadata_partition(), stop);
         let (metadata, _) = opening(stop_kind(&recovered, &boot_id)).run();

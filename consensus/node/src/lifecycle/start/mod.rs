@@ -8,7 +8,7 @@ mod metadata;
 pub(crate) mod seed;
 mod stray_dirs;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use consensus::ReplicaError;
@@ -26,9 +26,7 @@ use crate::data_dir::{self, DataDirError, ListedRing, Meta};
 use crate::maintenance::{Cleaner, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber, SegmentChanges};
 use crate::metadata::decide::seeding;
 use crate::node::Node;
-use crate::node::cluster::{
-    FullLeaderReportDue, OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls,
-};
+use crate::node::cluster::{OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
 use crate::node::metadata_log::MetadataReplicaResources;
 use crate::reconciler::Reconciler;
 use crate::reconciler::metadata_cache::Metadata;
@@ -161,10 +159,7 @@ impl OpenNode {
 
     fn start(self, meta: Meta, rings: Vec<ListedRing>, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
         let (journal, recovered) = Journal::open(self.disk.clone(), &self.data_dir)?;
-        let boot_id = self.disk.boot_id(&self.data_dir).map_err(|source| StartError::Io {
-            path: "the boot id".into(),
-            source,
-        })?;
+        let boot_id = read_boot_id(&*self.disk, &self.data_dir)?;
         if recovered.is_new {
             self.check_journal_not_lost()?;
         }
@@ -178,20 +173,12 @@ impl OpenNode {
         let path = dirs.first().path.clone();
         leftovers::read_listed_rings(&dirs, &rings, stop).map_err(|source| StartError::Io { path, source })?;
         let cluster_clock = Arc::new(ClusterClock::new(self.clock.clone()));
-        let context = Arc::new(NodeContext {
-            meta_lock: Default::default(),
-            dirs,
-            disk: self.disk.clone(),
-            data_dir: self.data_dir.clone(),
-            clock: match meta.place {
-                Some(_) => cluster_clock.clone(),
-                None => self.clock.clone(),
-            },
-            is_new: recovered.is_new,
-            journal: Arc::new(journal),
-            lease: MetadataLease::new(meta.place.is_none()),
-            log_limiter: Mutex::default(),
-        });
+        let clock = match meta.place {
+            Some(_) => cluster_clock.clone(),
+            None => self.clock.clone(),
+        };
+        let lease = MetadataLease::new(meta.place.is_none());
+        let context = Arc::new(NodeContext::new(dirs, clock, journal, recovered.is_new, lease));
         let node = Arc::new(self.assemble(context, cluster_clock, meta, stop)?);
         node.context
             .dirs
@@ -265,7 +252,7 @@ impl OpenNode {
             sessions: Sessions::default(),
             cluster_clock,
             is_stale: Default::default(),
-            full_report_due: FullLeaderReportDue::default(),
+            full_report_due: Default::default(),
             installs: SnapshotInstalls::default(),
             reassignments: Reassignments::default(),
             newly_elected: Arc::default(),
@@ -276,21 +263,10 @@ impl OpenNode {
             metadata_maintenance: Default::default(),
             meta,
             reconciler: Arc::new(reconciler),
-            retention: Retention::new(
-                hosted.clone(),
-                flusher.clone(),
-                removals.clone(),
-                segments.clone(),
-                idle.clone(),
-            ),
-            cleaner: Cleaner::new(
-                hosted.clone(),
-                flusher.clone(),
-                removals.clone(),
-                segments.clone(),
-                space.clone(),
-            ),
-            scrubber: Scrubber::new(context.clone(), hosted.clone(), segments),
+            retention: Retention::new(flusher.clone(), removals.clone(), segments.clone(), idle.clone()),
+            cleaner: Cleaner::new(flusher.clone(), removals.clone(), segments.clone(), space.clone()),
+            scrubber: Scrubber::new(context.clone(), hosted.clone(), segments.clone()),
+            segments,
             idle,
             schedule: Schedule::new(retention_ms),
             context,
@@ -383,11 +359,17 @@ impl Node {
         if self.meta.place.is_some() {
             self.update_cluster_time();
         }
-        self.idle.init_clock_jump_detection();
-        self.cleaner.init_clock_jump_detection();
+        // Clock jumps are detected relative to these first samples.
+        self.idle.sample_clock();
+        self.segments.expiry_clock_ms();
         self.schedule.retention.reset(clock.monotonic_ms());
         Ok(())
     }
+}
+
+fn read_boot_id(disk: &dyn Disk, dir: &Path) -> Result<String, StartError> {
+    let path = "the boot id".into();
+    disk.boot_id(dir).map_err(|source| StartError::Io { path, source })
 }
 
 /// Determines how the broker last stopped, from its journal and the machine's boot id.

@@ -16,7 +16,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use consensus::{FOUNDER, RemoteState, TERMS_SKIPPED, member_of, sole_voter};
 use remote::Pointer;
 use storage::disk::Disk;
@@ -46,8 +45,6 @@ const SEGMENT_BYTES: u64 = 128 << 20;
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
 /// A metadata batch is committed when it reaches this many records. A topic is never split across batches.
 const METADATA_BATCH_RECORDS: usize = 1_000;
-/// The Raft index of the last entry in the files.
-const LAST_RAFT_INDEX: u64 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
@@ -124,11 +121,7 @@ impl Seed {
         };
         let seed = Seed { node: open.run()? };
         // The logs may contain transactions even without any coordinator state.
-        let raised = seed
-            .node
-            .metadata
-            .require_format(FORMAT_WITH_TRANSACTIONS, &seed.node.context);
-        raised.map_err(StartError::from)?;
+        seed.require_format(FORMAT_WITH_TRANSACTIONS)?;
         let features = SUPPORTED.iter().map(|feature| feature.at_max());
         seed.commit(features.collect())?;
         Ok(seed)
@@ -136,12 +129,12 @@ impl Seed {
 
     /// Raises the directory to the highest `weir.version`, which [`SeedLog::add_unread`] requires.
     pub fn upgrade(&self) -> Result<(), SeedError> {
-        let raised = self
-            .node
-            .metadata
-            .require_format(FORMAT_WITH_LEVEL_2, &self.node.context);
-        raised.map_err(StartError::from)?;
+        self.require_format(FORMAT_WITH_LEVEL_2)?;
         self.commit(vec![WEIR.at_max()])
+    }
+
+    fn require_format(&self, format: u32) -> Result<(), StartError> {
+        Ok(self.node.metadata.require_format(format, &self.node.context)?)
     }
 
     /// Starts a partition's log with the log start offset `start`. Several logs can be written concurrently.
@@ -379,19 +372,7 @@ impl SeedLog {
         let segments = self.take_incoming()?.finish(self.end)?;
         let members = sole_voter(member_of(node.meta.node_id, FOUNDER));
         let with_remote = self.remote.map(|remote| remote.with_membership(&members));
-        let manifest = Manifest {
-            needed: (LAST_RAFT_INDEX, term),
-            end: self.end,
-            index: LAST_RAFT_INDEX,
-            term,
-            members: with_remote.unwrap_or(members).into(),
-            members_index: LAST_RAFT_INDEX,
-            epochs: self.epochs,
-            start_offset: self.start,
-            segments: Vec::new(),
-            producers: Bytes::new(),
-            producers_from: self.end,
-        };
+        let manifest = Manifest::of_new_log(self.start..self.end, term, with_remote.unwrap_or(members), self.epochs);
         // No existing log is replaced, so all logs can share one directory sync and one journal sync.
         let renamed = node.disk().rename(&install_dir(&self.files.dir), &self.dir);
         renamed.map_err(|error| SeedError::Name(self.dir, error))?;

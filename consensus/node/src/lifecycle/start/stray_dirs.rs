@@ -14,7 +14,7 @@ use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
 use crate::data_dir::partition_dir::{
     has_no_records, is_deleted_name, is_partition_name, remove_or_mark_stray, topic_id_of,
 };
-use crate::metadata::image::{Image, Topic};
+use crate::metadata::image::Image;
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::finish_move::parse_future_name;
@@ -29,20 +29,18 @@ pub(super) fn clean_up_unhosted_dirs(
     recovered: &RecoveredJournal,
     stop: StopKind,
 ) -> Result<(), StartError> {
-    let partitions = || {
-        let of_topic = |topic: &'_ Arc<Topic>| {
-            let topic = topic.clone();
-            (0..topic.partitions.len()).map(move |index| (topic.clone(), index))
-        };
-        image.topics().flat_map(of_topic)
-    };
-    let is_local = |topic: &Topic, index: usize| topic.partitions[index].replicas.contains(&node_id);
-    let group_of = |topic_id, index: usize| GroupId::new(topic_id, index as i32);
-    let expected: BTreeMap<String, GroupId> = partitions()
-        .filter(|(topic, index)| is_local(topic, *index))
-        .map(|(topic, index)| (format!("{}-{index}", topic.name), group_of(topic.id, index)))
-        .chain([(format!("{METADATA_TOPIC}-0"), group_of(METADATA_TOPIC_ID, 0))])
-        .collect();
+    let mut expected = BTreeMap::new();
+    let mut elsewhere = BTreeMap::new();
+    for topic in image.topics() {
+        for (assignment, index) in topic.partitions.iter().zip(0..) {
+            let (name, group) = (format!("{}-{index}", topic.name), GroupId::new(topic.id, index));
+            match assignment.replicas.contains(&node_id) {
+                true => expected.insert(name, group),
+                false => elsewhere.insert(name, group),
+            };
+        }
+    }
+    expected.insert(format!("{METADATA_TOPIC}-0"), GroupId::new(METADATA_TOPIC_ID, 0));
     let mut entries = Vec::new();
     for dir in context.dirs.online() {
         match dir.disk.list(&dir.path) {
@@ -92,12 +90,9 @@ pub(super) fn clean_up_unhosted_dirs(
             }
             continue;
         }
-        let reassigned = partitions().find(|(topic, index)| format!("{}-{index}", topic.name) == entry.name);
-        let reassigned = reassigned
-            .filter(|(topic, index)| !is_excluded(group_of(topic.id, *index)))
-            .map(|(topic, _)| topic.id);
+        let reassigned = elsewhere.get(&entry.name).filter(|group| !is_excluded(**group));
         clean_up_unhosted_dir(log_dir, &entry.name, &|id| {
-            deleted.contains(&id) || reassigned == Some(id)
+            deleted.contains(&id) || reassigned.is_some_and(|group| group.topic_id == id)
         });
     }
     let gone: Vec<_> = recovered

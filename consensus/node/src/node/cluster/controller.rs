@@ -75,7 +75,7 @@ impl Node {
         self.rebuild_corrupt_replicas();
         let (now_ms, own_id) = (self.context.clock.monotonic_ms(), self.meta.node_id);
         let image = self.image();
-        if self.newly_elected.0.swap(false, Ordering::AcqRel) {
+        if self.newly_elected.swap(false, Ordering::AcqRel) {
             // Fenced brokers get no grace period: they must send a heartbeat first.
             let unfenced = image.brokers().filter(|broker| !broker.fenced);
             self.sessions.reset(unfenced.map(|broker| broker.id), now_ms);

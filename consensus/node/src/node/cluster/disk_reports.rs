@@ -9,7 +9,6 @@ use storage::journal::GroupId;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::store::partition::peer_disks::PeerDisk;
-use crate::transport::OutboundFrame;
 use crate::transport::remote_states::{self, DiskReport};
 
 impl Node {
@@ -17,7 +16,7 @@ impl Node {
     pub(super) fn report_disks<'a>(&self, replicas: impl Iterator<Item = (&'a Partition, Option<i64>)>) {
         let (image, mut by_node) = (self.image(), BTreeMap::<i32, Vec<_>>::new());
         for (partition, kept_from) in replicas {
-            let is_full = self.space.of_partition(partition).is_full() && !partition.topic.starts_with("__");
+            let is_full = self.space.is_full_for(partition);
             let was_full = partition.peer_disks.has_reported_full.swap(is_full, Relaxed);
             if !(is_full || was_full || kept_from.is_some()) {
                 continue;
@@ -53,8 +52,7 @@ impl Node {
 
     fn send_state_frames(&self, to: i32, entries: &[(GroupId, u64, Vec<u8>)]) {
         for entries in entries.chunks(remote_states::MAX_PER_FRAME) {
-            let frame = OutboundFrame::RemoteStates(remote_states::encode(entries));
-            self.peers.with_outbox(to, |outbox| outbox.push(frame));
+            self.peers.send(to, remote_states::encode(entries));
         }
     }
 

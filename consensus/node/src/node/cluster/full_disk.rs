@@ -9,7 +9,6 @@ use bytes::Bytes;
 use consensus::{PeerMessage, Replica};
 use storage::record_batch::BatchHeader;
 
-use crate::base::METADATA_TOPIC_ID;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::OutboundFrame;
@@ -50,7 +49,7 @@ impl Node {
             }
         });
         if any_unwritable {
-            self.peers.for_each(|_, outbox| outbox.push(OutboundFrame::DiskFull));
+            self.peers.for_each(|outbox| outbox.push(OutboundFrame::DiskFull));
         }
     }
 
@@ -73,7 +72,7 @@ impl Node {
     /// Whether a replica must get no messages or ticks. A replica that cannot write its vote to the journal fails and
     /// is reopened. The metadata replica is suspended instead, because no metadata is applied while it reopens.
     pub(super) fn is_suspended(&self, partition: &Partition) -> bool {
-        partition.id.topic_id == METADATA_TOPIC_ID && self.space.first().is_reserve_below(EXHAUSTED_RESERVE_DIVISOR)
+        partition.is_metadata() && self.space.first().is_reserve_below(EXHAUSTED_RESERVE_DIVISOR)
     }
 
     /// Accounts for the disk space of a message's batches. Returns `false` if the message does not fit.

@@ -4,9 +4,6 @@
 use crate::node::Node;
 use crate::transport::LeaderReport;
 
-/// How long an indirect heartbeat, relayed by a third node, stays valid.
-const GOSSIP_TTL_MS: u64 = 3_000;
-
 impl Node {
     /// Splits the other brokers into those with and without a recent heartbeat.
     pub fn heard_and_unheard(&self) -> (Vec<i32>, Vec<i32>) {
@@ -31,7 +28,7 @@ impl Node {
         let image = self.image();
         reports.retain(|it| image.partition(it.group).is_some());
         self.peers.leaders().record(node_id, reports);
-        self.sessions.record_gossip(node_id, self.context.clock.monotonic_ms());
+        self.sessions.gossip.record(node_id, self.context.clock.monotonic_ms());
     }
 
     /// Whether a node is alive according to heartbeats or gossip. If so, clients may need it even if it is fenced.
@@ -48,10 +45,10 @@ impl Node {
 
     pub(super) fn is_alive_by_gossip(&self, node_id: i32) -> bool {
         let now_ms = self.context.clock.monotonic_ms();
-        self.sessions.has_gossip_within(node_id, GOSSIP_TTL_MS, now_ms)
+        self.sessions.gossip.contains(node_id, now_ms)
     }
 
-    fn is_reachable(&self, node_id: i32) -> bool {
+    pub(super) fn is_reachable(&self, node_id: i32) -> bool {
         self.is_alive(node_id) && !self.sessions.has_died(node_id)
     }
 }

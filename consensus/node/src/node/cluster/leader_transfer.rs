@@ -20,10 +20,8 @@ pub struct LeaderTransfer(Vec<Arc<Partition>>);
 impl Node {
     /// Lists the leaderships to transfer before this node stops.
     pub fn begin_hand_over(&self) -> LeaderTransfer {
-        let topics = self.hosted.topics.load_full();
-        let metadata = self.hosted.metadata();
         // The metadata goes last, because it is used to announce the other leaders.
-        let all = topics.partitions().cloned().chain([metadata]);
+        let all = self.hosted.all().into_iter();
         LeaderTransfer(all.filter(|it| is_replicated_leader(it)).collect())
     }
 
@@ -43,9 +41,9 @@ impl Node {
     pub fn ask_hand_over(&self, group: GroupId, to: i32) {
         match self.peers.leaders().of(group) {
             Some(leader) if leader.node_id == self.meta.node_id => self.on_transfer_request(group, to),
-            Some(leader) => self.peers.with_outbox(leader.node_id, |outbox| {
-                outbox.push(OutboundFrame::TransferLeader(group, to))
-            }),
+            Some(leader) => self
+                .peers
+                .send(leader.node_id, OutboundFrame::TransferLeader(group, to)),
             None => {}
         }
     }

@@ -23,7 +23,6 @@ mod voters;
 
 pub use leader_transfer::LeaderTransfer;
 pub(crate) use offline_replicas::OfflineReplicas;
-pub(crate) use peer_messages::FullLeaderReportDue;
 pub use quorum::QuorumMember;
 pub(crate) use reassignment::Reassignments;
 pub(crate) use replica_recovery::RebuildBackoff;

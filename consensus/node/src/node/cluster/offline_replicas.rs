@@ -69,7 +69,7 @@ impl Node {
         for chunk in self.find_offline_replicas(now_ms).chunks(MAX_REPLICAS_PER_FRAME) {
             self.on_offline_report(self.meta.node_id, chunk.to_vec());
             self.peers
-                .for_each(|_, outbox| outbox.push(OutboundFrame::OfflineReplicas(chunk.to_vec())));
+                .for_each(|outbox| outbox.push(OutboundFrame::OfflineReplicas(chunk.to_vec())));
         }
     }
 
@@ -122,17 +122,15 @@ impl Node {
         let is_from_sender =
             |it: &OfflineReplica| image.partition(it.group).and_then(|known| known.member(from)) == Some(it.member);
         let mut reports = self.offline.reports.lock();
-        for offline in offline.into_iter().filter(is_from_sender) {
-            let member = (offline.group, offline.member);
-            let first_ms = reports.get(&member).map_or(now_ms, |reports| reports.first_ms);
-            reports.insert(
-                member,
-                OfflineReport {
-                    replica: offline,
-                    first_ms,
-                    last_ms: now_ms,
-                },
-            );
+        for replica in offline.into_iter().filter(is_from_sender) {
+            let member = (replica.group, replica.member);
+            let first_ms = reports.get(&member).map_or(now_ms, |report| report.first_ms);
+            let report = OfflineReport {
+                replica,
+                first_ms,
+                last_ms: now_ms,
+            };
+            reports.insert(member, report);
         }
     }
 }

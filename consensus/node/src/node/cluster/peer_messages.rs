@@ -1,7 +1,7 @@
 //! A node's exchange with its peers: it receives their frames, ticks, and reports which partitions it leads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use consensus::{PeerMessage, node_of};
 use storage::journal::GroupId;
@@ -15,10 +15,6 @@ use crate::transport::clock_report::{self, CLOCK_REPORT_GROUP};
 use crate::transport::heartbeats::{self, COALESCED_HEARTBEATS_GROUP, Heartbeats};
 use crate::transport::remote_states::REMOTE_STATES_GROUP;
 use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING_SENTINEL};
-
-/// Whether all leaderships of this node must be reported again.
-#[derive(Debug, Default)]
-pub(crate) struct FullLeaderReportDue(AtomicBool);
 
 impl Node {
     pub fn peers(&self) -> &Arc<Peers> {
@@ -35,7 +31,7 @@ impl Node {
         let outbox = self.peers.connect(node_id);
         // Send a heartbeat before the leader reports, which count only if their sender is known to be alive.
         self.push_heartbeat(&outbox);
-        self.full_report_due.0.store(true, Ordering::Release);
+        self.full_report_due.store(true, Ordering::Release);
         outbox
     }
 
@@ -58,23 +54,13 @@ impl Node {
             if leader.is_none_or(|(leader, _)| leader != node_id) {
                 return;
             }
-            let assignment = image.partition(partition.id);
-            let own = self.meta.node_id;
-            let rank = match assignment {
-                Some(assignment) => assignment
-                    .replicas
-                    .iter()
-                    .filter(|id| **id != node_id)
-                    .position(|id| *id == own),
-                None if Quorum::of(&image).is_some() => {
-                    let voters = self.metadata_voters();
-                    voters.iter().filter(|id| **id != node_id).position(|id| *id == own)
-                }
-                None => image
-                    .brokers()
-                    .filter(|it| it.id != node_id)
-                    .position(|it| it.id == own),
+            let candidates = match image.partition(partition.id) {
+                Some(assignment) => assignment.replicas.to_vec(),
+                None if Quorum::of(&image).is_some() => self.metadata_voters(),
+                None => image.brokers().map(|it| it.id).collect(),
             };
+            let mut survivors = candidates.into_iter().filter(|id| *id != node_id);
+            let rank = survivors.position(|id| id == self.meta.node_id);
             partition.expedite_election(rank.unwrap_or(0));
         });
     }
@@ -87,6 +73,7 @@ impl Node {
 
     /// Handles a frame from a peer.
     pub fn receive(&self, from: i32, frame: Frame) {
+        let now_ms = || self.context.clock.monotonic_ms();
         match frame {
             Frame::Raft(COALESCED_HEARTBEATS_GROUP, message) => self.receive_heartbeats(from, &message),
             Frame::Raft(REMOTE_STATES_GROUP, message) => self.receive_remote_states(from, &message),
@@ -110,18 +97,14 @@ impl Node {
             Frame::Leads(reports) => self.peers.leaders().record(from, reports),
             Frame::Stranded(offline) => self.on_offline_report(from, offline),
             Frame::Full => {
-                self.peers.full_disks.record(from, self.context.clock.monotonic_ms());
+                self.peers.full_disks.record(from, now_ms());
                 self.send_remote_states(from);
             }
             Frame::Lacking(group) => self.queue_install(group, from),
-            Frame::HandOver(_, STOPPING_SENTINEL) => {
-                self.peers.stopping.announce(from, self.context.clock.monotonic_ms())
-            }
+            Frame::HandOver(_, STOPPING_SENTINEL) => self.peers.stopping.others.record(from, now_ms()),
             Frame::HandOver(group, to) => self.on_transfer_request(group, to),
             Frame::Settled(group, partition_epoch) => self.complete_reassignment(group, partition_epoch),
-            Frame::Alive(applied) => self
-                .sessions
-                .record_heartbeat(from, applied, self.context.clock.monotonic_ms()),
+            Frame::Alive(applied) => self.sessions.record_heartbeat(from, applied, now_ms()),
         }
     }
 
@@ -157,7 +140,7 @@ impl Node {
         self.check_staleness();
         self.announce_if_stopping();
         let report_all =
-            self.full_report_due.0.swap(false, Ordering::AcqRel) || self.schedule.leader_reports.is_due(now_ms);
+            self.full_report_due.swap(false, Ordering::AcqRel) || self.schedule.leader_reports.is_due(now_ms);
         let mut reports = Vec::new();
         let mut tick = |partition: &Arc<Partition>, heartbeats: &mut Heartbeats| {
             // A leader on a stalled disk rejects all requests and cannot transfer leadership. Stop its heartbeats, so
@@ -194,25 +177,25 @@ impl Node {
         for reports in reports.chunks(MAX_REPORTS_PER_FRAME) {
             self.peers.leaders().record(self.meta.node_id, reports.to_vec());
             self.peers
-                .for_each(|_, outbox| outbox.push(OutboundFrame::LeaderReports(reports.to_vec())));
+                .for_each(|outbox| outbox.push(OutboundFrame::LeaderReports(reports.to_vec())));
         }
     }
 
     /// Sends each peer a heartbeat with this node's time and applied metadata offset. Call once a second.
     pub(crate) fn send_heartbeats(&self) {
         self.update_cluster_time();
-        self.peers.for_each(|_, outbox| self.push_heartbeat(outbox));
+        self.peers.for_each(|outbox| self.push_heartbeat(outbox));
     }
 
     /// Queues a frame that shows that a connection works. Unlike a heartbeat, it does not keep this node from being fenced.
     #[doc(hidden)]
     pub fn push_keepalive(&self, outbox: &Outbox) {
-        outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
+        outbox.push(clock_report::encode(self.cluster_clock.report()));
     }
 
     fn push_heartbeat(&self, outbox: &Outbox) {
         // Send the clock report first, or the peer would mistake this node for an older release that sends none.
-        outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
+        outbox.push(clock_report::encode(self.cluster_clock.report()));
         outbox.push(OutboundFrame::Alive(*self.metadata.watch_applied_offset().borrow()));
     }
 }

@@ -185,9 +185,7 @@ impl Node {
         }
         match self.metadata_partition().known_leader() {
             Some((leader, _)) if leader == self.meta.node_id => self.complete_reassignment(partition.id, epoch),
-            Some((leader, _)) => self.peers.with_outbox(leader, |outbox| {
-                outbox.push(OutboundFrame::Reassigned(partition.id, epoch))
-            }),
+            Some((leader, _)) => self.peers.send(leader, OutboundFrame::Reassigned(partition.id, epoch)),
             None => {}
         }
     }

@@ -6,13 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::voters::QuorumHealth;
+use crate::base::last_seen::LastSeen;
+
+/// How long an indirect heartbeat, relayed by a third node, stays valid.
+const GOSSIP_TTL_MS: u64 = 3_000;
 
 /// Each node's last heartbeat and applied metadata offset.
 #[derive(Debug)]
 pub struct Sessions {
     by_node: Mutex<BTreeMap<i32, Session>>,
     /// When a third node last reported each node as alive.
-    gossip: Mutex<BTreeMap<i32, u64>>,
+    pub(super) gossip: LastSeen<GOSSIP_TTL_MS>,
     timeout_ms: AtomicU64,
     /// On the controller: how well each node has followed the metadata log.
     pub(super) quorum: QuorumHealth,
@@ -22,7 +26,7 @@ impl Default for Sessions {
     fn default() -> Self {
         Sessions {
             by_node: Mutex::default(),
-            gossip: Mutex::default(),
+            gossip: LastSeen::default(),
             timeout_ms: AtomicU64::new(9_000),
             quorum: QuorumHealth::default(),
         }
@@ -59,20 +63,10 @@ impl Sessions {
         self.by_node.lock().insert(node_id, session);
     }
 
-    /// Records that a third node can reach this node.
-    pub(super) fn record_gossip(&self, node_id: i32, now_ms: u64) {
-        self.gossip.lock().insert(node_id, now_ms);
-    }
-
-    pub(super) fn has_gossip_within(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
-        let gossip = self.gossip.lock();
-        gossip.get(&node_id).is_some_and(|at| now_ms < at + within_ms)
-    }
-
     /// Records that a node's process has exited.
     pub(crate) fn mark_dead(&self, node_id: i32) {
         self.by_node.lock().entry(node_id).or_default().has_died = true;
-        self.gossip.lock().remove(&node_id);
+        self.gossip.remove(node_id);
     }
 
     pub(crate) fn has_died(&self, node_id: i32) -> bool {

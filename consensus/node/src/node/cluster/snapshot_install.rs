@@ -11,12 +11,12 @@ use std::time::Duration;
 use consensus::{Offer, RemoteState, Replica, node_of};
 use parking_lot::{Condvar, Mutex};
 use remote::Pointer;
-use storage::disk::{NoSpace, read_exact_at};
+use storage::disk::read_exact_at;
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
 use storage::planted::Bug;
 
-use crate::base::{METADATA_TOPIC_ID, log};
+use crate::base::log;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::{Manifest, OutboundFrame};
@@ -197,25 +197,22 @@ impl Node {
         }
         let outcome = match transferred {
             // After an error here, the journal may have committed the install, so the files must not be touched.
-            Ok(segments) => match self.replace_log((group, &dir), manifest, segments)? {
-                true => {
-                    log::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
-                    return Ok(true);
-                }
-                false => Ok(false),
-            },
+            Ok(segments) if partition.is_metadata() => Ok(self.install_metadata(manifest, segments)?),
+            Ok(segments) => Ok(self.reconciler.install_log((group, &dir), manifest, segments)?),
             Err(error) => Err(error),
         };
+        if matches!(outcome, Ok(true)) {
+            log::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
+            return outcome;
+        }
         if was_frozen {
             frozen_until_ms.store(0, Relaxed);
         }
         if matches!(outcome, Err(InstallError::Refused(_))) || !self.needs_snapshot(partition, manifest) {
             self.remove_incoming_dir(&dir);
         } else {
-            let (since_ms, bytes) = (
-                self.context.clock.monotonic_ms(),
-                paused.map_or(bytes, |it| it.bytes.max(bytes)),
-            );
+            let since_ms = self.context.clock.monotonic_ms();
+            let bytes = paused.map_or(bytes, |it| it.bytes.max(bytes));
             self.installs
                 .state
                 .lock()
@@ -223,18 +220,6 @@ impl Node {
                 .insert(dir, PausedTransfer { since_ms, bytes });
         }
         outcome
-    }
-
-    fn replace_log(
-        &self,
-        (group, files): (GroupId, &Path),
-        manifest: &Manifest,
-        segments: Vec<CleanedSegment>,
-    ) -> Result<bool, LogError> {
-        match group.topic_id == METADATA_TOPIC_ID {
-            true => self.install_metadata(manifest, segments),
-            false => self.reconciler.install_log_snapshot((group, files), manifest, segments),
-        }
     }
 
     /// Downloads and syncs all files. `bytes` counts the bytes that are present locally.
@@ -256,7 +241,7 @@ impl Node {
             .of_partition(partition)
             .can_fit(total_bytes.saturating_sub(paused.map_or(0, |it| it.bytes)))
         {
-            return Err(disk_full_error(partition));
+            return Err(partition.disk_full_error().into());
         }
         let kept = paused.map_or(&[][..], |_| &manifest.segments);
         let producers = (&manifest.producers[..], manifest.producers_from);
@@ -298,7 +283,7 @@ impl Node {
                 return Err(io::Error::other("the replica no longer exists").into());
             }
             if self.space.of_partition(partition).is_full() {
-                return Err(disk_full_error(partition));
+                return Err(partition.disk_full_error().into());
             }
             let chunk = &mut chunk[..CHUNK_BYTES.min(outline.size - position) as usize];
             let len = source.read(index, position, chunk)?;
@@ -358,9 +343,7 @@ impl Node {
             .with_replica(|replica| Ok(replica.take_lagging()))
             .unwrap_or_default();
         for node_id in lagging.into_iter().filter_map(node_of) {
-            self.peers.with_outbox(node_id, |outbox| {
-                outbox.push(OutboundFrame::NeedsSnapshot(partition.id))
-            });
+            self.peers.send(node_id, OutboundFrame::NeedsSnapshot(partition.id));
         }
     }
 
@@ -402,12 +385,4 @@ fn omit_uploaded_segments(offer: &mut Offer) {
         epoch.start = epoch.start.max(offer.start_offset);
         epoch.start < offer.end
     });
-}
-
-fn disk_full_error(partition: &Partition) -> InstallError {
-    let full = LogError::Full {
-        path: partition.reader().files().dir.clone(),
-        room: NoSpace::Device,
-    };
-    full.into()
 }

@@ -72,18 +72,20 @@ struct ClusterView<'a> {
     offline_replicas: &'a dyn Fn(GroupId, &Partition) -> Vec<OfflineReplica>,
 }
 
+impl ClusterView<'_> {
+    fn live_leader(&self, group: GroupId) -> Option<KnownLeader> {
+        (self.leader_of)(group).filter(|it| (self.is_alive)(it.node_id))
+    }
+}
+
 fn cluster_status(view: &ClusterView<'_>) -> ClusterStatus {
-    let node = |id: i32, is_to_be_replaced| NodeStatus {
-        id,
-        lives: (view.is_alive)(id),
-        is_to_be_replaced,
+    let nodes = view.image.brokers().map(|broker| NodeStatus {
+        id: broker.id,
+        lives: (view.is_alive)(broker.id),
+        is_to_be_replaced: broker.directory.is_some_and(|it| it.is_given_up()),
         ..NodeStatus::default()
-    };
-    let brokers = view.image.brokers().map(|broker| {
-        let is_to_be_replaced = broker.directory.is_some_and(|directory| directory.is_given_up());
-        (broker.id, node(broker.id, is_to_be_replaced))
     });
-    let mut nodes: BTreeMap<i32, NodeStatus> = brokers.collect();
+    let mut nodes: BTreeMap<_, _> = nodes.map(|node| (node.id, node)).collect();
     let mut lacking = Vec::new();
     for topic in view.image.topics() {
         for (partition, index) in topic.partitions.iter().zip(0..) {
@@ -93,17 +95,15 @@ fn cluster_status(view: &ClusterView<'_>) -> ClusterStatus {
         }
     }
     let metadata = GroupId::new(METADATA_TOPIC_ID, 0);
-    let leader_info = (view.leader_of)(metadata).filter(|leader_info| (view.is_alive)(leader_info.node_id));
+    let leader = view.live_leader(metadata);
     let all: Vec<i32> = nodes.keys().copied().collect();
-    let indispensable = leader_info
-        .as_ref()
-        .map_or(&all[..], |leader_info| &leader_info.indispensable);
+    let indispensable = leader.as_ref().map_or(&all[..], |it| &it.indispensable);
     // With one controller, no number of brokers makes the metadata redundant.
     let voters = Quorum::of(view.image).map_or(nodes.len(), |quorum| quorum.size(view.voters));
     let is_redundant = voters >= MIN_REDUNDANT_REPLICAS;
     mark_indispensable_nodes(&mut nodes, indispensable, &(METADATA_TOPIC.into(), 0), is_redundant);
     ClusterStatus {
-        controller: leader_info.map(|leader_info| leader_info.node_id),
+        controller: leader.map(|it| it.node_id),
         nodes: nodes.into_values().collect(),
         lacking,
     }
@@ -122,32 +122,23 @@ fn count_partition(
             node.replicas += 1;
         }
     }
-    let leader_info = (view.leader_of)(group).filter(|leader_info| (view.is_alive)(leader_info.node_id));
-    if let Some(leader) = leader_info
-        .as_ref()
-        .and_then(|leader_info| nodes.get_mut(&leader_info.node_id))
-    {
-        leader.leads += 1;
+    let leader = view.live_leader(group);
+    if let Some(node) = leader.as_ref().and_then(|it| nodes.get_mut(&it.node_id)) {
+        node.leads += 1;
     }
     let replicas: Vec<i32> = partition.target().collect();
     // Without a leader, any replica may be needed to elect one.
-    let indispensable = leader_info
-        .as_ref()
-        .map_or(&partition.replicas, |leader_info| &leader_info.indispensable);
+    let indispensable = leader.as_ref().map_or(&partition.replicas, |it| &it.indispensable);
     // If all replicas are gone, the partition can only restart empty on a replacement node.
     let is_any_alive = partition.replicas.iter().any(|id| (view.is_alive)(*id));
-    mark_indispensable_nodes(
-        nodes,
-        indispensable,
-        &name,
-        is_any_alive && replicas.len() >= MIN_REDUNDANT_REPLICAS,
-    );
-    let in_sync = leader_info.as_ref().map_or(&[][..], |leader_info| &leader_info.in_sync);
+    let is_redundant = is_any_alive && replicas.len() >= MIN_REDUNDANT_REPLICAS;
+    mark_indispensable_nodes(nodes, indispensable, &name, is_redundant);
+    let in_sync = leader.as_ref().map_or(&[][..], |it| &it.in_sync);
     let in_sync: Vec<i32> = replicas.iter().copied().filter(|id| in_sync.contains(id)).collect();
     let is_degraded = in_sync.len() < replicas.len() || partition.is_changing();
     is_degraded.then(|| PartitionStatus {
         name,
-        leader: leader_info.map(|leader_info| leader_info.node_id),
+        leader: leader.map(|it| it.node_id),
         replicas,
         in_sync,
         is_moving: partition.is_changing(),

@@ -26,10 +26,8 @@ impl Node {
             return self.cluster_clock.is_startup_wait_over().then(|| problem.to_owned());
         }
         let skew_ms = self.clock_skew_ms();
-        let (seconds, side) = (
-            skew_ms.unsigned_abs() / 1_000,
-            if skew_ms > 0 { "ahead of" } else { "behind" },
-        );
+        let seconds = skew_ms.unsigned_abs() / 1_000;
+        let side = if skew_ms > 0 { "ahead of" } else { "behind" };
         (seconds >= SKEW_REPORT_THRESHOLD_S).then(|| {
             format!("the system clock is {seconds} s {side} the cluster time, which is used instead; check NTP")
         })
@@ -54,7 +52,7 @@ impl Node {
             has_unreachable: !silent.is_empty() || image.broker(self.meta.node_id).is_none(),
         });
         // Sample the clock, so that retention detects a jump before its first check.
-        self.retention.expiry_clock_ms();
+        self.segments.expiry_clock_ms();
         // Without a controller, other messages name the cause.
         if self.is_metadata_confirmed()
             && let Some(problem) = self.clock_problem()

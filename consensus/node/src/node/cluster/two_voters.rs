@@ -61,7 +61,7 @@ impl Node {
         let Some(members) = partition.try_members() else {
             return !partition.dir().is_stalled();
         };
-        let stays = |node| self.is_running(node) && !self.peers.stopping.contains(node, now_ms);
+        let stays = |node| self.is_reachable(node) && !self.peers.stopping.others.contains(node, now_ms);
         let others = members.voters.iter().chain(&members.learners);
         let mut others = others
             .filter(|it| **it != partition.member)
@@ -79,7 +79,7 @@ impl Node {
         if self.peers.stopping.has_this_node() {
             let group = self.hosted.metadata().id;
             self.peers
-                .for_each(|_, outbox| outbox.push(OutboundFrame::TransferLeader(group, STOPPING_SENTINEL)));
+                .for_each(|outbox| outbox.push(OutboundFrame::TransferLeader(group, STOPPING_SENTINEL)));
         }
     }
 
@@ -104,10 +104,10 @@ impl Node {
             let is_caught_up = partition.caught_up_filter(now_ms);
             let state_of = |member| match node_of(member) {
                 // If both stop, both keep their votes, and no record is left on one disk alone.
-                Some(node) if stopping.contains(node, now_ms) && !stopping.has_this_node() => {
+                Some(node) if stopping.others.contains(node, now_ms) && !stopping.has_this_node() => {
                     OtherReplicaState::Stopping
                 }
-                Some(node) if is_caught_up(member) && self.is_running(node) => OtherReplicaState::CaughtUp,
+                Some(node) if is_caught_up(member) && self.is_reachable(node) => OtherReplicaState::CaughtUp,
                 _ => OtherReplicaState::Unavailable,
             };
             // A reassignment does its own promotions.
@@ -120,10 +120,6 @@ impl Node {
                 self.flusher.push(partition, Urgency::Now);
             }
         }
-    }
-
-    fn is_running(&self, node_id: i32) -> bool {
-        self.is_alive(node_id) && !self.sessions.has_died(node_id)
     }
 }
 

@@ -40,7 +40,7 @@ impl MetadataReplicaResources {
         settings: PartitionSettings,
         stop: StopKind,
     ) -> OpenPartition<'a> {
-        let id = GroupId::new(METADATA_TOPIC_ID, 0);
+        let (id, dir) = (GroupId::new(METADATA_TOPIC_ID, 0), context.dirs.first().clone());
         let standalone = member_of(meta.node_id, FOUNDER);
         let (member, first) = meta
             .place
@@ -48,11 +48,8 @@ impl MetadataReplicaResources {
         OpenPartition {
             topic: METADATA_TOPIC.into(),
             id,
-            files: LogFiles::new(
-                context.disk.clone(),
-                context.data_dir.join(format!("{METADATA_TOPIC}-0")),
-            ),
-            dir: context.dirs.first().clone(),
+            files: LogFiles::new(context.disk.clone(), dir.partition_path(METADATA_TOPIC, id)),
+            dir,
             dirs: context.dirs.all(),
             removals: None,
             is_replicated: meta.place.is_some(),
@@ -78,7 +75,7 @@ impl MetadataReplicaResources {
 impl Node {
     /// Subscribes the reconciler to committed metadata records.
     pub(crate) fn subscribe_to_metadata(&self) {
-        let subscriber = ApplyMetadata::new(&self.tasks, &self.reconciler, &self.newly_elected);
+        let subscriber = ApplyMetadata::new(&self.reconciler, self.newly_elected.clone());
         self.hosted.metadata().set_follower(Some(Arc::new(subscriber)));
     }
 
@@ -87,10 +84,9 @@ impl Node {
     pub(crate) fn reopen_failed_metadata(&self) {
         let _apply_guard = self.reconciler.applying.lock();
         let failed = self.hosted.metadata();
-        if !self.reconciler.close_for_reopen(&failed) {
-            return;
+        if self.reconciler.close_for_reopen(&failed) {
+            self.reopen_metadata(&failed);
         }
-        self.reopen_metadata(&failed);
     }
 
     /// Replaces the metadata log with the leader's files. Returns `false` if the log has caught up or is busy.

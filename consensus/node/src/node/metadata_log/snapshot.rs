@@ -57,10 +57,8 @@ impl Node {
     }
 
     fn advance_snapshot(&self, writer: &mut SnapshotWriter, epoch: i32, now_ms: u64) -> Result<(), MetadataError> {
-        let (committed, settings) = (
-            self.metadata.published_state(),
-            *self.metadata_maintenance.settings.lock(),
-        );
+        let committed = self.metadata.published_state();
+        let settings = *self.metadata_maintenance.settings.lock();
         let is_committed = |writing: &PendingSnapshot| committed.image.offset() + 1 >= writing.end;
         let is_over = |it: &mut PendingSnapshot| it.epoch != epoch || (it.remaining.is_empty() && is_committed(it));
         writer.writing.take_if(is_over);

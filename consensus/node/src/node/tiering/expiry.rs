@@ -33,7 +33,7 @@ impl Task<'_> {
                 ms if ms < 0 => i64::MIN,
                 ms => self
                     .node
-                    .retention
+                    .segments
                     .expiry_clock_ms()
                     .map_or(i64::MIN, |it| it.saturating_sub(ms)),
             },

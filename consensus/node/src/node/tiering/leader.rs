@@ -64,17 +64,12 @@ enum RoundKind {
 }
 
 impl Leader {
-    pub(super) fn new(
-        tiering: &Tiering,
-        partition: Arc<Partition>,
-        epoch: i32,
-        progress: Arc<Mutex<UploadProgress>>,
-    ) -> Self {
+    pub(super) fn new(tiering: &Tiering, partition: Arc<Partition>, epoch: i32) -> Self {
         let now_ms = tiering.runtime.monotonic_ms();
         Leader {
             partition,
             epoch,
-            progress,
+            progress: Arc::default(),
             began_ms: now_ms,
             counter: 0,
             is_reconciled: false,
@@ -250,7 +245,7 @@ impl<'a> Task<'a> {
 
     fn compaction_options(&self) -> Option<CompactionOptions> {
         let settings = self.partition.settings();
-        let now_ms = self.node.retention.expiry_clock_ms()?;
+        let now_ms = self.node.segments.expiry_clock_ms()?;
         (settings.log.compact && self.rules.is_enabled).then(|| CompactionOptions {
             config: settings.log.compaction,
             now_ms,
@@ -275,13 +270,10 @@ impl<'a> Task<'a> {
             && options.is_due(&manifest.pointer())
             && let Ok(permit) = self.tiering.compaction.clone().try_acquire_owned()
             && self.confirm_settings().await
+            && let Some(pass) = Compaction::begin(writer, manifest, options).await?
         {
-            running = Compaction::begin(writer, manifest, options).await?.map(|pass| {
-                (
-                    pass.with_clocks(self.partition.tombstone_clock_ms(), self.node.clock().wall_ms()),
-                    permit,
-                )
-            });
+            let pass = pass.with_clocks(self.partition.tombstone_clock_ms(), self.node.clock().wall_ms());
+            running = Some((pass, permit));
         }
         let Some((pass, _)) = &mut running else {
             return Ok(false);
@@ -483,10 +475,5 @@ impl<'a> Task<'a> {
 
     pub(super) fn now_ms(&self) -> u64 {
         self.tiering.runtime.monotonic_ms()
-    }
-
-    /// The wall time used to decide which segments are due for upload.
-    pub(super) fn wall_ms(&self) -> i64 {
-        self.node.cleaner.stable_wall_ms()
     }
 }

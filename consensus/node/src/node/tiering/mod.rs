@@ -234,15 +234,14 @@ impl Tiering {
                 continue;
             };
             let led = all.entry(partition.id).or_insert_with(|| {
-                let progress = Arc::<Mutex<UploadProgress>>::default();
-                let leader = Leader::new(self, partition.clone(), epoch, progress.clone());
+                let leader = Leader::new(self, partition.clone(), epoch);
                 LedPartition {
                     partition: partition.clone(),
                     epoch,
+                    progress: leader.progress.clone(),
                     leader: Some(Box::new(leader)),
                     due_ms: now_ms,
                     failures: 0,
-                    progress,
                 }
             });
             if let Some(leader) = led.leader.take_if(|_| now_ms >= led.due_ms) {

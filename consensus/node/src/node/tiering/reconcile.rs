@@ -28,11 +28,9 @@ impl Task<'_> {
         match (newest, pointer) {
             (Some(newest), _) if newest.round.epoch >= self.leader.epoch => {
                 let (found, epoch) = (newest.round.epoch, self.leader.epoch);
-                return self
-                    .report_divergence(format!(
-                        "another leader wrote it in epoch {found}, not before this leader's epoch {epoch}"
-                    ))
-                    .await;
+                let reason =
+                    format!("another leader wrote it in epoch {found}, not before this leader's epoch {epoch}");
+                return self.report_divergence(reason).await;
             }
             (Some(newest), _) => {
                 let manifest = reader.bucket().get_manifest(group, *newest).await?;
@@ -47,9 +45,8 @@ impl Task<'_> {
                     .await?;
             }
             (None, Some(pointer)) if pointer.end() > self.partition.reader().committed() => {
-                return self
-                    .report_divergence(format!("it ends at offset {}, after the local log", pointer.end()))
-                    .await;
+                let reason = format!("it ends at offset {}, after the local log", pointer.end());
+                return self.report_divergence(reason).await;
             }
             (None, Some(pointer)) if !listed.contains(&pointer.manifest) && self.needs_remote_segments(&pointer) => {
                 return self.report_divergence("its manifest is missing".to_owned()).await;

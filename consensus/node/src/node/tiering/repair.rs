@@ -54,16 +54,14 @@ impl Task<'_> {
         let _round = self.tiering.rounds.acquire().await;
         let reader = self.checked_store().await?;
         let (group, pointer) = (self.partition.id, self.partition.last_pointer());
-        let (mut inspector, mut report) = (
-            Inspector::new(reader.bucket(), group, options.is_deep),
-            Report::default(),
-        );
+        let mut inspector = Inspector::new(reader.bucket(), group, options.is_deep);
+        let mut report = Report::default();
         let (base, foreign) = self
             .choose_base_pointer(reader, &inspector, options, &mut report)
             .await?;
         let found = inspector.inspect(base.map(|it| it.manifest)).await?;
         let faults = found.faults.iter().filter(|_| base.is_some()).map(ToString::to_string);
-        report.problems.extend(truncate_lines(faults.collect()));
+        report.problems.extend(truncate_lines(faults));
         if base.map(|it| it.manifest) != pointer.map(|it| it.manifest) {
             report
                 .problems
@@ -90,12 +88,8 @@ impl Task<'_> {
             self.partition.first_local_read(),
             prefers_local,
         );
-        report.problems.extend(truncate_lines(
-            plan.lost
-                .iter()
-                .map(|it| format!("neither the store nor the leader has {}", format_offsets(it)))
-                .collect(),
-        ));
+        let describe = |gap| format!("neither the store nor the leader has {}", format_offsets(gap));
+        report.problems.extend(truncate_lines(plan.lost.iter().map(describe)));
         if !plan.lost.is_empty() {
             let discarded = format_offsets(&(offsets.start..plan.kept.start));
             report
@@ -146,11 +140,8 @@ impl Task<'_> {
         options: Options,
         report: &mut Report,
     ) -> Result<(Option<Pointer>, bool), TaskError> {
-        let (group, own, log) = (
-            self.partition.id,
-            self.partition.last_pointer(),
-            self.partition.reader(),
-        );
+        let (group, own) = (self.partition.id, self.partition.last_pointer());
+        let log = self.partition.reader();
         let mut newer = reader.bucket().list_manifests(group).await?;
         newer.retain(|id| own.is_none_or(|own| id.round >= own.manifest.round && *id != own.manifest));
         let (mut base, mut foreign_end) = (own, None);
@@ -279,9 +270,10 @@ fn format_offsets(offsets: &Range<i64>) -> String {
     format!("offsets {} to {}", offsets.start, offsets.end - 1)
 }
 
-fn truncate_lines(mut lines: Vec<String>) -> Vec<String> {
-    let more = lines.len().saturating_sub(MAX_REPORTED_ITEMS);
-    lines.truncate(MAX_REPORTED_ITEMS);
+fn truncate_lines(all: impl Iterator<Item = String>) -> Vec<String> {
+    let mut all = all.fuse();
+    let mut lines: Vec<_> = all.by_ref().take(MAX_REPORTED_ITEMS).collect();
+    let more = all.count();
     lines.extend((more > 0).then(|| format!("and {more} more")));
     lines
 }

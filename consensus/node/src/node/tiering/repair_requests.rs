@@ -82,25 +82,21 @@ impl Tiering {
     fn poll_repair(&self, subject: Option<GroupId>, epoch: i32, options: Options) -> Reply {
         let mut all = self.repairs.lock();
         match all.get_mut(&subject).filter(|it| it.epoch == epoch) {
-            Some(Repair {
-                outcome: None,
-                options: running,
-                ..
-            }) if *running != options => Reply::Failed("another repair is running: wait for it to end".to_owned()),
-            Some(Repair { outcome: None, .. }) => Reply::Running,
+            Some(running) if running.outcome.is_none() => match running.options == options {
+                true => Reply::Running,
+                false => Reply::Failed("another repair is running: wait for it to end".to_owned()),
+            },
             Some(ended) if ended.options == options => {
-                all.remove(&subject).and_then(|it| it.outcome).expect("it has ended")
+                all.remove(&subject).and_then(|it| it.outcome).expect("checked above")
             }
             _ => {
-                all.insert(
-                    subject,
-                    Repair {
-                        options,
-                        epoch,
-                        is_started: false,
-                        outcome: None,
-                    },
-                );
+                let repair = Repair {
+                    options,
+                    epoch,
+                    is_started: false,
+                    outcome: None,
+                };
+                all.insert(subject, repair);
                 Reply::Running
             }
         }

@@ -113,10 +113,8 @@ impl Node {
             .get(&partition.id)
             .map(|led| led.progress.clone());
         if let Some(progress) = progress.filter(|_| partition.leader_epoch().is_some()) {
-            let (progress, from) = (
-                progress.lock(),
-                pointer.map_or(0, |it| it.end()).max(status.local_start),
-            );
+            let progress = progress.lock();
+            let from = pointer.map_or(0, |it| it.end()).max(status.local_start);
             status.lag_bytes = estimate_bytes(partition, from..progress.due_end);
             let since_ms = progress.oldest.map(|(_, since_ms)| since_ms);
             status.lag_ms = since_ms.map_or(0, |since_ms| tiering.runtime.monotonic_ms().saturating_sub(since_ms));

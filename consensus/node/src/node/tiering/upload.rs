@@ -101,7 +101,7 @@ impl Task<'_> {
     /// The end of the closed segments that are due and stable, and that of all that are due: an open transaction holds back the rest,
     /// which is lag too. An idle active segment counts as closed, and is not rolled for that.
     fn due_end_offsets(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<(i64, i64), TaskError> {
-        let (reader, now_ms) = (self.partition.reader(), self.wall_ms());
+        let (reader, now_ms) = (self.partition.reader(), self.node.segments.stable_wall_ms());
         // Timestamps alone cannot show idleness: a backfill of old records would be uploaded in small pieces.
         let unchanged_ms = self.leader.progress.lock().record_stable_offset(stable, self.now_ms());
         let is_idle = unchanged_ms >= self.tiering.settings().interval_ms / 2;
@@ -171,11 +171,7 @@ impl Task<'_> {
     }
 
     async fn await_durable(&self, offset: i64) -> Result<(), TaskError> {
-        let durable_end = || {
-            self.partition
-                .with_replica(|replica| Ok(replica.durable_end()))
-                .flatten()
-        };
+        let durable_end = || self.partition.with_replica(|replica| Ok(replica.durable_end()))?;
         while durable_end().ok_or(TaskError::Deposed)?.offset < offset && !Defect::RemoteUploadUnsynced.is_planted() {
             self.node.flusher.sync_segments(&self.partition);
             self.sleep_and_check_leading().await?;
@@ -205,14 +201,8 @@ impl Task<'_> {
             if (is_full && !due.is_indivisible) || started.iter_mut().any(|(.., upload)| upload.has_failed()) {
                 break;
             }
-            let built = build_segment(
-                self.partition.reader(),
-                writer,
-                due,
-                &mut end,
-                self.node.clock().wall_ms(),
-            );
-            let (segment, object) = built?;
+            let wall_ms = self.node.clock().wall_ms();
+            let (segment, object) = build_segment(self.partition.reader(), writer, due, &mut end, wall_ms)?;
             if is_compacted {
                 end.last_batch.crc = None;
             }
@@ -276,10 +266,8 @@ impl RemoteEndState {
             return;
         }
         let open = &mut self.open_transactions;
-        match (
-            open.binary_search_by_key(&header.producer_id, |it| it.producer_id),
-            header.attributes.is_control(),
-        ) {
+        let found = open.binary_search_by_key(&header.producer_id, |it| it.producer_id);
+        match (found, header.attributes.is_control()) {
             (Ok(index), true) => _ = open.remove(index),
             (Err(index), false) => {
                 let transaction = OpenTransaction {

@@ -8,7 +8,7 @@ use std::time::Instant;
 use consensus::{BatchEnd, Durability, Fate};
 
 use super::parallel::ParallelPool;
-use super::pass::{FlushCounters, FlushPass, PendingFlush, abort_on_panic, sync_log};
+use super::pass::{FlushCounters, FlushPass, PendingFlush, abort_on_panic};
 use super::queue::{FlushQueue, Urgency};
 use super::recovery_points::PendingRecoveryPoints;
 use super::stalled::StalledPartitions;
@@ -20,10 +20,10 @@ use crate::store::partition::{HostedPartitions, Partition};
 
 /// Makes the partitions' writes durable.
 pub struct Flusher {
-    pub(super) context: Arc<NodeContext>,
-    pub(super) hosted: Arc<HostedPartitions>,
+    pub(crate) context: Arc<NodeContext>,
+    pub(crate) hosted: Arc<HostedPartitions>,
     /// The directory whose partitions this flusher syncs: see [`super::dir_flushers`].
-    pub(super) dir: Arc<LogDir>,
+    pub(crate) dir: Arc<LogDir>,
     pub(super) secondaries: Vec<Flusher>,
     pub(super) queue: Arc<FlushQueue>,
     pub(super) counters: Arc<FlushCounters>,
@@ -63,14 +63,6 @@ impl Flusher {
 
     pub fn counters(&self) -> &FlushCounters {
         &self.counters
-    }
-
-    pub(crate) fn context(&self) -> &Arc<NodeContext> {
-        &self.context
-    }
-
-    pub(crate) fn dir(&self) -> &LogDir {
-        &self.dir
     }
 
     /// Partitions are opened with these, so that they can request flushes themselves.
@@ -149,7 +141,7 @@ impl Flusher {
 
     /// The body of a flusher thread: runs passes until [`Flusher::stop`].
     pub fn run(&self) {
-        self.sync_pool.get_or_init(|| ParallelPool::new(sync_log));
+        self.sync_pool.get_or_init(|| ParallelPool::new(PendingFlush::sync_log));
         self.queue.add_thread();
         abort_on_panic(|| {
             while let Some((mut batch, begun)) = self.queue.wait() {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use consensus::{Durability, ReplicaFlush};
-use storage::journal::{JournalError, JournalPosition};
+use storage::journal::JournalError;
 use storage::log::{CheckpointFiles, LogError, LogFlush};
 use storage::planted::Defect;
 
@@ -49,7 +49,42 @@ pub struct FlushCounters {
 }
 
 /// One partition's part of a pass, and the result of its sync.
-pub(crate) type PendingFlush = (Arc<Partition>, Option<ReplicaFlush>, Result<(), LogError>);
+pub(crate) struct PendingFlush {
+    partition: Arc<Partition>,
+    flush: Option<ReplicaFlush>,
+    result: Result<(), LogError>,
+}
+
+impl PendingFlush {
+    pub(crate) fn new(partition: Arc<Partition>, flush: Option<ReplicaFlush>) -> Self {
+        PendingFlush {
+            partition,
+            flush,
+            result: Ok(()),
+        }
+    }
+
+    fn log(&self) -> Option<&LogFlush> {
+        self.flush.as_ref()?.log.as_ref()
+    }
+
+    fn has_dir_entries(&self) -> bool {
+        self.log().is_some_and(LogFlush::covers_names)
+    }
+
+    /// Whether the flush contains only appended batches, which the write-ahead ring could have made durable.
+    fn could_use_ring(&self) -> bool {
+        self.log().is_some_and(|log| log.bytes > 0 && log.count() == 1)
+            && self.partition.durability() == Durability::Synced
+            && !self.partition.is_metadata()
+    }
+
+    pub(super) fn sync_log(&mut self) {
+        if let Some(log) = self.log() {
+            self.result = log.sync();
+        }
+    }
+}
 
 /// A flush pass in progress: collect, sync, report. Appends continue throughout.
 pub struct FlushPass {
@@ -64,22 +99,6 @@ pub struct FlushPass {
     used_syncfs: bool,
 }
 
-/// Partitions with new directory entries are notified last, because they may have to wait for a running `syncfs`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum NotifyOrder {
-    Data,
-    DataWithNewFiles,
-}
-
-impl NotifyOrder {
-    fn of((_, flush, _): &PendingFlush) -> NotifyOrder {
-        match flush {
-            Some(flush) if has_dir_entries(flush) => NotifyOrder::DataWithNewFiles,
-            _ => NotifyOrder::Data,
-        }
-    }
-}
-
 impl FlushPass {
     /// Collects the partitions' dirty files. With `checkpoint`, the logs' derived files are written as well.
     pub(crate) fn begin(mut partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
@@ -91,12 +110,8 @@ impl FlushPass {
         };
         let deferred = partitions.extract_if(.., |it| !it.begin_segment_sync()).collect();
         let take = |partition: Arc<Partition>| {
-            let flush = if partition.is_closed() {
-                None
-            } else {
-                partition.take_flush(checkpoint)
-            };
-            (partition, flush, Ok(()))
+            let flush = (!partition.is_closed()).then(|| partition.take_flush(checkpoint));
+            PendingFlush::new(partition, flush.flatten())
         };
         FlushPass {
             flushes: partitions.into_iter().map(take).collect(),
@@ -126,7 +141,7 @@ impl FlushPass {
     }
 
     pub(super) fn syncs_files(&self) -> bool {
-        self.flushes.iter().any(|(_, flush, _)| flush.is_some())
+        self.flushes.iter().any(|it| it.flush.is_some())
     }
 
     pub(crate) fn sync(&mut self, flusher: &Flusher) {
@@ -148,19 +163,19 @@ impl FlushPass {
             None => 2,
         };
         match journal_result {
-            Err(error) => self.set_results(|_| Err(journal_sync_error(&error))),
+            Err(error) => self.set_results(|_| Err(sync_error("the journal", &error))),
             Ok(()) if self.used_syncfs => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
             Ok(()) => dir.track_io(|| sync_logs(&mut self.flushes, flusher, parallel_from)),
         }
-        if !dir.ring.is_active() && self.flushes.iter().any(could_use_ring) {
+        if !dir.ring.is_active() && self.flushes.iter().any(PendingFlush::could_use_ring) {
             dir.ring.record_sync(begun.elapsed());
         }
     }
 
     fn set_results(&mut self, result_of: impl Fn(&ReplicaFlush) -> Result<(), LogError>) {
-        for (_, flush, result) in &mut self.flushes {
+        for PendingFlush { flush, result, .. } in &mut self.flushes {
             if let Some(flush) = flush {
                 *result = result_of(flush);
             }
@@ -182,15 +197,14 @@ impl FlushPass {
             return None;
         }
         let mut is_stalled = stays_locked_for(REPORT_LOCK_TIMEOUT);
-        let flushes: Vec<_> = self.flushes.extract_if(.., |(it, _, _)| is_stalled(it)).collect();
+        let flushes: Vec<_> = self.flushes.extract_if(.., |it| is_stalled(&it.partition)).collect();
         let ring_write = self.ring_write.as_mut().and_then(|it| it.split_off(is_stalled));
         (!flushes.is_empty() || ring_write.is_some()).then(|| FlushPass {
             flushes,
             ring_write,
             deferred: Vec::new(),
             drain: None,
-            handled_failures: self.handled_failures,
-            used_syncfs: self.used_syncfs,
+            ..*self
         })
     }
 
@@ -203,44 +217,40 @@ impl FlushPass {
                 .ring
                 .wake_for_writeback(flusher.context.clock.monotonic_ms());
         }
-        self.flushes.sort_by_key(NotifyOrder::of);
-        for flushes in self
-            .flushes
-            .chunk_by_mut(|a, b| NotifyOrder::of(a) == NotifyOrder::of(b))
-        {
+        // Partitions with new directory entries are notified last, because they may have to wait for a running `syncfs`.
+        self.flushes.sort_by_key(PendingFlush::has_dir_entries);
+        let first_with_entries = self.flushes.partition_point(|it| !it.has_dir_entries());
+        let (appends, with_entries) = self.flushes.split_at_mut(first_with_entries);
+        for flushes in [appends, with_entries].into_iter().filter(|it| !it.is_empty()) {
             if !self.used_syncfs {
                 check_dir_entries(flushes, flusher, self.handled_failures);
             }
             with_batched_notifications(flusher, || {
-                for (partition, flush, result) in flushes {
-                    if let Some(flush) = flush {
-                        partition.on_flushed(flush, result.as_ref().copied());
+                for pending in flushes {
+                    if let Some(flush) = &pending.flush {
+                        pending.partition.on_flushed(flush, pending.result.as_ref().copied());
                     }
                 }
             });
         }
-        if write_checkpoints(&self.flushes, flusher).is_err() {
-            self.flushes
-                .iter()
-                .for_each(|(partition, _, _)| partition.check_healthy());
+        if !write_checkpoints(&self.flushes, flusher) {
+            self.flushes.iter().for_each(|it| it.partition.check_healthy());
         }
-        let succeeded = self
-            .flushes
-            .iter()
-            .filter(|(_, _, result)| result.is_ok() || Defect::RingFreedAfterFailedSync.is_planted());
+        let has_succeeded = |it: &&PendingFlush| it.result.is_ok() || Defect::RingFreedAfterFailedSync.is_planted();
+        let succeeded = self.flushes.iter().filter(has_succeeded);
         if let Some(drain) = self.drain {
-            for (partition, _, _) in &self.flushes {
+            for PendingFlush { partition, .. } in &self.flushes {
                 partition.end_segment_sync();
                 if partition.wants_another_flush() {
                     flusher.queue.push(partition, Urgency::Now);
                 }
             }
-            drain.end(flusher, succeeded.map(|(partition, _, _)| partition));
-            return self.flushes.into_iter().map(|(partition, _, _)| partition).collect();
+            drain.end(flusher, succeeded.map(|it| &it.partition));
+            return self.flushes.into_iter().map(|it| it.partition).collect();
         }
-        let synced = succeeded.filter_map(|(partition, flush, _)| flush.as_ref().map(|_| partition));
+        let synced = succeeded.filter(|it| it.flush.is_some()).map(|it| &it.partition);
         flusher.dir.ring.unpin(synced);
-        for (partition, _, _) in self.flushes {
+        for PendingFlush { partition, .. } in self.flushes {
             partition.end_segment_sync();
             partitions.push(partition);
         }
@@ -271,70 +281,43 @@ fn with_batched_notifications(flusher: &Flusher, report: impl FnOnce()) {
         .with_batched_dispatch(|| wakeups::with_deferred_wakeups(report));
 }
 
-/// Whether a flush contains only appended batches, which the write-ahead ring could have made durable.
-fn could_use_ring((partition, flush, _): &PendingFlush) -> bool {
-    let log = flush.as_ref().and_then(|flush| flush.log.as_ref());
-    log.is_some_and(|log| log.bytes > 0 && log.count() == 1)
-        && partition.durability() == Durability::Synced
-        && partition.id.topic_id != crate::base::METADATA_TOPIC_ID
-}
-
-struct DirSyncFailed;
-
-fn has_dir_entries(flush: &ReplicaFlush) -> bool {
-    flush.log.as_ref().is_some_and(LogFlush::covers_names)
-}
-
 /// Fails the flushes with new directory entries if a `syncfs` failed meanwhile, because it may have consumed the error
 /// that their own sync would have reported.
 fn check_dir_entries(flushes: &mut [PendingFlush], flusher: &Flusher, handled_failures: u64) {
-    let has_entries = |taken: &PendingFlush| taken.2.is_ok() && taken.1.as_ref().is_some_and(has_dir_entries);
+    let has_entries = |it: &PendingFlush| it.result.is_ok() && it.has_dir_entries();
     if flushes.iter().any(has_entries) && flusher.syncfs.failures(&flusher.counters) != handled_failures {
-        let affected = flushes.iter_mut().filter(|taken| has_entries(taken));
-        affected.for_each(|(_, _, result)| *result = Err(dir_sync_error()));
+        let affected = flushes.iter_mut().filter(|it| has_entries(it));
+        affected.for_each(|it| it.result = Err(sync_error("the names of new files", "the filesystem sync failed")));
     }
 }
 
 /// Writes the checkpoint files of the synced logs. For many partitions, as at a clean shutdown, `syncfs` replaces two
-/// fsyncs each. After an error, some log's directory entries may not be durable, and that log rejects writes.
-fn write_checkpoints(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), DirSyncFailed> {
-    let durable = flushes.iter().filter(|(_, _, result)| result.is_ok());
-    let logs: Vec<&LogFlush> = durable
-        .filter_map(|(_, flush, _)| flush.as_ref()?.log.as_ref())
-        .collect();
-    let checkpoints: Vec<CheckpointFiles<'_>> = logs.iter().filter_map(|log| log.begin_checkpoint()).collect();
+/// fsyncs each. Returns `false` if some log's directory entries may not be durable; that log then rejects writes.
+fn write_checkpoints(flushes: &[PendingFlush], flusher: &Flusher) -> bool {
+    let durable = flushes.iter().filter(|it| it.result.is_ok());
+    let mut checkpoints: Vec<_> = durable.filter_map(|it| it.log()?.begin_checkpoint()).collect();
     let failures = flusher.filesystem_failures();
     let contents_synced = checkpoints.len() >= MIN_FILES_FOR_SYNCFS && flusher.try_syncfs();
-    let renamed: Vec<_> = checkpoints
-        .into_iter()
-        .filter(|checkpoint| (contents_synced || checkpoint.sync()) && checkpoint.rename())
-        .collect();
+    checkpoints.retain(|checkpoint| (contents_synced || checkpoint.sync()) && checkpoint.rename());
     let names_synced = contents_synced && flusher.try_syncfs();
-    let mut synced = renamed;
-    let count = synced.len();
+    let renamed = checkpoints.len();
     if !names_synced {
-        synced.retain(CheckpointFiles::sync_names);
-        if !synced.is_empty() && flusher.syncfs.failures(&flusher.counters) != failures {
+        checkpoints.retain(CheckpointFiles::sync_names);
+        if !checkpoints.is_empty() && flusher.syncfs.failures(&flusher.counters) != failures {
             // The renames may not be durable, so keep the files that the new ones supersede.
-            return Err(DirSyncFailed);
+            return false;
         }
     }
-    let failed = count - synced.len();
-    synced.into_iter().for_each(CheckpointFiles::tidy);
+    let failed = renamed - checkpoints.len();
+    checkpoints.into_iter().for_each(CheckpointFiles::tidy);
     flusher.counters.failures.fetch_add(failed as u64, Ordering::Relaxed);
-    match failed {
-        0 => Ok(()),
-        _ => Err(DirSyncFailed),
-    }
+    failed == 0
 }
 
 fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), JournalError> {
     let (journal, counters) = (&flusher.context.journal, &flusher.counters);
-    let needed = flushes
-        .iter()
-        .filter_map(|(_, flush, _)| flush.as_ref().map(|flush| flush.journal))
-        .max()
-        .unwrap_or(JournalPosition::default());
+    let positions = flushes.iter().filter_map(|it| Some(it.flush.as_ref()?.journal));
+    let needed = positions.max().unwrap_or_default();
     // A secondary directory waits for the first directory's disk only if its flushes need the journal.
     if needed > journal.synced() || (flusher.dir.is_first() && journal.needs_sync()) {
         counters.syncs.fetch_add(1, Ordering::Relaxed);
@@ -362,40 +345,30 @@ pub(crate) fn abort_on_panic(flush: impl FnOnce()) {
 /// Uses `syncfs` if there are many files and at least half are without write caching. Returns whether it succeeded. An
 /// error identifies no file, so the caller then syncs each file to find the one that failed.
 fn sync_filesystem(flushes: &[PendingFlush], flusher: &Flusher) -> bool {
-    let logs = || {
-        flushes
-            .iter()
-            .filter_map(|(partition, flush, _)| Some((partition, flush.as_ref()?.log.as_ref()?)))
-    };
-    let files: usize = logs().map(|(_, log)| log.count()).sum();
-    if files < MIN_FILES_FOR_SYNCFS {
-        return false;
-    }
-    let durable: usize = logs()
-        .filter(|(partition, _)| partition.durability() == Durability::Synced)
-        .map(|(_, log)| log.count())
-        .sum();
-    durable * 2 >= files && flusher.try_syncfs()
+    let file_count = |it: &PendingFlush| it.log().map_or(0, LogFlush::count);
+    let files: usize = flushes.iter().map(file_count).sum();
+    let is_uncached = |it: &&PendingFlush| it.partition.durability() == Durability::Synced;
+    files >= MIN_FILES_FOR_SYNCFS
+        && flushes.iter().filter(is_uncached).map(file_count).sum::<usize>() * 2 >= files
+        && flusher.try_syncfs()
 }
 
 /// Syncs each log individually, in parallel if the flusher has threads.
 fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: usize) {
-    let has_log = |taken: &PendingFlush| taken.1.as_ref().is_some_and(|flush| flush.log.is_some());
+    let has_log = |it: &PendingFlush| it.log().is_some();
     match flusher.sync_pool.get() {
-        Some(syncing) if flushes.iter().filter(|taken| has_log(taken)).count() >= parallel_from => {
+        Some(syncing) if flushes.iter().filter(|it| has_log(it)).count() >= parallel_from => {
             let (logs, others) = std::mem::take(flushes).into_iter().partition(has_log);
             *flushes = syncing.run(logs);
             flushes.extend::<Vec<PendingFlush>>(others);
         }
-        _ => flushes.iter_mut().for_each(sync_log),
+        _ => flushes.iter_mut().for_each(PendingFlush::sync_log),
     }
-    for (partition, flush, result) in flushes {
-        let Some(log) = flush.as_ref().and_then(|flush| flush.log.as_ref()) else {
-            continue;
-        };
+    for pending in flushes {
+        let Some(log) = pending.log() else { continue };
         flusher.counters.syncs.fetch_add(log.count() as u64, Ordering::Relaxed);
-        if let Err(error) = result
-            && !partition.is_closed()
+        if let Err(error) = &pending.result
+            && !pending.partition.is_closed()
         {
             flusher.counters.failures.fetch_add(1, Ordering::Relaxed);
             log::error!(%error, "a sync failed");
@@ -403,21 +376,6 @@ fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: 
     }
 }
 
-/// Syncs the log of one pending flush, if it has one.
-pub(crate) fn sync_log((_, flush, result): &mut PendingFlush) {
-    if let Some(log) = flush.as_ref().and_then(|flush| flush.log.as_ref()) {
-        *result = log.sync();
-    }
-}
-
-fn journal_sync_error(error: &JournalError) -> LogError {
-    LogError::plain_io("sync", "the journal".into(), std::io::Error::other(error.to_string()))
-}
-
-fn dir_sync_error() -> LogError {
-    LogError::plain_io(
-        "sync",
-        "the names of new files".into(),
-        std::io::Error::other("the filesystem sync failed"),
-    )
+fn sync_error(what: &str, reason: impl ToString) -> LogError {
+    LogError::plain_io("sync", what.into(), std::io::Error::other(reason.to_string()))
 }

@@ -74,26 +74,23 @@ impl Partition {
         (batch, in_epoch): (&ProducedBatch, Option<i32>),
         now_ms: i64,
     ) -> Result<Append, AppendError> {
-        let result = {
-            let is_gone = self.closed.load(Ordering::Relaxed) || self.is_moving();
-            if is_gone || in_epoch.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
-                return Err(AppendError::NotLeader);
-            }
-            // Settings change under the same lock.
-            match batch.admitted {
-                Admitted::Copied { .. } if self.settings().link.is_none() => return Err(AppendError::NotLeader),
-                Admitted::Copied { .. } => {}
-                _ => self.check_not_linked()?,
-            }
-            let was_healthy = replica.failure().is_none();
-            let result = replica.append_admitted((&batch.header, &batch.bytes), batch.admitted, now_ms);
-            if was_healthy && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
-                // Syncing the truncation of a failed write has failed. No flush pass sees that, so count it here.
-                self.counters.failures.fetch_add(1, Ordering::Relaxed);
-            }
-            drop(replica);
-            result
-        };
+        let is_gone = self.closed.load(Ordering::Relaxed) || self.is_moving();
+        if is_gone || in_epoch.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
+            return Err(AppendError::NotLeader);
+        }
+        // Settings change under the same lock.
+        match batch.admitted {
+            Admitted::Copied { .. } if self.settings().link.is_none() => return Err(AppendError::NotLeader),
+            Admitted::Copied { .. } => {}
+            _ => self.check_not_linked()?,
+        }
+        let was_healthy = replica.failure().is_none();
+        let result = replica.append_admitted((&batch.header, &batch.bytes), batch.admitted, now_ms);
+        if was_healthy && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
+            // Syncing the truncation of a failed write has failed. No flush pass sees that, so count it here.
+            self.counters.failures.fetch_add(1, Ordering::Relaxed);
+        }
+        drop(replica);
         if matches!(result, Ok(Append::Written(_))) {
             self.unflushed
                 .fetch_add(u64::from(batch.header.record_count.max(0) as u32), Ordering::Relaxed);

@@ -1,6 +1,8 @@
 //! Membership changes that keep a group of two voters available during a clean shutdown: see
 //! [`two_voters`](crate::node::cluster::two_voters).
 
+use std::sync::atomic::Ordering;
+
 use consensus::{Membership, MembershipChange};
 
 use super::Partition;
@@ -13,7 +15,7 @@ impl Partition {
     /// whether it did. It does not wait for the replica, whose disk may hang.
     pub(crate) fn try_change_voters(&self, decide: impl FnOnce(&Membership) -> Option<MembershipChange>) -> bool {
         // Held until the change is pending, so that the quorum is not raised again.
-        let Some(in_sync) = self.replication.in_sync.try_lock_updates() else {
+        let Some(in_sync) = self.replication.in_sync.tracker.try_lock() else {
             return false;
         };
         let Some(mut replica) = self.try_lock_replica().filter(|_| !self.is_closed()) else {
@@ -25,7 +27,7 @@ impl Partition {
         let result = match change {
             MembershipChange::AddLearner(voter) => {
                 // From now on a commit does not prove that `min.insync.replicas=2` is met.
-                in_sync.lower_quorum();
+                self.replication.in_sync.quorum.store(1, Ordering::SeqCst);
                 replica.propose_demotion(voter)
             }
             _ => replica.propose_membership(&change),

@@ -10,7 +10,7 @@ use super::{Isolation, Partition};
 
 /// Tracks recently written batches. They were validated on arrival and are read from the page cache, so fetches skip
 /// verification.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RecentWrites {
     /// Batches from this offset on are recent. `next_from` replaces it at the next ageing step.
     from: AtomicI64,

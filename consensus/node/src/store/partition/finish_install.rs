@@ -17,6 +17,7 @@ use storage::planted::Bug;
 
 use super::Partition;
 use crate::data_dir::partition_dir::{dir_exists, remove_or_mark_stray};
+use crate::store::journal::JournalExt;
 use crate::transport::Manifest;
 
 /// Closes a replica if these files may replace its log; returns whether it did. `closing` runs just before, under the replica's lock.
@@ -47,11 +48,8 @@ pub(crate) fn commit(
     );
     let (group, dir) = (partition.id, &partition.reader().files().dir);
     let known = journal.group(group).unwrap_or_default();
-    let records: Vec<_> = journal_records(&known, manifest, segments)
-        .map(|it| (group, it))
-        .collect();
-    let committed = journal.append(&records).and_then(|_| journal.sync());
-    committed.map_err(|error| LogError::plain_io("note", dir.clone(), std::io::Error::other(error.to_string())))?;
+    let committed = journal.commit(group, journal_records(&known, manifest, segments));
+    committed.map_err(journal_error("note", dir))?;
     swap_in_log(&partition.dir().disk, journal, group, dir)
 }
 
@@ -111,10 +109,7 @@ pub(crate) fn swap_in_log(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupI
         move |source| LogError::plain_io(operation, path, source)
     };
     // The commit record must be durable before the old log is removed.
-    journal.sync().map_err(|error| {
-        let error = std::io::Error::other(error.to_string());
-        io("replace", dir)(error)
-    })?;
+    journal.sync().map_err(journal_error("replace", dir))?;
     let exists = |path: &Path| dir_exists(&**disk, path).map_err(io("list", path));
     let parent = dir.parent().unwrap_or(Path::new("."));
     if exists(&new)? {
@@ -126,12 +121,12 @@ pub(crate) fn swap_in_log(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupI
     }
     // An earlier attempt may have ended between the rename and this sync.
     disk.sync_dir(parent).map_err(io("sync", parent))?;
-    let appended = journal.append(&[(group, Record::Installed { is_in_place: true })]);
-    appended.and_then(|_| journal.sync()).map_err(|error: JournalError| {
-        let error = std::io::Error::other(error.to_string());
-        io("record the installation of", dir)(error)
-    })?;
-    Ok(())
+    let committed = journal.commit(group, [Record::Installed { is_in_place: true }]);
+    committed.map_err(journal_error("record the installation of", dir))
+}
+
+fn journal_error(operation: &'static str, dir: &Path) -> impl FnOnce(JournalError) -> LogError {
+    move |error| LogError::plain_io(operation, dir.to_owned(), std::io::Error::other(error.to_string()))
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::open::OpenPartition;
 use crate::base::log;
 use crate::data_dir::partition_dir::{DELETE_SUFFIX, dir_exists, is_partition_name, retired_path, topic_id_of};
 use crate::store::dirs::LogDir;
+use crate::store::journal::JournalExt;
 
 const LOG_TARGET: &str = "broker::node::partition::arrival";
 /// Suffix of the copy of a partition that moves, as in Kafka.
@@ -56,8 +57,7 @@ impl OpenPartition<'_> {
                 }
             }
             self.state.home.moving = Moving::No;
-            self.journal.append(&[(self.id, Record::Home(self.state.home))])?;
-            self.journal.sync()?;
+            self.journal.commit(self.id, [Record::Home(self.state.home)])?;
         }
         // Opening a replica syncs the journal before the first append, which covers this record.
         if self.state.home != self.location() && !self.was_on_replaced_disk() {
@@ -106,9 +106,9 @@ impl OpenPartition<'_> {
         old_dir.disk.remove_dir_all(&aside)?;
         old_dir.disk.rename(&old, &aside)?;
         old_dir.disk.sync_dir(&old_dir.path)?;
-        self.removals
-            .iter()
-            .for_each(|removals| removals.remove_moved_dir(aside.clone()));
+        if let Some(removals) = self.removals {
+            removals.remove_moved_dir(aside);
+        }
         Ok(())
     }
 }

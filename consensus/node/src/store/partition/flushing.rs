@@ -8,7 +8,7 @@ use storage::planted::Defect;
 
 use super::{NOT_NEWLY_CREATED, Partition};
 use crate::base::clock::TICK_MS;
-use crate::base::{METADATA_TOPIC_ID, log};
+use crate::base::log;
 
 const LOG_TARGET: &str = "broker::node::partition::flushing";
 
@@ -63,7 +63,7 @@ impl Partition {
     /// Takes the batches that the write-ahead ring can make durable. The metadata log never uses the ring, so that
     /// tools find all of it in its segments.
     pub(crate) fn take_ring_flush(&self) -> Option<RingFlush> {
-        let is_metadata = self.id.topic_id == METADATA_TOPIC_ID && !Defect::RingTakesMetadata.is_planted();
+        let is_metadata = self.is_metadata() && !Defect::RingTakesMetadata.is_planted();
         let may_use_ring = !is_metadata && self.durability() == Durability::Synced;
         if !may_use_ring || (self.wants_segment_sync() && !self.is_syncing_segments()) {
             return None;

@@ -7,8 +7,8 @@ mod tie_breaker;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use consensus::{BatchEnd, Follower, Membership};
-use parking_lot::{Mutex, MutexGuard};
+use consensus::{BatchEnd, Follower};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Partition;
@@ -28,11 +28,12 @@ const ALL_REPLICAS: usize = usize::MAX;
 /// A leader's ISR state.
 #[derive(Debug)]
 pub(super) struct IsrState {
-    tracker: Mutex<IsrTracker>,
+    /// Locked during each update of `count` and `quorum`.
+    pub(super) tracker: Mutex<IsrTracker>,
     /// The ISR size; [`ALL_REPLICAS`] if it is full or not known yet.
     count: AtomicUsize,
     /// The minimum number of replicas that have each committed batch.
-    quorum: AtomicUsize,
+    pub(super) quorum: AtomicUsize,
     /// The monotonic time since which some member has been out of sync; 0 if none is. Also tracked on followers.
     lagging_since_ms: AtomicU64,
     /// Notified whenever a follower may have made progress.
@@ -53,28 +54,8 @@ impl Default for IsrState {
     }
 }
 
-/// Keeps [`IsrState`] from being updated.
-pub(super) struct IsrUpdateGuard<'a> {
-    in_sync: &'a IsrState,
-    _guard: MutexGuard<'a, IsrTracker>,
-}
-
-impl IsrState {
-    pub(super) fn try_lock_updates(&self) -> Option<IsrUpdateGuard<'_>> {
-        let _guard = self.tracker.try_lock()?;
-        Some(IsrUpdateGuard { in_sync: self, _guard })
-    }
-}
-
-impl IsrUpdateGuard<'_> {
-    /// The leader may soon commit alone.
-    pub(super) fn lower_quorum(&self) {
-        self.in_sync.quorum.store(1, Ordering::SeqCst);
-    }
-}
-
 #[derive(Debug, Default)]
-struct IsrTracker {
+pub(super) struct IsrTracker {
     /// The last report sent to the other nodes.
     reported: Option<LeaderReport>,
     followers: Vec<SeenFollower>,
@@ -164,15 +145,11 @@ impl Partition {
     /// Whether compaction should wait for a member that the leader reports as out of sync. The wait is limited.
     pub(crate) fn awaits_lagging_replica(&self, now_ms: u64) -> bool {
         let led = self.replication.peers.leaders().of(self.id);
-        let Membership {
-            voters,
-            outgoing,
-            learners,
-        } = self.members();
-        let members = [voters, outgoing, learners].into_iter().flatten();
+        let members = self.members();
+        let members = [members.voters, members.outgoing, members.learners].concat();
         let is_lagging = |node| led.as_ref().is_some_and(|led| !led.in_sync.contains(&node));
         let since_ms = &self.replication.in_sync.lagging_since_ms;
-        if !members.filter_map(consensus::node_of).any(is_lagging) {
+        if !members.into_iter().filter_map(consensus::node_of).any(is_lagging) {
             since_ms.store(0, Ordering::Relaxed);
             return false;
         }
@@ -218,10 +195,7 @@ impl Partition {
     /// Updates the ISR. Returns a leader report if it has changed or `force` is set. Call on every tick.
     pub(crate) fn poll_leader_report(&self, own_node: i32, now_ms: u64, force: bool) -> Option<LeaderReport> {
         let in_sync = &self.replication.in_sync;
-        let epoch = self
-            .leadership
-            .established_epoch()
-            .filter(|_| !self.is_closed_or_offline());
+        let epoch = self.established_epoch();
         let mut state = in_sync.tracker.lock();
         let Some(epoch) = epoch else {
             let last = state.reported.take()?;

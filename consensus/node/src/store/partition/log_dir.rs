@@ -16,9 +16,9 @@ use crate::store::dirs::LogDir;
 /// How often a thread waiting for the replica lock checks whether the directory has gone offline.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A partition's log directory, and the state of a move from it.
+/// A partition's state if its log directory is offline, or if it is moving to another.
+#[derive(Default)]
 pub(super) struct DirState {
-    dir: Arc<LogDir>,
     /// Replaces the replica after the directory goes offline.
     failed: OnceLock<Box<Mutex<Replica>>>,
     /// The waiters were notified that the directory is offline.
@@ -29,22 +29,10 @@ pub(super) struct DirState {
     awaits_reopen: AtomicBool,
 }
 
-impl DirState {
-    pub(super) fn new(dir: Arc<LogDir>) -> Self {
-        DirState {
-            dir,
-            failed: OnceLock::new(),
-            is_notified: AtomicBool::new(false),
-            is_moving: AtomicBool::new(false),
-            awaits_reopen: AtomicBool::new(false),
-        }
-    }
-}
-
 impl Partition {
     /// The log directory that holds the partition.
     pub fn dir(&self) -> &Arc<LogDir> {
-        &self.dir_state.dir
+        &self.dir
     }
 
     /// The replica, or a failed placeholder if the directory is offline.

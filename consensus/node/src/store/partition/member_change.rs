@@ -18,6 +18,7 @@ use super::open::OpenPartition;
 use crate::base::log;
 use crate::data_dir::partition_dir::{has_no_records, keep_as_stray, retired_path};
 use crate::metadata::image::Image;
+use crate::store::journal::JournalExt;
 
 const LOG_TARGET: &str = "broker::node::partition::succession";
 /// Suffix of a corrupt replica's directory, which is kept until its replacement has caught up.
@@ -73,9 +74,7 @@ impl OpenPartition<'_> {
     pub(super) fn write_journal(&mut self, mut records: Vec<Record>) -> Result<(), ReplicaError> {
         // The log stays in this directory, whichever member owns it.
         records.extend((self.location() != Home::default()).then(|| Record::Home(self.location())));
-        let records: Vec<_> = records.into_iter().map(|record| (self.id, record)).collect();
-        self.journal.append(&records)?;
-        self.journal.sync()?;
+        self.journal.commit(self.id, records)?;
         self.state = self.journal.group(self.id).unwrap_or_default();
         self.is_filesystem_synced = false;
         Ok(())

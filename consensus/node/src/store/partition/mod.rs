@@ -39,6 +39,7 @@ use storage::record_batch::ProducedBatch;
 
 use crate::base::log;
 use crate::config::{PartitionSettings, RemoteRules};
+use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
 use crate::store::subscribers::{Follower, SharedOption};
 use crate::transport::Peers;
@@ -116,6 +117,7 @@ pub struct Partition {
     is_placeholder: bool,
     pub(crate) replication: replication::Replication,
     pub(crate) peer_disks: peer_disks::PeerDisks,
+    dir: Arc<LogDir>,
     dir_state: log_dir::DirState,
 }
 
@@ -130,7 +132,7 @@ impl Partition {
         flush_queue: Arc<FlushQueue>,
         counters: Arc<FlushCounters>,
         peers: Arc<Peers>,
-        dir: Arc<crate::store::dirs::LogDir>,
+        dir: Arc<LogDir>,
     ) -> Self {
         replica.set_tells_commits(settings.followers_serve);
         let reader = replica.reader().clone();
@@ -172,7 +174,8 @@ impl Partition {
             is_placeholder,
             replication,
             peer_disks: peer_disks::PeerDisks::default(),
-            dir_state: log_dir::DirState::new(dir),
+            dir,
+            dir_state: log_dir::DirState::default(),
         }
     }
 

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use consensus::{RemoteState, ReplicaError, sole_voter};
 use parking_lot::Mutex;
 use storage::journal::{CleanedSegment, EpochStart, GroupId, GroupState};
@@ -157,20 +156,9 @@ impl OpenPartition<'_> {
     }
 
     fn replace_log(&mut self, term: u64, state: Option<RemoteState>, log: PreparedLog) -> Result<(), ReplicaError> {
-        let (index, alone) = (1, sole_voter(self.member));
-        let manifest = Manifest {
-            needed: (index, term),
-            end: log.end,
-            index,
-            term,
-            members: state.map_or(alone.clone(), |it| it.with_membership(&alone)).into(),
-            members_index: index,
-            epochs: log.epochs,
-            start_offset: log.start,
-            segments: Vec::new(),
-            producers: Bytes::new(),
-            producers_from: log.end,
-        };
+        let alone = sole_voter(self.member);
+        let members = state.map(|it| it.with_membership(&alone)).unwrap_or(alone);
+        let manifest = Manifest::of_new_log(log.start..log.end, term, members, log.epochs);
         let known = GroupState {
             member: Some(self.member),
             ..self.state.clone()

@@ -17,7 +17,7 @@ use super::in_sync::IsrState;
 use super::read_index::PendingReads;
 use super::stall::LockAge;
 use super::{NOT_NEWLY_CREATED, Partition, Waiters};
-use crate::base::{METADATA_TOPIC_ID, log};
+use crate::base::log;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::subscribers::{Errand, Errands, FollowUpTask};
 use crate::transport::{KnownLeader, Peers};
@@ -30,6 +30,7 @@ const MAX_INBOX_MESSAGES: usize = 1_024;
 const DEPOSED_TIMEOUT_MS: u64 = 1_000;
 
 /// The replication state of a partition.
+#[derive(Default)]
 pub(crate) struct Replication {
     pub(super) peers: Arc<Peers>,
     /// The last leader and epoch that were logged.
@@ -59,20 +60,18 @@ impl Replication {
     pub(super) fn new(peers: Arc<Peers>, end: i64) -> Self {
         Replication {
             peers,
-            logged_leader: AtomicI64::new(0),
-            inbox: Mutex::default(),
-            inbox_len: AtomicUsize::new(0),
-            inbox_bytes: AtomicUsize::new(0),
-            tick_pending: AtomicBool::new(false),
-            inbox_task: OnceLock::new(),
-            deposed_ms: AtomicU64::new(0),
-            in_sync: IsrState::default(),
-            confirmation: Mutex::default(),
-            reads: PendingReads::default(),
             recent_writes: RecentWrites::new(end),
-            lock_age: LockAge::default(),
-            committed_start: AtomicI64::new(0),
+            ..Replication::default()
         }
+    }
+
+    fn pop_inbox(&self) -> Option<(PeerMessage, i64)> {
+        let mut inbox = self.inbox.lock();
+        let (message, arrived_ms) = inbox.pop_front()?;
+        let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
+        self.inbox_len.store(inbox.len(), Ordering::SeqCst);
+        self.inbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        Some((message, arrived_ms))
     }
 
     fn has_input(&self) -> bool {
@@ -90,13 +89,13 @@ impl Deref for ReplicaGuard<'_> {
     type Target = Replica;
 
     fn deref(&self) -> &Replica {
-        self.replica.as_ref().expect("it is held until it is dropped")
+        self.replica.as_ref().expect("the guard holds the lock")
     }
 }
 
 impl DerefMut for ReplicaGuard<'_> {
     fn deref_mut(&mut self) -> &mut Replica {
-        self.replica.as_mut().expect("it is held until it is dropped")
+        self.replica.as_mut().expect("the guard holds the lock")
     }
 }
 
@@ -167,12 +166,7 @@ impl Partition {
 
     /// Discards all queued messages.
     pub(super) fn clear_inbox(&self) {
-        let mut inbox = self.replication.inbox.lock();
-        for (message, _) in inbox.drain(..) {
-            let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
-            self.replication.inbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        }
-        self.replication.inbox_len.store(0, Ordering::SeqCst);
+        while self.replication.pop_inbox().is_some() {}
     }
 
     /// Sends the queued outbound frames now.
@@ -276,20 +270,11 @@ impl Partition {
             if is_tick {
                 _ = replica.tick();
             }
-            loop {
-                let next = {
-                    let mut inbox = replication.inbox.lock();
-                    let next = inbox.pop_front();
-                    replication.inbox_len.store(inbox.len(), Ordering::SeqCst);
-                    next
-                };
-                let Some((message, arrived_ms)) = next else { break };
-                let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
-                replication.inbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            while let Some((message, arrived_ms)) = replication.pop_inbox() {
                 _ = replica.step(message, arrived_ms);
             }
             // The metadata's replica has to stop answering while its disk is full, which only the ordinary path checks.
-            if is_tick && self.id.topic_id != METADATA_TOPIC_ID {
+            if is_tick && !self.is_metadata() {
                 replica.suspend_if_idle();
             }
             self.unflushed

@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use consensus::{Membership, Replica, ReplicaError, Role};
-use storage::log::{Corruption, LogPosition};
+use storage::disk::NoSpace;
+use storage::log::{Corruption, LogError, LogPosition};
 
 use super::Partition;
 use crate::store::dirs::NOT_RESPONDING;
@@ -61,6 +62,16 @@ impl Partition {
             || self
                 .lock_replica_unless_stuck()
                 .is_some_and(|it| it.role() == Role::Down)
+    }
+
+    pub(crate) fn disk_full_error(&self) -> LogError {
+        let (path, room) = (self.reader.files().dir.clone(), NoSpace::Device);
+        LogError::Full { path, room }
+    }
+
+    pub(crate) fn unavailable_error(&self, reason: &str) -> LogError {
+        let (dir, reason) = (self.reader.files().dir.clone(), reason.to_owned());
+        LogError::Unavailable { dir, reason }
     }
 
     /// Takes a corrupt partition out of service. The records before `end` stay readable.

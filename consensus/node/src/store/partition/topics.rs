@@ -46,6 +46,10 @@ impl TopicMap {
         self.0.store(Arc::new(topics));
     }
 
+    pub(crate) fn remove(&self, id: GroupId) {
+        self.update(|topics| topics.remove_partition(id));
+    }
+
     pub fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.load().by_name(topic)?.partitions.get(&index).cloned()
     }

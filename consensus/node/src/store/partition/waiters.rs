@@ -3,7 +3,7 @@
 //! Invariant: a waiter is notified exactly once: when the watermark passes its batch's offset, or when the partition
 //! goes out of service or loses leadership.
 
-use std::collections::BinaryHeap;
+use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::sync::Arc;
 
 use consensus::{BatchEnd, Fate};
@@ -83,15 +83,14 @@ impl Waiters {
 
     /// Completes the waiters up to the new high watermark `offset`. `fate` tells whether a batch was overwritten.
     pub(crate) fn complete_up_to(&mut self, offset: i64, fate: impl Fn(BatchEnd) -> Fate) {
-        while self.produces.peek().is_some_and(|waiter| waiter.end.offset <= offset) {
-            if let Some(waiter) = self.produces.pop() {
-                let committed = match fate(waiter.end) {
-                    Fate::Overruled => Committed::Overruled,
-                    Fate::Committed | Fate::Open => Committed::Yes,
-                };
-                // The receiver is gone if the producer has disconnected.
-                let _ = waiter.sender.send(committed);
-            }
+        while let Some(first) = self.produces.peek_mut().filter(|it| it.end.offset <= offset) {
+            let waiter = PeekMut::pop(first);
+            let committed = match fate(waiter.end) {
+                Fate::Overruled => Committed::Overruled,
+                Fate::Committed | Fate::Open => Committed::Yes,
+            };
+            // The receiver is gone if the producer has disconnected.
+            let _ = waiter.sender.send(committed);
         }
         self.wake_fetches();
     }

@@ -35,13 +35,13 @@ pub(crate) struct Drain {
 impl Drain {
     pub(crate) fn sync_closed_partitions(&mut self, flusher: &Flusher) {
         for (group, pin, is_synced) in &mut self.orphans {
-            *is_synced = !flusher.context().journal.has_group(*group) || pin.batches.sync_segment();
+            *is_synced = !flusher.context.journal.has_group(*group) || pin.batches.sync_segment();
         }
     }
 
     /// Unpins the synced partitions, and frees the ring up to the oldest remaining pin.
     pub(crate) fn end<'a>(self, flusher: &Flusher, synced: impl Iterator<Item = &'a Arc<Partition>>) {
-        let (dir, Drain { ring, head, orphans }) = (flusher.dir(), self);
+        let (dir, Drain { ring, head, orphans }) = (&flusher.dir, self);
         let mut state = dir.ring.state.lock();
         assert!(
             state.pins.len() == 0 || state.ring().is_some_and(|active| Arc::ptr_eq(active, &ring)),
@@ -56,7 +56,7 @@ impl Drain {
         let oldest = state.pins.oldest();
         let tail = oldest.unwrap_or_else(|| ring.head());
         if oldest.is_some() {
-            let later = flusher.context().clock.monotonic_ms() + DRAIN_AFTER_MS;
+            let later = flusher.context.clock.monotonic_ms() + DRAIN_AFTER_MS;
             state.drain_at_ms.get_or_insert(later);
         }
         drop(state);
@@ -102,10 +102,10 @@ impl Flusher {
 
     /// `false` once the flusher is stopped.
     fn wait_for_ring_work(&self) -> bool {
-        let ring = &self.dir().ring;
+        let ring = &self.dir.ring;
         let mut state = ring.state.lock();
         while !state.is_stopped {
-            let now_ms = self.context().clock.monotonic_ms();
+            let now_ms = self.context.clock.monotonic_ms();
             match state.next_work_ms(now_ms) {
                 Some(due_ms) if due_ms <= now_ms => break,
                 Some(due_ms) => {
@@ -140,7 +140,7 @@ impl Flusher {
 
     /// Starts the writeback that is due. Then starts a drain, if one is due and the writeback backlog is small.
     pub(super) fn begin_due_drain(&self) -> Option<FlushPass> {
-        let (dir, now_ms) = (self.dir(), self.context().clock.monotonic_ms());
+        let (dir, now_ms) = (&self.dir, self.context.clock.monotonic_ms());
         let mut state = dir.ring.state.lock();
         let headroom = state.headroom();
         let due = state.backlog.take_due(now_ms, headroom).into_iter();
@@ -157,7 +157,7 @@ impl Flusher {
     }
 
     fn begin_drain_due_by(&self, now_ms: u64) -> Option<FlushPass> {
-        let mut state = self.dir().ring.state.lock();
+        let mut state = self.dir.ring.state.lock();
         if state.is_draining {
             return None;
         }
@@ -171,7 +171,7 @@ impl Flusher {
             _ = ring.free_below(head);
         }
         let failures = self.handled_syncfs_failures();
-        let (mut flushes, mut orphans) = (Vec::<PendingFlush>::new(), Vec::new());
+        let (mut flushes, mut orphans) = (Vec::new(), Vec::new());
         for (group, pin) in pins {
             match pin.partition.upgrade() {
                 // A running pass is syncing this partition and will unpin it.
@@ -182,7 +182,7 @@ impl Flusher {
                         partition.end_segment_sync();
                         orphans.push((group, pin, false));
                     } else {
-                        flushes.push((partition, flush, Ok(())));
+                        flushes.push(PendingFlush::new(partition, flush));
                     }
                 }
                 None => orphans.push((group, pin, false)),
@@ -194,12 +194,12 @@ impl Flusher {
     /// Drains and removes the ring at a clean shutdown, after the last pass. Returns `false` if some batches are still
     /// durable only in the ring.
     pub(crate) fn close_ring(&self) -> bool {
-        if !self.dir().is_offline() {
+        if !self.dir.is_offline() {
             if let Some(pass) = self.begin_drain_due_by(u64::MAX) {
                 self.finish_pass(pass);
             }
             self.remove_ring();
         }
-        self.dir().ring.state.lock().pins.len() == 0
+        self.dir.ring.state.lock().pins.len() == 0
     }
 }

@@ -42,7 +42,7 @@ impl State {
 impl Flusher {
     /// Creates a ring of the configured size if one is due. After a failure, this run uses no ring.
     pub(super) fn create_ring(&self) {
-        let dir = self.dir();
+        let dir = &self.dir;
         let Some((id, bytes)) = dir.ring.state.lock().ring_to_create() else {
             return;
         };
@@ -68,7 +68,7 @@ impl Flusher {
 
     /// Prepares a successor if the ring needs another size, and schedules the drain after which it takes over.
     pub(super) fn resize_ring(&self) {
-        let (dir, now_ms) = (self.dir(), self.context().clock.monotonic_ms());
+        let (dir, now_ms) = (&self.dir, self.context.clock.monotonic_ms());
         let mut state = dir.ring.state.lock();
         let Some((mut bytes, size)) = state.resize_target(now_ms).zip(state.ring().map(|it| it.size())) else {
             return;
@@ -95,7 +95,7 @@ impl Flusher {
             // The old ring has failed meanwhile.
             Ok(ring) => {
                 drop(state);
-                self.context().remove_ring(dir, ring.name());
+                self.context.remove_ring(dir, ring.name());
             }
             Err(error) => {
                 state.sizing.retry_at_ms = now_ms + RESIZE_COOLDOWN_MS;
@@ -107,20 +107,20 @@ impl Flusher {
 
     /// Lets the successor take over, if there is one and the old ring is drained.
     pub(super) fn switch_ring(&self) {
-        let mut state = self.dir().ring.state.lock();
+        let mut state = self.dir.ring.state.lock();
         if (state.pins.len() == 0 || Defect::RingReplacedWhilePinned.is_planted())
             && let Some(old) = state.ring().map(|it| it.name())
             && let Some(successor) = state.successor.take()
         {
             (state.phase, state.drained_at) = (successor, 0);
             drop(state);
-            self.context().remove_ring(self.dir(), old);
+            self.context.remove_ring(&self.dir, old);
         }
     }
 
     /// Removes the ring unless it is pinned.
     pub(super) fn remove_ring(&self) {
-        let dir = self.dir();
+        let dir = &self.dir;
         let mut state = dir.ring.state.lock();
         let Some(ring) = state.ring().filter(|_| state.pins.len() == 0).cloned() else {
             return;
@@ -130,13 +130,13 @@ impl Flusher {
         dir.ring.is_active.store(false, Ordering::Release);
         drop(state);
         if let Some(RingPhase::Active(unused)) = successor {
-            self.context().remove_ring(dir, unused.name());
+            self.context.remove_ring(dir, unused.name());
         }
-        self.context().remove_ring(dir, ring.name());
+        self.context.remove_ring(dir, ring.name());
     }
 
     fn create_file(&self, id: Uuid, bytes: u64) -> io::Result<Arc<Ring>> {
-        let dir = self.dir();
+        let dir = &self.dir;
         let ring = Ring::create(&*dir.disk, &dir.path, id, bytes, || {
             // Filling takes seconds, in which the old ring must not run full.
             self.begin_due_drain()
@@ -145,7 +145,7 @@ impl Flusher {
             dir.ring.state.lock().is_stopped || dir.is_offline()
         })?;
         // After an error the ring may still be listed in `weir.meta`, so the file is kept for the next startup.
-        self.context().register_ring(dir, id).map_err(io::Error::other)?;
+        self.context.register_ring(dir, id).map_err(io::Error::other)?;
         log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
         Ok(Arc::new(ring))
     }

@@ -45,9 +45,11 @@ impl LeftoverRing {
 pub(super) fn find_ring_file(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName> {
     let entries = disk.list(dir)?;
     let mut names = entries.iter().filter_map(|it| RingName::parse(&it.name));
-    Ok(names
-        .find(|name| name.id == id)
-        .unwrap_or(RingName { id, is_salvaged: false }))
+    Ok(names.find(|name| name.id == id).unwrap_or(unsalvaged(id)))
+}
+
+fn unsalvaged(id: Uuid) -> RingName {
+    RingName { id, is_salvaged: false }
 }
 
 /// Reads the rings that `weir.meta` lists. An unreadable ring is an error in the first directory, and takes any other
@@ -56,10 +58,10 @@ pub(crate) fn read_listed_rings(dirs: &Dirs, listed: &[ListedRing], stop: StopKi
     for ring in listed {
         match dirs.all().iter().find(|dir| dir.id == ring.dir) {
             // The ring's directory was replaced or removed.
-            None => dirs.first().ring.leftovers.lock().push(LeftoverRing::empty(RingName {
-                id: ring.id,
-                is_salvaged: false,
-            })),
+            None => {
+                let name = unsalvaged(ring.id);
+                dirs.first().ring.leftovers.lock().push(LeftoverRing::empty(name));
+            }
             Some(dir) if dir.is_offline() => {}
             Some(dir) => match read_ring(dir, ring.id, stop) {
                 Ok(leftover) => dir.ring.leftovers.lock().push(leftover),
