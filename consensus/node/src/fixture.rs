@@ -107,8 +107,12 @@ impl TestNode {
         self.commit_metadata(std::iter::once(head).chain(configs).chain(created).collect())
             .await;
         for index in 0..partitions {
-            let partition = self.node.topics().partition(topic, index).expect("it was made");
-            partition.writable().await.expect("it takes batches");
+            let partition = self
+                .node
+                .topics()
+                .partition(topic, index)
+                .expect("the partition was created");
+            partition.writable().await.expect("the partition is writable");
         }
     }
 

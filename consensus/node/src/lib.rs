@@ -65,7 +65,8 @@ pub use store::partition::{
 };
 pub use store::ring::offline::{StoppedRing, read_rings};
 pub use store::ring::{RingCounters, RingSettings};
-pub use store::subscribers::{Errand, Errands, Follower};
+pub use store::subscribers::Follower;
+pub use store::tasks::{Errand, Errands};
 pub use weir_metadata::{self as metadata, config};
 
 // Released names.

@@ -2,11 +2,11 @@
 
 mod clock;
 mod cluster;
-mod deleted;
+mod deleted_topics;
+mod format_upgrades;
 mod metadata;
-mod releases;
 mod snapshots;
-mod syncs;
+mod syncfs;
 mod tiered;
 
 use consensus::Append;
@@ -14,11 +14,14 @@ use consensus::Append;
 use crate::fixture::{TestNode, batch};
 
 async fn append(node: &TestNode, value: &[u8]) -> i64 {
-    let partition = node.node.topics().partition("t", 0).expect("it is open");
-    partition.writable().await.expect("it takes batches");
+    let partition = node.node.topics().partition("t", 0).expect("the partition is open");
+    partition.writable().await.expect("the partition is writable");
     match node.node.append(&partition, &batch(value)).expect("appended") {
         Append::Written(written) => {
-            partition.committed(partition.end()).await.expect("told");
+            partition
+                .committed(partition.end())
+                .await
+                .expect("the waiter is notified");
             written.header.base_offset
         }
         other => panic!("{other:?}"),
@@ -26,7 +29,7 @@ async fn append(node: &TestNode, value: &[u8]) -> i64 {
 }
 
 fn break_replica(node: &TestNode) {
-    let partition = node.node.topics().partition("t", 0).expect("it is open");
+    let partition = node.node.topics().partition("t", 0).expect("the partition is open");
     let broken = partition.with_replica(|replica| replica.with_log::<()>(|_| panic!("planted")));
     assert!(broken.is_none() && partition.recoverable_failure().is_some());
     assert!(partition.out_of_service().is_some());
@@ -103,12 +106,16 @@ async fn flush_pass_syncs_overdue_progress_marks() {
     node.stop_flusher();
     let broker = node.node.clone();
     broker.flusher.write_recovery_points();
-    let written_ms = broker.journal().lazy_since().expect("a mark waits");
-    let partition = broker.topics().partition("t", 0).expect("it is open");
+    let written_ms = broker.journal().lazy_since().expect("a mark is unsynced");
+    let partition = broker.topics().partition("t", 0).expect("the partition is open");
     broker.append(&partition, &batch(b"in the pass")).expect("appended");
     broker.flusher.flush_due(written_ms);
     assert!(broker.flusher().pass());
-    assert_eq!(broker.journal().lazy_since(), Some(written_ms), "it is not time yet");
+    assert_eq!(
+        broker.journal().lazy_since(),
+        Some(written_ms),
+        "the sync is not due yet"
+    );
     broker.append(&partition, &batch(b"in the next")).expect("appended");
     broker.flusher.flush_due(written_ms + 1_000);
     assert!(broker.flusher().pass());

@@ -39,7 +39,7 @@ use crate::store::dirs::NOT_RESPONDING;
 use crate::store::fault::PartitionFault;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
-use crate::store::subscribers::Errands;
+use crate::store::tasks::Errands;
 use crate::transport::Peers;
 use cluster::{OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
 use dirs::moves::PendingMoves;

@@ -10,6 +10,7 @@ mod open_backoff;
 pub(crate) mod placement;
 mod recent_partitions;
 mod remove;
+mod settings;
 
 use std::io;
 use std::path::Path;
@@ -25,12 +26,12 @@ use storage::planted::Bug;
 use uuid::Uuid;
 
 use crate::base::log;
-use crate::config::{PartitionSettings, RemoteRules, TopicSettings};
+use crate::config::TopicSettings;
 use crate::data_dir::{ClusterIdentity, FORMAT_WITH_LEVEL_2, FORMAT_WITH_SECURITY, FORMAT_WITH_TRANSACTIONS};
 use crate::maintenance::DiskSpaces;
 use crate::metadata::features::{WEIR_VERSION, has_level_2};
-use crate::metadata::image::{Image, Overrides, Partition as ImagePartition, ResourceType, Topic};
-use crate::metadata::topic_name::{TRANSACTION_STATE_TOPIC, is_internal_topic};
+use crate::metadata::image::{Image, Partition as ImagePartition, Topic};
+use crate::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
@@ -40,7 +41,8 @@ use crate::store::journal::JournalExt;
 use crate::store::partition::open::OpenPartition;
 use crate::store::partition::remote_recovery::RemoteRecoveries;
 use crate::store::partition::{HostedPartitions, Partition, finish_install};
-use crate::store::subscribers::{Errand, Errands, Follower};
+use crate::store::subscribers::Follower;
+use crate::store::tasks::{Errand, Errands};
 use crate::transport::{Manifest, Peers};
 use metadata_cache::Metadata;
 use metadata_log::MetadataError;
@@ -472,7 +474,7 @@ impl Reconciler {
                 partition.expedite_election(rank.unwrap_or(0));
             }
             if partition.is_placeholder() {
-                let fault = partition.trouble().expect("it stands for one that could not be opened");
+                let fault = partition.trouble().expect("a placeholder has a fault");
                 if !self.report_open_failure(&partition, id, fault) && existing.is_some() {
                     continue;
                 }
@@ -587,57 +589,6 @@ impl Reconciler {
             now_ms: self.context.clock.wall_ms(),
             is_filesystem_synced: false,
             deleted: &self.metadata.deleted,
-        }
-    }
-
-    fn settings_of(&self, topic: &str, image: &Image) -> Arc<PartitionSettings> {
-        let overrides = image.overrides(ResourceType::Topic, topic);
-        self.settings
-            .partition_settings(topic, overrides, &self.broker_overrides(image))
-    }
-
-    fn remote_rules_of(&self, topic: &str, settings: &PartitionSettings, image: &Image) -> RemoteRules {
-        let overrides = image.overrides(ResourceType::Topic, topic);
-        match overrides.is_empty() || is_internal_topic(topic) {
-            true => RemoteRules::DISABLED,
-            false => self
-                .settings
-                .remote_rules(settings, overrides, &self.broker_overrides(image)),
-        }
-    }
-
-    /// The effective broker-level overrides. This node's own take precedence over the cluster defaults.
-    pub(crate) fn broker_overrides(&self, image: &Image) -> Overrides {
-        let mut overrides = image.overrides(ResourceType::Broker, "").clone();
-        let own = image.overrides(ResourceType::Broker, &self.node_id.to_string());
-        overrides.extend(own.iter().map(|(name, value)| (name.clone(), value.clone())));
-        overrides
-    }
-
-    fn apply_config_changes(&self, before: &Image, after: &Image) {
-        if before.is_configured_as(after) {
-            return;
-        }
-        let all = self.broker_overrides(before) != self.broker_overrides(after);
-        let kind = ResourceType::ClientMetrics;
-        let mut any = all || !before.resources(kind).eq(after.resources(kind));
-        for topic in self.hosted.topics.load().iter() {
-            let changed =
-                before.overrides(ResourceType::Topic, &topic.name) != after.overrides(ResourceType::Topic, &topic.name);
-            if !all && !changed {
-                continue;
-            }
-            any = true;
-            let settings = self.settings_of(&topic.name, after);
-            let remote_rules = self.remote_rules_of(&topic.name, &settings, after);
-            for partition in topic.partitions.values() {
-                partition.set_remote_rules(remote_rules);
-                partition.set_settings(settings.clone());
-                self.flusher.push(partition, Urgency::Now);
-            }
-        }
-        if let Some(observer) = self.observer.get().filter(|_| any) {
-            observer.configured(after);
         }
     }
 }

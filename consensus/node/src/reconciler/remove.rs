@@ -91,7 +91,7 @@ impl Reconciler {
         let is_elsewhere = assignment.is_some_and(|known| !known.replicas.contains(&self.node_id));
         assert!(
             is_elsewhere || self.metadata.deleted.lock().contains(&partition.id.topic_id),
-            "{partition} was to be removed, and the metadata says neither that it was deleted nor that others hold it"
+            "{partition} is being removed, but it was neither deleted nor reassigned"
         );
         let recovery = assignment.and_then(|known| known.refounded());
         let is_excluded = recovery.is_some_and(|it| it.leaves_out(partition.member));

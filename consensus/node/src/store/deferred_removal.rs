@@ -48,7 +48,7 @@ impl Removals {
     pub(crate) fn remove_dir(&self, partition: &Partition, dir: PathBuf) {
         assert!(
             partition.is_closed(),
-            "the directory of {partition} was to be removed, and it serves"
+            "the directory of {partition} is being removed while it is open"
         );
         let due_ms = self.due_ms(partition);
         self.dirs.lock().push((due_ms, dir));

@@ -12,3 +12,4 @@ pub(crate) mod journal;
 pub(crate) mod partition;
 pub(crate) mod ring;
 pub(crate) mod subscribers;
+pub(crate) mod tasks;

@@ -51,7 +51,7 @@ async fn retention_continues_after_backward_clock_jump() {
     node.create_topic("t", 1, &[("retention.ms", "1000")]).await;
     append(&node, b"old").await;
     clock.wall_ms.fetch_sub(10 * DAY_MS, Ordering::Relaxed);
-    let partition = node.node.topics().partition("t", 0).expect("it is open");
+    let partition = node.node.topics().partition("t", 0).expect("the partition is open");
     let began = std::time::Instant::now();
     while partition.reader().start_offset() == 0 {
         assert!(began.elapsed().as_secs() < 60, "nothing expires");
@@ -69,7 +69,7 @@ async fn expiry_clock_follows_forward_jump_only_after_delay() {
     let node = &node.node;
     let now = clock.wall_ms();
     clock.wall_ms.fetch_add(10 * DAY_MS, Ordering::Relaxed);
-    assert_eq!(node.segments.stable_wall_ms(), now, "it may be wrong for a moment");
+    assert_eq!(node.segments.stable_wall_ms(), now, "the jump may be temporary");
     clock.advance(INTERVAL_MS / 2);
     assert_eq!(node.segments.stable_wall_ms(), now + INTERVAL_MS as i64 / 2);
     clock.advance(INTERVAL_MS);

@@ -126,25 +126,25 @@ fn records_of(image: &Image) -> Vec<Record> {
 /// Cuts the power at each disk operation of two snapshots and their trims. Returns whether no restart lost anything.
 fn survives_power_cuts() -> bool {
     for halt in 1.. {
-        let scene = Fixture::new(halt);
-        scene.create("t", 7, &[NODE_ID], 0);
-        scene.delete(7);
-        scene.create("t", 8, &[NODE_ID], 0);
-        scene.node.set_snapshot_settings(eager(1_000));
-        scene.run(1, 1_000);
-        scene.set("last");
+        let fixture = Fixture::new(halt);
+        fixture.create("t", 7, &[NODE_ID], 0);
+        fixture.delete(7);
+        fixture.create("t", 8, &[NODE_ID], 0);
+        fixture.node.set_snapshot_settings(eager(1_000));
+        fixture.run(1, 1_000);
+        fixture.set("last");
         // Small batches, so that the snapshot takes several rounds.
-        scene.node.set_snapshot_settings(eager(16));
-        let (expected, halts_at) = (records_of(&scene.node.image()), scene.disk.operations() + halt);
-        scene.disk.halt_at(halts_at);
-        scene.run(10, 1_000);
-        let has_halted = scene.disk.operations() >= halts_at;
-        let Ok(scene) = scene.after_power_cut(Keep::Random) else {
+        fixture.node.set_snapshot_settings(eager(16));
+        let (expected, halts_at) = (records_of(&fixture.node.image()), fixture.disk.operations() + halt);
+        fixture.disk.halt_at(halts_at);
+        fixture.run(10, 1_000);
+        let has_halted = fixture.disk.operations() >= halts_at;
+        let Ok(fixture) = fixture.after_power_cut(Keep::Random) else {
             return false;
         };
-        let (node, is_trimmed) = (&scene.node, scene.first_segment() > 0);
+        let (node, is_trimmed) = (&fixture.node, fixture.first_segment() > 0);
         let remembers = node.is_deleted(Uuid::from_u128(7)) && node.reuses_topic_name("t", Uuid::from_u128(8));
-        let keeps_out_releases = scene.has_format(6) && has_level_2(&node.image());
+        let keeps_out_releases = fixture.has_format(6) && has_level_2(&node.image());
         if records_of(&node.image()) != expected || !remembers || (is_trimmed && !keeps_out_releases) {
             return false;
         }
@@ -163,111 +163,118 @@ fn a_power_cut_at_any_point_of_a_snapshot_or_trim_loses_nothing() {
 #[test]
 fn a_directory_that_outlived_its_topic_is_removed_after_a_trim() {
     assert_detects(Defect::SnapshotLosesDeletions, || {
-        let scene = Fixture::new(1);
-        scene.create("t", 7, &[NODE_ID], 1);
-        let id_file = read_file(&scene.disk, Path::new("/data/t-0/partition.metadata")).unwrap();
-        scene.delete(7);
-        scene.node.set_snapshot_settings(eager(1_000));
-        scene.run(10, 1_000);
-        assert!(scene.first_segment() > 0);
+        let fixture = Fixture::new(1);
+        fixture.create("t", 7, &[NODE_ID], 1);
+        let id_file = read_file(&fixture.disk, Path::new("/data/t-0/partition.metadata")).unwrap();
+        fixture.delete(7);
+        fixture.node.set_snapshot_settings(eager(1_000));
+        fixture.run(10, 1_000);
+        assert!(fixture.first_segment() > 0);
         // As if renaming and removing the directory had failed.
-        scene.disk.create_dir_all(Path::new("/data/t-0")).unwrap();
-        storage::disk::replace_file(&scene.disk, Path::new("/data/t-0/partition.metadata"), &id_file).unwrap();
-        let scene = scene.after_power_cut(Keep::Everything).unwrap();
-        let entries = scene.disk.list(Path::new("/data")).unwrap();
+        fixture.disk.create_dir_all(Path::new("/data/t-0")).unwrap();
+        storage::disk::replace_file(&fixture.disk, Path::new("/data/t-0/partition.metadata"), &id_file).unwrap();
+        let fixture = fixture.after_power_cut(Keep::Everything).unwrap();
+        let entries = fixture.disk.list(Path::new("/data")).unwrap();
         !entries.iter().any(|entry| entry.name.starts_with("t-0"))
     });
 }
 
 #[test]
 fn the_format_is_raised_only_when_the_log_exceeds_its_retention() {
-    let scene = Fixture::new(1);
+    let fixture = Fixture::new(1);
     let mut settings = SnapshotSettings::default();
     (settings.max_bytes_between, settings.retention_bytes) = (500, Some(5_000));
-    scene.node.set_snapshot_settings(settings);
-    let size = || scene.node.metadata_partition().reader().size();
+    fixture.node.set_snapshot_settings(settings);
+    let size = || fixture.node.metadata_partition().reader().size();
     while size() < 4_000 {
-        scene.set(size());
-        scene.run(2, 30 * DAY_MS);
+        fixture.set(size());
+        fixture.run(2, 30 * DAY_MS);
     }
-    assert!(scene.node.metadata.published_state().snapshots.newest.is_some());
-    assert!(scene.has_format(1) && scene.first_segment() == 0);
-    scene.set("x".repeat(1_000));
-    scene.run(5, 1_000);
-    assert!(scene.has_format(6) && scene.first_segment() > 0);
+    assert!(fixture.node.metadata.published_state().snapshots.newest.is_some());
+    assert!(fixture.has_format(1) && fixture.first_segment() == 0);
+    fixture.set("x".repeat(1_000));
+    fixture.run(5, 1_000);
+    assert!(fixture.has_format(6) && fixture.first_segment() > 0);
 
     // From now on, age counts too.
-    scene.set(1);
-    let end = scene.node.image().offset() + 1;
-    scene.run(5, 8 * DAY_MS);
-    assert_eq!(scene.first_segment(), end);
+    fixture.set(1);
+    let end = fixture.node.image().offset() + 1;
+    fixture.run(5, 8 * DAY_MS);
+    assert_eq!(fixture.first_segment(), end);
 }
 
 #[test]
 fn disk_use_does_not_grow_with_changes_and_restarts() {
-    let mut scene = Fixture::new(1);
+    let mut fixture = Fixture::new(1);
     let mut used = Vec::new();
     for round in 0..30 {
-        scene.node.set_snapshot_settings(eager(1_000));
-        (0..5).for_each(|change| scene.set(format!("{round:02}{change}")));
-        scene.run(5, 61_000);
-        let in_journal = scene.node.journal().group(scene.node.metadata_partition().id).unwrap();
+        fixture.node.set_snapshot_settings(eager(1_000));
+        (0..5).for_each(|change| fixture.set(format!("{round:02}{change}")));
+        fixture.run(5, 61_000);
+        let in_journal = fixture
+            .node
+            .journal()
+            .group(fixture.node.metadata_partition().id)
+            .unwrap();
         let in_journal = in_journal.entries.len() + in_journal.anchors.len() + in_journal.epochs.len();
-        used.push((scene.disk_bytes("__cluster_metadata-0"), in_journal));
-        scene = scene.after_power_cut(Keep::Nothing).unwrap();
-        assert_eq!(scene.value(), format!("{round:02}4"));
+        used.push((fixture.disk_bytes("__cluster_metadata-0"), in_journal));
+        fixture = fixture.after_power_cut(Keep::Nothing).unwrap();
+        assert_eq!(fixture.value(), format!("{round:02}4"));
     }
     assert!(used[29].0 <= used[2].0 + 16 && used[29].1 == used[2].1, "{used:?}");
 }
 
 #[test]
 fn changes_interleave_with_batches_of_large_snapshot() {
-    let scene = Fixture::new(1);
+    let fixture = Fixture::new(1);
     // 200,000 replicas, on other nodes.
     for id in 10..20 {
-        scene.create(&format!("t{id}"), id, &[2, 3, 4, 5], 5_000);
+        fixture.create(&format!("t{id}"), id, &[2, 3, 4, 5], 5_000);
     }
     let mut settings = SnapshotSettings::default();
     (settings.max_bytes_between, settings.retention_bytes) = (1 << 20, Some(0));
-    scene.node.set_snapshot_settings(settings);
-    let (offset, mut changes) = (scene.node.image().offset() + 1, 0);
-    while scene.node.metadata.published_state().snapshots.newest.is_none() {
-        scene.run(1, 20);
+    fixture.node.set_snapshot_settings(settings);
+    let (offset, mut changes) = (fixture.node.image().offset() + 1, 0);
+    while fixture.node.metadata.published_state().snapshots.newest.is_none() {
+        fixture.run(1, 20);
         changes += 1;
-        scene.set(changes);
+        fixture.set(changes);
     }
     assert!(changes > 1, "the snapshot was written at once");
-    scene.run(3, 1_000);
-    assert_eq!(scene.first_segment(), offset);
+    fixture.run(3, 1_000);
+    assert_eq!(fixture.first_segment(), offset);
 
-    let (image, metadata) = (Image::clone(&scene.node.image()), scene.node.metadata_partition());
+    let (image, metadata) = (Image::clone(&fixture.node.image()), fixture.node.metadata_partition());
     let offline = replay_files(metadata.reader().files(), image.offset() + 1, image.cluster_id());
     assert!(offline.unwrap() == image);
     drop(metadata);
-    let scene = scene.after_power_cut(Keep::Nothing).unwrap();
-    assert!(**scene.node.image() == image);
+    let fixture = fixture.after_power_cut(Keep::Nothing).unwrap();
+    assert!(**fixture.node.image() == image);
 }
 
 #[test]
 fn corrupt_snapshot_never_loads_a_wrong_image() {
     let trimmed = || {
-        let scene = Fixture::new(1);
-        scene.set("value");
-        scene.node.set_snapshot_settings(eager(1_000));
-        scene.run(8, 1_000);
-        scene.node.stop();
-        scene
+        let fixture = Fixture::new(1);
+        fixture.set("value");
+        fixture.node.set_snapshot_settings(eager(1_000));
+        fixture.run(8, 1_000);
+        fixture.node.stop();
+        fixture
     };
-    let scene = trimmed();
-    let (expected, base) = (scene.node.image().snapshot().collect::<Vec<_>>(), scene.first_segment());
-    let reader = scene.node.metadata_partition().reader().clone();
+    let fixture = trimmed();
+    let (expected, base) = (
+        fixture.node.image().snapshot().collect::<Vec<_>>(),
+        fixture.first_segment(),
+    );
+    let reader = fixture.node.metadata_partition().reader().clone();
     let (path, mut refused) = (reader.files().path(base, LOG), 0);
     assert!(base > 0 && reader.segments().len() == 1);
     for position in 0..reader.size() {
-        let scene = trimmed();
-        scene.disk.flip_bit(&path, position, position as u8 % 8).unwrap();
-        match scene.after_power_cut(Keep::Everything) {
-            Ok(scene) => assert!(scene.node.image().snapshot().eq(expected.clone()), "byte {position}"),
+        let fixture = trimmed();
+        fixture.disk.flip_bit(&path, position, position as u8 % 8).unwrap();
+        match fixture.after_power_cut(Keep::Everything) {
+            Ok(fixture) => assert!(fixture.node.image().snapshot().eq(expected.clone()), "byte {position}"),
             Err(_) => refused += 1,
         }
     }

@@ -260,8 +260,8 @@ impl Queue {
             return Some(frame);
         }
         let group = self.round_robin.pop_front()?;
-        let appends = self.appends.get_mut(&group).expect("who has a turn has appends");
-        let outbound = appends.pop_front().expect("a group goes with its last append");
+        let appends = self.appends.get_mut(&group).expect("a scheduled group has a queue");
+        let outbound = appends.pop_front().expect("empty queues are removed");
         match appends.is_empty() {
             true => _ = self.appends.remove(&group),
             false => self.round_robin.push_back(group),

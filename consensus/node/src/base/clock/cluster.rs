@@ -17,7 +17,7 @@ pub(crate) struct ClusterClock {
     agreement: Mutex<Agreement>,
     /// The last result as an offset from the monotonic clock, for readers that take no lock.
     offset_ms: AtomicI64,
-    /// Equals `offset_ms` if a majority agrees on the time, otherwise `NONE`.
+    /// Equals `offset_ms` if a majority agrees on the time, otherwise [`NO_OFFSET`].
     agreed_offset_ms: AtomicI64,
 }
 

@@ -38,7 +38,7 @@ use crate::store::fault::{FaultKind, PartitionFault};
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::HostedPartitions;
 use crate::store::ring::leftovers::{self, RingDataLoss};
-use crate::store::subscribers::Errands;
+use crate::store::tasks::Errands;
 pub use metadata::RecoverMetadata;
 
 const LOG_TARGET: &str = "broker::node::start";

@@ -252,7 +252,10 @@ impl SeedLog {
 
     /// Sets the producer snapshot at `offset`; later batches are applied on top of it. Call before the first segment.
     pub fn remember(&mut self, snapshot: Vec<u8>, offset: i64, now_ms: i64) {
-        assert!(self.incoming.is_none(), "producers are told of after a batch");
+        assert!(
+            self.incoming.is_none(),
+            "the producer snapshot must be set before the first batch"
+        );
         self.producers = (snapshot, offset, now_ms);
     }
 
@@ -282,7 +285,7 @@ impl SeedLog {
     ) -> Result<(), SeedError> {
         assert!(
             has_level_2(&self.seed.node.image()),
-            "an earlier release would take it for corrupt"
+            "unread segments require `Seed::upgrade`"
         );
         self.incoming()?;
         let path = LogFiles::new(self.files.disk.clone(), install_dir(&self.files.dir)).path(offsets.start, LOG);
@@ -303,7 +306,7 @@ impl SeedLog {
     pub fn set_remote_log(&mut self, pointer: &Pointer, log_start: i64) {
         assert!(
             has_level_2(&self.seed.node.image()),
-            "an earlier release knows no pointer"
+            "a remote log requires `Seed::upgrade`"
         );
         assert!(
             self.start <= pointer.end() && pointer.end() <= self.end,
@@ -336,7 +339,7 @@ impl SeedLog {
         let epoch = header.leader_epoch.max(known.unwrap_or(0));
         assert!(
             !self.is_supplied || epoch == header.leader_epoch,
-            "a given file has another epoch than its log"
+            "the leader epoch decreases in a supplied segment"
         );
         if known != Some(epoch) {
             self.incoming()?.begin_epoch(epoch, base);

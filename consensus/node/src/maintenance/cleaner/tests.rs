@@ -34,13 +34,13 @@ fn batch(key: u32) -> ProducedBatch {
 /// Appends batches with these keys, rolls the segment, and appends one more batch.
 fn fill(node: &TestNode, keys: impl Iterator<Item = u32>) -> Arc<Partition> {
     let broker = &node.node;
-    let partition = broker.topics().partition("t", 0).expect("it is open");
+    let partition = broker.topics().partition("t", 0).expect("the partition is open");
     for key in keys {
-        broker.append(&partition, &batch(key)).expect("there is room");
+        broker.append(&partition, &batch(key)).expect("the disk has space");
     }
     let rolled = partition.with_replica(|replica| replica.with_log(|log| log.roll(0)));
     rolled.expect("in service").expect("a healthy disk");
-    broker.append(&partition, &batch(u32::MAX)).expect("there is room");
+    broker.append(&partition, &batch(u32::MAX)).expect("the disk has space");
     while broker.flusher().pass() {}
     partition
 }
@@ -91,7 +91,7 @@ fn expire_backoff(broker: &Node, id: GroupId) {
     let now = broker.clock().monotonic_ms();
     let mut cleaner = broker.cleaner.state.lock();
     let entry = cleaner.uncleanable.get_mut(&id).expect("it waits");
-    assert!(entry.retry_ms <= now + RETRY_MS, "it is tried again soon, each time");
+    assert!(entry.retry_ms <= now + RETRY_MS, "the retry delay does not grow");
     entry.retry_ms = 0;
 }
 
@@ -105,7 +105,7 @@ async fn compaction_preserves_disk_reserve_and_resumes_when_space_is_freed() {
     let size = partition.reader().size();
     leave_free(&disk, RESERVE + size + 50_000);
     let mut round = begin(&broker);
-    assert!(round.is_some(), "there is room for it");
+    assert!(round.is_some(), "the disk has space");
     // Another writer uses up the space.
     leave_free(&disk, RESERVE + 60_000);
     while let Some(at) = round {
@@ -115,10 +115,10 @@ async fn compaction_preserves_disk_reserve_and_resumes_when_space_is_freed() {
     assert_eq!(out_of_space_count(&broker), 1);
     assert_eq!(cleaned_files(&disk), Vec::<String>::new());
     assert_eq!(partition.reader().size(), size, "the log is as it was");
-    assert!(begin(&broker).is_none(), "not at once again");
+    assert!(begin(&broker).is_none(), "the retry is delayed");
     for tried in 2..5 {
         expire_backoff(&broker, partition.id);
-        assert!(begin(&broker).is_none(), "there is no room to begin");
+        assert!(begin(&broker).is_none(), "the disk has no space for a round");
         assert_eq!(out_of_space_count(&broker), tried);
     }
     leave_free(&disk, RESERVE + size + 50_000);
@@ -155,7 +155,7 @@ async fn out_of_space_error_aborts_compaction_round() {
 
 /// Swaps in a cleaned segment without recording completion, as if the journal were out of space.
 fn swap_without_completion(broker: &Node) -> Arc<Partition> {
-    let mut round = begin(broker).expect("it is due");
+    let mut round = begin(broker).expect("compaction is due");
     let partition = round.partition.clone();
     let replacement = loop {
         match round
@@ -192,10 +192,10 @@ async fn records_previous_segment_swap_before_next_round() {
     disk.fail_next(Fault::NoSpace, Path::new("/data/journal"), 1);
     assert!(broker.cleaner().begin(&SETTINGS).is_none() && broker.journal().is_replacing(partition.id));
     disk.clear_faults();
-    let mut round = begin(&broker).expect("it is due");
+    let mut round = begin(&broker).expect("compaction is due");
     assert!(!broker.journal().is_replacing(partition.id));
     while cleaned_files(&disk).is_empty() || round.clean.stats().bytes_written < 20_000 {
-        round = broker.cleaner().step(round, 8_000).0.expect("it goes on");
+        round = broker.cleaner().step(round, 8_000).0.expect("the round continues");
     }
     // Crash while a partial `.cleaned` file has the same base offset as the swapped-in segment.
     disk.crash(CrashOptions {
@@ -204,7 +204,7 @@ async fn records_previous_segment_swap_before_next_round() {
     });
     std::mem::forget((node, round));
     let node = TestNode::restart(disk.clone());
-    let partition = node.node.topics().partition("t", 0).expect("it is open");
+    let partition = node.node.topics().partition("t", 0).expect("the partition is open");
     assert_eq!(partition.out_of_service(), None);
     assert_eq!(cleaned_files(&disk), Vec::<String>::new());
     assert!(partition.reader().segments()[0].cleaned().is_some());

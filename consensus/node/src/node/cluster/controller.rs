@@ -1,4 +1,5 @@
-//! The controller's periodic work: it maintains the members of the metadata quorum, and fences unresponsive brokers.
+//! The periodic work of a cluster node. The controller also maintains the members of the metadata quorum, and fences
+//! unresponsive brokers.
 
 use std::sync::atomic::Ordering;
 

@@ -88,7 +88,7 @@ pub(crate) struct SnapshotInstalls {
 struct State {
     /// The leader and target directory of each replica that needs a snapshot. Internal topics sort first.
     queued: BTreeMap<(bool, GroupId), (i32, PathBuf)>,
-    pending_io: BTreeSet<PathBuf>,
+    in_progress: BTreeSet<PathBuf>,
     paused: BTreeMap<PathBuf, PausedTransfer>,
 }
 
@@ -121,7 +121,7 @@ impl Node {
         let mut taken = state
             .queued
             .extract_if(.., |(_, group), (leader, _)| accepts(*group, *leader));
-        let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !state.pending_io.contains(dir))?;
+        let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !state.in_progress.contains(dir))?;
         Some((group, leader))
     }
 
@@ -150,14 +150,14 @@ impl Node {
             return Ok(false);
         };
         let dir = install_dir(&partition.reader().files().dir);
-        if !self.installs.state.lock().pending_io.insert(dir.clone()) {
+        if !self.installs.state.lock().in_progress.insert(dir.clone()) {
             return Ok(false);
         }
         let installed = match self.needs_snapshot(&partition, manifest) {
             true => self.install(&partition, manifest, source),
             false => Ok(false),
         };
-        self.installs.state.lock().pending_io.remove(&dir);
+        self.installs.state.lock().in_progress.remove(&dir);
         installed
     }
 
@@ -306,15 +306,17 @@ impl Node {
                 .is_some_and(|it| self.space.of_dir(it).is_full())
         };
         let mut state = self.installs.state.lock();
-        let State { paused, pending_io, .. } = &mut *state;
+        let State {
+            paused, in_progress, ..
+        } = &mut *state;
         let is_expired = |dir: &PathBuf, it: &mut PausedTransfer| {
-            (is_full(dir) || now_ms >= it.since_ms + PAUSED_TRANSFER_TTL_MS) && pending_io.insert(dir.clone())
+            (is_full(dir) || now_ms >= it.since_ms + PAUSED_TRANSFER_TTL_MS) && in_progress.insert(dir.clone())
         };
         let expired: Vec<_> = paused.extract_if(.., is_expired).collect();
         drop(state);
         for (dir, _) in expired {
             self.remove_incoming_dir(&dir);
-            self.installs.state.lock().pending_io.remove(&dir);
+            self.installs.state.lock().in_progress.remove(&dir);
         }
     }
 

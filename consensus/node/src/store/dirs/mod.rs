@@ -19,7 +19,7 @@ use crate::base::log;
 use crate::data_dir::whole;
 use crate::metadata::image::{CORDONED, Image, ResourceType};
 use crate::store::ring::DirRing;
-use crate::store::subscribers::Errands;
+use crate::store::tasks::Errands;
 
 use health::PendingIo;
 pub(crate) use health::{NOT_RESPONDING, STALL_THRESHOLD_MS};
@@ -107,7 +107,7 @@ impl LogDir {
 
     /// Takes the directory offline. Not allowed for the first directory: the node cannot run without its journal.
     pub(crate) fn mark_offline(&self, why: &dyn std::fmt::Display) {
-        assert!(!self.is_first(), "the first directory was to go offline");
+        assert!(!self.is_first(), "the first log directory cannot go offline");
         let reason = format!("log directory {} is offline: {why}", self.whole_path().display());
         if self.offline.set(reason.clone()).is_ok() {
             log::error!(

@@ -16,7 +16,7 @@ const LOG_TARGET: &str = "broker::node::flush::whole_sync";
 #[derive(Debug, Default)]
 pub(crate) struct FilesystemSync {
     /// Read-locked by each running `syncfs`.
-    pending_io: RwLock<()>,
+    running: RwLock<()>,
     /// The disk does not support `syncfs`.
     is_unsupported: AtomicBool,
     /// How many of [`FlushCounters::filesystem_failures`] were handled by failing logs with unsynced directory entries.
@@ -27,7 +27,7 @@ impl FilesystemSync {
     /// Runs `syncfs`, and returns whether it succeeded. If it is unsupported or has ever failed, files must be synced
     /// individually.
     pub(crate) fn run(&self, counters: &FlushCounters, sync: impl FnOnce() -> io::Result<()>) -> bool {
-        let _running = self.pending_io.read();
+        let _running = self.running.read();
         if self.is_unsupported.load(Ordering::Relaxed) || counters.filesystem_failures.load(Ordering::Acquire) > 0 {
             return false;
         }
@@ -53,7 +53,7 @@ impl FilesystemSync {
 
     /// Waits for running calls, then returns the number of failures.
     pub(crate) fn failures(&self, counters: &FlushCounters) -> u64 {
-        let _none_running = self.pending_io.write();
+        let _none_running = self.running.write();
         counters.filesystem_failures.load(Ordering::Acquire)
     }
 

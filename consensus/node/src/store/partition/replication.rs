@@ -19,7 +19,7 @@ use super::stall::LockAge;
 use super::{NOT_NEWLY_CREATED, Partition, Waiters};
 use crate::base::log;
 use crate::store::flush::{Flusher, Urgency};
-use crate::store::subscribers::{Errand, Errands, FollowUpTask};
+use crate::store::tasks::{Errand, Errands, FollowUpTask};
 use crate::transport::{KnownLeader, Peers};
 
 const LOG_TARGET: &str = "broker::node::partition::peers";

@@ -55,9 +55,9 @@ struct Fixture {
 impl Fixture {
     /// A node with a topic `t` of two partitions.
     fn new() -> Self {
-        let scene = Fixture::open(SimulatedDisk::new(1)).unwrap();
-        scene.create_topic();
-        scene
+        let fixture = Fixture::open(SimulatedDisk::new(1)).unwrap();
+        fixture.create_topic();
+        fixture
     }
 
     fn open(disk: SimulatedDisk) -> Result<Self, StartError> {
@@ -173,11 +173,11 @@ fn ring_files(disk: &SimulatedDisk) -> Vec<PathBuf> {
 #[test]
 fn batches_only_in_the_ring_survive_power_cuts() {
     assert_detects(Defect::RingReplayUnsynced, || {
-        let scene = Fixture::new();
-        [0, 1, 0].into_iter().for_each(|index| scene.produce(index, 100));
-        assert_eq!(scene.ring_writes(), 3);
-        assert!(scene.disk.look_at_device(&SEGMENT).unwrap().is_empty());
-        let disk = scene.cut_power();
+        let fixture = Fixture::new();
+        [0, 1, 0].into_iter().for_each(|index| fixture.produce(index, 100));
+        assert_eq!(fixture.ring_writes(), 3);
+        assert!(fixture.disk.look_at_device(&SEGMENT).unwrap().is_empty());
+        let disk = fixture.cut_power();
         // The partitions get no flush that would hide a missing sync.
         let recover = |index: i32| {
             let journal = storage::journal::Journal::inspect(&disk, DATA.as_ref())
@@ -197,157 +197,160 @@ fn batches_only_in_the_ring_survive_power_cuts() {
             recovery.run_with(batches).unwrap().log.end().position
         };
         let is_synced = recover(0) == disk.look_at_device(&SEGMENT).unwrap().len() as u64;
-        let scene = Fixture::open(disk).unwrap().after_power_cut();
-        is_synced && scene.ends() == [2, 1]
+        let fixture = Fixture::open(disk).unwrap().after_power_cut();
+        is_synced && fixture.ends() == [2, 1]
     });
 }
 
 #[test]
 fn large_flushes_and_a_full_ring_sync_the_segments() {
-    let scene = Fixture::new();
-    scene.produce(0, 5 * BLOCK);
-    assert_eq!(scene.ring_writes(), 0);
-    (0..20).for_each(|_| scene.produce(0, 100));
-    assert_eq!(scene.ring_writes(), 14);
-    scene.drain();
-    scene.produce(0, 100);
-    assert_eq!(scene.ring_writes(), 15);
-    assert_eq!(scene.after_power_cut().ends(), [22, 0]);
+    let fixture = Fixture::new();
+    fixture.produce(0, 5 * BLOCK);
+    assert_eq!(fixture.ring_writes(), 0);
+    (0..20).for_each(|_| fixture.produce(0, 100));
+    assert_eq!(fixture.ring_writes(), 14);
+    fixture.drain();
+    fixture.produce(0, 100);
+    assert_eq!(fixture.ring_writes(), 15);
+    assert_eq!(fixture.after_power_cut().ends(), [22, 0]);
 }
 
 #[test]
 fn a_partition_is_acknowledged_while_its_segment_is_being_drained() {
-    let scene = Fixture::new();
-    scene.produce(0, 100);
-    scene.advance_seconds(2);
-    let mut drain = scene.node.flusher().begin_drain().unwrap();
-    scene.node.flusher().sync(&mut drain);
-    scene.produce(0, 100);
-    scene.node.flusher().end(drain);
-    assert_eq!(scene.after_power_cut().ends(), [2, 0]);
+    let fixture = Fixture::new();
+    fixture.produce(0, 100);
+    fixture.advance_seconds(2);
+    let mut drain = fixture.node.flusher().begin_drain().unwrap();
+    fixture.node.flusher().sync(&mut drain);
+    fixture.produce(0, 100);
+    fixture.node.flusher().end(drain);
+    assert_eq!(fixture.after_power_cut().ends(), [2, 0]);
 }
 
 #[test]
 fn a_failed_sync_of_a_segment_does_not_free_the_ring() {
     assert_detects(Defect::RingFreedAfterFailedSync, || {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
-        scene.disk.set_failed_sync_keeps(Keep::Nothing);
-        scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        fixture.disk.set_failed_sync_keeps(Keep::Nothing);
+        fixture.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
         for _ in 0..40 {
-            scene.drain();
-            scene.produce(1, 100);
+            fixture.drain();
+            fixture.produce(1, 100);
         }
-        assert!(scene.partition(0).out_of_service().is_some());
-        scene.node.stop();
-        scene.after_power_cut().ends() == [1, 40]
+        assert!(fixture.partition(0).out_of_service().is_some());
+        fixture.node.stop();
+        fixture.after_power_cut().ends() == [1, 40]
     });
 }
 
 #[test]
 fn a_partition_that_cannot_be_opened_keeps_the_ring_of_the_last_run() {
     assert_detects(Defect::RingRemovedBeforeReplay, || {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
-        let disk = scene.cut_power();
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        let disk = fixture.cut_power();
         disk.fail_next(Fault::NoDescriptor, "/data/t-0".as_ref(), u32::MAX);
-        let scene = Fixture::open(disk).unwrap();
-        assert!(scene.partition(0).out_of_service().is_some());
-        scene.produce(1, 100);
-        assert_eq!(scene.ring_writes(), 1);
-        scene.node.stop();
-        scene.disk.clear_faults();
-        scene.disk.sync_dir(DATA.as_ref()).unwrap();
-        let scene = scene.after_power_cut();
-        scene.ends() == [1, 1] && ring_files(&scene.disk).len() == 1
+        let fixture = Fixture::open(disk).unwrap();
+        assert!(fixture.partition(0).out_of_service().is_some());
+        fixture.produce(1, 100);
+        assert_eq!(fixture.ring_writes(), 1);
+        fixture.node.stop();
+        fixture.disk.clear_faults();
+        fixture.disk.sync_dir(DATA.as_ref()).unwrap();
+        let fixture = fixture.after_power_cut();
+        fixture.ends() == [1, 1] && ring_files(&fixture.disk).len() == 1
     });
 }
 
 #[test]
 fn reopened_partition_restores_batches_from_ring_after_failed_sync() {
     assert_detects(Defect::RingSkippedAtReopen, || {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
         let broken = |replica: &mut consensus::Replica| replica.with_log(|_| -> () { panic!("a broken invariant") });
-        assert!(scene.partition(0).with_replica(broken).is_none());
-        scene.disk.set_failed_sync_keeps(Keep::Nothing);
-        scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
-        scene.advance_seconds(100);
-        scene.node.housekeep();
-        while scene.node.go_on() {}
-        assert_eq!(scene.partition(0).out_of_service(), None);
-        scene.after_power_cut().ends() == [1, 0]
+        assert!(fixture.partition(0).with_replica(broken).is_none());
+        fixture.disk.set_failed_sync_keeps(Keep::Nothing);
+        fixture.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
+        fixture.advance_seconds(100);
+        fixture.node.housekeep();
+        while fixture.node.go_on() {}
+        assert_eq!(fixture.partition(0).out_of_service(), None);
+        fixture.after_power_cut().ends() == [1, 0]
     });
 }
 
 #[test]
 fn deleting_the_ring_after_a_process_kill_loses_nothing() {
-    let scene = Fixture::new();
-    scene.produce(0, 100);
-    scene.disk.kill(false);
-    scene.disk.remove_file(&ring_files(&scene.disk)[0]).unwrap();
-    assert_eq!(Fixture::open(scene.disk).unwrap().after_power_cut().ends(), [1, 0]);
+    let fixture = Fixture::new();
+    fixture.produce(0, 100);
+    fixture.disk.kill(false);
+    fixture.disk.remove_file(&ring_files(&fixture.disk)[0]).unwrap();
+    assert_eq!(Fixture::open(fixture.disk).unwrap().after_power_cut().ends(), [1, 0]);
 }
 
 #[test]
 fn ring_restores_batches_after_failed_sync_and_cache_eviction() {
-    let scene = Fixture::new();
-    (0..3).for_each(|_| scene.produce(0, 100));
-    scene.disk.set_failed_sync_keeps(Keep::Nothing);
-    scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
-    scene.drain();
-    scene.disk.drop_cache();
-    scene.disk.kill(false);
-    let scene = Fixture::open(scene.disk).unwrap();
-    assert_eq!((scene.partition(0).out_of_service(), scene.ends()), (None, [3, 0]));
+    let fixture = Fixture::new();
+    (0..3).for_each(|_| fixture.produce(0, 100));
+    fixture.disk.set_failed_sync_keeps(Keep::Nothing);
+    fixture.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
+    fixture.drain();
+    fixture.disk.drop_cache();
+    fixture.disk.kill(false);
+    let fixture = Fixture::open(fixture.disk).unwrap();
+    assert_eq!((fixture.partition(0).out_of_service(), fixture.ends()), (None, [3, 0]));
 }
 
 #[test]
 fn writeback_does_not_free_ring_space() {
-    let scene = Fixture::open_with(SimulatedDisk::new(1), 6 << 20).unwrap();
-    scene.create_topic();
-    (0..22).for_each(|_| scene.produce(0, 64 << 10));
-    let dir = &scene.node.log_dirs()[0];
+    let fixture = Fixture::open_with(SimulatedDisk::new(1), 6 << 20).unwrap();
+    fixture.create_topic();
+    (0..22).for_each(|_| fixture.produce(0, 64 << 10));
+    let dir = &fixture.node.log_dirs()[0];
     for writebacks in [0, 1] {
-        *scene.clock.0.lock() += 300;
-        scene.node.flusher().tend_rings();
+        *fixture.clock.0.lock() += 300;
+        fixture.node.flusher().tend_rings();
         assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), writebacks);
     }
     assert!(dir.ring_usage().unwrap().0 > 22 * (64 << 10));
-    assert_eq!(scene.after_power_cut().ends(), [22, 0]);
+    assert_eq!(fixture.after_power_cut().ends(), [22, 0]);
 }
 
 #[test]
 fn a_shutdown_without_time_for_checkpoints_is_clean() {
     for (seconds, has_checkpoint) in [(0, false), (5, true)] {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
-        scene
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        fixture
             .node
             .flusher()
             .limit_checkpoints(std::time::Duration::from_secs(seconds));
-        scene.node.stop();
+        fixture.node.stop();
         let snapshot = SEGMENT.with_file_name("00000000000000000001.snapshot");
-        assert_eq!(storage::disk::read_file(&scene.disk, &snapshot).is_ok(), has_checkpoint);
-        let scene = scene.after_power_cut();
-        assert_eq!(scene.node.reconciler.stop, storage::log::StopKind::Clean);
-        scene.produce(0, 100);
-        assert_eq!(scene.ends(), [2, 0]);
+        assert_eq!(
+            storage::disk::read_file(&fixture.disk, &snapshot).is_ok(),
+            has_checkpoint
+        );
+        let fixture = fixture.after_power_cut();
+        assert_eq!(fixture.node.reconciler.stop, storage::log::StopKind::Clean);
+        fixture.produce(0, 100);
+        assert_eq!(fixture.ends(), [2, 0]);
     }
 }
 
 #[test]
 fn ring_locks_out_older_releases_until_clean_shutdown() {
     let scenario = || {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
-        let while_running = format_of(&scene.disk);
-        scene.node.stop();
-        let is_gone = format_of(&scene.disk) == "format=1" && ring_files(&scene.disk).is_empty();
-        let is_complete = !scene.disk.look_at_device(&SEGMENT).unwrap().is_empty();
-        let scene = scene.after_power_cut();
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        let while_running = format_of(&fixture.disk);
+        fixture.node.stop();
+        let is_gone = format_of(&fixture.disk) == "format=1" && ring_files(&fixture.disk).is_empty();
+        let is_complete = !fixture.disk.look_at_device(&SEGMENT).unwrap().is_empty();
+        let fixture = fixture.after_power_cut();
         // The file whose removal was lost is removed again, and a new one is made.
-        let is_restarted = scene.ends() == [1, 0] && ring_files(&scene.disk).len() == 1;
+        let is_restarted = fixture.ends() == [1, 0] && ring_files(&fixture.disk).len() == 1;
         while_running == "format=1001" && is_gone && is_complete && is_restarted
     };
     assert_detects(Defect::RingFormatNotRaised, scenario);
@@ -356,18 +359,18 @@ fn ring_locks_out_older_releases_until_clean_shutdown() {
 /// Whether a node has all its batches after a power cut at each disk operation of `interrupted`.
 fn survives_a_cut_at_each_step(prepare: impl Fn(Fixture) -> Fixture, interrupted: impl Fn(&Fixture)) -> bool {
     for step in 1.. {
-        let scene = Fixture::new();
-        [0, 1, 0].into_iter().for_each(|index| scene.produce(index, 100));
-        let scene = prepare(scene);
-        let halt_at = scene.disk.operations() + step;
-        scene.disk.halt_at(halt_at);
-        interrupted(&scene);
-        let is_finished = scene.disk.operations() < halt_at;
-        scene.disk.crash(CrashOptions {
+        let fixture = Fixture::new();
+        [0, 1, 0].into_iter().for_each(|index| fixture.produce(index, 100));
+        let fixture = prepare(fixture);
+        let halt_at = fixture.disk.operations() + step;
+        fixture.disk.halt_at(halt_at);
+        interrupted(&fixture);
+        let is_finished = fixture.disk.operations() < halt_at;
+        fixture.disk.crash(CrashOptions {
             data: Keep::Nothing,
             names: Keep::Everything,
         });
-        if !Fixture::open(scene.disk).is_ok_and(|scene| scene.ends() == [2, 1]) {
+        if !Fixture::open(fixture.disk).is_ok_and(|fixture| fixture.ends() == [2, 1]) {
             return false;
         }
         if is_finished {
@@ -378,20 +381,20 @@ fn survives_a_cut_at_each_step(prepare: impl Fn(Fixture) -> Fixture, interrupted
 }
 
 #[test]
-fn a_power_cut_during_an_orderly_stop_loses_nothing() {
+fn a_power_cut_during_a_clean_shutdown_loses_nothing() {
     assert_detects(Defect::RingRemovedBeforeUnlisted, || {
-        survives_a_cut_at_each_step(|scene| scene, |scene| scene.node.stop())
+        survives_a_cut_at_each_step(|fixture| fixture, |fixture| fixture.node.stop())
     });
 }
 
 #[test]
 fn a_power_cut_during_the_replay_loses_nothing() {
-    let cut_power = |scene: Fixture| {
-        scene.disk.crash(LOSE_ALL);
-        scene
+    let cut_power = |fixture: Fixture| {
+        fixture.disk.crash(LOSE_ALL);
+        fixture
     };
     assert_detects(Defect::RingReplayUnsynced, || {
-        survives_a_cut_at_each_step(cut_power, |scene| drop(Fixture::open(scene.disk.clone())))
+        survives_a_cut_at_each_step(cut_power, |fixture| drop(Fixture::open(fixture.disk.clone())))
     });
 }
 
@@ -400,9 +403,9 @@ fn a_power_cut_during_the_replay_loses_nothing() {
 fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
     for is_missing in [false, true] {
         let scenario = || {
-            let scene = Fixture::new();
-            [0, 1].into_iter().for_each(|index| scene.produce(index, 100));
-            let disk = scene.cut_power();
+            let fixture = Fixture::new();
+            [0, 1].into_iter().for_each(|index| fixture.produce(index, 100));
+            let disk = fixture.cut_power();
             let file = ring_files(&disk).remove(0);
             match is_missing {
                 true => disk.remove_file(&file).unwrap(),
@@ -418,7 +421,7 @@ fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
             for ring in read_rings(&disk, DATA.as_ref(), |_| None).unwrap() {
                 ring.salvage(&disk, DATA.as_ref()).unwrap();
             }
-            Fixture::open(disk).is_ok_and(|scene| scene.ends() == [0, i64::from(!is_missing)])
+            Fixture::open(disk).is_ok_and(|fixture| fixture.ends() == [0, i64::from(!is_missing)])
         };
         assert_detects(Defect::RingLossIgnored, scenario);
         assert_detects(Defect::RingIgnoredByTools, scenario);
@@ -436,15 +439,15 @@ fn unreadable_ring_fails_startup_with_repair_advice() {
 #[test]
 fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
     assert_detects(Defect::RingOffsetsReusedByRepair, || {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
-        scene.drain();
-        scene.node.flusher().write_recovery_points();
-        scene.node.journal().sync().unwrap();
-        (0..2).for_each(|_| scene.produce(0, 100));
-        let group = scene.partition(0).id;
-        let state = scene.node.journal().group(group).unwrap();
-        let disk = scene.cut_power();
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        fixture.drain();
+        fixture.node.flusher().write_recovery_points();
+        fixture.node.journal().sync().unwrap();
+        (0..2).for_each(|_| fixture.produce(0, 100));
+        let group = fixture.partition(0).id;
+        let state = fixture.node.journal().group(group).unwrap();
+        let disk = fixture.cut_power();
         disk.flip_bit(&SEGMENT, 100, 0).unwrap();
         disk.drop_cache();
         let ring = read_rings(&disk, DATA.as_ref(), |_| None).unwrap().remove(0);
@@ -457,19 +460,19 @@ fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
 #[test]
 fn unclean_metadata_recovery_keeps_all_metadata_and_ring_batches() {
     assert_detects(Defect::RingTakesMetadata, || {
-        let scene = strays::in_a_cluster();
-        scene.produce(0, 100);
-        scene.configure("retention.ms", "-1");
-        let offset = scene.node.image().offset();
-        let meta = scene.node.meta().clone();
-        let disk = scene.cut_power();
+        let fixture = strays::in_a_cluster();
+        fixture.produce(0, 100);
+        fixture.configure("retention.ms", "-1");
+        let offset = fixture.node.image().offset();
+        let meta = fixture.node.meta().clone();
+        let disk = fixture.cut_power();
         let recover = crate::RecoverMetadata {
             disk: Arc::new(disk.clone()),
             data_dir: DATA.into(),
             meta,
         };
         recover.run(true).unwrap();
-        let scene = Fixture::open(disk).unwrap();
-        scene.node.image().offset() == offset && scene.ends() == [1, 0]
+        let fixture = Fixture::open(disk).unwrap();
+        fixture.node.image().offset() == offset && fixture.ends() == [1, 0]
     });
 }

@@ -8,8 +8,8 @@ use crate::metadata::record::{PartitionChangeRecord, RegisterBrokerRecord};
 
 #[test]
 fn an_append_waits_for_the_sync_of_a_new_log_start_offset() {
-    let rig = Fixture::with(STREAM, &HISTORY[..2]);
-    let (node, partition) = (&rig.node, rig.partition());
+    let fixture = Fixture::with(STREAM, &HISTORY[..2]);
+    let (node, partition) = (&fixture.node, fixture.partition());
     let bytes = BatchBuilder::new(Codec::None)
         .push(NOW_MS, Some(&[2]), None, &[])
         .build();
@@ -25,14 +25,14 @@ fn an_append_waits_for_the_sync_of_a_new_log_start_offset() {
         assert_eq!(waiting.join().unwrap().unwrap().end().offset, 3);
     });
     partition.expedite_writes();
-    rig.run_for(200);
-    assert_eq!(rig.read().0, [1, 2].map(Entry::Record));
+    fixture.run_for(200);
+    assert_eq!(fixture.read().0, [1, 2].map(Entry::Record));
 }
 
 #[test]
 fn an_append_that_is_not_ready_for_another_reason_is_retried_once() {
-    let (rig, mut attempts) = (Fixture::with(STREAM, &[]), 0);
-    let appended = rig.node.append_after_journal_sync(&rig.partition(), || {
+    let (fixture, mut attempts) = (Fixture::with(STREAM, &[]), 0);
+    let appended = fixture.node.append_after_journal_sync(&fixture.partition(), || {
         attempts += 1;
         Err(AppendError::NotReady)
     });
@@ -42,7 +42,7 @@ fn an_append_that_is_not_ready_for_another_reason_is_retried_once() {
 #[test]
 fn a_reassigned_replica_keeps_its_files_until_the_journal_has_its_removal() {
     for fault in [None, Some(Fault::SyncDataError), Some(Fault::NoSpace)] {
-        let rig = Fixture::with(STREAM, &HISTORY[..1]);
+        let fixture = Fixture::with(STREAM, &HISTORY[..1]);
         let broker = |broker_id| {
             Record::RegisterBroker(RegisterBrokerRecord {
                 broker_id,
@@ -60,17 +60,17 @@ fn a_reassigned_replica_keeps_its_files_until_the_journal_has_its_removal() {
             replicas: Some(vec![8]),
             ..PartitionChangeRecord::default()
         });
-        let image = rig
+        let image = fixture
             .node
             .image()
             .after(&[broker(8), broker(9), moved], 1_000, 1)
             .unwrap();
         if let Some(fault) = fault {
-            rig.disk.fail_next(fault, Path::new("/data/journal"), 10);
+            fixture.disk.fail_next(fault, Path::new("/data/journal"), 10);
         }
-        rig.node.reconciler.remove_reassigned_replicas(&image);
+        fixture.node.reconciler.remove_reassigned_replicas(&image);
         assert_eq!(
-            rig.disk.list(Path::new("/data/t-0")).is_ok(),
+            fixture.disk.list(Path::new("/data/t-0")).is_ok(),
             fault.is_some(),
             "{fault:?}"
         );

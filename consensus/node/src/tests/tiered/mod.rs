@@ -82,8 +82,8 @@ impl Fixture {
     /// A node that has written these entries, and uploaded what it can.
     fn with(configs: &[(&str, &str)], entries: &[Entry]) -> Self {
         let disk = cluster_disk(NODE_ID);
-        let rig = Self::start(disk, SimulatedStore::new(SimulatedRuntime::new(0)).direct(), 1);
-        rig.commit_metadata(|_| SUPPORTED.iter().map(|it| it.at_max()).collect());
+        let fixture = Self::start(disk, SimulatedStore::new(SimulatedRuntime::new(0)).direct(), 1);
+        fixture.commit_metadata(|_| SUPPORTED.iter().map(|it| it.at_max()).collect());
         let topic = Record::Topic(TopicRecord {
             name: "t".to_owned(),
             topic_id: GROUP.topic_id,
@@ -94,10 +94,10 @@ impl Fixture {
         let configs =
             configs.map(|(name, value)| Record::config(ResourceType::Topic, "t", name, Some(&(*value).to_owned())));
         let partition = Record::Partition(image::Partition::created(&[NODE_ID], &[NODE_ID]).record(GROUP.topic_id, 0));
-        rig.commit_metadata(|_| [topic].into_iter().chain(configs).chain([partition]).collect());
-        rig.run_for(2_000);
-        entries.iter().for_each(|entry| rig.append(*entry));
-        rig
+        fixture.commit_metadata(|_| [topic].into_iter().chain(configs).chain([partition]).collect());
+        fixture.run_for(2_000);
+        entries.iter().for_each(|entry| fixture.append(*entry));
+        fixture
     }
 
     fn start(disk: SimulatedDisk, store: SimulatedStore, seed: u64) -> Self {
@@ -150,7 +150,7 @@ impl Fixture {
     }
 
     fn partition(&self) -> Arc<Partition> {
-        self.node.topics().partition("t", 0).expect("it is open")
+        self.node.topics().partition("t", 0).expect("the partition is open")
     }
 
     fn append(&self, entry: Entry) {
@@ -177,7 +177,9 @@ impl Fixture {
             Entry::Commit(producer) => marker(producer, true),
         };
         batch.admitted = Admitted::Unchecked;
-        self.node.append(&self.partition(), &batch).expect("it is appended");
+        self.node
+            .append(&self.partition(), &batch)
+            .expect("the append succeeds");
         self.partition().expedite_writes();
         self.run_for(200);
         self.node.run_retention();

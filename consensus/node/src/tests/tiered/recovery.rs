@@ -19,21 +19,21 @@ fn survivor(configs: &[(&str, &str)], entries: &[Entry]) -> Fixture {
 }
 
 /// Runs an unclean recovery, unless the metadata already records one.
-fn recover(rig: &Fixture) {
+fn recover(fixture: &Fixture) {
     let renewal = Renewal::Group {
         node: NODE_ID,
         term: FIRST_RECOVERY_EPOCH as u64,
     };
-    rig.commit_metadata(|image| Vec::from_iter(renew(image, GROUP, member_of(NODE_ID, FOUNDER), renewal)));
-    rig.run_for(4_000);
+    fixture.commit_metadata(|image| Vec::from_iter(renew(image, GROUP, member_of(NODE_ID, FOUNDER), renewal)));
+    fixture.run_for(4_000);
 }
 
 fn is_recovered(configs: &[(&str, &str)], entries: &[Entry]) -> bool {
-    let rig = survivor(configs, entries);
-    recover(&rig);
-    assert_eq!(rig.read().1, [2], "the first offset of the aborted transaction");
-    rig.assert_continues(&HISTORY);
-    configs != TABLE || rig.partition().start_offset() == 0
+    let fixture = survivor(configs, entries);
+    recover(&fixture);
+    assert_eq!(fixture.read().1, [2], "the first offset of the aborted transaction");
+    fixture.assert_continues(&HISTORY);
+    configs != TABLE || fixture.partition().start_offset() == 0
 }
 
 #[test]
@@ -43,14 +43,14 @@ fn recovery_resumes_at_remote_end_and_completes_open_transactions() {
         assert!((0..=HISTORY.len()).all(|len| is_recovered(configs, &HISTORY[..len])));
     }
     // A leader that was cut off has records which were never committed, so never uploaded.
-    let (rig, store) = (
+    let (fixture, store) = (
         Fixture::with(&[("remote.log.copy.disable", "true")], &deposed),
         Fixture::with(STREAM, &HISTORY).store.clone(),
     );
-    let rig = rig.restart_with(store);
-    recover(&rig);
-    assert_eq!(rig.read().0, HISTORY);
-    let names = rig.disk.list(Path::new("/data")).unwrap();
+    let fixture = fixture.restart_with(store);
+    recover(&fixture);
+    assert_eq!(fixture.read().0, HISTORY);
+    let names = fixture.disk.list(Path::new("/data")).unwrap();
     assert!(names.iter().any(|it| it.name.ends_with("-stray")), "{names:?}");
 }
 
@@ -73,22 +73,22 @@ fn a_power_cut_at_any_step_of_a_recovery_loses_nothing() {
     for (configs, len) in [(STREAM, 2), (STREAM, 5), (TABLE, 2)] {
         let whole = Fixture::with(configs, &HISTORY).store.clone();
         let begin = || Fixture::with(configs, &HISTORY[..len]).restart_with(copy_of(&whole));
-        let rig = begin();
-        let before = rig.disk.operations();
-        recover(&rig);
-        for operation in (before + 1..=rig.disk.operations()).step_by(stride) {
-            let rig = begin();
-            rig.disk.halt_at(operation);
-            recover(&rig);
-            let store = rig.store.clone();
-            let rig = rig.restart_with(store);
-            recover(&rig);
+        let fixture = begin();
+        let before = fixture.disk.operations();
+        recover(&fixture);
+        for operation in (before + 1..=fixture.disk.operations()).step_by(stride) {
+            let fixture = begin();
+            fixture.disk.halt_at(operation);
+            recover(&fixture);
+            let store = fixture.store.clone();
+            let fixture = fixture.restart_with(store);
+            recover(&fixture);
             assert_eq!(
-                rig.read(),
+                fixture.read(),
                 (HISTORY.to_vec(), vec![2]),
                 "{configs:?}, {len}, at {operation}"
             );
-            assert_eq!(rig.inspect().faults, []);
+            assert_eq!(fixture.inspect().faults, []);
         }
     }
 }
@@ -104,26 +104,26 @@ fn copy_of(store: &SimulatedStore) -> SimulatedStore {
 
 #[test]
 fn recovering_partition_rejects_writes_until_store_responds() {
-    let rig = survivor(STREAM, &HISTORY[..2]);
-    let owner = rig.store.object("owner");
-    rig.store.set_object("owner", None);
-    recover(&rig);
-    let reason = rig.partition().trouble().unwrap().reason;
+    let fixture = survivor(STREAM, &HISTORY[..2]);
+    let owner = fixture.store.object("owner");
+    fixture.store.set_object("owner", None);
+    recover(&fixture);
+    let reason = fixture.partition().trouble().unwrap().reason;
     assert!(
         reason.starts_with("its recovery waits for the remote store: the remote store has no `owner`"),
         "{reason}"
     );
-    assert!(!rig.partition().is_writable());
-    rig.store.set_object("owner", owner);
-    rig.run_for(20_000);
-    rig.assert_continues(&HISTORY);
+    assert!(!fixture.partition().is_writable());
+    fixture.store.set_object("owner", owner);
+    fixture.run_for(20_000);
+    fixture.assert_continues(&HISTORY);
 }
 
 #[test]
 fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
-    let rig = Fixture::with(STREAM, &HISTORY);
-    let (disk, store, meta) = (rig.disk.clone(), rig.store.clone(), rig.node.meta().clone());
-    drop(rig);
+    let fixture = Fixture::with(STREAM, &HISTORY);
+    let (disk, store, meta) = (fixture.disk.clone(), fixture.store.clone(), fixture.node.meta().clone());
+    drop(fixture);
     disk.kill(false);
     RecoverMetadata {
         disk: Arc::new(disk.clone()),
@@ -132,8 +132,8 @@ fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
     }
     .run(true)
     .unwrap();
-    let rig = Fixture::start(disk, store, 2);
-    rig.commit_metadata(|_| {
+    let fixture = Fixture::start(disk, store, 2);
+    fixture.commit_metadata(|_| {
         vec![Record::config(
             ResourceType::Topic,
             "t",
@@ -141,10 +141,11 @@ fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
             Some(&"1".to_owned()),
         )]
     });
-    rig.run_for(10_000);
-    assert_eq!(rig.read().0, HISTORY);
+    fixture.run_for(10_000);
+    assert_eq!(fixture.read().0, HISTORY);
     assert!(
-        rig.node
+        fixture
+            .node
             .store_status()
             .unwrap()
             .error
@@ -153,10 +154,10 @@ fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
     );
 
     let mut options = Options::default();
-    assert!(!rig.request(&Request::Store(options)).repaired);
+    assert!(!fixture.request(&Request::Store(options)).repaired);
     options.confirms_recovery = true;
-    assert!(rig.request(&Request::Store(options)).repaired);
-    rig.run_for(5_000);
-    assert_eq!(rig.node.store_status().unwrap().error, None);
-    assert_eq!(rig.partition().log_start_offset(), 7);
+    assert!(fixture.request(&Request::Store(options)).repaired);
+    fixture.run_for(5_000);
+    assert_eq!(fixture.node.store_status().unwrap().error, None);
+    assert_eq!(fixture.partition().log_start_offset(), 7);
 }

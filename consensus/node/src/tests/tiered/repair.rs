@@ -34,9 +34,9 @@ impl Fixture {
     /// Restarts the node, which empties its cache.
     fn restart(self) -> Self {
         let store = self.store.clone();
-        let rig = self.restart_with(store);
-        rig.run_for(500);
-        rig
+        let fixture = self.restart_with(store);
+        fixture.run_for(500);
+        fixture
     }
 }
 
@@ -47,32 +47,32 @@ fn segment_at(offset: i64) -> String {
 #[test]
 fn lost_manifests_and_pages_are_rebuilt_as_they_were() {
     for parts in [&["/manifest/"][..], &[".page"], &["/manifest/", ".page"]] {
-        let rig = Fixture::with(STREAM, &HISTORY[..1]).restart();
-        HISTORY[1..].iter().for_each(|entry| rig.append(*entry));
-        assert_eq!(rig.repair(false), Report::default());
-        let before = rig.inspect();
-        parts.iter().for_each(|part| rig.remove_objects(part));
-        assert!(!rig.inspect().faults.is_empty());
-        let rig = rig.restart();
-        let report = rig.repair(false);
+        let fixture = Fixture::with(STREAM, &HISTORY[..1]).restart();
+        HISTORY[1..].iter().for_each(|entry| fixture.append(*entry));
+        assert_eq!(fixture.repair(false), Report::default());
+        let before = fixture.inspect();
+        parts.iter().for_each(|part| fixture.remove_objects(part));
+        assert!(!fixture.inspect().faults.is_empty());
+        let fixture = fixture.restart();
+        let report = fixture.repair(false);
         assert!(report.repaired && report.losses.is_empty(), "{report:?}");
-        let after = rig.inspect();
+        let after = fixture.inspect();
         assert_eq!(after.segments, before.segments);
         let end = |it: Manifest| (it.log_start, it.end, it.last_batch, it.epochs, it.open_transactions);
         assert_eq!(after.manifest.map(end), before.manifest.map(end));
-        rig.assert_continues(&HISTORY);
+        fixture.assert_continues(&HISTORY);
     }
 }
 
 #[test]
 fn a_segment_that_the_leader_still_has_is_uploaded_again() {
     for configs in [&[][..], TABLE] {
-        let rig = Fixture::with(configs, &HISTORY);
-        let name = rig.inspect().segments[2].id.name(GROUP);
-        let mut bytes = rig.store.object(&name).unwrap().to_vec();
+        let fixture = Fixture::with(configs, &HISTORY);
+        let name = fixture.inspect().segments[2].id.name(GROUP);
+        let mut bytes = fixture.store.object(&name).unwrap().to_vec();
         bytes[100] ^= 1;
-        rig.store.set_object(&name, Some(bytes.into()));
-        let report = rig.repair(false);
+        fixture.store.set_object(&name, Some(bytes.into()));
+        let report = fixture.repair(false);
         assert_eq!(
             report.problems,
             [format!(
@@ -80,24 +80,24 @@ fn a_segment_that_the_leader_still_has_is_uploaded_again() {
             )]
         );
         assert!(report.repaired && report.losses.is_empty());
-        assert_eq!(rig.inspect().manifest.unwrap().open_transactions.len(), 2);
-        rig.assert_continues(&HISTORY);
+        assert_eq!(fixture.inspect().manifest.unwrap().open_transactions.len(), 2);
+        fixture.assert_continues(&HISTORY);
     }
 }
 
 #[test]
 fn repair_reports_gap_and_skips_it_only_if_loss_is_accepted() {
-    let rig = Fixture::with(STREAM, &HISTORY);
-    rig.remove_objects(&segment_at(1));
-    let (names, report) = (rig.store.names(""), rig.repair(false));
+    let fixture = Fixture::with(STREAM, &HISTORY);
+    fixture.remove_objects(&segment_at(1));
+    let (names, report) = (fixture.store.names(""), fixture.repair(false));
     assert_eq!(
         report.problems.last().unwrap(),
         "neither the store nor the leader has offsets 1 to 1"
     );
     assert_eq!(report.losses, ["offsets 0 to 1: the log will start at offset 2"]);
-    assert_eq!((report.repaired, rig.store.names("")), (false, names));
-    assert!(rig.repair(true).repaired);
-    rig.restart().assert_continues(&HISTORY[2..]);
+    assert_eq!((report.repaired, fixture.store.names("")), (false, names));
+    assert!(fixture.repair(true).repaired);
+    fixture.restart().assert_continues(&HISTORY[2..]);
 }
 
 #[test]
@@ -105,23 +105,28 @@ fn stale_node_overwrites_diverged_remote_log_only_if_loss_is_accepted() {
     // The other history has had more elections than the copy.
     let other = Fixture::with(STREAM, &HISTORY[..2]).restart().restart().restart();
     HISTORY[2..].iter().for_each(|entry| other.append(*entry));
-    let rig = Fixture::with(STREAM, &HISTORY[..2]).restart_with(other.store.clone());
-    let verify = || rig.node.repair_remote(&Request::Pointer("t".to_owned(), 0));
+    let fixture = Fixture::with(STREAM, &HISTORY[..2]).restart_with(other.store.clone());
+    let verify = || fixture.node.repair_remote(&Request::Pointer("t".to_owned(), 0));
     assert!(matches!(verify(), Reply::Running | Reply::NotLeader));
-    rig.run_for(500);
-    rig.append(Entry::Record(20));
-    let error = rig.node.remote_status(&rig.partition()).unwrap().upload_error.unwrap();
+    fixture.run_for(500);
+    fixture.append(Entry::Record(20));
+    let error = fixture
+        .node
+        .remote_status(&fixture.partition())
+        .unwrap()
+        .upload_error
+        .unwrap();
     assert!(error.contains("does not match"), "{error}");
     assert_eq!(verify(), Reply::Failed(error));
-    let (names, report) = (rig.store.names(""), rig.repair(false));
+    let (names, report) = (fixture.store.names(""), fixture.repair(false));
     assert!(
         report.losses[0].starts_with("the store's records at offsets 2 to 4,"),
         "{report:?}"
     );
-    assert_eq!((report.repaired, rig.store.names("")), (false, names));
-    assert!(rig.repair(true).repaired);
+    assert_eq!((report.repaired, fixture.store.names("")), (false, names));
+    assert!(fixture.repair(true).repaired);
     assert!(matches!(verify(), Reply::Pointer(Some(_))));
-    rig.restart().assert_continues(&[0, 1, 20].map(Entry::Record));
+    fixture.restart().assert_continues(&[0, 1, 20].map(Entry::Record));
 }
 
 #[test]
@@ -129,49 +134,49 @@ fn repair_from_stale_node_with_all_records_is_lossless() {
     let other = Fixture::with(STREAM, &HISTORY).restart().restart().restart();
     other.remove_objects("/manifest/");
     assert!(other.repair(false).repaired);
-    let rig = Fixture::with(STREAM, &HISTORY).restart_with(other.store.clone());
-    let report = rig.repair(false);
+    let fixture = Fixture::with(STREAM, &HISTORY).restart_with(other.store.clone());
+    let report = fixture.repair(false);
     assert!(report.repaired && report.losses.is_empty(), "{report:?}");
-    rig.restart().assert_continues(&HISTORY);
+    fixture.restart().assert_continues(&HISTORY);
 }
 
 #[test]
 fn repair_claims_empty_store_only_if_loss_is_accepted() {
-    let (rig, mut options) = (Fixture::with(STREAM, &HISTORY), Options::default());
-    let owner = rig.store.object("owner");
-    rig.remove_objects("");
-    assert!(!rig.request(&Request::Store(options)).repaired);
-    assert!(rig.store.names("").is_empty());
+    let (fixture, mut options) = (Fixture::with(STREAM, &HISTORY), Options::default());
+    let owner = fixture.store.object("owner");
+    fixture.remove_objects("");
+    assert!(!fixture.request(&Request::Store(options)).repaired);
+    assert!(fixture.store.names("").is_empty());
     options.accepts_loss = true;
-    assert!(rig.request(&Request::Store(options)).repaired);
-    assert_eq!(rig.store.object("owner"), owner);
+    assert!(fixture.request(&Request::Store(options)).repaired);
+    assert_eq!(fixture.store.object("owner"), owner);
     assert_eq!(
-        rig.repair(true).losses,
+        fixture.repair(true).losses,
         ["offsets 0 to 4: the log will start at offset 5"]
     );
-    rig.assert_continues(&HISTORY[5..]);
+    fixture.assert_continues(&HISTORY[5..]);
 }
 
 #[test]
 fn repair_does_not_claim_store_with_only_uncommitted_objects() {
-    let rig = Fixture::with(STREAM, &HISTORY);
-    let mut id = rig.partition().remote_pointer().unwrap().manifest;
-    rig.remove_objects("");
+    let fixture = Fixture::with(STREAM, &HISTORY);
+    let mut id = fixture.partition().remote_pointer().unwrap().manifest;
+    fixture.remove_objects("");
     id.round.counter += 1;
     for kind in [remote::Kind::Segment, remote::Kind::Manifest] {
         id.kind = kind;
-        rig.store.set_object(&id.name(GROUP), Some(Bytes::new()));
+        fixture.store.set_object(&id.name(GROUP), Some(Bytes::new()));
     }
-    assert!(!rig.request(&Request::Store(Options::default())).repaired);
-    assert_eq!(rig.store.object("owner"), None);
+    assert!(!fixture.request(&Request::Store(Options::default())).repaired);
+    assert_eq!(fixture.store.object("owner"), None);
 }
 
 #[test]
 fn verify_ignores_what_a_newer_manifest_has_dropped() {
-    let rig = Fixture::with(STREAM, &HISTORY);
-    let old = rig.inspect().manifest.unwrap().id;
-    rig.remove_objects(&segment_at(1));
-    let bucket = Bucket::new(Arc::new(rig.store.direct()));
+    let fixture = Fixture::with(STREAM, &HISTORY);
+    let old = fixture.inspect().manifest.unwrap().id;
+    fixture.remove_objects(&segment_at(1));
+    let bucket = Bucket::new(Arc::new(fixture.store.direct()));
     let verify = |ids: [remote::ObjectId; 2]| {
         let ids = std::cell::RefCell::new(ids.into_iter());
         let current = async || Ok::<_, remote::RemoteError>(ids.borrow_mut().next());
@@ -181,6 +186,6 @@ fn verify_ignores_what_a_newer_manifest_has_dropped() {
             .len()
     };
     assert_eq!(verify([old, old]), 1);
-    rig.repair(true);
-    assert_eq!(verify([old, rig.inspect().manifest.unwrap().id]), 0);
+    fixture.repair(true);
+    assert_eq!(verify([old, fixture.inspect().manifest.unwrap().id]), 0);
 }

@@ -217,10 +217,7 @@ fn crash_at_any_step_of_a_move_loses_nothing() {
     let run =
         |seed| Simulation::run(seed).unwrap_or_else(|problem| panic!("{problem}; again with WEIR_MOVE_SEED={seed}"));
     let moves: u64 = seeds.clone().map(run).sum();
-    assert!(
-        moves >= seeds.end - seeds.start - 1,
-        "only {moves} moves came to their end"
-    );
+    assert!(moves >= seeds.end - seeds.start - 1, "only {moves} moves completed");
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! A node on three simulated disks. It has no threads, so the tests are deterministic.
 
 mod crashes;
-mod finding;
-mod hung;
-mod meanwhile;
+mod discovery;
+mod during_move;
 mod ring;
+mod stalled_locks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -60,8 +60,8 @@ fn pending_when_awaited_write_does_not_suppress_wakeup() {
     let now = Instant::now();
     let mut state = State::default();
     assert!(!state.push(1, Urgency::WhenAwaited, now));
-    assert!(state.push(2, Urgency::Later, now), "nobody looks after it yet");
-    assert!(!state.push(3, Urgency::Later, now), "one is woken already");
+    assert!(state.push(2, Urgency::Later, now), "no thread attends to the queue yet");
+    assert!(!state.push(3, Urgency::Later, now), "a wake-up is already pending");
     assert_eq!(state.next_step(now), NextStep::SleepUntil(now + LINGER));
 }
 
@@ -132,9 +132,9 @@ fn passes_overlap_if_cpu_cost_reaches_ring_write_time() {
 fn waiter_flushes_inline_after_enough_fast_passes() {
     let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE - 1);
     state.push(1, Urgency::WhenAwaited, now);
-    assert_eq!(take_inline(&mut state, now), None, "not often enough");
+    assert_eq!(take_inline(&mut state, now), None, "too few fast passes");
     let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE);
-    assert_eq!(take_inline(&mut state, now), None, "there is nothing");
+    assert_eq!(take_inline(&mut state, now), None, "the queue is empty");
     state.push(1, Urgency::WhenAwaited, now);
     assert_eq!(
         take_inline(&mut state, now - MICROSECOND),
@@ -143,12 +143,12 @@ fn waiter_flushes_inline_after_enough_fast_passes() {
     );
     assert_eq!(take_inline(&mut state, now), Some(vec![1]));
     state.push(2, Urgency::WhenAwaited, now);
-    assert_eq!(take_inline(&mut state, now + MIN_IDLE_TIME), None, "one is under way");
+    assert_eq!(take_inline(&mut state, now + MIN_IDLE_TIME), None, "a pass is running");
     state.end_pass(state.running[0], true, now + Duration::from_millis(5));
     assert_eq!(
         take_inline(&mut state, now + Duration::from_millis(6)),
         None,
-        "that was slow"
+        "the last pass was slow"
     );
 }
 

@@ -34,30 +34,30 @@ impl Fixture {
 #[test]
 fn replay_skips_batches_of_deleted_and_recreated_topic() {
     assert_detects(Defect::RingReplayIgnoresTopicId, || {
-        let scene = Fixture::new();
-        scene.produce(0, 100);
-        let topic_id = scene.partition(0).id.topic_id;
-        scene.commit_metadata(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
-        scene.create_topic();
-        let scene = scene.after_power_cut();
-        (scene.ends(), ring_files(&scene.disk).len()) == ([0, 0], 1)
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        let topic_id = fixture.partition(0).id.topic_id;
+        fixture.commit_metadata(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+        fixture.create_topic();
+        let fixture = fixture.after_power_cut();
+        (fixture.ends(), ring_files(&fixture.disk).len()) == ([0, 0], 1)
     });
 }
 
 #[test]
 fn deleted_records_stay_deleted() {
     assert_detects(Defect::RingReplayIgnoresLogEnd, || {
-        let scene = Fixture::new();
-        (0..2).for_each(|_| scene.produce(0, 100));
-        scene.roll();
-        let deleted = scene.node.delete_records(&[(scene.partition(0), 2)]);
+        let fixture = Fixture::new();
+        (0..2).for_each(|_| fixture.produce(0, 100));
+        fixture.roll();
+        let deleted = fixture.node.delete_records(&[(fixture.partition(0), 2)]);
         assert_eq!(deleted[0].as_ref().unwrap(), &2);
-        scene.node.run_retention();
-        scene.run_until_idle();
-        scene.housekeep();
-        scene.produce(0, 100);
-        assert_eq!(scene.stored_offsets(), [2, 3]);
-        scene.after_power_cut().stored_offsets() == [2, 3]
+        fixture.node.run_retention();
+        fixture.run_until_idle();
+        fixture.housekeep();
+        fixture.produce(0, 100);
+        assert_eq!(fixture.stored_offsets(), [2, 3]);
+        fixture.after_power_cut().stored_offsets() == [2, 3]
     });
 }
 
@@ -71,35 +71,35 @@ fn compacted_records_stay_removed() {
         secret: (1, 2),
     };
     assert_detects(Defect::RingReplayIgnoresLogEnd, || {
-        let scene = Fixture::new();
-        scene.configure("cleanup.policy", "compact");
-        (0..3).for_each(|_| scene.produce(0, 100));
-        scene.roll();
-        let cleaner = scene.node.cleaner();
+        let fixture = Fixture::new();
+        fixture.configure("cleanup.policy", "compact");
+        (0..3).for_each(|_| fixture.produce(0, 100));
+        fixture.roll();
+        let cleaner = fixture.node.cleaner();
         let mut round = None;
         for _ in 0..20 {
             round = round.or_else(|| cleaner.begin(&CLEANER));
             round = round.and_then(|round| cleaner.step(round, 10_000).0);
-            scene.run_until_idle();
+            fixture.run_until_idle();
         }
-        scene.produce(0, 100);
-        assert_eq!(scene.stored_offsets(), [2, 3, 4]);
-        scene.after_power_cut().stored_offsets() == [2, 3, 4]
+        fixture.produce(0, 100);
+        assert_eq!(fixture.stored_offsets(), [2, 3, 4]);
+        fixture.after_power_cut().stored_offsets() == [2, 3, 4]
     });
 }
 
 #[test]
 fn replay_skips_batches_from_before_a_snapshot_install() {
     assert_detects(Defect::RingReplayIgnoresLogEnd, || {
-        let scene = Fixture::new();
-        (0..3).for_each(|_| scene.produce(0, 100));
-        let (group, journal) = (scene.partition(0).id, scene.node.journal());
+        let fixture = Fixture::new();
+        (0..3).for_each(|_| fixture.produce(0, 100));
+        let (group, journal) = (fixture.partition(0).id, fixture.node.journal());
         let files = install_dir("/data/t-0".as_ref());
-        scene.disk.create_dir_all(&files).unwrap();
-        let segment = scene.disk.create(&files.join("00000000000000000010.log"));
+        fixture.disk.create_dir_all(&files).unwrap();
+        let segment = fixture.disk.create(&files.join("00000000000000000010.log"));
         segment.unwrap().sync_data().unwrap();
         for dir in [&*files, DATA.as_ref()] {
-            scene.disk.sync_dir(dir).unwrap();
+            fixture.disk.sync_dir(dir).unwrap();
         }
         let known = journal.group(group).unwrap();
         let members = known.checkpoint.as_ref().map(|it| it.membership.clone());
@@ -119,7 +119,7 @@ fn replay_skips_batches_from_before_a_snapshot_install() {
         let records = finish_install::journal_records(&known, &manifest, Vec::new()).map(|it| (group, it));
         journal.append(&Vec::from_iter(records)).unwrap();
         journal.sync().unwrap();
-        let scene = scene.after_power_cut();
-        scene.ends() == [10, 0] && scene.stored_offsets().is_empty()
+        let fixture = fixture.after_power_cut();
+        fixture.ends() == [10, 0] && fixture.stored_offsets().is_empty()
     });
 }

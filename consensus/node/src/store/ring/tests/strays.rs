@@ -26,16 +26,16 @@ pub(super) fn in_a_cluster() -> Fixture {
     };
     disk.create_dir_all(DATA.as_ref()).unwrap();
     write_meta(&disk, DATA.as_ref(), &meta).unwrap();
-    let scene = Fixture::open(disk).unwrap();
+    let fixture = Fixture::open(disk).unwrap();
     for id in [NODE_ID, OTHER] {
-        let admitted = scene
+        let admitted = fixture
             .node
             .propose(|image| admit(image, id, Uuid::from_u128(id as u128)));
         admitted.unwrap().response.unwrap();
-        scene.run_until_idle();
+        fixture.run_until_idle();
     }
-    scene.create_topic();
-    scene
+    fixture.create_topic();
+    fixture
 }
 
 /// The records of an unclean recovery of `t-0` from the other node, followed by a change to `replicas`.
@@ -71,25 +71,25 @@ fn stray_segment(disk: &SimulatedDisk) -> Vec<u8> {
 }
 
 /// Produces batches that are durable only in the ring, and returns their bytes.
-fn produce_to_ring(scene: &Fixture) -> Vec<u8> {
-    (0..3).for_each(|_| scene.produce(0, 100));
-    assert_eq!(scene.disk.look_at_device(&SEGMENT).unwrap(), [0; 0]);
-    scene.disk.look_at_cached(&SEGMENT).unwrap()
+fn produce_to_ring(fixture: &Fixture) -> Vec<u8> {
+    (0..3).for_each(|_| fixture.produce(0, 100));
+    assert_eq!(fixture.disk.look_at_device(&SEGMENT).unwrap(), [0; 0]);
+    fixture.disk.look_at_cached(&SEGMENT).unwrap()
 }
 
 fn assert_stray_keeps_records(replicas: &[i32], is_applied_before_the_cut: bool) {
     assert_detects(Defect::RingSkippedForStray, || {
-        let scene = in_a_cluster();
-        let batches = produce_to_ring(&scene);
-        let records = unclean_recovery(scene.partition(0).id.topic_id, replicas);
-        scene.node.propose(|_| Decision { records, response: () }).unwrap();
-        while scene.node.flusher().pass() {}
+        let fixture = in_a_cluster();
+        let batches = produce_to_ring(&fixture);
+        let records = unclean_recovery(fixture.partition(0).id.topic_id, replicas);
+        fixture.node.propose(|_| Decision { records, response: () }).unwrap();
+        while fixture.node.flusher().pass() {}
         if is_applied_before_the_cut {
-            scene.run_until_idle();
-            stray_segment(&scene.disk);
+            fixture.run_until_idle();
+            stray_segment(&fixture.disk);
         }
-        let scene = scene.after_power_cut();
-        stray_segment(&scene.disk) == batches && ring_files(&scene.disk).len() == 1
+        let fixture = fixture.after_power_cut();
+        stray_segment(&fixture.disk) == batches && ring_files(&fixture.disk).len() == 1
     });
 }
 
@@ -107,27 +107,27 @@ fn replica_excluded_just_before_power_cut_keeps_its_records() {
 
 #[test]
 fn log_becomes_stray_only_after_ring_replay_succeeds() {
-    let scene = in_a_cluster();
-    let batches = produce_to_ring(&scene);
-    let records = unclean_recovery(scene.partition(0).id.topic_id, &[OTHER]);
-    scene.node.propose(|_| Decision { records, response: () }).unwrap();
-    while scene.node.flusher().pass() {}
-    let disk = scene.cut_power();
+    let fixture = in_a_cluster();
+    let batches = produce_to_ring(&fixture);
+    let records = unclean_recovery(fixture.partition(0).id.topic_id, &[OTHER]);
+    fixture.node.propose(|_| Decision { records, response: () }).unwrap();
+    while fixture.node.flusher().pass() {}
+    let disk = fixture.cut_power();
     disk.fail_next(Fault::NoSpace, &SEGMENT, u32::MAX);
-    let scene = Fixture::open(disk).unwrap();
-    scene.node.stop();
-    scene.disk.clear_faults();
-    assert_eq!(stray_segment(&scene.after_power_cut().disk), batches);
+    let fixture = Fixture::open(disk).unwrap();
+    fixture.node.stop();
+    fixture.disk.clear_faults();
+    assert_eq!(stray_segment(&fixture.after_power_cut().disk), batches);
 }
 
 #[test]
 fn log_of_topic_lost_from_metadata_keeps_records_and_releases_ring() {
     assert_detects(Defect::RingSkippedForStray, || {
-        let scene = Fixture::new();
-        let batches = produce_to_ring(&scene);
-        let metadata = scene.node.metadata_partition();
+        let fixture = Fixture::new();
+        let batches = produce_to_ring(&fixture);
+        let metadata = fixture.node.metadata_partition();
         let (files, last_byte) = (metadata.reader().files().dir.clone(), metadata.reader().size() - 1);
-        let disk = scene.cut_power();
+        let disk = fixture.cut_power();
         let segment = files.join(SEGMENT.file_name().unwrap());
         disk.flip_bit(&segment, last_byte, 0).unwrap();
         disk.drop_cache();
@@ -140,7 +140,7 @@ fn log_of_topic_lost_from_metadata_keeps_records_and_releases_ring() {
         let records = plan.records.iter().map(|record| (*group, record.clone()));
         journal.append(&Vec::from_iter(records)).unwrap();
         journal.sync().unwrap();
-        let scene = Fixture::open(disk).unwrap();
-        stray_segment(&scene.disk) == batches && ring_files(&scene.disk).len() == 1
+        let fixture = Fixture::open(disk).unwrap();
+        stray_segment(&fixture.disk) == batches && ring_files(&fixture.disk).len() == 1
     });
 }

@@ -126,5 +126,9 @@ async fn flush_with_new_files_fails_if_started_before_syncfs_failure_is_handled(
     assert_eq!(out_of_service(node), ["t-0"]);
     append_and_roll(node, 1);
     assert!(node.flusher().pass());
-    assert_eq!(out_of_service(node), ["t-0"], "what is new since is not in doubt");
+    assert_eq!(
+        out_of_service(node),
+        ["t-0"],
+        "files created after the failure are unaffected"
+    );
 }
