@@ -62,7 +62,7 @@ mod carried {
             unpack_to(&folder)
         });
         unpacked.or_else(|problem| {
-            let folder = own_temporary_folder().map_err(|_| problem)?;
+            let folder = own_temporary_folder(&env::temp_dir()).map_err(|_| problem)?;
             unpack_to(&folder)
         })
     }
@@ -74,10 +74,10 @@ mod carried {
         Ok(cache.join("weir"))
     }
 
-    /// Returns a temporary directory that no other user can write to.
-    fn own_temporary_folder() -> io::Result<PathBuf> {
+    /// Returns a directory in `parent` that no other user can write to.
+    fn own_temporary_folder(parent: &Path) -> io::Result<PathBuf> {
         let user = metadata("/proc/self")?.uid();
-        let folder = env::temp_dir().join(format!("weir-{user}"));
+        let folder = parent.join(format!("weir-{user}"));
         // The directory may already exist.
         let _ = DirBuilder::new().mode(0o700).create(&folder);
         let about = folder.symlink_metadata()?;
@@ -104,5 +104,17 @@ mod carried {
             rename(part, &path)?;
         }
         Ok(path)
+    }
+
+    #[test]
+    fn rejects_symlink_as_temporary_folder() {
+        let parent = env::temp_dir().join(format!("weir-symlink-test-{}", process::id()));
+        create_dir_all(&parent).unwrap();
+        let (folder, target) = (own_temporary_folder(&parent).unwrap(), parent.join("target"));
+        rename(&folder, &target).unwrap();
+        std::os::unix::fs::symlink(&target, &folder).unwrap();
+        let result = own_temporary_folder(&parent);
+        std::fs::remove_dir_all(&parent).unwrap();
+        assert!(result.is_err());
     }
 }

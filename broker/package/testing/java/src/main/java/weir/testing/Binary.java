@@ -56,7 +56,7 @@ final class Binary {
             return unpackedIn(Files.createDirectories(cache()));
         } catch (IOException noCache) {
             try {
-                return unpackedIn(ownTemporaryFolder());
+                return unpackedIn(ownTemporaryFolder(System.getProperty("java.io.tmpdir")));
             } catch (IOException e) {
                 e.addSuppressed(noCache);
                 throw new UncheckedIOException("cannot unpack the broker's binary: set WEIR_BIN to a weir binary", e);
@@ -89,15 +89,16 @@ final class Binary {
         return (isSet ? Path.of(cache) : home.resolve(".cache")).resolve("weir");
     }
 
-    /** One that nobody else can put a program into. */
-    private static Path ownTemporaryFolder() throws IOException {
+    /** Returns a directory in {@code parent} that no other user can write to. */
+    static Path ownTemporaryFolder(String parent) throws IOException {
         Object user = Files.getAttribute(Path.of("/proc/self"), "unix:uid");
-        Path folder = Path.of(System.getProperty("java.io.tmpdir"), "weir-" + user);
+        Path folder = Path.of(parent, "weir-" + user);
         if (!Files.isDirectory(folder)) {
             Files.createDirectory(folder, PosixFilePermissions.asFileAttribute(PosixFilePermissions.fromString("rwx------")));
         }
         boolean isOwn = user.equals(Files.getAttribute(folder, "unix:uid", LinkOption.NOFOLLOW_LINKS));
-        if (!isOwn || PosixFilePermissions.toString(Files.getPosixFilePermissions(folder)).matches("....w....|.......w.")) {
+        String mode = PosixFilePermissions.toString(Files.getPosixFilePermissions(folder, LinkOption.NOFOLLOW_LINKS));
+        if (!isOwn || mode.matches("....w....|.......w.")) {
             throw new IOException(folder + " belongs to another user");
         }
         return folder;
