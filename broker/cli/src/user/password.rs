@@ -1,11 +1,15 @@
 //! Reads a new password. It is never an argument, which would be visible in the process list and the shell history.
 
 use std::env;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Write};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 
 use clap::Args;
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use rustix::process::{Signal, kill_process_group};
+use rustix::termios::{
+    LocalModes, OptionalActions, SpecialCodeIndex as Key, SpecialCodes, tcgetattr, tcgetpgrp, tcsetattr,
+};
 use zeroize::Zeroizing;
 
 use crate::error::ToolError;
@@ -32,7 +36,7 @@ impl PasswordArgs {
         if !io::stdin().is_terminal() {
             return password::read(io::stdin()).map_err(|error| failed("standard input", error));
         }
-        let prompt = |question: &str| read_hidden(question).map_err(|error| failed("the entered password", error));
+        let prompt = |question: &str| ask(question).map_err(|error| failed("the entered password", error));
         let first = prompt(&format!("Password for {user}: "))?;
         match first == prompt("Repeat the password: ")? {
             true => Ok(first),
@@ -41,17 +45,84 @@ impl PasswordArgs {
     }
 }
 
-/// Reads a line from the terminal with echo disabled.
-fn read_hidden(question: &str) -> Result<Zeroizing<String>, PasswordError> {
+enum Input {
+    Line(Zeroizing<Vec<u8>>),
+    /// The user typed the key for this signal.
+    Signal(Signal),
+}
+
+fn ask(question: &str) -> Result<Zeroizing<String>, PasswordError> {
     let terminal = io::stdin();
-    let before = tcgetattr(&terminal).map_err(io::Error::from)?;
-    let mut hidden = before.clone();
+    match read_hidden(terminal.as_fd(), terminal.lock(), question)? {
+        Input::Line(line) => password::read(&line[..]),
+        Input::Signal(signal) => {
+            // Like the terminal, signal the whole foreground group, so that a calling script stops too.
+            let _ = tcgetpgrp(&terminal).and_then(|group| kill_process_group(group, signal));
+            Err(io::Error::from(io::ErrorKind::Interrupted).into())
+        }
+    }
+}
+
+/// Reads a line with echo disabled. Meanwhile Ctrl-C and Ctrl-\ only end the line, because their signals would kill the
+/// process before it has restored the echo.
+fn read_hidden(terminal: BorrowedFd<'_>, typed: impl BufRead, question: &str) -> io::Result<Input> {
+    let before = tcgetattr(terminal)?;
+    let (keys, mut hidden) = (&before.special_codes, before.clone());
     hidden.local_modes.remove(LocalModes::ECHO);
     hidden.local_modes.insert(LocalModes::ECHONL);
-    tcsetattr(&terminal, OptionalActions::Now, &hidden).map_err(io::Error::from)?;
-    let mut line = Zeroizing::new(String::new());
-    let read = write!(io::stderr(), "{question}").and_then(|()| terminal.read_line(&mut line));
-    tcsetattr(&terminal, OptionalActions::Now, &before).map_err(io::Error::from)?;
-    read?;
-    password::read(line.as_bytes())
+    // The two extra end-of-line keys are normally disabled, so swapping disables the signals.
+    for (signal, line_end) in [(Key::VINTR, Key::VEOL), (Key::VQUIT, Key::VEOL2)] {
+        (hidden.special_codes[signal], hidden.special_codes[line_end]) = (keys[line_end], keys[signal]);
+    }
+    tcsetattr(terminal, OptionalActions::Now, &hidden)?;
+    let input = write!(io::stderr(), "{question}").and_then(|()| read_input(typed, keys));
+    tcsetattr(terminal, OptionalActions::Now, &before)?;
+    input
+}
+
+fn read_input(typed: impl BufRead, keys: &SpecialCodes) -> io::Result<Input> {
+    // Room for a terminal's longest line: growing would leave copies that are not zeroed.
+    let mut line = Zeroizing::new(Vec::with_capacity(4096));
+    for byte in typed.bytes() {
+        match byte? {
+            key if key == keys[Key::VINTR] => return Ok(Input::Signal(Signal::INT)),
+            key if key == keys[Key::VQUIT] => return Ok(Input::Signal(Signal::QUIT)),
+            b'\n' => break,
+            byte => line.push(byte),
+        }
+    }
+    Ok(Input::Line(line))
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::fs::File;
+    use std::io::{BufReader, Read};
+
+    use super::*;
+
+    /// Types into a terminal, after checking that Ctrl-C would end the line and raise no signal.
+    struct Keyboard<'a>(&'a File, &'a [u8]);
+
+    impl Read for Keyboard<'_> {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let modes = tcgetattr(self.0)?;
+            assert!(!modes.local_modes.contains(LocalModes::ECHO));
+            assert_eq!([Key::VINTR, Key::VEOL].map(|key| modes.special_codes[key]), [0, 3]);
+            self.1.read(buffer)
+        }
+    }
+
+    #[test]
+    fn prompt_restores_the_terminal_after_ctrl_c() {
+        let terminal = File::open("/dev/ptmx").unwrap();
+        let modes = || format!("{:?}", tcgetattr(&terminal).unwrap());
+        let before = modes();
+        let enter = |keys| read_hidden(terminal.as_fd(), BufReader::new(Keyboard(&terminal, keys)), "").unwrap();
+        assert!(matches!(enter(b"sec\x03"), Input::Signal(Signal::INT)));
+        assert!(matches!(enter(b"\x1c"), Input::Signal(Signal::QUIT)));
+        assert!(matches!(enter(b"secret\nnext"), Input::Line(line) if *line == b"secret"));
+        assert_eq!(modes(), before);
+    }
 }
