@@ -289,6 +289,10 @@ impl Runner {
         let session = &mut self.session;
         match args {
             [name, database, version] if name == forward::SET_SESSION_COMMAND => {
+                assert!(
+                    !self.caller.iter().any(|it| self.inner.authorizer.acls_apply_to(it)),
+                    "a forwarded session for a client that ACLs apply to: no node has authorized its commands"
+                );
                 let database = String::from_utf8_lossy(database).into_owned();
                 session.topic = self.inner.topic(&database);
                 session.client.database = database;

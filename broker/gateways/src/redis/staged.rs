@@ -1,7 +1,10 @@
 //! Commits a batch whose new collections are [staged](redis_commands::staging).
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use model::{Error, Result};
+use redis_commands::layout::{Id, part_of};
 use redis_commands::staging::Staged;
 use tables::{BatchPause, CommandBatch, Settling, Topic};
 
@@ -15,6 +18,10 @@ const BATCH_BYTES: usize = 2 << 20;
 /// Writes the staged records and then the batch. Returns `None` after a conflict, as [`CommandBatch::decide`] does.
 pub(super) async fn commit(topic: &Topic, mut batch: CommandBatch, staged: Staged) -> Result<Option<Settling>> {
     let Staged { owners, records } = staged;
+    debug_assert!(
+        collection_ids(&records).is_subset(&collection_ids(&owners)),
+        "staged records of a collection without a hold: the sweeper could delete them before the last batch"
+    );
     let holds: Vec<_> = owners.iter().map(|(key, _)| (key.clone(), Some(key.clone()))).collect();
     write_all(topic, holds, Some(batch.now_ms() + STAGING_TTL_MS)).await?;
     let mut is_held = true;
@@ -59,4 +66,8 @@ fn pause_to_error(pause: BatchPause) -> Error {
         BatchPause::Refused(error) => error,
         _ => Error::invalid("the command's records do not fit into a batch"),
     }
+}
+
+fn collection_ids(records: &[(Bytes, Bytes)]) -> HashSet<Option<Id>> {
+    records.iter().map(|(key, _)| part_of(key)).collect()
 }

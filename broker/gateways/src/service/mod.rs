@@ -31,7 +31,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use model::Error;
-use table_api::{ApiError, Reply, Request};
+use table_api::{ApiError, Operation, Reply, Request};
 use tables::{DeclaredIndexes, Tables};
 use tokio::sync::oneshot;
 use weir_network::authentication::Caller;
@@ -140,6 +140,11 @@ impl TableService {
 
     /// [`call`](Self::call) for SQL and the console.
     pub(crate) async fn read(&self, caller: &Caller, request: &Request) -> Result<Outcome> {
+        // Even a read creates the indexes that its request declares.
+        assert!(
+            matches!(request, Request::Table(table, Operation::Get { .. } | Operation::Search(_)) if table.indexes.is_empty()),
+            "a request from SQL or the console that could change a table"
+        );
         let context = RequestContext {
             caller,
             connection: None,

@@ -44,6 +44,10 @@ impl Pages {
         }
     }
 
+    pub(super) fn is_dirty(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
     pub(super) fn allocate_sequence_number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number - 1

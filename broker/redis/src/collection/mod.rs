@@ -1,8 +1,8 @@
 //! The storage shared by hashes, lists, sets, sorted sets and streams: a head record, one record per element, and
 //! B-tree pages that order the elements.
 //!
-//! Invariant: every change to a collection writes its head, last and in the same batch. So only the head needs to be in
-//! a batch's read set.
+//! Invariant: every change to a collection's elements writes its head, last and in the same batch. So only the head
+//! needs to be in a batch's read set. A stream's consumer groups have their own root record (see `side_map`).
 //!
 //! Invariant: the other records are keyed by a collection id that is never reused. Once no head has that id, they are
 //! orphaned permanently.
@@ -179,6 +179,7 @@ impl Collection {
     /// Writes the changes. An empty collection is deleted, unless it is a stream.
     pub(crate) fn save(mut self, rows: &mut dyn Rows) -> Done {
         if !self.has_changed {
+            assert!(!self.pages.is_dirty(), "changed pages, but the head is not written");
             return Ok(());
         }
         self.pages.save(rows)?;

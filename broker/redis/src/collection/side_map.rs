@@ -114,6 +114,7 @@ impl StreamMetadataMap {
 
     pub(crate) fn save(mut self, rows: &mut dyn Rows) -> Done {
         if !self.has_changed {
+            assert!(!self.pages.is_dirty(), "changed pages, but the root is not written");
             return Ok(());
         }
         self.pages.save(rows)?;
