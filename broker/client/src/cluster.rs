@@ -22,6 +22,7 @@ use super::address::{Unreachable, dial, in_words};
 use super::connection::Connection;
 use super::error::{ClientError, ErrorCode, check_error_code, missing_entry};
 use super::{str_bytes, topic_name};
+use crate::millis;
 use node::config::HostPort;
 
 /// Applies to each address separately.
@@ -156,7 +157,7 @@ impl Cluster {
 
     /// The timeout as a request field.
     pub(super) fn timeout_ms(&self) -> i32 {
-        i32::try_from(self.options.timeout.as_millis()).unwrap_or(i32::MAX)
+        millis(self.options.timeout)
     }
 
     /// Returns a connection to any broker, preferring an open one.
@@ -238,14 +239,11 @@ impl Cluster {
 
     /// Returns a connection to the controller, or to any broker if the controller is unknown.
     pub async fn controller(&self) -> Result<Arc<Connection>, ClientError> {
-        let known = self.state.lock().await.controller;
-        let id = match known {
-            Some(id) => Some(id),
-            None => {
-                self.metadata(Some(&[]), false).await?;
-                self.state.lock().await.controller
-            }
-        };
+        let mut id = self.state.lock().await.controller;
+        if id.is_none() {
+            self.metadata(Some(&[]), false).await?;
+            id = self.state.lock().await.controller;
+        }
         match id {
             Some(id) => self.broker(id).await,
             None => self.any().await,
@@ -326,7 +324,7 @@ impl Cluster {
             _ => FindCoordinatorRequest::default().with_key(str_bytes(key)),
         };
         let response = connection.call(&request.with_key_type(key_type)).await?;
-        let subject = || format!("{prefix}{key}");
+        let subject = &format!("{prefix}{key}");
 
         check_error_code(response.error_code, &response.error_message, subject)?;
         let (id, host, port) = match response.coordinators.first() {

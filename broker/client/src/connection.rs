@@ -194,10 +194,7 @@ impl Connection {
     }
 
     async fn negotiate_versions(&self) -> Result<Versions, ClientError> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("weir"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let mut response = self.exchange(&request, 3, Duration::ZERO).await?;
+        let mut response = self.exchange(&api_versions_request(), 3, Duration::ZERO).await?;
         // An older broker responds with UNSUPPORTED_VERSION in the version 0 format (KIP-511).
         let is_old = response.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes());
         if is_old {
@@ -205,7 +202,7 @@ impl Connection {
         }
         let version = if is_old { 0 } else { 3 };
         let response = self.decode::<ApiVersionsResponse>(&mut response, ApiKey::ApiVersions as i16, version)?;
-        check_code(response.error_code, || format!("versions of {}", self.peer))?;
+        check_code(response.error_code, format_args!("versions of {}", self.peer))?;
         Ok(Versions::new(&response.api_keys))
     }
 
@@ -414,6 +411,13 @@ pub(super) fn api_name(key: i16) -> String {
         Err(_) if key == crate::streams::STREAMS_GROUP_DESCRIBE => "StreamsGroupDescribe".to_owned(),
         Err(_) => format!("API {key}"),
     }
+}
+
+/// Names this client, which needs version 3.
+pub(super) fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("weir"))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
 #[cfg(test)]

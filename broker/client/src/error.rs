@@ -214,13 +214,13 @@ impl ClientError {
 pub(super) fn check_error_code(
     code: i16,
     message: &Option<impl Deref<Target = str>>,
-    subject: impl FnOnce() -> String,
+    subject: impl fmt::Display,
 ) -> Result<(), ClientError> {
     if code == 0 {
         return Ok(());
     }
     Err(ClientError::Refused {
-        subject: subject(),
+        subject: subject.to_string(),
         code: ErrorCode(code),
         message: message.as_deref().filter(|text| !text.is_empty()).map(str::to_owned),
     })
@@ -235,6 +235,18 @@ pub(super) fn missing_entry(broker: &str, subject: &str) -> ClientError {
 }
 
 /// Like [`check_error_code`], for a response without an error message.
-pub(super) fn check_code(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+pub(super) fn check_code(code: i16, subject: impl fmt::Display) -> Result<(), ClientError> {
     check_error_code(code, &None::<String>, subject)
+}
+
+/// The entry for `subject` in the response to a request that named nothing else.
+pub(super) fn only_entry<T>(entries: Vec<T>, broker: &str, subject: impl fmt::Display) -> Result<T, ClientError> {
+    let entry = entries.into_iter().next();
+    entry.ok_or_else(|| missing_entry(broker, &subject.to_string()))
+}
+
+pub(super) fn no_leader((topic, index): &(String, i32)) -> ClientError {
+    ClientError::NoLeader {
+        subject: format!("{topic}-{index}"),
+    }
 }

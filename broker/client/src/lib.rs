@@ -55,3 +55,8 @@ fn task_result<T>(result: Result<T, JoinError>) -> Option<T> {
         Err(Err(_)) => None,
     }
 }
+
+/// A duration in the protocol's 32-bit milliseconds.
+fn millis(time: std::time::Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
+}

@@ -26,7 +26,7 @@ impl Cluster {
             .with_permission_type(ACL_FILTER_ANY);
         let response = self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, error_subject).map(|()| response)
+            check_error_code(response.error_code, &response.error_message, "ACLs").map(|()| response)
         });
         let mut rules = Vec::new();
         for resource in response.await?.resources {
@@ -62,7 +62,7 @@ impl Cluster {
         let created = self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
             let mut results = response.results.iter();
-            results.try_for_each(|it| check_error_code(it.error_code, &it.error_message, error_subject))
+            results.try_for_each(|it| check_error_code(it.error_code, &it.error_message, "ACLs"))
         });
         created.await
     }
@@ -84,14 +84,10 @@ impl Cluster {
             let deleted = self.retry(Effect::None, async || {
                 let response = self.controller().await?.call(&request).await?;
                 let mut results = response.filter_results.iter();
-                results.try_for_each(|it| check_error_code(it.error_code, &it.error_message, error_subject))
+                results.try_for_each(|it| check_error_code(it.error_code, &it.error_message, "ACLs"))
             });
             deleted.await?;
         }
         Ok(())
     }
-}
-
-fn error_subject() -> String {
-    "ACLs".to_owned()
 }

@@ -37,10 +37,10 @@ impl Cluster {
             .with_unknown_tagged_field(SURVIVOR_TAG, survivor.to_be_bytes().to_vec().into());
         self.retry(Effect::Change, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_code(response.error_code, || format!("topic {topic}"))?;
+            check_code(response.error_code, format_args!("topic {topic}"))?;
             let topics = response.replica_election_results.iter();
             for partition in topics.flat_map(|it| &it.partition_result) {
-                let subject = || format!("{topic}-{}", partition.partition_id);
+                let subject = format_args!("{topic}-{}", partition.partition_id);
                 check_error_code(partition.error_code, &partition.error_message, subject)?;
             }
             Ok(())
@@ -79,12 +79,14 @@ impl Cluster {
             .with_topics(topics.into_iter().map(topic).collect());
         self.retry(Effect::Change, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, || {
-                "the partition reassignment".to_owned()
-            })?;
+            check_error_code(
+                response.error_code,
+                &response.error_message,
+                "the partition reassignment",
+            )?;
             for topic in &response.responses {
                 for partition in &topic.partitions {
-                    let subject = || format!("{}-{}", &*topic.name, partition.partition_index);
+                    let subject = format_args!("{}-{}", &*topic.name, partition.partition_index);
                     check_error_code(partition.error_code, &partition.error_message, subject)?;
                 }
             }
@@ -109,9 +111,11 @@ impl Cluster {
             .with_topics(None);
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, || {
-                "the partition reassignments".to_owned()
-            })?;
+            check_error_code(
+                response.error_code,
+                &response.error_message,
+                "the partition reassignments",
+            )?;
             let mut ongoing = BTreeMap::new();
             for topic in response.topics {
                 for it in topic.partitions {
@@ -128,9 +132,11 @@ impl Cluster {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         self.retry(Effect::Change, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, || {
-                format!("broker {broker}")
-            })
+            check_error_code(
+                response.error_code,
+                &response.error_message,
+                format_args!("broker {broker}"),
+            )
         })
         .await
     }

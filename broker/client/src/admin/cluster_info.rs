@@ -4,10 +4,9 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, UpdateFeaturesRequest,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, Effect, Node};
-use crate::connection::{Connection, api_name};
+use crate::connection::{Connection, api_name, api_versions_request};
 use crate::error::{ClientError, check_error_code};
 use crate::str_bytes;
 
@@ -58,13 +57,13 @@ impl Cluster {
             .with_feature_updates(features.iter().map(update).collect());
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, || {
-                "the cluster's features".to_owned()
-            })?;
+            check_error_code(response.error_code, &response.error_message, "the cluster's features")?;
             response.results.iter().try_for_each(|result| {
-                check_error_code(result.error_code, &result.error_message, || {
-                    format!("feature {}", &*result.feature)
-                })
+                check_error_code(
+                    result.error_code,
+                    &result.error_message,
+                    format_args!("feature {}", &*result.feature),
+                )
             })
         })
         .await
@@ -86,9 +85,7 @@ impl Cluster {
         let mut controller = Some(metadata.controller_id.0).filter(|id| *id >= 0);
         if connection.serves(ApiKey::DescribeCluster).is_some() {
             let response = connection.call(&DescribeClusterRequest::default()).await?;
-            check_error_code(response.error_code, &response.error_message, || {
-                "the cluster".to_owned()
-            })?;
+            check_error_code(response.error_code, &response.error_message, "the cluster")?;
             id = Some(response.cluster_id.to_string());
             // Metadata reports an arbitrary broker while there is no controller.
             controller = Some(response.controller_id.0).filter(|id| *id >= 0);
@@ -122,11 +119,8 @@ impl Cluster {
 }
 
 async fn api_versions(connection: &Connection) -> Result<ApiVersionsResponse, ClientError> {
-    let mut request = ApiVersionsRequest::default();
-    if connection.version::<ApiVersionsRequest>()? >= 3 {
-        request = request
-            .with_client_software_name(StrBytes::from_static_str("weir"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+    match connection.version::<ApiVersionsRequest>()? {
+        3.. => connection.call(&api_versions_request()).await,
+        _ => connection.call(&ApiVersionsRequest::default()).await,
     }
-    connection.call(&request).await
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 
 use crate::cluster::{Cluster, Effect};
 use crate::connection::Connection;
-use crate::error::{ClientError, check_error_code, missing_entry};
+use crate::error::{ClientError, check_error_code, only_entry};
 use crate::str_bytes;
 
 const MAX_TOPICS_PER_REQUEST: usize = 1000;
@@ -175,9 +175,8 @@ impl Connection {
             .with_resources(vec![entry])
             .with_include_documentation(documentation && self.version::<DescribeConfigsRequest>()? >= 3);
         let response = self.call(&request).await?;
-        let result = response.results.first();
-        let result = result.ok_or_else(|| missing_entry(self.peer(), &resource.to_string()))?;
-        check_error_code(result.error_code, &result.error_message, || resource.to_string())?;
+        let result = only_entry(response.results, self.peer(), resource)?;
+        check_error_code(result.error_code, &result.error_message, resource)?;
         let mut entries: Vec<ConfigEntry> = (result.configs.iter())
             .map(|config| ConfigEntry {
                 name: config.name.to_string(),
@@ -214,7 +213,7 @@ impl Cluster {
         let attempt = async || self.connection_for(resource).await?.call(&request).await;
         let mut synonyms = Vec::new();
         for result in self.retry(Effect::None, attempt).await?.results {
-            check_error_code(result.error_code, &result.error_message, || resource.to_string())?;
+            check_error_code(result.error_code, &result.error_message, resource)?;
             for config in result.configs.iter().filter(|config| config.name.as_str() == name) {
                 synonyms.extend(config.synonyms.iter().map(|synonym| ConfigEntry {
                     name: synonym.name.to_string(),
@@ -268,9 +267,8 @@ impl Cluster {
         self.retry(Effect::Change, async || {
             let connection = self.connection_for(resource).await?;
             let response = connection.call(&request).await?;
-            let result = response.responses.first();
-            let result = result.ok_or_else(|| missing_entry(connection.peer(), &resource.to_string()))?;
-            check_error_code(result.error_code, &result.error_message, || resource.to_string())
+            let result = only_entry(response.responses, connection.peer(), resource)?;
+            check_error_code(result.error_code, &result.error_message, resource)
         })
         .await
     }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check_code, check_error_code, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_code, check_error_code, only_entry};
 use crate::member::{Generation, assigned_partitions};
 use crate::{str_bytes, topic_name};
 
@@ -69,7 +69,7 @@ impl Cluster {
             let response = self.retry(Effect::None, async || {
                 let connection = self.broker(node.id).await?;
                 let response = connection.call(&ListGroupsRequest::default()).await?;
-                check_code(response.error_code, || format!("the groups of broker {}", node.id))?;
+                check_code(response.error_code, format_args!("the groups of broker {}", node.id))?;
                 Ok(response)
             });
             let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
@@ -94,9 +94,7 @@ impl Cluster {
             let connection = self.coordinator(name).await?;
             if connection.serves(ApiKey::ConsumerGroupDescribe).is_some() {
                 match self.consumer_group(name).await {
-                    Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
-                    // The consumer group protocol is disabled.
-                    Err(error) if error.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => {}
+                    Err(error) if error.code().is_some_and(|code| is_other_group_type(code.0)) => {}
                     response => return response,
                 }
             }
@@ -105,13 +103,10 @@ impl Cluster {
             }
             let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(str_bytes(name))]);
             let response = connection.call(&request).await?;
-            let found = response
-                .groups
-                .first()
-                .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check_error_code(found.error_code, &found.error_message, || format!("group {name}"))?;
+            let found = only_entry(response.groups, connection.peer(), name)?;
+            check_error_code(found.error_code, &found.error_message, format_args!("group {name}"))?;
             if found.group_state.as_str() == "Dead" {
-                check_code(ErrorCode::GROUP_ID_NOT_FOUND.0, || format!("group {name}"))?;
+                check_code(ErrorCode::GROUP_ID_NOT_FOUND.0, format_args!("group {name}"))?;
             }
             let members = found.members.iter().map(|member| GroupMember {
                 id: member.member_id.to_string(),
@@ -135,11 +130,8 @@ impl Cluster {
         let connection = self.coordinator(name).await?;
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(str_bytes(name))]);
         let response = connection.call(&request).await?;
-        let found = response
-            .groups
-            .first()
-            .ok_or_else(|| missing_entry(connection.peer(), name))?;
-        check_error_code(found.error_code, &found.error_message, || format!("group {name}"))?;
+        let found = only_entry(response.groups, connection.peer(), name)?;
+        check_error_code(found.error_code, &found.error_message, format_args!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
@@ -180,14 +172,17 @@ impl Cluster {
             let response = connection.call(&request).await?;
             let mut committed = BTreeMap::new();
             let mut insert = |(topic, partition): (&str, i32), offset: i64, metadata: Option<&str>, code: i16| {
-                check_code(code, || format!("the offset of group {group} for {topic}-{partition}"))?;
+                check_code(
+                    code,
+                    format_args!("the offset of group {group} for {topic}-{partition}"),
+                )?;
                 if offset >= 0 {
                     let metadata = metadata.unwrap_or_default().to_owned();
                     committed.insert((topic.to_owned(), partition), Committed { offset, metadata });
                 }
                 Ok::<(), ClientError>(())
             };
-            check_code(response.error_code, || format!("the offsets of group {group}"))?;
+            check_code(response.error_code, format_args!("the offsets of group {group}"))?;
             for topic in &response.topics {
                 for it in &topic.partitions {
                     let at = (topic.name.as_str(), it.partition_index);
@@ -195,7 +190,7 @@ impl Cluster {
                 }
             }
             for found in &response.groups {
-                check_code(found.error_code, || format!("the offsets of group {group}"))?;
+                check_code(found.error_code, format_args!("the offsets of group {group}"))?;
                 for topic in &found.topics {
                     for it in &topic.partitions {
                         let at = (topic.name.as_str(), it.partition_index);
@@ -272,7 +267,7 @@ impl Cluster {
                 for partition in &topic.partitions {
                     let code = ErrorCode(partition.error_code);
                     if code.is_refused_for_now() {
-                        check_code(partition.error_code, || format!("group {group}"))?;
+                        check_code(partition.error_code, format_args!("group {group}"))?;
                     }
                     let outcome = if code.0 == 0 { Ok(()) } else { Err(code) };
                     outcomes.insert((topic.name.to_string(), partition.partition_index), outcome);
@@ -289,12 +284,14 @@ impl Cluster {
             let connection = self.coordinator(name).await?;
             let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(str_bytes(name))]);
             let response = connection.call(&request).await?;
-            let result = response
-                .results
-                .first()
-                .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check_code(result.error_code, || format!("group {name}"))
+            let result = only_entry(response.results, connection.peer(), name)?;
+            check_code(result.error_code, format_args!("group {name}"))
         })
         .await
     }
+}
+
+/// Whether a describe API failed because it knows no such group, or because its group type is disabled.
+pub(super) fn is_other_group_type(code: i16) -> bool {
+    [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&ErrorCode(code))
 }

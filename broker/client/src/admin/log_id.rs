@@ -9,7 +9,7 @@ use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
 
 use super::Topic;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check_code};
+use crate::error::{ClientError, check_code, no_leader};
 use crate::topic_name;
 
 impl Topic {
@@ -84,14 +84,12 @@ impl Cluster {
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_topics(vec![entry]);
-        let subject = || format!("{topic}-{index}");
+        let partition = (topic.to_owned(), index);
         self.retry(Effect::None, async || {
-            let no_leader = || ClientError::NoLeader { subject: subject() };
-            let leader = self.leaders(&[topic]).await?.remove(&(topic.to_owned(), index));
-            let response = self.broker(leader.ok_or_else(no_leader)?).await?.call(&request).await?;
+            let response = self.leader_of(&partition).await?.call(&request).await?;
             let found = response.topics.iter().flat_map(|it| &it.partitions).next();
-            let found = found.ok_or_else(no_leader)?;
-            check_code(found.error_code, subject)?;
+            let found = found.ok_or_else(|| no_leader(&partition))?;
+            check_code(found.error_code, format_args!("{topic}-{index}"))?;
             Ok(Some(found.end_offset).filter(|end| *end >= 0))
         })
         .await

@@ -1,13 +1,14 @@
 //! ListOffsets 1–10 for many partitions, grouped by leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check_code, missing_entry};
-use crate::topic_name;
+use crate::error::{ClientError, check_code, missing_entry, no_leader};
+use crate::{Connection, topic_name};
 
 const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
@@ -106,12 +107,18 @@ impl Cluster {
         let mut leaders = BTreeMap::new();
         for topic in &response.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-            check_code(topic.error_code, || format!("topic {name}"))?;
+            check_code(topic.error_code, format_args!("topic {name}"))?;
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
                 leaders.insert((name.clone(), partition.partition_index), partition.leader_id.0);
             }
         }
         Ok(leaders)
+    }
+
+    /// A connection to the partition's current leader.
+    pub(super) async fn leader_of(&self, partition: &TopicPartition) -> Result<Arc<Connection>, ClientError> {
+        let leader = self.leaders(&[&partition.0]).await?.remove(partition);
+        self.broker(leader.ok_or_else(|| no_leader(partition))?).await
     }
 
     /// Groups the partitions by their current leader. Also returns those that have none.
@@ -179,25 +186,19 @@ impl Cluster {
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let name = topic.name.to_string();
-                let checked = check_code(partition.error_code, || format!("{name}-{}", partition.partition_index));
+                let checked = check_code(
+                    partition.error_code,
+                    format_args!("{name}-{}", partition.partition_index),
+                );
                 let offset = checked.map(|()| Some(partition.offset).filter(|offset| *offset >= 0));
                 found.insert((name, partition.partition_index), offset);
             }
         }
-        for (partition, _) in queries {
+        for (partition @ (topic, index), _) in queries {
             if !found.contains_key(partition) {
-                return Err(missing_entry(
-                    connection.peer(),
-                    &format!("{}-{}", partition.0, partition.1),
-                ));
+                return Err(missing_entry(connection.peer(), &format!("{topic}-{index}")));
             }
         }
         Ok(found)
-    }
-}
-
-pub(super) fn no_leader(partition: &TopicPartition) -> ClientError {
-    ClientError::NoLeader {
-        subject: format!("{}-{}", partition.0, partition.1),
     }
 }

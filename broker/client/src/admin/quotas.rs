@@ -18,7 +18,7 @@ impl Cluster {
         let response = self
             .retry(Effect::None, async || {
                 let response = self.any().await?.call(&DescribeClientQuotasRequest::default()).await?;
-                check_error_code(response.error_code, &response.error_message, || "quotas".to_owned())?;
+                check_error_code(response.error_code, &response.error_message, "quotas")?;
                 Ok(response)
             })
             .await?;
@@ -56,7 +56,7 @@ impl Cluster {
             // Use the same broker as `quotas()`: it applies the change before it responds.
             let response = self.any().await?.call(&request).await?;
             let mut entries = response.entries.iter();
-            entries.try_for_each(|it| check_error_code(it.error_code, &it.error_message, || "quotas".to_owned()))
+            entries.try_for_each(|it| check_error_code(it.error_code, &it.error_message, "quotas"))
         })
         .await
     }

@@ -22,7 +22,7 @@ impl Cluster {
             .with_unknown_tagged_field(REBALANCE_TAG, encode(&query).into());
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, error_subject)?;
+            check_error_code(response.error_code, &response.error_message, "the rebalance")?;
             Ok(decode_report(&response.unknown_tagged_fields))
         })
         .await
@@ -36,15 +36,11 @@ impl Cluster {
         // Both commands are idempotent.
         self.retry(Effect::None, async || {
             let response = self.controller().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, error_subject)?;
+            check_error_code(response.error_code, &response.error_message, "the rebalance")?;
             Ok(decode_report(&response.unknown_tagged_fields))
         })
         .await
     }
-}
-
-fn error_subject() -> String {
-    "the rebalance".to_owned()
 }
 
 fn decode_report(fields: &BTreeMap<i32, Bytes>) -> Option<Report> {

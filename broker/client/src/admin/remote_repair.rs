@@ -29,24 +29,21 @@ impl Cluster {
             Some((topic, index)) => format!("{topic}-{index}"),
             None => "the remote store".to_owned(),
         };
-        let no_leader = || ClientError::NoLeader { subject: subject() };
+
         // A repair is idempotent.
         let attempt = async || {
             let broker = match &partition {
-                Some(partition) => {
-                    let leader = self.leaders(&[&partition.0]).await?.remove(partition);
-                    self.broker(leader.ok_or_else(no_leader)?).await?
-                }
+                Some(partition) => self.leader_of(partition).await?,
                 None => self.controller().await?,
             };
             let response = broker.call(&message).await?;
-            check_code(response.error_code, subject)?;
+            check_code(response.error_code, subject())?;
             match response
                 .unknown_tagged_fields
                 .get(&REMOTE_REPAIR_TAG)
                 .and_then(|it| decode(it))
             {
-                Some(Reply::NotLeader) => Err(no_leader()),
+                Some(Reply::NotLeader) => Err(ClientError::NoLeader { subject: subject() }),
                 reply => Ok(reply),
             }
         };

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::groups::{GroupDescription, GroupMember};
+use super::groups::{GroupDescription, GroupMember, is_other_group_type};
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry, only_entry};
 use crate::reader::{DecodeError, Reader};
 use crate::{str_bytes, topic_name};
 
@@ -48,12 +48,11 @@ impl Cluster {
             return Ok(None);
         }
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(str_bytes(name))]);
-        let found = connection.call(&request).await?.groups.into_iter().next();
-        let found = found.ok_or_else(|| missing_entry(connection.peer(), name))?;
-        if [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&ErrorCode(found.error_code)) {
+        let found = only_entry(connection.call(&request).await?.groups, connection.peer(), name)?;
+        if is_other_group_type(found.error_code) {
             return Ok(None);
         }
-        check_error_code(found.error_code, &found.error_message, || format!("group {name}"))?;
+        check_error_code(found.error_code, &found.error_message, format_args!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
@@ -92,7 +91,7 @@ impl Cluster {
             });
             let found = response.await?;
             let found = found.ok_or_else(|| missing_entry(connection.peer(), group))?;
-            let subject = || format!("the offsets of group {group}");
+            let subject = &format!("the offsets of group {group}");
             check_error_code(found.error_code, &found.error_message, subject)?;
             Ok(found.offsets)
         })
@@ -121,7 +120,7 @@ impl Cluster {
         // Setting offsets is idempotent.
         self.retry(Effect::None, async || {
             let response = self.coordinator(group).await?.call(&request).await?;
-            let subject = || format!("group {group}");
+            let subject = &format!("group {group}");
             check_error_code(response.error_code, &response.error_message, subject)?;
             let mut outcomes = BTreeMap::new();
             for topic in &response.responses {

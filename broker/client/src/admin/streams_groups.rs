@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::groups::{GroupDescription, GroupMember};
+use super::groups::{GroupDescription, GroupMember, is_other_group_type};
 use super::offsets::TopicPartition;
 use crate::cluster::Cluster;
-use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry};
+use crate::error::{ClientError, check_error_code, only_entry};
 use crate::streams::{DescribedMember, DescribedSubtopology, StreamsGroupDescribeRequest};
 
 impl Cluster {
@@ -20,14 +20,11 @@ impl Cluster {
             group_ids: vec![name.into()],
             include_authorized_operations: false,
         };
-        let found = connection.call(&request).await?.groups.into_iter().next();
-        let found = found.ok_or_else(|| missing_entry(connection.peer(), name))?;
-        let subject = || format!("group {name}");
-        let not_found = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION];
-        match check_error_code(found.error_code, &found.error_message, subject) {
-            Err(error) if error.code().is_some_and(|code| not_found.contains(&code)) => return Ok(None),
-            checked => checked?,
+        let found = only_entry(connection.call(&request).await?.groups, connection.peer(), name)?;
+        if is_other_group_type(found.error_code) {
+            return Ok(None);
         }
+        check_error_code(found.error_code, &found.error_message, format_args!("group {name}"))?;
         let subtopologies = found.topology.and_then(|it| it.subtopologies).unwrap_or_default();
         let existing = self.partitions().await?;
         let members = found.members.iter().map(|member| GroupMember {

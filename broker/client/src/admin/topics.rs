@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check_code, check_error_code, missing_entry};
+use crate::error::{ClientError, ErrorCode, check_code, check_error_code, only_entry};
 use crate::{str_bytes, topic_name};
 
 /// A topic to be created.
@@ -85,11 +85,12 @@ impl Cluster {
         self.retry(effect, async || {
             let connection = self.controller().await?;
             let response = connection.call(&request).await?;
-            let result = response.topics.first();
-            let result = result.ok_or_else(|| missing_entry(connection.peer(), &topic.name))?;
-            check_error_code(result.error_code, &result.error_message, || {
-                format!("topic {}", topic.name)
-            })?;
+            let result = only_entry(response.topics, connection.peer(), &topic.name)?;
+            check_error_code(
+                result.error_code,
+                &result.error_message,
+                format_args!("topic {}", topic.name),
+            )?;
             Ok(CreatedTopic {
                 id: result.topic_id,
                 partitions: Some(result.num_partitions).filter(|count| *count > 0),
@@ -117,11 +118,8 @@ impl Cluster {
                 _ => request.with_topic_names(vec![topic_name(name)]),
             };
             let response = connection.call(&request).await?;
-            let result = response
-                .responses
-                .first()
-                .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check_error_code(result.error_code, &result.error_message, || format!("topic {name}"))
+            let result = only_entry(response.responses, connection.peer(), name)?;
+            check_error_code(result.error_code, &result.error_message, format_args!("topic {name}"))
         })
         .await
     }
@@ -139,11 +137,8 @@ impl Cluster {
         self.retry(Effect::Change, async || {
             let connection = self.controller().await?;
             let response = connection.call(&request).await?;
-            let result = response
-                .results
-                .first()
-                .ok_or_else(|| missing_entry(connection.peer(), name))?;
-            check_error_code(result.error_code, &result.error_message, || format!("topic {name}"))
+            let result = only_entry(response.results, connection.peer(), name)?;
+            check_error_code(result.error_code, &result.error_message, format_args!("topic {name}"))
         })
         .await
     }
@@ -192,9 +187,8 @@ impl Cluster {
     async fn topic_metadata(&self, name: &str, create: bool) -> Result<Topic, ClientError> {
         self.retry(Effect::None, async || {
             let response = self.metadata(Some(&[name]), create).await?;
-            let found = response.topics.into_iter().next();
-            let found = found.ok_or_else(|| missing_entry("the broker", name))?;
-            check_code(found.error_code, || format!("topic {name}"))?;
+            let found = only_entry(response.topics, "the broker", name)?;
+            check_code(found.error_code, format_args!("topic {name}"))?;
             Ok(Topic {
                 name: name.to_owned(),
                 ..convert_topic(found)

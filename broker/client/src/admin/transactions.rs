@@ -9,9 +9,9 @@ use kafka_protocol::messages::{
     WriteTxnMarkersRequest,
 };
 
-use super::offsets::{TopicPartition, no_leader};
+use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check_code, check_error_code, missing_entry};
+use crate::error::{ClientError, check_code, check_error_code, missing_entry, no_leader};
 use crate::{str_bytes, topic_name};
 
 const MAX_PARTITIONS_PER_REQUEST: usize = 100;
@@ -63,9 +63,10 @@ impl Cluster {
         for node in self.nodes().await {
             let response = self.retry(Effect::None, async || {
                 let response = self.broker(node.id).await?.call(&request).await?;
-                check_code(response.error_code, || {
-                    format!("the transactions of broker {}", node.id)
-                })?;
+                check_code(
+                    response.error_code,
+                    format_args!("the transactions of broker {}", node.id),
+                )?;
                 Ok(response)
             });
             listed.extend(response.await?.transaction_states.iter().map(|it| ListedTransaction {
@@ -86,7 +87,7 @@ impl Cluster {
             let connection = self.transaction_coordinator(id).await?;
             let found = connection.call(&request).await?.transaction_states.pop();
             let found = found.ok_or_else(|| missing_entry(connection.peer(), id))?;
-            check_code(found.error_code, || format!("transactional id {id}"))?;
+            check_code(found.error_code, format_args!("transactional id {id}"))?;
             let topics = found.topics.iter();
             let partitions = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic.to_string(), *index)));
             let mut partitions: Vec<_> = partitions.collect();
@@ -110,7 +111,7 @@ impl Cluster {
             .with_transaction_timeout_ms(timeout_ms);
         self.retry(Effect::Change, async || {
             let response = self.transaction_coordinator(id).await?.call(&request).await?;
-            check_code(response.error_code, || format!("transactional id {id}"))
+            check_code(response.error_code, format_args!("transactional id {id}"))
         })
         .await
     }
@@ -143,9 +144,11 @@ impl Cluster {
             for topic in self.broker(leader).await?.call(&request).await?.topics {
                 for response in topic.partitions {
                     let partition = (topic.name.to_string(), response.partition_index);
-                    check_error_code(response.error_code, &response.error_message, || {
-                        format!("the producers of {}-{}", partition.0, partition.1)
-                    })?;
+                    check_error_code(
+                        response.error_code,
+                        &response.error_message,
+                        format_args!("the producers of {}-{}", partition.0, partition.1),
+                    )?;
                     let writing = response
                         .active_producers
                         .iter()
@@ -166,7 +169,7 @@ impl Cluster {
     /// Writes an abort marker to one partition, bypassing the transaction coordinator.
     pub async fn abort_in_partition(&self, open: &OpenTransaction) -> Result<(), ClientError> {
         let (topic, index) = &open.partition;
-        let subject = || format!("the marker for {topic}-{index}");
+        let subject = &format!("the marker for {topic}-{index}");
         let topics = WritableTxnMarkerTopic::default()
             .with_name(topic_name(topic))
             .with_partition_indexes(vec![*index]);
@@ -178,13 +181,11 @@ impl Cluster {
             .with_topics(vec![topics]);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         self.retry(Effect::Change, async || {
-            let leaders = self.leaders(&[topic]).await?;
-            let leader = leaders.get(&open.partition).ok_or_else(|| no_leader(&open.partition))?;
-            let connection = self.broker(*leader).await?;
+            let connection = self.leader_of(&open.partition).await?;
             let mut response = connection.call(&request).await?;
             let marker = response.markers.pop();
             let result = marker.and_then(|mut it| it.topics.pop()?.partitions.pop());
-            let result = result.ok_or_else(|| missing_entry(connection.peer(), &subject()))?;
+            let result = result.ok_or_else(|| missing_entry(connection.peer(), subject))?;
             check_code(result.error_code, subject)
         })
         .await

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScr
 use security::sasl::{Hash, new_salt};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check_error_code, missing_entry};
+use crate::error::{ClientError, check_error_code, missing_entry, only_entry};
 use crate::str_bytes;
 
 /// Weir's tagged field of DescribeUserScramCredentials. It is empty in a request, and has the encrypted credentials in the response.
@@ -39,13 +39,13 @@ impl Cluster {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let attempt = async || {
             let response = self.any().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, || "users".to_owned())?;
+            check_error_code(response.error_code, &response.error_message, "users")?;
             Ok(response.results)
         };
         let mut users = Vec::new();
         for result in self.retry(Effect::None, attempt).await? {
             let name = result.user.to_string();
-            check_error_code(result.error_code, &result.error_message, || format!("user {name}"))?;
+            check_error_code(result.error_code, &result.error_message, format_args!("user {name}"))?;
             let infos = result.credential_infos.iter();
             let known = infos.filter_map(|it| Some((Hash::with_id(it.mechanism)?, it.iterations.unsigned_abs())));
             let mut credentials: Vec<_> = known.collect();
@@ -63,7 +63,7 @@ impl Cluster {
             .with_unknown_tagged_field(SEALED_USERS_TAG, Bytes::new());
         let attempt = async || {
             let mut response = self.any().await?.call(&request).await?;
-            check_error_code(response.error_code, &response.error_message, || "users".to_owned())?;
+            check_error_code(response.error_code, &response.error_message, "users")?;
             let sealed = response.unknown_tagged_fields.remove(&SEALED_USERS_TAG);
             sealed.ok_or_else(|| {
                 missing_entry(
@@ -101,13 +101,10 @@ impl Cluster {
     /// change their own password.
     async fn alter_user(&self, user: &str, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
         self.retry(Effect::Change, async || {
-            let subject = || format!("user {user}");
+            let subject = &format!("user {user}");
             let broker = self.any().await?;
             let response = broker.call(request).await?;
-            let result = response
-                .results
-                .first()
-                .ok_or_else(|| missing_entry(broker.peer(), &subject()))?;
+            let result = only_entry(response.results, broker.peer(), subject)?;
             check_error_code(result.error_code, &result.error_message, subject)
         })
         .await

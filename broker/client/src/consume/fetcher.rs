@@ -21,8 +21,8 @@ use super::decode::{DecodeFailure, Decoded, decode, valid_batches};
 use super::{FetchOptions, MAX_DECODING, MAX_WAITING};
 use crate::admin::TopicPartition;
 use crate::cluster::{Cluster, Delay};
-use crate::error::{ClientError, ErrorCode, check_code};
-use crate::{task_result, topic_name};
+use crate::error::{ClientError, ErrorCode, check_code, no_leader};
+use crate::{millis, task_result, topic_name};
 
 const PARTITION_DISCOVERY_INTERVAL: Duration = Duration::from_secs(3);
 /// The delay before leaders are looked up again.
@@ -177,9 +177,7 @@ impl Consumer {
             self.decoding.pop_front();
         }
     }
-}
 
-impl Consumer {
     fn start_decoding(&mut self, fetched: FetchedBatches) {
         if !self.failed.contains(&fetched.partition) {
             self.decoding.push_back(DecodeJob::start(fetched));
@@ -190,17 +188,13 @@ impl Consumer {
 impl DecodeJob {
     fn start(fetched: FetchedBatches) -> Self {
         let (sender, chunks) = mpsc::channel(MAX_BUFFERED_CHUNKS);
-        let FetchedBatches {
-            partition,
-            bytes,
-            offset,
-            end,
-            aborted,
-        } = fetched;
+
         let take = move |piece| sender.blocking_send(piece).is_ok();
-        let task = tokio::task::spawn_blocking(move || decode(&bytes, offset, end, &aborted, take));
+        let task = tokio::task::spawn_blocking(move || {
+            decode(&fetched.bytes, fetched.offset, fetched.end, &fetched.aborted, take)
+        });
         DecodeJob {
-            partition,
+            partition: fetched.partition,
             chunks,
             task,
         }
@@ -348,10 +342,8 @@ impl Fetcher {
         let mut topics: Vec<&str> = positions.keys().map(|(topic, _)| topic.as_str()).collect();
         topics.dedup();
         let leaders = self.cluster.leaders(&topics).await?;
-        if let Some((topic, partition)) = positions.keys().find(|it| !leaders.contains_key(*it)) {
-            return Err(ClientError::NoLeader {
-                subject: format!("{topic}-{partition}"),
-            });
+        if let Some(partition) = positions.keys().find(|it| !leaders.contains_key(*it)) {
+            return Err(no_leader(partition));
         }
         let mut by_leader: BTreeMap<i32, Positions> = BTreeMap::new();
         for (partition, position) in std::mem::take(positions) {
@@ -445,7 +437,7 @@ impl Fetcher {
             position.next = start;
             return Ok(());
         }
-        check_code(data.error_code, || format!("{}-{}", partition.0, partition.1))?;
+        check_code(data.error_code, format_args!("{}-{}", partition.0, partition.1))?;
         let bytes = data.records.unwrap_or_default();
         if bytes.is_empty() {
             return Ok(());
@@ -517,14 +509,14 @@ impl Fetcher {
         let max_wait = self.options.max_wait;
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX))
+            .with_max_wait_ms(millis(max_wait))
             .with_min_bytes(1)
             .with_max_bytes(self.options.max_bytes)
             .with_isolation_level(i8::from(self.options.committed))
             .with_session_epoch(-1)
             .with_topics(topics);
         let response = connection.call_within(&request, max_wait).await?;
-        check_code(response.error_code, || format!("a fetch from broker {leader}"))?;
+        check_code(response.error_code, format_args!("a fetch from broker {leader}"))?;
         let mut data = Vec::new();
         for topic in response.responses {
             let name = topic.topic.to_string();

@@ -26,6 +26,7 @@ use super::admin::TopicPartition;
 use super::cluster::Cluster;
 use super::error::{ClientError, ErrorCode, check_code};
 use super::str_bytes;
+use crate::millis;
 use assign::{ASSIGNORS, assign};
 pub(super) use protocol::decode_assignment as assigned_partitions;
 
@@ -142,9 +143,10 @@ impl Member {
             .await?;
         for ((topic, partition), outcome) in outcomes {
             if let Err(code) = outcome {
-                check_code(code.0, || {
-                    format!("the offset of group {} for {topic}-{partition}", self.group)
-                })?;
+                check_code(
+                    code.0,
+                    format_args!("the offset of group {} for {topic}-{partition}", self.group),
+                )?;
             }
         }
         Ok(())
@@ -165,7 +167,7 @@ impl Member {
             _ => request.with_member_id(str_bytes(&generation.member)),
         };
         let response = connection.call(&request).await?;
-        check_code(response.error_code, || format!("group {}", self.group))
+        check_code(response.error_code, format_args!("group {}", self.group))
     }
 
     fn group_id(&self) -> GroupId {
@@ -195,7 +197,7 @@ impl Member {
                 number: joined.generation_id,
             });
         }
-        check_code(joined.error_code, || format!("group {}", self.group))?;
+        check_code(joined.error_code, format_args!("group {}", self.group))?;
         let assignor = joined
             .protocol_name
             .as_ref()
@@ -217,7 +219,7 @@ impl Member {
                 .with_protocol_name(Some(str_bytes(&assignor)));
         }
         let response = connection.call_within(&request, REBALANCE_TIMEOUT).await?;
-        check_code(response.error_code, || format!("group {}", self.group))?;
+        check_code(response.error_code, format_args!("group {}", self.group))?;
         Ok(protocol::decode_assignment(&response.assignment).unwrap_or_default())
     }
 
@@ -281,7 +283,7 @@ impl Member {
 
 async fn send_heartbeat(cluster: &Cluster, group: &str, request: &HeartbeatRequest) -> Result<(), ClientError> {
     let response = cluster.coordinator(group).await?.call(request).await?;
-    check_code(response.error_code, || format!("group {group}"))
+    check_code(response.error_code, format_args!("group {group}"))
 }
 
 async fn has_new_partitions(cluster: &Cluster, counted: &BTreeMap<String, i32>) -> bool {
@@ -292,8 +294,4 @@ async fn has_new_partitions(cluster: &Cluster, counted: &BTreeMap<String, i32>) 
     let now = cluster.partition_counts(&topics).await.unwrap_or_default();
     now.iter()
         .any(|(topic, count)| counted.get(topic).is_some_and(|before| before < count))
-}
-
-fn millis(time: Duration) -> i32 {
-    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
 }

@@ -70,7 +70,7 @@ fn encode_versioned(message: &impl Encodable) -> Bytes {
     bytes.put_i16(VERSION);
     message
         .encode(&mut bytes, VERSION)
-        .expect("names are shorter than 32 KiB, and nothing of a later version is set");
+        .expect("names are shorter than 32 KiB, and no field of a later version is set");
     bytes.freeze()
 }
 

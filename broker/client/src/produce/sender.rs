@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProducerId};
 use rand::RngExt;
 use storage::compression::Codec;
+use storage::record_batch::BatchError;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -221,7 +223,7 @@ impl Producer {
             let state = usize::try_from(partition)
                 .ok()
                 .and_then(|index| self.partitions.get_mut(index));
-            let state = state.expect("only partitions that are there are sent to");
+            let state = state.expect("batches are sent only to known partitions");
             state.is_in_flight = false;
             match result {
                 Ok(first) => {
@@ -301,7 +303,7 @@ async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdAndEpoch, Clien
     cluster
         .retry(Effect::None, async || {
             let response = cluster.any().await?.call(&request).await?;
-            check_code(response.error_code, || "the producer id request".to_owned())?;
+            check_code(response.error_code, "the producer id request")?;
             Ok(ProducerIdAndEpoch {
                 id: response.producer_id.0,
                 epoch: response.producer_epoch,
@@ -317,19 +319,28 @@ async fn send_batches(
     leader: i32,
     batches: Vec<(i32, SealedBatch)>,
 ) -> Vec<BatchResult> {
-    let (built, batches) = match encode_batches(options.codec, batches).await {
-        Ok(built) => built,
-        Err(outcomes) => return outcomes,
+    let Some((built, batches)) = encode_batches(options.codec, batches).await else {
+        return Vec::new();
     };
-    let responses = send_produce(cluster, options, topic, leader, built).await;
+    let responses = match built {
+        Ok(built) => send_produce(cluster, options, topic, leader, built).await,
+        Err(error) => Err(ClientError::Protocol {
+            broker: "cannot build a batch".to_owned(),
+            reason: error.to_string(),
+        }),
+    };
     let outcome = |(partition, batch): (i32, SealedBatch)| {
         let result = match &responses {
             Ok(responses) => match responses.get(&partition) {
                 None => Err(missing_entry("the leader", &format!("{topic}-{partition}"))),
                 // An earlier attempt succeeded, but its offset is unknown.
-                Some(response) if ErrorCode(response.code) == ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
-                Some(response) => check_error_code(response.code, &response.message, || format!("{topic}-{partition}"))
-                    .map(|()| Some(response.first_offset).filter(|offset| *offset >= 0)),
+                Some(response) if ErrorCode(response.error_code) == ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
+                Some(response) => {
+                    let of_record = || response.record_errors.first()?.batch_index_error_message.as_deref();
+                    let message = response.error_message.as_deref().or_else(of_record);
+                    check_error_code(response.error_code, &message, format_args!("{topic}-{partition}"))
+                        .map(|()| Some(response.base_offset).filter(|offset| *offset >= 0))
+                }
             },
             Err(error) => Err(error.clone()),
         };
@@ -342,47 +353,16 @@ async fn send_batches(
     batches.into_iter().map(outcome).collect()
 }
 
-/// The leader's response for a batch.
-#[derive(Debug)]
-struct PartitionResponse {
-    code: i16,
-    message: Option<String>,
-    /// −1 if unknown.
-    first_offset: i64,
-}
-
 type Batches = Vec<(i32, SealedBatch)>;
 
 /// Encodes the batches, on a blocking thread if they need compression.
-async fn encode_batches(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Batches), Vec<BatchResult>> {
-    let work = move || {
-        let built: Result<Vec<_>, String> = (batches.iter())
-            .map(|(partition, batch)| {
-                Ok((
-                    *partition,
-                    batch.builder.try_build().map_err(|error| error.to_string())?,
-                ))
-            })
-            .collect();
-        (built, batches)
-    };
-    let (built, batches) = match codec {
-        Codec::None => work(),
-        _ => task_result(tokio::task::spawn_blocking(work).await).ok_or_else(Vec::new)?,
-    };
-    match built {
-        Ok(built) => Ok((built, batches)),
-        Err(reason) => Err(batches
-            .into_iter()
-            .map(|(partition, batch)| BatchResult {
-                partition,
-                batch,
-                result: Err(ClientError::Protocol {
-                    broker: "cannot build a batch".to_owned(),
-                    reason: reason.clone(),
-                }),
-            })
-            .collect()),
+/// Returns `None` if the runtime is shutting down.
+async fn encode_batches(codec: Codec, batches: Batches) -> Option<(Result<Vec<(i32, Bytes)>, BatchError>, Batches)> {
+    let build = |(partition, batch): &(i32, SealedBatch)| Ok((*partition, batch.builder.try_build()?));
+    let work = move || (batches.iter().map(build).collect(), batches);
+    match codec {
+        Codec::None => Some(work()),
+        _ => task_result(tokio::task::spawn_blocking(work).await),
     }
 }
 
@@ -392,7 +372,7 @@ async fn send_produce(
     topic: &str,
     leader: i32,
     batches: Vec<(i32, Bytes)>,
-) -> Result<BTreeMap<i32, PartitionResponse>, ClientError> {
+) -> Result<BTreeMap<i32, PartitionProduceResponse>, ClientError> {
     let connection = match leader {
         0.. => cluster.broker(leader).await?,
         _ => cluster.any().await?,
@@ -416,32 +396,13 @@ async fn send_produce(
         .with_topic_data(vec![topic_data]);
     if options.acks == Acks::None {
         connection.send(&request).await?;
-        let assumed_ok = || PartitionResponse {
-            code: 0,
-            message: None,
-            first_offset: -1,
-        };
-        return Ok(partitions
-            .into_iter()
-            .map(|partition| (partition, assumed_ok()))
-            .collect());
+        let assumed_ok = |partition| (partition, PartitionProduceResponse::default().with_base_offset(-1));
+        return Ok(partitions.into_iter().map(assumed_ok).collect());
     }
     let response = connection.call_within(&request, cluster.timeout()).await?;
     let results = response
         .responses
         .into_iter()
         .flat_map(|topic| topic.partition_responses);
-    let to_string = |message: Option<kafka_protocol::protocol::StrBytes>| message.map(|text| text.to_string());
-    Ok(results
-        .map(|result| {
-            let first = result.record_errors.into_iter().next();
-            let first = first.and_then(|error| to_string(error.batch_index_error_message));
-            let response = PartitionResponse {
-                code: result.error_code,
-                message: to_string(result.error_message).or(first),
-                first_offset: result.base_offset,
-            };
-            (result.index, response)
-        })
-        .collect())
+    Ok(results.map(|result| (result.index, result)).collect())
 }
