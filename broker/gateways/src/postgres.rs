@@ -62,8 +62,7 @@ async fn handshake(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Cal
         let (minor, settings) = match Opening::of(&read_length_prefixed(stream).await?) {
             Some(Opening::Start { minor, settings }) => (minor, settings),
             Some(Opening::Tls | Opening::Gss) => {
-                stream.write_all(b"N").await?;
-                stream.flush().await?;
+                send(stream, b"N").await?;
                 continue;
             }
             Some(Opening::Cancel(key)) => {

@@ -3,7 +3,7 @@
 use client::Cluster;
 use node::metadata::rebalance::{BrokerChange, Preview, Query, Share};
 
-use crate::findings::broker_problem;
+use crate::findings::new_finding;
 use crate::{Facts, Finding, Severity, human_bytes};
 
 /// Asks the controller for a rebalance preview, because the controller also knows tie-breakers, racks and disk space.
@@ -21,11 +21,8 @@ pub async fn balance_finding(cluster: &Cluster, facts: &Facts) -> Option<Finding
     let is_handled = report.continuous || report.job.is_some_and(|job| job.is_running());
     let preview = report.preview.filter(|preview| preview.lopsided && !is_handled)?;
     let step = "run `weir cluster rebalance --dry-run` to see the plan, then `weir cluster rebalance`";
-    Some(Finding {
-        severity: Severity::Warning,
-        broker: None,
-        ..broker_problem("unbalanced", 0, describe_imbalance(&preview), step)
-    })
+    let detail = describe_imbalance(&preview);
+    Some(new_finding(Severity::Warning, "unbalanced", None, detail, step))
 }
 
 fn describe_imbalance(preview: &Preview) -> String {

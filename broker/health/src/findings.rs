@@ -117,7 +117,7 @@ pub fn cluster_findings(facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-fn new_finding(
+pub(crate) fn new_finding(
     severity: Severity,
     kind: &str,
     broker: Option<i32>,

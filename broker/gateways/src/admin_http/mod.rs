@@ -55,14 +55,8 @@ impl fmt::Display for ReadinessReport {
             None => writeln!(f, "ready")?,
             Some(what) => writeln!(f, "not ready: {what}")?,
         }
-        for TroubledPartition {
-            word,
-            topic,
-            partition,
-            reason,
-        } in &self.troubled
-        {
-            writeln!(f, "{word} {topic}-{partition}: {reason}")?;
+        for it in &self.troubled {
+            writeln!(f, "{} {}-{}: {}", it.word, it.topic, it.partition, it.reason)?;
         }
         Ok(())
     }

@@ -91,19 +91,10 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
 
 async fn settings(request: &ConsoleRequest, name: &str) -> Result<Vec<Value>, ConsoleError> {
     request.authorize(Operation::DescribeConfigs, ResourceType::Topic, name)?;
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: name.to_owned(),
-    };
+    let entries = request.client.configs(&Resource::topic(name), true).await?;
     let setting = |it: &ConfigEntry| {
         let is_set = it.source.is_set(ResourceKind::Topic);
         json!({ "name": it.name, "value": it.value, "is_set": is_set, "about": it.documentation })
     };
-    Ok(request
-        .client
-        .configs(&resource, true)
-        .await?
-        .iter()
-        .map(setting)
-        .collect())
+    Ok(entries.iter().map(setting).collect())
 }

@@ -233,7 +233,7 @@ impl Session {
                     Path::Remote => remote_report::for_cluster(&service.authorizer.node, &self.gateway.peers).await,
                     _ => remote_report::for_node(&service.authorizer.node),
                 };
-                let json = serde_json::to_vec(&report).expect("its keys are strings and numbers");
+                let json = serde_json::to_vec(&report).expect("the report's map keys are strings or numbers");
                 return Ok(response::json(client.response_body(json.into())));
             }
             (Path::Views(name), &Method::GET | &Method::HEAD) => {

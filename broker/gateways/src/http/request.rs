@@ -32,6 +32,7 @@ pub(super) enum Path {
 impl Path {
     pub(super) fn parse(path: &str) -> Result<Self> {
         match path {
+            "/kv" => return Ok(Path::Tables),
             "/cluster" => return Ok(Path::Cluster),
             "/cluster/remote" => return Ok(Path::Remote),
             crate::remote_report::NODE_PATH => return Ok(Path::NodeRemote),
@@ -44,22 +45,16 @@ impl Path {
                 percent_decode_str(name).decode_utf8_lossy().into_owned(),
             )));
         }
-        let Some(rest) = path.strip_prefix("/kv") else {
+        let Some(rest) = path.strip_prefix("/kv/") else {
             return Ok(Path::Unknown);
         };
-        let Some(rest) = rest.strip_prefix('/').or(rest.is_empty().then_some("")) else {
-            return Ok(Path::Unknown);
-        };
-        let (topic, key) = match rest.split_once('/') {
-            Some((topic, key)) => (topic, Some(key)),
-            None => (rest, None),
-        };
+        let (topic, key) = rest.split_once('/').unwrap_or((rest, ""));
         let topic = percent_decode_str(topic).decode_utf8();
         let topic = topic.map_err(|_| Error::invalid("the table name in the path is not valid UTF-8"))?;
-        Ok(match key.filter(|key| !key.is_empty()) {
+        Ok(match key {
             _ if topic.is_empty() => Path::Tables,
-            None => Path::Table(topic.into_owned()),
-            Some(key) => Path::Row(topic.into_owned(), percent_decode_str(key).collect()),
+            "" => Path::Table(topic.into_owned()),
+            key => Path::Row(topic.into_owned(), percent_decode_str(key).collect()),
         })
     }
 }

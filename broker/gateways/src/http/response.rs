@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use model::{KvRow, Precondition, Revision, Values};
 use serde_json::Value;
@@ -21,7 +21,7 @@ pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<C
         Outcome::Relayed(response) => response,
         Outcome::Stream(stream) => streaming_response(stream, client.clone()),
         Outcome::Reply(Reply::Row(row, values)) => return row_value_response(row, values, headers, client),
-        Outcome::Reply(Reply::RowDeleted) => empty(StatusCode::NO_CONTENT),
+        Outcome::Reply(Reply::RowDeleted) => StatusCode::NO_CONTENT.into_response(),
         Outcome::Reply(reply @ Reply::RowWritten(revision)) => {
             let mut response = json(reply.into_json().into());
             response.headers_mut().insert(header::ETAG, etag(revision));
@@ -67,7 +67,7 @@ fn row_value_response(row: KvRow, values: Values, headers: &HeaderMap, client: &
             .into());
     }
     let mut response = if request::matches_etag(headers, header::IF_NONE_MATCH, &tag) == Some(true) {
-        empty(StatusCode::NOT_MODIFIED)
+        StatusCode::NOT_MODIFIED.into_response()
     } else {
         let content_type = match values {
             Values::Json => "application/json",
@@ -128,12 +128,6 @@ fn streaming_response(mut stream: Box<ReplyStream>, client: Arc<ClientConnection
 
 fn with_header(mut response: Response, name: impl header::IntoHeaderName, value: &'static str) -> Response {
     response.headers_mut().insert(name, HeaderValue::from_static(value));
-    response
-}
-
-fn empty(status: StatusCode) -> Response {
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = status;
     response
 }
 

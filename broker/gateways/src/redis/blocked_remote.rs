@@ -92,22 +92,16 @@ impl Runner {
             blocked.location = WaitLocation::Remote(remote);
             return false;
         }
-        let RemoteWait {
-            node,
-            connection,
-            keys,
-            received,
-        } = *remote;
-        match (received, &mut self.forwarder) {
+        match (remote.received, &mut self.forwarder) {
             (Some(Ok(reply)), _) if is_wrong_node_error(&reply) => false,
             (Some(Ok(reply)), Some(forwarder)) => {
-                forwarder.return_connection(node, connection);
+                forwarder.return_connection(remote.node, remote.connection);
                 out.append(&reply);
                 true
             }
             _ => {
-                drop(connection);
-                self.fail_if_keys_changed(command, &keys, out).await
+                drop(remote.connection);
+                self.fail_if_keys_changed(command, &remote.keys, out).await
             }
         }
     }

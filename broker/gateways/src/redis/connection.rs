@@ -204,18 +204,11 @@ impl Connection {
     /// popped for a closed connection.
     async fn wait_while_blocked(&mut self, control: &Control) -> Result<(), CloseReason> {
         self.deliver_messages().await?;
-        let Connection {
-            stream,
-            buffer,
-            runner,
-            request_memory,
-            active_at,
-            ..
-        } = self;
-        if request_memory.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
+        let (stream, buffer) = (&mut self.stream, &mut self.buffer);
+        if self.request_memory.is_some() && self.active_at.elapsed() > stream.limits.frame_timeout {
             return Err(CloseReason::Idle);
         }
-        let Some(waiting) = &mut runner.waiting else {
+        let Some(waiting) = &mut self.runner.waiting else {
             return Ok(());
         };
         let mut retry = pin!(waiting.wait_for_retry());
@@ -266,29 +259,20 @@ impl Connection {
         if is_partial && self.partial_since.is_none() {
             self.partial_since = Some(Instant::now());
         }
-        let Connection {
-            stream,
-            buffer,
-            timer,
-            active_at,
-            partial_since,
-            request_memory,
-            runner,
-            ..
-        } = self;
-        let listener = runner.session.subscriber.as_ref();
+        let (stream, buffer, timer) = (&mut self.stream, &mut self.buffer, &mut self.timer);
+        let listener = self.runner.session.subscriber.as_ref();
         let mut notified = pin!(listener.map(|listener| listener.rung()));
         let limits = stream.limits.clone();
-        let deadline = match partial_since {
+        let deadline = match self.partial_since {
             // Extends the deadline by one second per `SLOWEST_BYTES_PER_SECOND` received.
             Some(since) => {
                 let seconds = buffer.len() / SLOWEST_BYTES_PER_SECOND;
-                Some(*since + limits.frame_timeout + Duration::from_secs(seconds as u64))
+                Some(since + limits.frame_timeout + Duration::from_secs(seconds as u64))
             }
             // A client that holds request memory gets the frame timeout instead of the idle timeout.
-            None if request_memory.is_some() => Some(*active_at + limits.frame_timeout),
+            None if self.request_memory.is_some() => Some(self.active_at + limits.frame_timeout),
             None if listener.is_some() => None,
-            None => limits.idle_timeout.map(|timeout| *active_at + timeout),
+            None => limits.idle_timeout.map(|timeout| self.active_at + timeout),
         };
         if let Some(deadline) = deadline.filter(|deadline| timer.deadline() > *deadline) {
             timer.as_mut().reset(deadline);
@@ -344,18 +328,16 @@ impl Connection {
     }
 
     async fn send_replies(&mut self) -> Result<(), CloseReason> {
-        let mut rest = self.out.bytes();
-        if rest.len() <= CHUNK_BYTES {
-            self.stream.write_all(rest).await?;
+        let replies = self.out.bytes();
+        if replies.len() <= CHUNK_BYTES {
+            self.stream.write_all(replies).await?;
             self.out.clear();
             return Ok(self.stream.flush().await?);
         }
         // The buffer is freed only as a whole.
-        self.response_memory.set(rest.len() as u64);
-        while !rest.is_empty() {
-            let (chunk, others) = rest.split_at(rest.len().min(CHUNK_BYTES));
+        self.response_memory.set(replies.len() as u64);
+        for chunk in replies.chunks(CHUNK_BYTES) {
             self.stream.write_all(chunk).await?;
-            rest = others;
         }
         self.stream.flush().await?;
         self.response_memory.set(0);

@@ -27,15 +27,8 @@ impl Runner {
         tables.is_scattered(name) || scan_cursor(kind, args).is_some_and(continues_elsewhere)
     }
 
-    pub(super) async fn gather(&mut self, kind: KeyspaceCommand, args: &[Bytes], out: &mut Replies) {
-        match self.merge_partition_replies(kind, args, out).await {
-            Ok(()) => {}
-            Err(Halt::Error(error)) => out.error(&error),
-            Err(Halt::Pause(_)) => out.error("ERR the table is unavailable; retry the command"),
-        }
-    }
-
-    async fn merge_partition_replies(
+    /// Runs a keyspace command on the nodes that have the partitions, and merges their replies.
+    pub(super) async fn gather(
         &mut self,
         kind: KeyspaceCommand,
         args: &[Bytes],
@@ -141,7 +134,7 @@ impl Runner {
         };
         match self.run_on_partitions(kind, args, set).await {
             Some(reply) => out.append(&reply),
-            None => _ = self.reject_misrouted(out),
+            None => self.reject_misrouted(out),
         }
     }
 

@@ -11,12 +11,12 @@ use redis_commands::layout::stored;
 use tables::{Route, Topic};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
-use super::forward::{ForwardOutcome, KEY_STATE_COMMAND, WATCH_STATE_COMMAND, WRONG_NODE_ERROR, is_read_only};
+use super::forward::{ForwardOutcome, KEY_STATE_COMMAND, WRONG_NODE_ERROR, is_read_only};
 use super::parse::Commands;
 use super::parse::reply::split_array;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
-use super::runner::{BatchInput, Runner};
+use super::runner::{BatchInput, Runner, reply_if_error};
 use super::script_pool::needs_pool;
 use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
@@ -71,7 +71,10 @@ impl Runner {
                     0 => self.await_commits(out).await,
                     done => return done,
                 },
-                _ if self.session.is_forwarded => return self.reject_misrouted(out),
+                _ if self.session.is_forwarded => {
+                    self.reject_misrouted(out);
+                    return 1;
+                }
                 Route::Node(node) => {
                     let args: Vec<_> = (first..first + group.count).map(|index| commands.get(index)).collect();
                     if let Some(done) = self.forward(node, &args, &retry, out).await {
@@ -119,20 +122,9 @@ impl Runner {
                         return;
                     }
                 }
-                _ if self.session.is_forwarded => {
-                    self.reject_misrouted(out);
-                    return;
-                }
+                _ if self.session.is_forwarded => return self.reject_misrouted(out),
                 Route::Node(node) => {
-                    let mut args: Vec<Vec<Bytes>> = Vec::new();
-                    for (_, key, state) in &watched.keys {
-                        let offset = state.encode().to_string();
-                        args.push(vec![
-                            Bytes::from_static(WATCH_STATE_COMMAND),
-                            key.clone(),
-                            offset.into(),
-                        ]);
-                    }
+                    let mut args: Vec<_> = watched.keys.iter().map(|(_, key, state)| state.command(key)).collect();
                     args.push(vec![Bytes::from_static(b"MULTI")]);
                     args.extend(queue.commands.iter().map(|(command, args)| match command.does {
                         // A placeholder for a connection command, which this node runs itself.
@@ -241,8 +233,7 @@ impl Runner {
         let mut retry = Retry::start();
         loop {
             if self.needs_scatter_gather(kind, args) {
-                self.gather(kind, args, out).await;
-                return;
+                return reply_if_error(self.gather(kind, args, out).await, out);
             }
             match self.inner.tables.read_at(self.session.topic.name()) {
                 Route::Here => match keyspace::run(kind, args, &self.session.topic, out).await {
@@ -251,10 +242,7 @@ impl Runner {
                     // The replica was removed.
                     Err(Halt::Pause(_)) => {}
                 },
-                _ if self.session.is_forwarded => {
-                    self.reject_misrouted(out);
-                    return;
-                }
+                _ if self.session.is_forwarded => return self.reject_misrouted(out),
                 Route::Node(node) => {
                     if self.forward(node, &[args], &retry, out).await.is_some() {
                         return;
@@ -332,8 +320,7 @@ impl Runner {
     /// Handles `WEIR.OFFSET`: replies with the state of a key that another node's client is watching.
     pub(super) async fn serve_key_state(&mut self, key: &Bytes, out: &mut Replies) {
         if self.read_route(slice::from_ref(key)) != Route::Here {
-            self.reject_misrouted(out);
-            return;
+            return self.reject_misrouted(out);
         }
         let watched = self.watch_locally(slice::from_ref(key)).await;
         // The requesting node keeps the watch, so it is removed from this session.
@@ -341,7 +328,7 @@ impl Runner {
         match watched {
             Ok(()) => out.number(found.map_or(-1, |(_, _, state)| state.encode())),
             Err(Halt::Error(error)) => out.error(&error),
-            Err(Halt::Pause(_)) => _ = self.reject_misrouted(out),
+            Err(Halt::Pause(_)) => self.reject_misrouted(out),
         }
     }
 
@@ -484,10 +471,9 @@ impl Runner {
     }
 
     /// Replies `ELSEWHERE` to a forwarding node and closes the session, so that no later command runs.
-    pub(super) fn reject_misrouted(&mut self, out: &mut Replies) -> usize {
+    pub(super) fn reject_misrouted(&mut self, out: &mut Replies) {
         out.error(&format!("{WRONG_NODE_ERROR} another node serves the key"));
         self.session.is_closing = true;
-        1
     }
 
     /// Sleeps before the next attempt. Returns false if the deadline has passed or the session is closing.

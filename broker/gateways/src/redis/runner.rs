@@ -106,23 +106,14 @@ impl Runner {
         caller: Option<Caller>,
         throttle: Arc<ByteThrottle>,
     ) -> Self {
-        let topic = inner.topic(&client.database);
         let forwarder = inner.cluster.clone();
         let forwarder = forwarder.map(|cluster| Forwarder::new(cluster, inner.node.clone()));
         Runner {
             forwarder,
             caller,
             throttle,
+            session: Session::new(inner.topic(&client.database), client),
             inner,
-            session: Session {
-                client,
-                topic,
-                queue: None,
-                watched: WatchedKeys::default(),
-                subscriber: None,
-                is_forwarded: false,
-                is_closing: false,
-            },
             uncommitted: Vec::new(),
             read_uncommitted: false,
             leadership: None,
@@ -446,7 +437,7 @@ fn is_retriable(args: &[Bytes]) -> bool {
     args[0] == forward::SET_SESSION_COMMAND || Command::of(args).is_ok_and(is_read_only)
 }
 
-fn reply_if_error(result: Result<(), Halt>, out: &mut Replies) {
+pub(super) fn reply_if_error(result: Result<(), Halt>, out: &mut Replies) {
     match result {
         Ok(()) => {}
         Err(Halt::Error(error)) => out.error(&error),

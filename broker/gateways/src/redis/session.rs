@@ -28,6 +28,20 @@ pub(super) struct Session {
     pub(super) is_closing: bool,
 }
 
+impl Session {
+    pub(super) fn new(topic: Topic, client: Client) -> Self {
+        Session {
+            client,
+            topic,
+            queue: None,
+            watched: WatchedKeys::default(),
+            subscriber: None,
+            is_forwarded: false,
+            is_closing: false,
+        }
+    }
+}
+
 /// The commands queued between `MULTI` and `EXEC`.
 #[derive(Clone, Default)]
 pub(super) struct MultiQueue {

@@ -9,7 +9,7 @@ use super::reply::Replies;
 use super::rows::{Halt, told};
 use super::runner::{BatchInput, Runner, with_timeout};
 use super::server_commands::{self, Client};
-use super::session::MultiQueue;
+use super::session::{MultiQueue, Session};
 use super::watched::WatchedKeys;
 
 impl Runner {
@@ -53,7 +53,7 @@ impl Runner {
                 }
                 let Client { id, address, .. } = self.session.client;
                 let client = Client::new(id, address, "0".to_owned());
-                self.session = Runner::new(self.inner.clone(), client, None, self.throttle.clone()).session;
+                self.session = Session::new(self.inner.topic(&client.database), client);
                 out.is_3 = false;
                 out.simple("RESET");
                 return Ok(());

@@ -48,6 +48,12 @@ impl KeyState {
         }
     }
 
+    /// The command that makes another node watch `key` from this state.
+    pub(super) fn command(self, key: &Bytes) -> Vec<Bytes> {
+        let state = self.encode().to_string();
+        vec![WATCH_STATE_COMMAND.into(), key.clone(), state.into()]
+    }
+
     pub(super) fn offset(self) -> Option<i64> {
         match self {
             KeyState::At(offset) => Some(offset),
@@ -118,12 +124,7 @@ impl Runner {
     async fn keys_changed_on_node(&mut self, node: i32, keys: Vec<(Bytes, KeyState)>) -> Result<bool> {
         let mut args = Vec::new();
         for (key, state) in keys {
-            let at = vec![
-                Bytes::from_static(WATCH_STATE_COMMAND),
-                key,
-                state.encode().to_string().into(),
-            ];
-            args.extend([at, vec!["MULTI".into()], vec!["EXEC".into()]]);
+            args.extend([state.command(&key), vec!["MULTI".into()], vec!["EXEC".into()]]);
         }
         let commands: Vec<&[Bytes]> = args.iter().map(Vec::as_slice).collect();
         let (forwarder, session) = (

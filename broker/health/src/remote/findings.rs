@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{FaultKind, RemoteFault, RemoteReport};
-use crate::findings::broker_problem;
+use crate::findings::{broker_problem, new_finding};
 use crate::{Finding, Severity, human_bytes};
 
 /// An upload that has waited this long is reported as lagging.
@@ -34,10 +34,7 @@ pub fn remote_findings(report: &RemoteReport) -> Vec<Finding> {
     findings.extend(report.silent.iter().map(|(node, reason)| {
         let detail = format!("the state of its tiered storage is unknown: {reason}");
         let step = "check that the broker is running and has http in weir.doors";
-        Finding {
-            broker: Some(*node),
-            ..warning("remote_status_unknown", detail, step)
-        }
+        new_finding(Severity::Warning, "remote_status_unknown", Some(*node), detail, step)
     }));
     findings
 }
@@ -155,17 +152,11 @@ fn unknown_topics_finding(ids: &[String]) -> Option<Finding> {
 }
 
 fn problem(kind: &str, detail: String, step: impl Into<String>) -> Finding {
-    Finding {
-        broker: None,
-        ..broker_problem(kind, 0, detail, step)
-    }
+    new_finding(Severity::Problem, kind, None, detail, step)
 }
 
 fn warning(kind: &str, detail: String, step: &str) -> Finding {
-    Finding {
-        severity: Severity::Warning,
-        ..problem(kind, detail, step)
-    }
+    new_finding(Severity::Warning, kind, None, detail, step)
 }
 
 fn plural_suffix(count: usize) -> &'static str {

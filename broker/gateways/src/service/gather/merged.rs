@@ -85,22 +85,14 @@ impl MergedStream {
         })
     }
 
-    pub(super) fn for_watch(
-        local: &Arc<Node>,
-        OpenWatch {
-            results,
-            position,
-            received,
-        }: OpenWatch,
-        first: Chunk,
-    ) -> Result<Self> {
+    pub(super) fn for_watch(local: &Arc<Node>, watch: OpenWatch, first: Chunk) -> Result<Self> {
         let kind = Kind::Watch {
             first: Some(first),
-            position,
-            received,
+            position: watch.position,
+            received: watch.received,
         };
         Ok(MergedStream {
-            parts: SubStreams::start(local, results)?,
+            parts: SubStreams::start(local, watch.results)?,
             kind,
             has_ended: false,
         })

@@ -87,7 +87,7 @@ impl TableService {
                     .position(&gather.topic, Some(&gather), group, cursor.clone());
                 Outcome::Reply(self.with_timeout(position).await?)
             }
-            _ => unreachable!("see `must_gather`"),
+            _ => unreachable!("`needs_scatter_gather` accepts no other operation"),
         };
         Ok((outcome, declared))
     }

@@ -116,10 +116,8 @@ impl Gather<'_> {
 
     async fn explain(&self, search: &Arc<Search>) -> Result<Reply> {
         let (mut first, mut warnings) = (None, Vec::new());
-        for reply in self
-            .collect_replies(search, &self.sub_request_options(search).await?)
-            .await?
-        {
+        let options = self.sub_request_options(search).await?;
+        for reply in self.collect_replies(search, &options).await? {
             let Reply::Plan(plan, warning) = reply else {
                 return Err(unexpected_reply());
             };
@@ -226,10 +224,8 @@ impl Gather<'_> {
             self.for_each_selected_row(search, |row| groups.add(row)).await?;
             partials.push(groups.into_partial());
         } else {
-            for reply in self
-                .collect_replies(search, &self.sub_request_options(search).await?)
-                .await?
-            {
+            let options = self.sub_request_options(search).await?;
+            for reply in self.collect_replies(search, &options).await? {
                 let Reply::Summary(_, partial) = reply else {
                     return Err(unexpected_reply());
                 };
