@@ -1,20 +1,20 @@
 //! Cluster connection options, and the async runtime of client commands.
 
 use std::collections::BTreeSet;
-use std::io::Write;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use clap_complete::ArgValueCandidates;
-use security::client::Settings;
 
 use super::command_config::CommandConfig;
 use super::dynamic_completion;
 use super::error::{ToolError, did_you_mean, explain};
 use super::profile::Profiles;
-use client::admin::{Resource, Topic};
+use crate::output::print_stderr;
+use client::admin::{ConfigEntry, Resource, Topic};
 use client::{ClientError, Cluster, Delay, ErrorCode, Options};
 use weir_config::HostPort;
 
@@ -45,16 +45,6 @@ pub(super) struct ClusterArgs {
     timeout: Option<u64>,
 }
 
-/// A cluster's addresses, security settings and timeout.
-#[derive(Debug, Clone)]
-pub(super) struct ConnectionSettings {
-    pub bootstrap: Vec<HostPort>,
-    /// The timeout of each operation.
-    pub timeout: Duration,
-    /// TLS and SASL.
-    pub security: Settings,
-}
-
 impl ClusterArgs {
     /// Builds the arguments from `--bootstrap-server` (may be empty) and `--profile`.
     pub(super) fn new(bootstrap_server: Vec<HostPort>, profile: Option<String>) -> Self {
@@ -79,19 +69,11 @@ impl ClusterArgs {
     }
 
     pub(super) async fn connect(&self) -> Result<Arc<Cluster>, ToolError> {
-        let settings = self.settings()?;
-        let options = Options {
-            bootstrap: settings.bootstrap,
-            timeout: settings.timeout,
-            client_id: "weir".to_owned(),
-            security: settings.security,
-            on_delay: Some(report_delay),
-        };
-        Ok(Cluster::connect(options).await?)
+        Ok(Cluster::connect(self.settings()?).await?)
     }
 
     /// Resolves the connection settings from flags, the environment and profiles.
-    pub(super) fn settings(&self) -> Result<ConnectionSettings, ToolError> {
+    pub(super) fn settings(&self) -> Result<Options, ToolError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         self.resolve_settings(variable, Profiles::read)
     }
@@ -102,7 +84,7 @@ impl ClusterArgs {
         &self,
         variable: impl Fn(&str) -> Option<String>,
         profiles: impl Fn() -> Result<Profiles, ToolError>,
-    ) -> Result<ConnectionSettings, ToolError> {
+    ) -> Result<Options, ToolError> {
         let named = |name: &str| Ok::<_, ToolError>(Some(profiles()?.get(name)?.clone()));
         let from_variable = variable("WEIR_BOOTSTRAP").filter(|_| self.bootstrap_server.is_empty());
         let profile = match (&self.profile, variable("WEIR_PROFILE")) {
@@ -149,8 +131,10 @@ impl ClusterArgs {
             }],
         };
         let timeout = self.timeout.or(profile.and_then(|profile| profile.timeout));
-        Ok(ConnectionSettings {
+        Ok(Options {
             bootstrap,
+            client_id: "weir".to_owned(),
+            on_delay: Some(report_delay),
             security: config.security,
             timeout: Duration::from_secs(timeout.unwrap_or(DEFAULT_TIMEOUT_SECS).max(1)),
         })
@@ -168,7 +152,7 @@ fn report_delay(delay: &Delay) {
             format!("{}\n  retrying for {} s", explain(problem), left.as_secs())
         }
     };
-    let _ = writeln!(std::io::stderr(), "weir: {text}");
+    print_stderr(format_args!("weir: {text}"));
 }
 
 /// Parses `HOST:PORT`, or `HOST` with the default port.
@@ -201,11 +185,16 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, ToolError>>) -> R
 
 /// Returns the topic, or an error that suggests a similar name.
 pub(super) async fn existing_topic(cluster: &Cluster, name: &str) -> Result<Topic, ToolError> {
+    match find_topic(cluster, name).await? {
+        Some(topic) => Ok(topic),
+        None => Err(unknown_topic_error(cluster, name).await),
+    }
+}
+
+pub(super) async fn find_topic(cluster: &Cluster, name: &str) -> Result<Option<Topic>, ClientError> {
     match cluster.topic(name).await {
-        Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-            Err(unknown_topic_error(cluster, name).await)
-        }
-        result => Ok(result?),
+        Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Ok(None),
+        found => found.map(Some),
     }
 }
 
@@ -228,8 +217,12 @@ pub(super) async fn with_topic_hint(cluster: &Cluster, name: &str, problem: Clie
 
 /// The value of one setting of a topic.
 pub(super) async fn topic_setting(cluster: &Cluster, topic: &str, name: &str) -> Result<Option<String>, ClientError> {
-    let mut entries = cluster.configs(&Resource::topic(topic), false).await?.into_iter();
-    Ok(entries.find(|entry| entry.name == name).and_then(|entry| entry.value))
+    let entries = cluster.configs(&Resource::topic(topic), false).await?;
+    Ok(setting_in(&entries, name).map(str::to_owned))
+}
+
+pub(super) fn setting_in<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
+    entries.iter().find(|entry| entry.name == name)?.value.as_deref()
 }
 
 /// The names of those topics that are tables.

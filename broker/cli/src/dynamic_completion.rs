@@ -49,11 +49,10 @@ fn fetch_names(prefix: &OsStr, list: impl AsyncFn(&Cluster) -> Result<Vec<String
     };
     let lookup = async {
         let options = Options {
-            bootstrap: settings.bootstrap,
             timeout: LOOKUP_TIMEOUT,
             client_id: "weir-completion".to_owned(),
-            security: settings.security,
             on_delay: None,
+            ..settings
         };
         let cluster = Cluster::connect(options).await?;
         Ok::<_, ToolError>(list(&cluster).await?)

@@ -45,7 +45,9 @@ mod tests {
             let of_args = command.get_arguments().filter_map(Arg::get_env);
             of_args.map(|name| name.to_string_lossy().into_owned()).collect()
         };
-        let serve = command.find_subcommand(SERVE_SUBCOMMAND).expect("it is there");
+        let serve = command
+            .find_subcommand(SERVE_SUBCOMMAND)
+            .expect("`serve` is a subcommand");
         [variables(&command), variables(serve)]
     }
 

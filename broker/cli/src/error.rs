@@ -84,18 +84,13 @@ pub(super) fn explain(problem: &ClientError) -> String {
     }
 }
 
-/// Returns the candidate most similar to `name`, if any is similar enough.
-pub(super) fn most_similar<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+/// Returns "; did you mean …?", or an empty string if no candidate is similar.
+pub(super) fn did_you_mean<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
     let name = name.to_lowercase();
     candidates
         .into_iter()
         .map(|candidate| (strsim::jaro_winkler(&name, &candidate.to_lowercase()), candidate))
         .filter(|(score, _)| *score >= 0.8)
         .max_by(|a, b| a.0.total_cmp(&b.0))
-        .map(|(_, candidate)| candidate)
-}
-
-/// Returns "; did you mean …?", or an empty string if no candidate is similar.
-pub(super) fn did_you_mean<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
-    most_similar(name, candidates).map_or_else(String::new, |near| format!("; did you mean {near}?"))
+        .map_or_else(String::new, |(_, near)| format!("; did you mean {near}?"))
 }

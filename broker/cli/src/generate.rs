@@ -1,6 +1,6 @@
 //! `weir completions` and `weir man`, generated from the clap definitions so that they stay current, and `weir proto`.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory};
@@ -10,6 +10,7 @@ use clap_complete::env::Shells;
 use super::Cli;
 use super::dynamic_completion::COMPLETE_VAR;
 use super::error::ToolError;
+use crate::output::print_stdout;
 
 /// Arguments of `weir completions`.
 #[derive(Debug, Args)]
@@ -45,10 +46,10 @@ pub(super) fn completions(args: &CompletionsArgs) -> Result<(), ToolError> {
         shell
             .write_registration(COMPLETE_VAR, "weir", "weir", &program_name(), &mut script)
             .map_err(ToolError::from_output)?;
-        return print(&script);
+        return print_stdout(&script);
     }
     clap_complete::generate(args.shell, &mut Cli::command(), "weir", &mut script);
-    print(&script)
+    print_stdout(&script)
 }
 
 /// The command that a completion script calls: `argv[0]`, made absolute unless it is a bare name.
@@ -67,22 +68,9 @@ pub(super) fn man(args: &ManArgs) -> Result<(), ToolError> {
         let mut page = Vec::new();
         let rendered = clap_mangen::Man::new(Cli::command()).render(&mut page);
         rendered.map_err(ToolError::from_output)?;
-        return print(&page);
+        return print_stdout(&page);
     };
     let failed = |problem: io::Error| ToolError::Failed(format!("cannot write to {}: {problem}", dir.display()));
     std::fs::create_dir_all(dir).map_err(failed)?;
     clap_mangen::generate_to(Cli::command(), dir).map_err(failed)
-}
-
-/// Prints the `.proto` file that the broker was built from.
-pub(super) fn print_proto() -> Result<(), ToolError> {
-    print(grpc::PROTO.as_bytes())
-}
-
-fn print(bytes: &[u8]) -> Result<(), ToolError> {
-    let mut stdout = io::stdout().lock();
-    stdout
-        .write_all(bytes)
-        .and_then(|()| stdout.flush())
-        .map_err(ToolError::from_output)
 }

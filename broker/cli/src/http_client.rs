@@ -2,11 +2,11 @@
 
 use std::fmt::Display;
 use std::pin::Pin;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use bytes::Bytes;
+use client::Options;
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -25,9 +25,7 @@ const TLS_REQUIRED_HINT: &str = "the listener uses TLS: set security.protocol to
 
 /// The HTTP client of a cluster; uses the first broker that it can reach.
 pub(crate) struct HttpClient {
-    brokers: Vec<HostPort>,
-    timeout: Duration,
-    security: Settings,
+    options: Options,
 }
 
 #[derive(Debug, Default)]
@@ -74,18 +72,13 @@ struct ErrorBody {
 
 impl HttpClient {
     pub(crate) fn new(cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let settings = cluster.settings()?;
-        Ok(HttpClient {
-            brokers: settings.bootstrap,
-            timeout: settings.timeout,
-            security: settings.security,
-        })
+        cluster.settings().map(|options| HttpClient { options })
     }
 
     /// Restricts the client to one broker.
-    pub(crate) fn for_broker(self, broker: HostPort) -> Self {
-        let brokers = vec![broker];
-        HttpClient { brokers, ..self }
+    pub(crate) fn for_broker(mut self, broker: HostPort) -> Self {
+        self.options.bootstrap = vec![broker];
+        self
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<HttpResponse, ToolError> {
@@ -122,19 +115,19 @@ impl HttpClient {
         let timed_out = || {
             ToolError::Failed(format!(
                 "no response within {} s: raise --timeout. Before retrying a write, check whether it was applied",
-                self.timeout.as_secs()
+                self.options.timeout.as_secs()
             ))
         };
-        let result = tokio::time::timeout(self.timeout, result).await;
+        let result = tokio::time::timeout(self.options.timeout, result).await;
         result.unwrap_or_else(|_| Err(timed_out()))
     }
 
     /// Returns the response after its headers have arrived. An error status becomes an error.
     async fn start_request(&self, request: HttpRequest) -> Result<Response<Incoming>, ToolError> {
         let mut problems = Vec::new();
-        for broker in &self.brokers {
+        for broker in &self.options.bootstrap {
             match TcpStream::connect((broker.host.as_str(), broker.port)).await {
-                Ok(stream) => return send_on(stream, broker, &self.security, request).await,
+                Ok(stream) => return send_on(stream, broker, &self.options.security, request).await,
                 Err(problem) => problems.push(format!("{broker}: {problem}")),
             }
         }

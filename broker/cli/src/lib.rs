@@ -253,7 +253,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Bench(args) => block_on(bench::run(args)),
         Command::Profile(args) => profile::run(args),
         Command::Log(args) => log::run_log(args),
-        Command::Proto => generate::print_proto(),
+        Command::Proto => output::print_stdout(grpc::PROTO.as_bytes()),
         Command::Completions(args) => generate::completions(args),
         Command::Man(args) => generate::man(args),
     }

@@ -51,6 +51,12 @@ impl Outcome {
             ..Outcome::done(name)
         }
     }
+
+    /// Prints the only outcome of a command. See [`Outcomes::new`] for the arguments.
+    pub(super) fn show(self, what: &'static str, done: &'static str, output: &OutputArgs) -> Result<(), ToolError> {
+        let outcomes = vec![self];
+        Outcomes { outcomes, what, done }.show(output)
+    }
 }
 
 impl Outcomes {

@@ -40,11 +40,10 @@ pub(super) async fn available_offsets(
     spec: OffsetSpec,
     output: &OutputArgs,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
-    let specs: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
     let mut offsets = BTreeMap::new();
     let mut problems = BTreeSet::new();
     let mut troubles = None;
-    for (partition, offset) in cluster.offsets_at_hand(&specs).await? {
+    for (partition, offset) in cluster.offsets_at_hand(&offset_queries(partitions, spec)).await? {
         let problem = match offset {
             Ok(offset) => {
                 offsets.extend(offset.map(|offset| (partition, offset)));
@@ -89,4 +88,14 @@ pub(super) fn check_partition(topic: &Topic, index: i32) -> Result<(), ToolError
     Err(ToolError::Failed(format!(
         "topic {name} has no partition {index}: it has {count}, numbered from 0"
     )))
+}
+
+pub(super) fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {
+    let indexes = topic.partitions.iter().map(|it| it.index);
+    indexes.map(|index| (topic.name.clone(), index)).collect()
+}
+
+/// Asks for the same offset of each partition.
+pub(super) fn offset_queries(partitions: &[TopicPartition], spec: OffsetSpec) -> Vec<(TopicPartition, OffsetSpec)> {
+    partitions.iter().map(|partition| (partition.clone(), spec)).collect()
 }

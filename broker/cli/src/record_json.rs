@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use storage::record_batch::{RecordHeader, TimestampType};
 
 use client::produce::NewRecord;
 
@@ -68,6 +69,15 @@ pub(super) struct NewRecordJson {
     #[serde(rename = "offset")]
     _offset: IgnoredAny,
     timestamp_type: Option<IgnoredAny>,
+}
+
+impl Header {
+    pub(super) fn of(header: &RecordHeader) -> Self {
+        Header {
+            name: String::from_utf8_lossy(&header.key).into_owned(),
+            value: header.value.as_deref().map(Text::of),
+        }
+    }
 }
 
 impl Text {
@@ -132,6 +142,13 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
         partition: None,
         timestamp: record.timestamp.unwrap_or(now_ms),
     })
+}
+
+pub(super) fn timestamp_type_name(kind: TimestampType) -> &'static str {
+    match kind {
+        TimestampType::CreateTime => "create",
+        TimestampType::LogAppendTime => "append",
+    }
 }
 
 #[cfg(test)]

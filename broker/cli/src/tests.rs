@@ -52,26 +52,30 @@ fn defaults_file_has_lowest_precedence() {
         let args = ["serve", "--defaults", &paths[0], "--config", &paths[1]];
         serve(&args).load("h").unwrap()
     };
-    let said = |text| {
+    let resolved = |text| {
         let config = load(text);
         let listener = config.listeners.first();
         assert_eq!(config.listeners.warnings, Vec::<String>::new(), "{text}");
         let dir = config.data_dir.display().to_string();
         (dir, listener.listen.to_string(), listener.advertised.to_string())
     };
-    let told = |dir: &str, listen: &str, advertised: &str| (dir.to_owned(), listen.to_owned(), advertised.to_owned());
+    let expected =
+        |dir: &str, listen: &str, advertised: &str| (dir.to_owned(), listen.to_owned(), advertised.to_owned());
     assert_eq!(
-        said("num.partitions=3"),
-        told("/var/lib/weir", ":9092", "localhost:9092")
+        resolved("num.partitions=3"),
+        expected("/var/lib/weir", ":9092", "localhost:9092")
     );
-    assert_eq!(said("log.dirs=/d"), told("/d", ":9092", "localhost:9092"));
-    assert_eq!(said("listeners=PLAINTEXT://:7"), told("/var/lib/weir", ":7", "h:7"));
+    assert_eq!(resolved("log.dirs=/d"), expected("/d", ":9092", "localhost:9092"));
     assert_eq!(
-        said("advertised.listeners=PLAINTEXT://a:5"),
-        told("/var/lib/weir", ":9092", "a:5")
+        resolved("listeners=PLAINTEXT://:7"),
+        expected("/var/lib/weir", ":7", "h:7")
+    );
+    assert_eq!(
+        resolved("advertised.listeners=PLAINTEXT://a:5"),
+        expected("/var/lib/weir", ":9092", "a:5")
     );
     let two = "listeners=A://:7,B://:8\nlistener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT";
-    assert_eq!(said(two), told("/var/lib/weir", ":7", "h:7"));
+    assert_eq!(resolved(two), expected("/var/lib/weir", ":7", "h:7"));
 }
 
 #[test]
@@ -122,21 +126,21 @@ fn flags_override_config_file() {
 
 #[test]
 fn invalid_settings_have_descriptive_errors() {
-    let said = |args: &[&str]| serve(args).load("h").unwrap_err().to_string();
-    assert_eq!(said(&["--set", "x"]), "--set: \"x\" is not key=value");
+    let error_of = |args: &[&str]| serve(args).load("h").unwrap_err().to_string();
+    assert_eq!(error_of(&["--set", "x"]), "--set: \"x\" is not key=value");
     assert_eq!(
-        said(&["--set", "num.partition=1"]),
+        error_of(&["--set", "num.partition=1"]),
         "--set: unknown property num.partition; did you mean num.partitions?"
     );
-    assert!(said(&["--config", "/no/such/file"]).starts_with("cannot read the configuration file /no/such/file: "));
-    assert!(said(&["--data-dir", "a,b"]).contains("without a comma"));
-    assert!(said(&["--advertise", "0.0.0.0:1"]).starts_with("--advertise: clients cannot connect to 0.0.0.0:1"));
+    assert!(error_of(&["--config", "/no/such/file"]).starts_with("cannot read the configuration file /no/such/file: "));
+    assert!(error_of(&["--data-dir", "a,b"]).contains("without a comma"));
+    assert!(error_of(&["--advertise", "0.0.0.0:1"]).starts_with("--advertise: clients cannot connect to 0.0.0.0:1"));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "a=\\u1").unwrap();
     let path = file.path().to_str().unwrap();
-    assert!(said(&["--config", path]).starts_with(&format!("{path}, line 1: \\u must be followed by")));
+    assert!(error_of(&["--config", path]).starts_with(&format!("{path}, line 1: \\u must be followed by")));
     std::fs::write(file.path(), vec![b'\n'; (1 << 20) + 1]).unwrap();
-    assert!(said(&["--config", path]).contains("more than 1048576 bytes"));
+    assert!(error_of(&["--config", path]).contains("more than 1048576 bytes"));
     let wrong = Cli::try_parse_from(["weir", "serve", "--listen", "9092"])
         .unwrap_err()
         .to_string();
@@ -176,12 +180,12 @@ fn command_lines_of_earlier_releases_still_parse() {
 
 #[test]
 fn client_options_require_client_command() {
-    let said = |line: &str| {
+    let error_of = |line: &str| {
         Cli::read(line.split(' ').map(Into::into).collect())
             .unwrap_err()
             .to_string()
     };
-    assert!(said("weir -b h:1").contains("--bootstrap-server requires a client command"));
-    assert!(said("weir --data-dir d -b h:1").contains("requires a client command"));
-    assert!(said("weir --data-dir d topic list").contains("cannot be used with"));
+    assert!(error_of("weir -b h:1").contains("--bootstrap-server requires a client command"));
+    assert!(error_of("weir --data-dir d -b h:1").contains("requires a client command"));
+    assert!(error_of("weir --data-dir d topic list").contains("cannot be used with"));
 }

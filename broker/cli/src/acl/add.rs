@@ -4,7 +4,7 @@ use clap::Args;
 use security::Principal;
 use security::acl::{ALL, Permission, Rule};
 
-use super::AclList;
+use super::acl_entries;
 use super::parse::{self, Operations, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
@@ -44,5 +44,5 @@ pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), To
         }));
     }
     args.cluster.connect().await?.create_rules(&rules).await?;
-    args.output.show(&AclList::of(&rules))
+    args.output.show(&acl_entries(&rules))
 }

@@ -5,7 +5,7 @@ use client::Cluster;
 use security::Principal;
 use security::acl::{Filter, Names, Operation, Permission, Rule};
 
-use super::AclList;
+use super::acl_entries;
 use super::parse::{self, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
@@ -77,10 +77,7 @@ impl ListArgs {
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
     let rules = args.matching_acls(&*args.cluster.connect().await?).await?;
-    if rules.is_empty() {
-        args.output.note("no ACLs");
-    }
-    args.output.show(&AclList::of(&rules))
+    args.output.show_list(&acl_entries(&rules), "no ACLs")
 }
 
 pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<(), ToolError> {
@@ -103,5 +100,5 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
     confirm(*yes, &format!("Remove these ACLs?\n{listed}"))?;
     cluster.delete_rules(&rules).await?;
     chosen.output.note("removed:");
-    chosen.output.show(&AclList::of(&rules))
+    chosen.output.show(&acl_entries(&rules))
 }

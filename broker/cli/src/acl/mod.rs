@@ -70,24 +70,18 @@ impl From<&Rule> for AclEntry {
     }
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct AclList(Vec<AclEntry>);
-
-impl AclList {
-    fn of(rules: &[Rule]) -> Self {
-        AclList(rules.iter().map(AclEntry::from).collect())
-    }
+fn acl_entries(rules: &[Rule]) -> Vec<AclEntry> {
+    rules.iter().map(AclEntry::from).collect()
 }
 
-impl Report for AclList {
+impl Report for Vec<AclEntry> {
     fn draw(&self, page: &mut Page) {
         let paint = |it: &AclEntry| match it.permission == Permission::Deny.name() {
             true => Cell::bad(it.permission),
             false => Cell::good(it.permission),
         };
         let resource = |it: &AclEntry| format!("{}:{}{}", it.resource, it.name, if it.prefixed { "*" } else { "" });
-        Table::of(&self.0)
+        Table::of(self)
             .column("permission", paint)
             .column("principal", |it| Cell::strong(&it.principal))
             .column("operation", |it| Cell::plain(it.operation))

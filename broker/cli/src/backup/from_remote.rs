@@ -8,16 +8,13 @@ use std::time::Duration;
 use backup::{RemoteOptions, RemoteRestoreError, Restore, RestoredFromRemote};
 use clap::Args;
 use objects::{Location, Options, RemoteStore};
-use remote::encryption::MasterKeys;
 use remote::{Bucket, Keys, OWNER};
-use storage::disk::encrypted::Entropy;
 use tokio::runtime::Handle;
-use weir_config::KeySource;
-use weir_config::encryption::read_keys;
 
 use crate::confirm::confirm_on_terminal;
 use crate::error::ToolError;
 use crate::log::fix_ownership;
+use crate::remote::master_keys;
 
 /// An operator is waiting, so a store that cannot be reached is reported soon.
 const REQUEST_OPTIONS: Options = Options {
@@ -68,10 +65,7 @@ impl FromRemoteArgs {
 
     pub(super) async fn restore(&self, url: &str, restore: Restore<'_>) -> Result<RestoredFromRemote, ToolError> {
         let location = Location::open(url, REQUEST_OPTIONS).map_err(ToolError::usage)?;
-        let source = (self.remote_key_file.clone().map(KeySource::File))
-            .or_else(|| self.remote_key_command.clone().map(KeySource::Command));
-        let keys = source.as_ref().map(read_keys).transpose().map_err(ToolError::failed)?;
-        let keys = keys.map(|mut keys| MasterKeys::new(keys.remove(0), keys, Entropy::of_the_system()));
+        let keys = master_keys(&self.remote_key_file, &self.remote_key_command)?;
         let folder = location.local.clone();
         let owner = folder.as_ref().map(|folder| folder.join(OWNER));
         let owner = owner.and_then(|path| Some((path.metadata().ok()?, path)));

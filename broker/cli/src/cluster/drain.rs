@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::unknown_node_error;
-use crate::cluster_args::{ClusterArgs, tables_among};
+use crate::cluster_args::{ClusterArgs, setting_in, tables_among};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
@@ -195,7 +195,7 @@ pub(super) async fn uncordoned_nodes(cluster: &Cluster, nodes: Vec<Node>) -> Res
     let mut eligible = Vec::new();
     for node in nodes {
         let settings = cluster.configs(&Resource::broker(node.id), false).await?;
-        let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
+        let value = |name: &str| setting_in(&settings, name);
         let count = value("log.dirs")
             .or(value("log.dir"))
             .map_or(1, |all| all.split(',').count());

@@ -93,33 +93,25 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     if args.ready {
         return ready::run(&args.admin, &args.output);
     }
+    let check = async || check_health(&*args.cluster.connect().await?, &args.cluster).await;
     block_on(async {
         let Some(seconds) = args.watch else {
-            let cluster = args.cluster.connect().await?;
-            let health = check_health(&cluster, &args.cluster).await?;
+            let health = check().await?;
             args.output.show(&health)?;
             return health.exit_result();
         };
         let mut last: Option<Result<Health, String>> = None;
         let watching = async {
             loop {
-                let health = match args.cluster.connect().await {
-                    Ok(cluster) => check_health(&cluster, &args.cluster).await,
-                    Err(problem) => Err(problem),
-                };
-                let health = match health {
+                let health = match check().await {
                     Err(ToolError::Failed(message)) => Err(message),
-                    Err(other) => return other,
+                    Err(other) => return Err(other),
                     Ok(health) => Ok(health),
                 };
                 if last.as_ref() != Some(&health) {
                     args.output.note(&format_time(Timestamp::now().as_millisecond()));
                     match &health {
-                        Ok(health) => {
-                            if let Err(problem) = args.output.show(health) {
-                                return problem;
-                            }
-                        }
+                        Ok(health) => args.output.show(health)?,
                         Err(message) => eprintln!("weir: {message}"),
                     }
                     last = Some(health);
@@ -128,7 +120,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
             }
         };
         tokio::select! {
-            problem = watching => return Err(problem),
+            failed = watching => return failed,
             // A signal ends `--watch` normally. The exit status is that of the last check.
             () = shutdown_signal() => {}
         }

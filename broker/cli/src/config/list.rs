@@ -84,14 +84,12 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         .into_iter()
         .filter(|it| args.all || it.source.is_set(resource.kind));
     let listed: Vec<_> = wanted.map(|it| SettingEntry::new(&resource, it, args.docs)).collect();
-    if listed.is_empty() {
-        args.output.note(match resource.kind {
-            ResourceKind::Broker if resource.name.is_empty() => {
-                "no cluster-wide defaults are set; see one broker's settings with `weir config list --all --broker ID`"
-            }
-            _ if args.all => "no settings",
-            _ => "no settings are overridden; --all includes the defaults",
-        });
-    }
-    args.output.show(&listed)
+    let if_empty = match resource.kind {
+        ResourceKind::Broker if resource.name.is_empty() => {
+            "no cluster-wide defaults are set; see one broker's settings with `weir config list --all --broker ID`"
+        }
+        _ if args.all => "no settings",
+        _ => "no settings are overridden; --all includes the defaults",
+    };
+    args.output.show_list(&listed, if_empty)
 }

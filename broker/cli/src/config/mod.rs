@@ -100,7 +100,7 @@ fn resource_flag(resource: &Resource) -> String {
         ResourceKind::BrokerLogger => "loggers",
         ResourceKind::ClientMetrics => "client-metrics",
         ResourceKind::Group => "group",
-        ResourceKind::Link => unreachable!("links have a command of their own"),
+        ResourceKind::Link => unreachable!("links are configured by `weir link`"),
     };
     format!(" --{name} {}", resource.name)
 }

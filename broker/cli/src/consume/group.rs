@@ -37,7 +37,7 @@ pub(super) struct GroupConsumer {
 enum StopReason {
     Rebalance,
     /// The end was reached, the user interrupted, or an error occurred.
-    Done(Result<(), ToolError>),
+    Done,
 }
 
 impl GroupConsumer {
@@ -91,11 +91,11 @@ impl GroupConsumer {
             };
             let stopped = match joined {
                 Ok(partitions) => self.read_assigned(partitions, &mut output).await,
-                Err(problem) => StopReason::Done(Err(self.join_error(problem))),
+                Err(problem) => Err(self.join_error(problem)),
             };
             let committed = self.commit(&mut output).await;
-            if let StopReason::Done(ended) = stopped {
-                break ended.and(committed);
+            if !matches!(stopped, Ok(StopReason::Rebalance)) {
+                break stopped.and(committed);
             }
             committed?;
         };
@@ -117,37 +117,34 @@ impl GroupConsumer {
         }
     }
 
-    async fn read_assigned(&mut self, partitions: Vec<TopicPartition>, output: &mut Output) -> StopReason {
-        let positions = match self.start_positions(partitions, output).await {
-            Ok(positions) => positions,
-            Err(problem) => return StopReason::Done(Err(problem)),
-        };
-        if positions.is_empty() && self.end == End::Never {
+    async fn read_assigned(
+        &mut self,
+        partitions: Vec<TopicPartition>,
+        output: &mut Output,
+    ) -> Result<StopReason, ToolError> {
+        let positions = self.start_positions(partitions, output).await?;
+        let is_idle = positions.is_empty() && self.end == End::Never;
+        if is_idle {
             // The assignment is also empty if the topic was deleted.
-            if let Err(problem) = resolve_partitions(&self.cluster, &self.topics).await {
-                return StopReason::Done(Err(problem));
-            }
+            resolve_partitions(&self.cluster, &self.topics).await?;
             eprintln!(
                 "weir: all partitions are assigned to other members of group {}; waiting for an assignment",
                 self.name
             );
         }
-        let is_idle = positions.is_empty() && self.end == End::Never;
         let mut consumer = Consumer::start(self.cluster.clone(), positions, self.options.clone());
         let mut due = tokio::time::interval(COMMIT_INTERVAL);
         // The first tick completes immediately.
         due.tick().await;
         loop {
             tokio::select! {
-                copied = output.print_records(&mut consumer), if !is_idle => return StopReason::Done(copied),
-                () = self.member.until_rebalance() => return StopReason::Rebalance,
-                () = shutdown_signal() => return StopReason::Done(Ok(())),
-                () = stdout_closed() => return StopReason::Done(Err(ToolError::Unread)),
+                copied = output.print_records(&mut consumer), if !is_idle => return copied.map(|()| StopReason::Done),
+                () = self.member.until_rebalance() => return Ok(StopReason::Rebalance),
+                () = shutdown_signal() => return Ok(StopReason::Done),
+                () = stdout_closed() => return Err(ToolError::Unread),
                 _ = due.tick() => {}
             }
-            if let Err(problem) = self.commit(output).await {
-                return StopReason::Done(Err(problem));
-            }
+            self.commit(output).await?;
         }
     }
 

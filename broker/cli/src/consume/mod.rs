@@ -145,7 +145,7 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
         let committed = !args.read_uncommitted;
         let options = FetchOptions {
             committed,
-            max_wait: Duration::from_millis(500),
+
             finish_others: end != End::Never,
             ..FetchOptions::default()
         };
@@ -236,14 +236,10 @@ impl Output {
                     consumer.next().await
                 }
             };
-            let next = match next {
-                Ok(next) => next,
-                Err(problem) => {
-                    self.writer.flush()?;
-                    return Err(problem.into());
-                }
-            };
-            let Some(chunk) = next else { break };
+            if next.is_err() {
+                self.writer.flush()?;
+            }
+            let Some(chunk) = next? else { break };
             self.write(chunk)?;
         }
         self.writer.flush()
@@ -260,7 +256,7 @@ impl Output {
             }
         }
         self.next_offsets.extend(next.map(|next| (chunk.partition, next)));
-        self.progress.set(self.writer.record_count(), self.writer.bytes());
+        self.progress.set(self.writer.records, self.writer.bytes);
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::error::{ToolError, explain};
+use crate::partitions::offset_queries;
 use crate::time::parse_time;
 use client::admin::{OffsetSpec, TopicPartition};
 use client::consume::Position;
@@ -67,10 +68,7 @@ pub(super) async fn resolve_positions(
     end: End,
     committed: bool,
 ) -> Result<BTreeMap<TopicPartition, Position>, ToolError> {
-    let list_offsets = async |spec, committed| {
-        let specs: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        cluster.offsets(&specs, committed).await
-    };
+    let list_offsets = async |spec, committed| cluster.offsets(&offset_queries(partitions, spec), committed).await;
     let first = list_offsets(OffsetSpec::Earliest, false).await?;
     let last = match list_offsets(OffsetSpec::Latest, committed).await {
         // The end of a corrupt partition is unknown, but the records before the corruption are readable.
@@ -120,7 +118,7 @@ async fn known_end_offsets(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, Option<i64>>, ToolError> {
-    let specs: Vec<_> = partitions.iter().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
+    let specs = offset_queries(partitions, OffsetSpec::Latest);
     let ends = cluster.offsets_at_hand(&specs).await?;
     Ok(ends.into_iter().filter_map(|(it, end)| Some((it, end.ok()?))).collect())
 }

@@ -7,7 +7,8 @@ use storage::record_batch::{Record, TimestampType};
 
 use super::format::{Format, Token};
 use crate::error::ToolError;
-use crate::record_json::{Header, RecordJson, Text};
+use crate::output::{write_json_line, write_yaml_document};
+use crate::record_json::{Header, RecordJson, Text, timestamp_type_name};
 use client::admin::TopicPartition;
 
 const BUFFER_BYTES: usize = 1 << 20;
@@ -26,8 +27,8 @@ pub(super) enum Style {
 pub(super) struct RecordWriter<W: Write = Stdout> {
     output: BufWriter<W>,
     style: Style,
-    records: u64,
-    bytes: u64,
+    pub(super) records: u64,
+    pub(super) bytes: u64,
 }
 
 impl RecordWriter {
@@ -46,15 +47,6 @@ impl<W: Write> RecordWriter<W> {
         }
     }
 
-    pub(super) fn record_count(&self) -> u64 {
-        self.records
-    }
-
-    /// Total size of the keys and values written.
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     pub(super) fn write(
         &mut self,
         partition: &TopicPartition,
@@ -70,13 +62,8 @@ impl<W: Write> RecordWriter<W> {
                 let null: &[u8] = if *null { b"NULL" } else { b"" };
                 write_text_record(out, format, null, partition, record)
             }
-            Style::Json => (serde_json::to_writer(&mut *out, &to_json(partition, record, kind))
-                .map_err(io::Error::from))
-            .and_then(|()| out.write_all(b"\n")),
-            Style::Yaml => match serde_saphyr::to_string(&to_json(partition, record, kind)) {
-                Ok(text) => write!(out, "---\n{text}"),
-                Err(problem) => Err(io::Error::other(problem.to_string())),
-            },
+            Style::Json => write_json_line(out, &to_json(partition, record, kind)),
+            Style::Yaml => write_yaml_document(out, &to_json(partition, record, kind)),
         };
         written.map_err(ToolError::from_output)
     }
@@ -94,11 +81,7 @@ fn write_text_record(
     record: &Record,
 ) -> io::Result<()> {
     let bytes = |bytes: &Option<Bytes>| bytes.clone().unwrap_or_else(|| Bytes::copy_from_slice(null));
-    let size = |bytes: &Option<Bytes>| {
-        bytes
-            .as_ref()
-            .map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX))
-    };
+    let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
     for token in &format.0 {
         match token {
             Token::Literal(literal) => out.write_all(literal)?,
@@ -128,23 +111,15 @@ fn write_text_record(
 }
 
 fn to_json<'a>(at: &'a TopicPartition, record: &Record, kind: TimestampType) -> RecordJson<'a> {
-    let some = |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| Text::of(bytes));
-    let header = |header: &storage::record_batch::RecordHeader| Header {
-        name: String::from_utf8_lossy(&header.key).into_owned(),
-        value: some(&header.value),
-    };
     RecordJson {
         topic: &at.0,
         partition: at.1,
         offset: record.offset,
         timestamp: record.timestamp,
-        timestamp_type: match kind {
-            TimestampType::CreateTime => "create",
-            TimestampType::LogAppendTime => "append",
-        },
-        key: some(&record.key),
-        value: some(&record.value),
-        headers: record.headers.iter().map(header).collect(),
+        timestamp_type: timestamp_type_name(kind),
+        key: record.key.as_deref().map(Text::of),
+        value: record.value.as_deref().map(Text::of),
+        headers: record.headers.iter().map(Header::of).collect(),
     }
 }
 

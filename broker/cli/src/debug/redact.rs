@@ -27,7 +27,7 @@ const SENSITIVE_NAMES: [&str; 9] = [
 /// Patterns that match secrets, with their replacements.
 static SECRET_PATTERNS: LazyLock<[(Regex, String); 6]> = LazyLock::new(|| {
     let pattern = |text, before: &str, after: &str| {
-        let regex = Regex::new(text).expect("the tests compile it");
+        let regex = Regex::new(text).expect("the patterns below are valid");
         (regex, format!("{before}{REDACTED}{after}"))
     };
     [

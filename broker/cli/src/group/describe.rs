@@ -58,10 +58,7 @@ impl Report for Vec<GroupDetails> {
             page.fields([
                 ("state", state_cell(&group.state)),
                 ("kind", Cell::plain(group.kind)),
-                (
-                    "assignor",
-                    Cell::or_dash(Some(&group.assignor).filter(|name| !name.is_empty())),
-                ),
+                ("assignor", Cell::dash_if_empty(&group.assignor)),
                 ("lag", lag_cell(group.lag)),
             ]);
             Table::of(&group.members)

@@ -35,9 +35,7 @@ impl Report for Vec<GroupEntry> {
                 it.state.as_deref().map_or_else(|| Cell::dim("-"), state_cell)
             })
             .column("kind", |it| Cell::or_dash(it.kind.as_ref()))
-            .column("protocol", |it| {
-                Cell::or_dash(Some(&it.protocol_type).filter(|text| !text.is_empty()))
-            })
+            .column("protocol", |it| Cell::dash_if_empty(&it.protocol_type))
             .column(">coordinator", |it| Cell::plain(it.coordinator))
             .draw(page);
     }
@@ -67,8 +65,5 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             coordinator: group.coordinator,
         });
     let all: Vec<_> = listed.collect();
-    if all.is_empty() {
-        args.output.note("no groups");
-    }
-    args.output.show(&all)
+    args.output.show_list(&all, "no groups")
 }

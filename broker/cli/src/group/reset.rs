@@ -12,7 +12,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
-use crate::partitions::resolve_partitions;
+use crate::partitions::{offset_queries, resolve_partitions};
 use crate::time::parse_time;
 use client::admin::{OffsetSpec, TopicPartition};
 use client::{Cluster, ErrorCode};
@@ -223,10 +223,7 @@ async fn target_offsets(
     goal: ResetTarget,
     committed: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
-    let list = async |spec| {
-        let specs: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        cluster.offsets(&specs, false).await
-    };
+    let list = async |spec| cluster.offsets(&offset_queries(partitions, spec), false).await;
     let (earliest, latest) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
     let by_time = match goal {
         ResetTarget::Time(time) => list(OffsetSpec::Time(time)).await?,

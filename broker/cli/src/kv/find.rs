@@ -2,11 +2,10 @@
 
 use clap::Args;
 use model::{Condition, FieldPath, Index, Test, Words};
-use serde::Deserialize;
 
 use super::scan::{self, ScanArgs};
+use super::stats::Stats;
 use crate::error::ToolError;
-use crate::http_client::{HttpClient, table_query};
 
 #[derive(Debug, Args)]
 pub(super) struct FindArgs {
@@ -18,11 +17,6 @@ pub(super) struct FindArgs {
     /// Search this field instead of the fields with a text index; may be repeated
     #[arg(long = "in", value_name = "FIELD")]
     fields: Vec<FieldPath>,
-}
-
-#[derive(Deserialize)]
-struct IndexList {
-    indexes: Vec<String>,
 }
 
 pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
@@ -44,8 +38,7 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
 }
 
 async fn text_indexed_fields(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let path = table_query(&args.table.table, "stats");
-    let stats: IndexList = HttpClient::new(&args.cluster)?.get(&path).await?.json()?;
+    let stats = Stats::fetch(&args.table.table, &args.cluster).await?;
     let indexes = stats.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);
     Ok(indexes.flat_map(|index| index.fields().to_vec()).collect())

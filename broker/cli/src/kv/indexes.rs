@@ -4,7 +4,7 @@ use client::Cluster;
 use client::admin::{ConfigChange, Resource};
 use model::Index;
 
-use crate::cluster_args::existing_topic;
+use crate::cluster_args::{existing_topic, setting_in};
 use crate::error::ToolError;
 
 pub(super) const INDEXES_SETTING: &str = "kv.indexes";
@@ -16,10 +16,7 @@ pub(super) async fn read(cluster: &Cluster, table: &str) -> Result<Vec<Index>, T
     let known = entries.iter().find(|entry| entry.name == INDEXES_SETTING);
     let known = known
         .ok_or_else(|| ToolError::Failed("this cluster does not support tables: they are a Weir feature".to_owned()))?;
-    let is_table = entries
-        .iter()
-        .any(|entry| entry.name == "kv.enable" && entry.value.as_deref() == Some("true"));
-    if !is_table {
+    if setting_in(&entries, "kv.enable") != Some("true") {
         return Err(ToolError::Failed(format!(
             "topic {table} is not a table\n  convert it with `weir topic alter {table} --set cleanup.policy=compact --set kv.enable=true`\n  \
              warning: compaction then deletes all but the latest record of each key"

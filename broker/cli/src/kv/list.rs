@@ -53,9 +53,7 @@ impl Report for Vec<TableEntry> {
                 None => Cell::or_dash(it.rows),
             })
             .column(">skipped", |it| Cell::or_dash(it.invalid))
-            .column("indexes", |it| {
-                Cell::or_dash(Some(it.indexes.join(" ")).filter(|text| !text.is_empty()))
-            })
+            .column("indexes", |it| Cell::dash_if_empty(&it.indexes.join(" ")))
             .draw(page);
     }
 }
@@ -68,13 +66,11 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             .for_each_concurrent(MAX_CONCURRENT_COUNTS, count)
             .await;
     }
-    if tables.is_empty() {
-        args.output.note(&match &args.filter {
-            Some(text) => format!("no table has {text:?} in its name"),
-            None => "no tables; create one with `weir kv create TABLE`".to_owned(),
-        });
-    }
-    args.output.show(&tables)?;
+    let if_empty = &match &args.filter {
+        Some(text) => format!("no table has {text:?} in its name"),
+        None => "no tables; create one with `weir kv create TABLE`".to_owned(),
+    };
+    args.output.show_list(&tables, if_empty)?;
     if tables.iter().any(|table| table.invalid > Some(0)) {
         args.output.note("list skipped records with `weir kv skipped TABLE`");
     }

@@ -1,6 +1,6 @@
 //! `weir kv get`, `put` and `del`.
 
-use std::io::{Read, Write};
+use std::io::Read;
 
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use clap::Args;
@@ -11,6 +11,7 @@ use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, HttpRequest, row_path};
+use crate::output::print_stdout;
 use crate::time::parse_seconds;
 
 /// Up to this size, the buffer for standard input grows as needed.
@@ -73,13 +74,8 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
     path.extend(args.reading.query_param().map(|param| format!("?{param}")));
     let response = HttpClient::new(&args.cluster)?.get(&path).await;
     let response = missing_table::refine_not_found(response, &args.cluster, &args.table.table, &args.key).await?;
-    let mut stdout = std::io::stdout().lock();
-    let end: &[u8] = if response.is_json() { b"\n" } else { b"" };
-    stdout
-        .write_all(&response.body)
-        .and_then(|()| stdout.write_all(end))
-        .and_then(|()| stdout.flush())
-        .map_err(ToolError::from_output)
+    print_stdout(&response.body)?;
+    print_stdout(if response.is_json() { b"\n" } else { b"" })
 }
 
 pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {

@@ -14,12 +14,10 @@ use storage::record_batch::Record;
 
 use super::TableArgs;
 use super::row_rules::RowRules;
-use super::transfer::MIN_ROWS_FOR_PROGRESS;
 use super::transfer::log::Log;
 use crate::cluster_args::{ClusterArgs, unknown_topic_error};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
-use crate::progress::Progress;
 use crate::record_json::Text;
 
 /// The reason for a record without a key. The broker counts keys, so its statistics do not include these records.
@@ -87,34 +85,28 @@ async fn scan(log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
     let starts = log.offsets(OffsetSpec::Earliest).await?;
     let spans: Vec<_> = starts.into_iter().zip(log.offsets(OffsetSpec::Latest).await?).collect();
     let total: u64 = spans.iter().map(|(start, end)| end.abs_diff(*start)).sum();
-    let mut consumer = log.consume(spans);
-    let progress = Progress::for_records(Some(total), total >= MIN_ROWS_FOR_PROGRESS);
+
     let mut spool = Spool::new(&std::env::temp_dir(), 0)?;
-    let (mut records, mut bytes, mut has_skipped, mut id) = (0, 0, false, Vec::new());
-    while let Some(chunk) = consumer.next().await? {
-        let partition = chunk.partition.1;
-        for (record, _) in &chunk.decoded.records {
-            bytes += record.value.as_ref().map_or(0, |value| value.len() as u64);
-            dedup_key(partition, record, &mut id);
-            match SkippedRecord::of(partition, record, rules) {
-                Some(skipped) => {
-                    let value = serde_json::to_vec(&skipped).map_err(ToolError::failed)?;
-                    spool.put(Row {
-                        key: &id,
-                        value: &value,
-                        expires: None,
-                    })?;
-                    has_skipped = true;
-                }
-                None if has_skipped => spool.delete(&id)?,
-                // A table without skipped records needs no disk space.
-                None => {}
+    let (mut has_skipped, mut id) = (false, Vec::new());
+    let visit = |partition, record: &Record| {
+        dedup_key(partition, record, &mut id);
+        match SkippedRecord::of(partition, record, rules) {
+            Some(skipped) => {
+                let value = serde_json::to_vec(&skipped).map_err(ToolError::failed)?;
+                spool.put(Row {
+                    key: &id,
+                    value: &value,
+                    expires: None,
+                })?;
+                has_skipped = true;
             }
+            None if has_skipped => spool.delete(&id)?,
+            // A table without skipped records needs no disk space.
+            None => {}
         }
-        records += chunk.decoded.records.len() as u64;
-        progress.set(records, bytes);
-    }
-    progress.finish();
+        Ok(record.value.as_ref().map_or(0, |value| value.len()))
+    };
+    log.for_each_record(spans, total, visit).await?;
     Ok(spool.finish()?)
 }
 

@@ -21,6 +21,7 @@ use super::transfer::{self, file_error};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
+use crate::output::print_stderr;
 use crate::signals;
 use crate::time::parse_interval;
 
@@ -80,12 +81,7 @@ async fn run_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
     loop {
         ticks.tick().await;
         if let Err(ToolError::Failed(problem) | ToolError::Usage(problem)) = once().await {
-            // Ignore errors: stderr may be closed.
-            let _ = writeln!(
-                std::io::stderr(),
-                "weir: {problem}\n  retrying within {} s",
-                every.as_secs()
-            );
+            print_stderr(format_args!("weir: {problem}\n  retrying within {} s", every.as_secs()));
         }
     }
 }

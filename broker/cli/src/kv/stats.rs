@@ -33,7 +33,7 @@ pub(crate) struct Stats {
     table: String,
     pub(crate) rows: u64,
     values: String,
-    indexes: Vec<String>,
+    pub(super) indexes: Vec<String>,
     /// The size of the log on disk.
     #[serde(default)]
     bytes: u64,
@@ -60,29 +60,23 @@ impl Report for Stats {
             true => "none".to_owned(),
             false => self.indexes.join(" "),
         };
-        let mut rows = vec![
-            vec![Cell::plain("rows"), Cell::plain(self.rows.to_string())],
-            vec![Cell::plain("invalid"), Cell::plain(format!("{} records", self.invalid))],
-            vec![Cell::plain("values"), Cell::plain(&self.values)],
-            vec![Cell::plain("indexes"), Cell::plain(indexes)],
-            vec![Cell::plain("on disk"), Cell::plain(human_bytes(self.bytes))],
-            vec![Cell::plain("in memory"), Cell::plain(human_bytes(self.memory))],
-        ];
-        rows.extend(self.skipped().into_iter().map(|(reason, keys)| {
-            vec![
-                Cell::plain("skipped"),
-                Cell::plain(format!("{keys} ({})", reason.problem())),
-            ]
-        }));
-        let building = self.building.iter();
-        rows.extend(building.map(|(index, percent)| {
-            vec![
-                Cell::plain(format!("index {index}")),
-                Cell::plain(format!("building {percent} %")),
-            ]
-        }));
-        let unique = self.unique.iter();
-        rows.extend(unique.map(|(index, state)| vec![Cell::plain(format!("unique {index}")), Cell::plain(state)]));
+        let mut rows = Vec::new();
+        let mut add = |name: &str, value: String| rows.push(vec![Cell::plain(name), Cell::plain(value)]);
+        add("rows", self.rows.to_string());
+        add("invalid", format!("{} records", self.invalid));
+        add("values", self.values.clone());
+        add("indexes", indexes);
+        add("on disk", human_bytes(self.bytes));
+        add("in memory", human_bytes(self.memory));
+        for (reason, keys) in self.skipped() {
+            add("skipped", format!("{keys} ({})", reason.problem()));
+        }
+        for (index, percent) in &self.building {
+            add(&format!("index {index}"), format!("building {percent} %"));
+        }
+        for (index, state) in &self.unique {
+            add(&format!("unique {index}"), state.clone());
+        }
         page.table(&["", ""], rows);
         if self.invalid > 0 {
             page.line(Cell::dim(format!(

@@ -1,6 +1,5 @@
 //! `weir kv watch`: streams a table's changes.
 
-use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,6 +9,7 @@ use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, LineStream, table_path, table_query, url_encode};
+use crate::output::print_stdout;
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
@@ -83,10 +83,7 @@ async fn print_events(
         } else if let Some(value) = line.strip_prefix("id: ") {
             next_id = value.to_owned();
         } else if let Some(data) = line.strip_prefix("data: ") {
-            let mut stdout = std::io::stdout().lock();
-            writeln!(stdout, "{event}\t{data}")
-                .and_then(|()| stdout.flush())
-                .map_err(ToolError::from_output)?;
+            print_stdout(format!("{event}\t{data}\n").as_bytes())?;
             id.clone_from(&next_id);
             *left -= 1;
         } else if line.is_empty() {

@@ -112,10 +112,7 @@ async fn list(common: &ClientArgs) -> Result<(), ToolError> {
     for name in link::names(&cluster).await? {
         links.push(LinkConfig::fetch(&cluster, &name).await?);
     }
-    if links.is_empty() {
-        common.output.note("no links");
-    }
-    common.output.show(&links)
+    common.output.show_list(&links, "no links")
 }
 
 /// Whether the controller started its check less than `max_age` ago.

@@ -4,6 +4,7 @@ use client::Cluster;
 use link::{Status, definition};
 use serde::Serialize;
 
+use crate::cluster_args::setting_in;
 use crate::error::ToolError;
 use crate::output::{Cell, Page, Report, Table, human_bytes};
 
@@ -25,10 +26,7 @@ impl LinkConfig {
         let resource = link::resource(name);
         let describe = async || cluster.controller().await?.configs(&resource, false).await;
         let entries = cluster.retry(client::Effect::None, describe).await?;
-        let text = |name: &str| {
-            let entry = entries.iter().find(|entry| entry.name == name);
-            entry.and_then(|entry| entry.value.clone()).unwrap_or_default()
-        };
+        let text = |name| setting_in(&entries, name).unwrap_or_default().to_owned();
         Ok(LinkConfig {
             name: name.to_owned(),
             source: text(definition::BOOTSTRAP),

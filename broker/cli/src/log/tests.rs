@@ -309,7 +309,7 @@ fn invalid_producer_snapshot_is_only_a_note() {
     let mut snapshots = snapshot
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension() == Some("snapshot".as_ref()));
-    flip_bit(&snapshots.next().expect("an orderly stop writes one"), 3);
+    flip_bit(&snapshots.next().expect("a clean shutdown writes a snapshot"), 3);
     let said = verify_output(dir.path());
     assert!(
         said.contains("t-0: note: ") && said.contains(".snapshot is invalid and will be rebuilt"),

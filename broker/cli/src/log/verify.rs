@@ -71,15 +71,11 @@ impl output::Report for Report {
         let damage = self.metadata_damage.iter().chain(&self.ring_damage);
         damage.for_each(|text| page.line(Cell::bad(text)));
         for log in &self.logs {
-            let VerifiedLog {
-                name,
-                segments,
-                batches,
-                bytes,
-                next_offset,
-                ..
-            } = log;
-            let counts = format!("{segments} segments, {batches} batches, {bytes} bytes, next offset {next_offset}");
+            let name = &log.name;
+            let counts = format!(
+                "{} segments, {} batches, {} bytes, next offset {}",
+                log.segments, log.batches, log.bytes, log.next_offset
+            );
             page.line(match (&log.damage, &log.unread) {
                 (Some(damage), _) => Cell::bad(format!("{name}: {counts}: {damage}")),
                 (None, Some(reason)) => Cell::bad(format!("{name}: cannot be read: {reason}")),

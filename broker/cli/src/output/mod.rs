@@ -90,6 +90,11 @@ impl OutputArgs {
         }
     }
 
+    /// Applies a command's `--json` flag.
+    pub(super) fn json_if(self, json: bool) -> Self {
+        if json { OutputArgs::of(Format::Json) } else { self }
+    }
+
     /// Prints to standard output.
     pub(super) fn show<R: Report>(&self, report: &R) -> Result<(), ToolError> {
         let text = self.render(report)?;
@@ -98,6 +103,17 @@ impl OutputArgs {
             .write_all(text.as_bytes())
             .and_then(|()| stdout.flush())
             .map_err(ToolError::from_output)
+    }
+
+    /// Prints a list, or a note if it is empty. JSON and YAML show the empty list instead.
+    pub(super) fn show_list<T>(&self, list: &Vec<T>, if_empty: &str) -> Result<(), ToolError>
+    where
+        Vec<T>: Report,
+    {
+        if list.is_empty() {
+            self.note(if_empty);
+        }
+        self.show(list)
     }
 
     /// Prints a side message to stderr, but only with table output.
@@ -156,4 +172,21 @@ pub(super) fn short_list(names: &[String]) -> String {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
+}
+
+/// Writes to standard output, and flushes it.
+pub(super) fn print_stdout(bytes: &[u8]) -> Result<(), ToolError> {
+    let mut stdout = io::stdout().lock();
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    written.map_err(ToolError::from_output)
+}
+
+pub(super) fn write_json_line(out: &mut impl Write, item: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, item)?;
+    out.write_all(b"\n")
+}
+
+pub(super) fn write_yaml_document(out: &mut impl Write, item: &impl Serialize) -> io::Result<()> {
+    let text = serde_saphyr::to_string(item).map_err(|problem| io::Error::other(problem.to_string()))?;
+    write!(out, "---\n{text}")
 }

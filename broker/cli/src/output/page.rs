@@ -4,58 +4,38 @@ use anstyle::{AnsiColor, Style};
 use unicode_width::UnicodeWidthStr;
 
 const COLUMN_GAP: &str = "  ";
+const DIM: Style = Style::new().dimmed();
+const STRONG: Style = Style::new().bold();
 
 /// One line of styled text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Cell {
     text: String,
-    tone: Tone,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Tone {
-    #[default]
-    Plain,
-    Good,
-    Bad,
-    Dim,
-    Strong,
-}
-
-impl Tone {
-    fn style(self) -> Style {
-        match self {
-            Tone::Plain => Style::new(),
-            Tone::Good => AnsiColor::Green.on_default(),
-            Tone::Bad => AnsiColor::Red.on_default(),
-            Tone::Dim => Style::new().dimmed(),
-            Tone::Strong => Style::new().bold(),
-        }
-    }
+    style: Style,
 }
 
 impl Cell {
     pub(crate) fn plain(text: impl ToString) -> Self {
-        Cell::of(text, Tone::Plain)
+        Cell::of(text, Style::new())
     }
 
     /// Green text, for a healthy state.
     pub(crate) fn good(text: impl ToString) -> Self {
-        Cell::of(text, Tone::Good)
+        Cell::of(text, AnsiColor::Green.on_default())
     }
 
     /// Red text, for a problem.
     pub(crate) fn bad(text: impl ToString) -> Self {
-        Cell::of(text, Tone::Bad)
+        Cell::of(text, AnsiColor::Red.on_default())
     }
 
     pub(crate) fn dim(text: impl ToString) -> Self {
-        Cell::of(text, Tone::Dim)
+        Cell::of(text, DIM)
     }
 
     /// Bold text.
     pub(crate) fn strong(text: impl ToString) -> Self {
-        Cell::of(text, Tone::Strong)
+        Cell::of(text, STRONG)
     }
 
     /// The value, or `-` if it is `None`.
@@ -63,12 +43,16 @@ impl Cell {
         value.map_or_else(|| Cell::dim("-"), Cell::plain)
     }
 
+    pub(crate) fn dash_if_empty(text: &str) -> Self {
+        Cell::or_dash(Some(text).filter(|text| !text.is_empty()))
+    }
+
     /// A count that should be zero.
     pub(crate) fn problem_count(count: u64) -> Self {
         if count == 0 { Cell::good(0) } else { Cell::bad(count) }
     }
 
-    fn of(text: impl ToString, tone: Tone) -> Self {
+    fn of(text: impl ToString, style: Style) -> Self {
         // Escape control characters, so that data can neither break the line nor inject terminal escape sequences.
         let safe = |letter: char| {
             if letter.is_control() {
@@ -79,7 +63,7 @@ impl Cell {
         };
         Cell {
             text: text.to_string().chars().map(safe).collect(),
-            tone,
+            style,
         }
     }
 }
@@ -96,7 +80,7 @@ impl Page {
         if !self.lines.is_empty() {
             self.lines.push(String::new());
         }
-        self.lines.push(paint(text, Tone::Strong));
+        self.lines.push(paint(text, STRONG));
     }
 
     /// Adds aligned name-value pairs, one per line.
@@ -104,9 +88,9 @@ impl Page {
         let fields: Vec<_> = fields.into_iter().collect();
         let width = fields.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
         for (name, cell) in fields {
-            let name = paint(&format!("{name:width$}"), Tone::Dim);
+            let name = paint(&format!("{name:width$}"), DIM);
             self.lines
-                .push(format!("{name}{COLUMN_GAP}{}", paint(&cell.text, cell.tone)));
+                .push(format!("{name}{COLUMN_GAP}{}", paint(&cell.text, cell.style)));
         }
     }
 
@@ -122,16 +106,13 @@ impl Page {
                 cells.map(|cell| cell.text.width()).max().unwrap_or(0).max(name.width())
             })
             .collect();
-        let head = names
-            .iter()
-            .map(|name| Cell::of(name.to_uppercase(), Tone::Strong))
-            .collect();
+        let head = names.iter().map(|name| Cell::of(name.to_uppercase(), STRONG)).collect();
         for row in std::iter::once(head).chain(rows) {
             let mut line = String::new();
             for (index, cell) in row.iter().enumerate() {
                 let width = widths.get(index).copied().unwrap_or(0);
                 let pad = " ".repeat(width.saturating_sub(cell.text.width()));
-                let text = paint(&cell.text, cell.tone);
+                let text = paint(&cell.text, cell.style);
                 let is_last = index + 1 == row.len();
                 match columns.get(index).is_some_and(|name| name.starts_with('>')) {
                     true => line += &format!("{pad}{text}"),
@@ -147,7 +128,7 @@ impl Page {
     }
 
     pub(crate) fn line(&mut self, cell: Cell) {
-        self.lines.push(paint(&cell.text, cell.tone));
+        self.lines.push(paint(&cell.text, cell.style));
     }
 
     /// Adds a heading and its lines, unless there are no lines.
@@ -163,11 +144,9 @@ impl Page {
     }
 }
 
-fn paint(text: &str, tone: Tone) -> String {
-    match tone {
-        Tone::Plain => text.to_owned(),
-        _ => format!("{style}{text}{style:#}", style = tone.style()),
-    }
+fn paint(text: &str, style: Style) -> String {
+    // The default style writes no escape sequences.
+    format!("{style}{text}{style:#}")
 }
 
 /// Builds a [`Page::table`] column by column, with one row per item.

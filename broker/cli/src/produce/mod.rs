@@ -18,7 +18,7 @@ use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, 
 use super::dynamic_completion;
 use super::error::{ToolError, explain};
 use super::escapes::{Delimiter, parse_delimiter};
-use super::output::{Format, OutputArgs};
+use super::output::{Format, OutputArgs, print_stderr};
 use super::progress::Progress;
 use crate::partitions::check_partition;
 use client::admin::Topic;
@@ -254,7 +254,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         };
         match args.output {
             Some(format) => OutputArgs::of(format).show(&written)?,
-            None if !args.quiet && result.is_ok() => written.print_stderr(),
+            None if !args.quiet && result.is_ok() => print_stderr(written.summary_line()),
             None => {}
         }
         for note in result? {

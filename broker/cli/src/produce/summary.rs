@@ -1,7 +1,6 @@
 //! The summary of the partitions and offsets that were written.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
 use serde::Serialize;
 
@@ -53,11 +52,6 @@ impl Report {
             parts.push(format!("{} more partitions", self.0.len() - MAX_PARTITIONS_SHOWN));
         }
         format!("{count}: {}", parts.join(", "))
-    }
-
-    /// Ignores errors, because stderr may be closed.
-    pub(super) fn print_stderr(&self) {
-        let _ = writeln!(std::io::stderr(), "{}", self.summary_line());
     }
 }
 

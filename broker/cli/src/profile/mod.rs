@@ -153,8 +153,6 @@ fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
         command_config: profile.command_config,
     });
     let listed: Vec<_> = listed.collect();
-    if listed.is_empty() {
-        output.note("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
-    }
-    output.show(&listed)
+    let if_empty = "no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`";
+    output.show_list(&listed, if_empty)
 }

@@ -5,7 +5,13 @@ pub(crate) mod report;
 mod status;
 mod verify;
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
+use remote::encryption::MasterKeys;
+use storage::disk::encrypted::Entropy;
+use weir_config::KeySource;
+use weir_config::encryption::read_keys;
 
 use crate::cluster_args::block_on;
 use crate::error::ToolError;
@@ -41,4 +47,12 @@ pub(super) fn run(args: &RemoteArgs) -> Result<(), ToolError> {
         RemoteCommand::Verify(args) => block_on(verify::run(args)),
         RemoteCommand::Repair(args) => block_on(repair::run(args)),
     }
+}
+
+/// Reads the keys of an encrypted store from a file or a command, if one is given.
+pub(super) fn master_keys(file: &Option<PathBuf>, command: &Option<String>) -> Result<Option<MasterKeys>, ToolError> {
+    let source = file.clone().map(KeySource::File);
+    let source = source.or_else(|| command.clone().map(KeySource::Command));
+    let keys = source.as_ref().map(read_keys).transpose().map_err(ToolError::failed)?;
+    Ok(keys.map(|mut keys| MasterKeys::new(keys.remove(0), keys, Entropy::of_the_system())))
 }

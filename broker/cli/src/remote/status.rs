@@ -14,7 +14,7 @@ use crate::cluster::health::draw_findings;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
-use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, human_bytes, plural};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, plural};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -92,11 +92,7 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
             )));
         }
     }
-    let output = if args.json {
-        OutputArgs::of(Format::Json)
-    } else {
-        args.output
-    };
+    let output = args.output.json_if(args.json);
     if report.topics.is_empty() {
         output.note("no tiered topics; create one with `weir topic create NAME --config remote.storage.enable=true`");
     }

@@ -10,20 +10,18 @@ use client::admin::Resource;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node::metadata::remote_repair::{Reply, Request};
 use objects::{Location, Options, RemoteStore};
-use remote::encryption::MasterKeys;
 use remote::{
     Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, Segment, deletion_marker, partition_prefix,
     topic_prefix,
 };
 use serde::Serialize;
-use storage::disk::encrypted::Entropy;
 use storage::journal::GroupId;
 use uuid::Uuid;
-use weir_config::KeySource;
 
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use super::master_keys;
+use crate::cluster_args::{ClusterArgs, existing_topic, setting_in};
 use crate::error::ToolError;
-use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, plural};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
 
 /// How many partitions, and how many footers per partition, are checked concurrently.
 const CONCURRENCY: usize = 8;
@@ -90,17 +88,15 @@ impl PartitionResult {
 
 impl Report for Verification {
     fn draw(&self, page: &mut Page) {
-        if !self.partitions.is_empty() {
-            Table::of(&self.partitions)
-                .column("partition", |it| Cell::strong(it.name()))
-                .column(">log start", |it| Cell::or_dash(it.log_start))
-                .column(">remote end", |it| Cell::or_dash(it.remote_end))
-                .column(">segments", |it| Cell::plain(it.segments))
-                .column(">bytes", |it| Cell::plain(it.bytes))
-                .column(">orphans", |it| Cell::plain(it.orphans))
-                .column(">problems", |it| Cell::problem_count(it.problems.len() as u64))
-                .draw(page);
-        }
+        Table::of(&self.partitions)
+            .column("partition", |it| Cell::strong(it.name()))
+            .column(">log start", |it| Cell::or_dash(it.log_start))
+            .column(">remote end", |it| Cell::or_dash(it.remote_end))
+            .column(">segments", |it| Cell::plain(it.segments))
+            .column(">bytes", |it| Cell::plain(it.bytes))
+            .column(">orphans", |it| Cell::plain(it.orphans))
+            .column(">problems", |it| Cell::problem_count(it.problems.len() as u64))
+            .draw(page);
         let named = |it: &PartitionResult| {
             Vec::from_iter(it.problems.iter().map(|problem| format!("{}: {problem}", it.name())))
         };
@@ -139,12 +135,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
         Err(problem) => found.problems.push(problem),
     }
     found.consistent = found.problems.is_empty() && found.partitions.iter().all(|it| it.problems.is_empty());
-    let output = if args.json {
-        OutputArgs::of(Format::Json)
-    } else {
-        args.output
-    };
-    output.show(&found)?;
+    args.output.json_if(args.json).show(&found)?;
     ToolError::fail_silently_if(!found.consistent)
 }
 
@@ -155,10 +146,8 @@ async fn open_bucket(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Res
     if let Some(cluster) = cluster {
         let info = cluster.describe().await?;
         if let (None, Some(broker)) = (&location, info.nodes.first()) {
-            let mut settings = cluster.configs(&Resource::broker(broker.id), false).await?.into_iter();
-            location = settings
-                .find(|it| it.name == "weir.remote.store")
-                .and_then(|it| it.value);
+            let settings = cluster.configs(&Resource::broker(broker.id), false).await?;
+            location = setting_in(&settings, "weir.remote.store").map(str::to_owned);
         }
         cluster_id = info.id;
     }
@@ -189,16 +178,13 @@ async fn open_bucket(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Res
             owner.cluster_id
         )));
     }
-    let source = args.key_file.clone().map(KeySource::File);
-    let source = source.or_else(|| args.key_command.clone().map(KeySource::Command));
-    if source.is_none() && owner.sealed_key.is_some() {
+    let keys = master_keys(&args.key_file, &args.key_command)?;
+    if keys.is_none() && owner.sealed_key.is_some() {
         return Err(ToolError::usage(
             "the store is encrypted: give its key with --key-file or --key-command",
         ));
     }
-    let keys = source.as_ref().map(weir_config::encryption::read_keys).transpose();
-    let keys = keys.map_err(ToolError::failed)?;
-    let keys = keys.map(|mut keys| MasterKeys::new(keys.remove(0), keys, Entropy::of_the_system()));
+
     Ok(Ok(
         bucket.with_cipher(owner.cipher(keys.as_ref().map(|it| it as &dyn Keys))?)
     ))

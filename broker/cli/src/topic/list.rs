@@ -103,13 +103,11 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         name: topic.name,
     });
     let all: Vec<_> = listed.collect();
-    if all.is_empty() {
-        args.output.note(&match &args.filter {
-            Some(text) => format!("no topic has {text:?} in its name"),
-            None => "no topics; create one with `weir topic create NAME`".to_owned(),
-        });
-    }
-    args.output.show(&all)?;
+    let if_empty = &match &args.filter {
+        Some(text) => format!("no topic has {text:?} in its name"),
+        None => "no topics; create one with `weir topic create NAME`".to_owned(),
+    };
+    args.output.show_list(&all, if_empty)?;
     if all.iter().any(|topic| topic.impaired > 0) {
         args.output.note("the cluster has problems: run `weir cluster health`");
     }

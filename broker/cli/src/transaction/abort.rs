@@ -3,12 +3,12 @@
 use clap::Args;
 use clap_complete::ArgValueCompleter;
 
-use super::hanging::{self, HangingList};
+use super::hanging;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::dynamic_completion;
 use crate::error::ToolError;
-use crate::outcomes::{Outcome, Outcomes};
+use crate::outcomes::Outcome;
 use crate::output::OutputArgs;
 use client::Cluster;
 
@@ -40,7 +40,7 @@ pub(super) async fn run(args: &AbortArgs) -> Result<(), ToolError> {
     match (&args.id, &args.topic, args.partition.zip(args.start_offset)) {
         (Some(id), ..) => abort_by_id(args, &cluster, id).await,
         (None, Some(topic), Some((index, offset))) => abort_hanging(args, &cluster, (topic, index), offset).await,
-        _ => unreachable!("the command line has one or the other"),
+        _ => unreachable!("clap requires an id, or a topic, partition and offset"),
     }
 }
 
@@ -57,9 +57,7 @@ async fn abort_by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<()
         &format!("Abort the transaction of {id} and fence its producer?"),
     )?;
     cluster.fence(id, known.timeout_ms).await?;
-    let mut outcomes = Outcomes::new("transaction", "aborted");
-    outcomes.push(Outcome::done(id));
-    outcomes.show(&args.output)
+    Outcome::done(id).show("transaction", "aborted", &args.output)
 }
 
 /// Aborts only a hanging transaction. If a coordinator could still commit it, the commit would lack this partition's
@@ -84,5 +82,5 @@ async fn abort_hanging(
     };
     cluster.abort_in_partition(open).await?;
     args.output.note("aborted");
-    args.output.show(&HangingList::of(&found))
+    args.output.show(&hanging::report(&found))
 }

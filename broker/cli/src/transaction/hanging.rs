@@ -10,6 +10,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::partitions::partitions_of;
 use client::Cluster;
 use client::admin::{OpenTransaction, TopicPartition};
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
@@ -26,7 +27,7 @@ pub(super) struct HangingArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct HangingTransaction {
+pub(super) struct HangingTransaction {
     topic: String,
     partition: i32,
     start_offset: i64,
@@ -34,27 +35,20 @@ struct HangingTransaction {
     producer_epoch: i16,
 }
 
-/// The transactions that `find-hanging` found or `abort` aborted.
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(super) struct HangingList(Vec<HangingTransaction>);
-
-impl HangingList {
-    pub(super) fn of(open: &[OpenTransaction]) -> Self {
-        let shown = open.iter().map(|it| HangingTransaction {
-            topic: it.partition.0.clone(),
-            partition: it.partition.1,
-            start_offset: it.start_offset,
-            producer_id: it.producer_id,
-            producer_epoch: it.producer_epoch,
-        });
-        HangingList(shown.collect())
-    }
+pub(super) fn report(open: &[OpenTransaction]) -> Vec<HangingTransaction> {
+    let shown = open.iter().map(|it| HangingTransaction {
+        topic: it.partition.0.clone(),
+        partition: it.partition.1,
+        start_offset: it.start_offset,
+        producer_id: it.producer_id,
+        producer_epoch: it.producer_epoch,
+    });
+    shown.collect()
 }
 
-impl Report for HangingList {
+impl Report for Vec<HangingTransaction> {
     fn draw(&self, page: &mut Page) {
-        Table::of(&self.0)
+        Table::of(self)
             .column("topic", |it| Cell::strong(&it.topic))
             .column(">partition", |it| Cell::plain(it.partition))
             .column(">start offset", |it| Cell::plain(it.start_offset))
@@ -70,14 +64,9 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
         Some(name) => vec![cluster.topic(name).await?],
         None => cluster.topics().await?,
     };
-    let partitions = topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
+    let partitions = topics.iter().flat_map(partitions_of);
     let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
-    if hanging.is_empty() {
-        args.output.note("no hanging transactions");
-    }
-    args.output.show(&HangingList::of(&hanging))?;
+    args.output.show_list(&report(&hanging), "no hanging transactions")?;
     let Some(first) = hanging.first() else { return Ok(()) };
     let ((topic, index), start_offset) = (&first.partition, first.start_offset);
     Err(ToolError::Failed(format!(

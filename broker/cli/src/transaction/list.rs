@@ -44,14 +44,12 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let mut all = args.cluster.connect().await?.transactions(&[]).await?;
     all.retain(|it| args.filter.as_ref().is_none_or(|text| it.id.contains(text.as_str())));
     all.retain(|it| !args.open || it.state == "Ongoing" || it.state.starts_with("Prepare"));
-    if all.is_empty() {
-        args.output.note("no transactions");
-    }
+
     let listed = all.into_iter().map(|it| TransactionEntry {
         id: it.id,
         state: it.state,
         producer_id: it.producer_id,
         coordinator: it.coordinator,
     });
-    args.output.show(&listed.collect::<Vec<_>>())
+    args.output.show_list(&listed.collect(), "no transactions")
 }

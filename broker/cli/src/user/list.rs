@@ -40,9 +40,7 @@ impl Report for Vec<UserEntry> {
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let all = args.cluster.connect().await?.users().await?;
-    if all.is_empty() {
-        args.output.note("no users; create one with `weir user add NAME`");
-    }
+
     let credential = |(hash, iterations)| Credential {
         mechanism: Mechanism::Scram(hash).name(),
         iterations,
@@ -51,5 +49,6 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         name: user.name,
         credentials: user.credentials.into_iter().map(credential).collect(),
     });
-    args.output.show(&listed.collect::<Vec<_>>())
+    let if_empty = "no users; create one with `weir user add NAME`";
+    args.output.show_list(&listed.collect(), if_empty)
 }

@@ -103,9 +103,7 @@ async fn passwd(args: &SetPasswordArgs) -> Result<(), ToolError> {
     let all = cluster.users().await?;
     let user = find_user(&all, &args.name).map_err(ToolError::Failed)?;
     set_password(&cluster, args, &user.credentials).await?;
-    let mut outcomes = Outcomes::new("user", "changed");
-    outcomes.push(Outcome::done(&args.name));
-    outcomes.show(&args.output)
+    Outcome::done(&args.name).show("user", "changed", &args.output)
 }
 
 /// Sends one request per mechanism, because a request can change only one credential of a user.

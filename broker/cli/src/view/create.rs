@@ -10,7 +10,7 @@ use serde::Serialize;
 use weir_view::{Definition, Envelope, Format, OnError, SETTING};
 
 use super::parse_duration_ms;
-use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
+use crate::cluster_args::{ClusterArgs, existing_topic, setting_in, topic_setting};
 use crate::dynamic_completion;
 use crate::error::{ToolError, explain};
 use crate::name_value::NameValue;
@@ -165,12 +165,7 @@ impl CreateArgs {
             Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => Vec::new(),
             settings => settings?,
         };
-        let source_setting = |name: &str| {
-            settings
-                .iter()
-                .find(|it| it.name == name)
-                .and_then(|it| it.value.clone())
-        };
+        let source_setting = |name| setting_in(&settings, name).map(str::to_owned);
         let format = self.format.clone().or_else(|| source_setting("kv.value"));
         let definition = self.definition(&topic_id::encode(source.id), format.as_deref());
         definition.validate().map_err(ToolError::usage)?;

@@ -8,10 +8,10 @@ use weir_view::{RESUME_SETTING, SETTING, ViewState};
 
 use super::describe::DescribeArgs;
 use super::parse_duration_ms;
-use crate::cluster_args::{existing_topic, topic_setting};
+use crate::cluster_args::{existing_topic, find_topic, topic_setting};
 use crate::confirm::confirm;
 use crate::error::ToolError;
-use crate::outcomes::{Outcome, Outcomes};
+use crate::outcomes::Outcome;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -74,18 +74,13 @@ pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), T
 
 pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), ToolError> {
     let (described, name) = (view.fetch("").await?, &view.name);
-    let mut outcomes = Outcomes::new("view", "resumed");
+
     if described.state != ViewState::Stopped {
-        outcomes.push(Outcome::skipped(name, "is not stopped"));
-        return outcomes.show(&view.output);
+        return Outcome::skipped(name, "is not stopped").show("view", "resumed", &view.output);
     }
     let cluster = view.cluster.connect().await?;
-    let source = match cluster.topic(&described.source).await {
-        Ok(source) => Some(node::topic_id::encode(source.id)),
-        Err(problem) if problem.code() == Some(client::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => None,
-        Err(problem) => return Err(problem.into()),
-    };
-    if source.as_ref() != Some(&described.definition.source_id) {
+    let source = find_topic(&cluster, &described.source).await?;
+    if source.map(|it| node::topic_id::encode(it.id)).as_ref() != Some(&described.definition.source_id) {
         let message = format!("the source of view '{name}' was deleted: delete the view and create it again");
         return Err(ToolError::Failed(message));
     }
@@ -96,8 +91,7 @@ pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), T
         .saturating_add(1);
     let change = ConfigChange::Set(RESUME_SETTING.to_owned(), count.to_string());
     cluster.alter_configs(&Resource::topic(name), &[change], false).await?;
-    outcomes.push(Outcome::done(name));
-    outcomes.show(&view.output)
+    Outcome::done(name).show("view", "resumed", &view.output)
 }
 
 pub(super) async fn delete(DeleteArgs { yes, view }: &DeleteArgs) -> Result<(), ToolError> {
@@ -115,7 +109,5 @@ pub(super) async fn delete(DeleteArgs { yes, view }: &DeleteArgs) -> Result<(), 
     for outcome in cluster.delete_topics(&[name]).await? {
         outcome?;
     }
-    let mut outcomes = Outcomes::new("view", "deleted");
-    outcomes.push(Outcome::done(name));
-    outcomes.show(&view.output)
+    Outcome::done(name).show("view", "deleted", &view.output)
 }

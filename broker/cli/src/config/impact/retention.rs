@@ -8,6 +8,7 @@ use super::{has_value, limit_setting, lowered_limit, tiers};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::human_bytes;
+use crate::partitions::{offset_queries, partitions_of};
 use crate::time::format_time;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -94,8 +95,7 @@ pub(crate) async fn record_count(cluster: &Cluster, topic: &Topic) -> Result<u64
 async fn record_count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec) -> Result<u64, ToolError> {
     // No retries: an offline partition must not delay the change that frees its disk.
     let offsets = async |spec| -> Result<Vec<Option<i64>>, ToolError> {
-        let partitions = topic.partitions.iter();
-        let specs: Vec<_> = partitions.map(|it| ((topic.name.clone(), it.index), spec)).collect();
+        let specs = offset_queries(&partitions_of(topic), spec);
         let found = cluster.offsets_at_hand(&specs).await?;
         Ok(found.into_values().collect::<Result<_, _>>()?)
     };

@@ -9,7 +9,7 @@ use model::SkipReason;
 
 use super::follow::Follower;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HELP_HEADING};
+use super::{DatabaseTableArgs, HELP_HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::kv::export::{self, TableCopy};
@@ -42,7 +42,7 @@ impl DatabaseExportArgs {
         for_file: bool,
     ) -> Result<Option<TableAddress>, ToolError> {
         let for_db = self.replace || self.follow || !self.key.is_empty();
-        self.which.resolve(table, url, GivenOptions { for_file, for_db })
+        self.which.resolve(table, url, for_file, for_db)
     }
 
     pub(in crate::kv) async fn run(

@@ -10,7 +10,7 @@ use files::{Destination, ImportOptions, Rows, Settings, has_schemas};
 
 use super::poll::Poller;
 use super::retry::{self, AttemptError};
-use super::{DatabaseTableArgs, GivenOptions, HELP_HEADING};
+use super::{DatabaseTableArgs, HELP_HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
@@ -65,7 +65,7 @@ impl DatabaseImportArgs {
         for_file: bool,
     ) -> Result<Option<TableAddress>, ToolError> {
         let for_db = self.follow;
-        self.which.resolve(table, url, GivenOptions { for_file, for_db })
+        self.which.resolve(table, url, for_file, for_db)
     }
 
     pub(in crate::kv) async fn run(&self, import: &Import<'_>) -> Result<(), ToolError> {

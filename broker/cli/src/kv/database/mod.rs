@@ -6,8 +6,6 @@ pub(super) mod import;
 mod poll;
 mod retry;
 
-use std::fmt::Display;
-
 use clap::Args;
 use databases::{Address, TableAddress};
 
@@ -28,31 +26,25 @@ struct DatabaseTableArgs {
     schema: Option<String>,
 }
 
-/// Which kinds of options were given.
-struct GivenOptions {
-    for_file: bool,
-    for_db: bool,
-}
-
 impl DatabaseTableArgs {
     /// Returns `None` if `url` is not a database URL.
-    fn resolve(&self, table: &str, url: &str, given: GivenOptions) -> Result<Option<TableAddress>, ToolError> {
-        let usage = |problem: &dyn Display| ToolError::Usage(problem.to_string());
+    /// `for_file` and `for_db` say whether options were given that apply only to a file, or only to a database.
+    fn resolve(&self, table: &str, url: &str, for_file: bool, for_db: bool) -> Result<Option<TableAddress>, ToolError> {
         // With swapped arguments, the "no such table" error would print the URL's password.
         if table.contains("://") {
-            return Err(usage(&"pass the table first, then the file or database"));
+            return Err(ToolError::usage("pass the table first, then the file or database"));
         }
         let password = std::env::var(PASSWORD_VAR).ok().filter(|it| !it.is_empty());
-        match Address::named(url, password.as_deref()).map_err(|problem| usage(&problem))? {
-            Some(_) if given.for_file => Err(usage(
-                &"--format, --text, --decimal, --separator, --encoding and --generate-key apply only to files",
+        match Address::named(url, password.as_deref()).map_err(ToolError::usage)? {
+            Some(_) if for_file => Err(ToolError::usage(
+                "--format, --text, --decimal, --separator, --encoding and --generate-key apply only to files",
             )),
             Some(address) => {
                 let db_table = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));
-                db_table.map(Some).map_err(|problem| usage(&problem))
+                db_table.map(Some).map_err(ToolError::usage)
             }
-            None if given.for_db || self.their_table.is_some() || self.schema.is_some() => Err(usage(
-                &"these options apply only to a database: postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE",
+            None if for_db || self.their_table.is_some() || self.schema.is_some() => Err(ToolError::usage(
+                "these options apply only to a database: postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE",
             )),
             None => Ok(None),
         }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use client::Cluster;
 use client::admin::{ConfigSource, OffsetSpec, Resource, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
-use client::{Cluster, ErrorCode};
 use files::{Layout, Row, Settings, Spool};
 use model::{SkipReason, expiry_of_header};
 use parking_lot::Mutex;
@@ -13,7 +13,9 @@ use storage::record_batch::Record;
 
 use super::skipped::SkippedKeys;
 use super::{now_ms, plural};
+use crate::cluster_args::{find_topic, setting_in};
 use crate::error::ToolError;
+use crate::partitions::{offset_queries, partitions_of};
 use crate::progress::Progress;
 
 /// The record header that holds a row's expiry time.
@@ -60,15 +62,14 @@ impl Log {
 
     /// Looks up any topic, table or not.
     pub(in crate::kv) async fn find_topic(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
-        let topic = match cluster.topic(name).await {
-            Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(None),
-            topic => topic?,
+        let Some(topic) = find_topic(cluster, name).await? else {
+            return Ok(None);
         };
         let resource = Resource::topic(name);
         let entries = cluster.configs(&resource, false).await;
         let needed = "the table's key and value types are topic settings, and reading them requires the DescribeConfigs permission";
         let entries = entries.map_err(|problem| super::with_hint(problem.into(), needed))?;
-        let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
+        let value = |name: &str| setting_in(&entries, name);
         let kept = entries.iter().filter(|entry| match entry.source {
             // A view is exported as a plain table.
             ConfigSource::TOPIC => !entry.name.starts_with(weir_view::SETTING),
@@ -107,13 +108,8 @@ impl Log {
 
     /// Resolves `spec` in each partition, falling back to the end offset.
     pub(in crate::kv) async fn offsets(&self, spec: OffsetSpec) -> Result<Vec<i64>, ToolError> {
-        let list = async |spec: OffsetSpec| {
-            let partitions = self.topic.partitions.iter();
-            let specs: Vec<_> = partitions
-                .map(|it| ((self.topic.name.clone(), it.index), spec))
-                .collect();
-            self.cluster.offsets(&specs, true).await
-        };
+        let partitions = partitions_of(&self.topic);
+        let list = async |spec| self.cluster.offsets(&offset_queries(&partitions, spec), true).await;
         let found = list(spec).await?;
         if found.values().all(Option::is_some) {
             return Ok(found.into_values().flatten().collect());
@@ -124,11 +120,30 @@ impl Log {
         Ok(offsets.map(|(found, end)| found.or(end).unwrap_or(0)).collect())
     }
 
-    /// Starts to read committed records. `ranges` has each partition's start and end offset, in partition order.
-    pub(in crate::kv) fn consume(&self, ranges: impl IntoIterator<Item = (i64, i64)>) -> Consumer {
+    /// Visits the committed records in one offset range per partition. A progress bar counts up to `expected` records,
+    /// and shows the bytes that `visit` returns.
+    ///
+    /// Returns the number of records, and of offsets that belong to markers or aborted records.
+    pub(in crate::kv) async fn for_each_record(
+        &self,
+        ranges: impl IntoIterator<Item = (i64, i64)>,
+        expected: u64,
+        mut visit: impl FnMut(i32, &Record) -> Result<usize, ToolError>,
+    ) -> Result<(u64, u64), ToolError> {
         let position = |(index, (next, end))| ((self.topic.name.clone(), index), Position { next, end: Some(end) });
         let positions = (0..).zip(ranges).map(position).collect();
-        Consumer::start(self.cluster.clone(), positions, FetchOptions::default())
+        let mut consumer = Consumer::start(self.cluster.clone(), positions, FetchOptions::default());
+        let progress = Progress::for_records(Some(expected), expected >= super::MIN_ROWS_FOR_PROGRESS);
+        let (mut records, mut bytes) = (0, 0);
+        while let Some(chunk) = consumer.next().await? {
+            for (record, _) in &chunk.decoded.records {
+                bytes += visit(chunk.partition.1, record)? as u64;
+            }
+            records += chunk.decoded.records.len() as u64;
+            progress.set(records, bytes);
+        }
+        progress.finish();
+        Ok((records, consumer.unseen()))
     }
 
     /// Reads from these offsets to the end.
@@ -175,36 +190,30 @@ impl Log {
         let offsets: Vec<_> = ends.iter().zip(&from).map(|(end, from)| *end.max(from)).collect();
         let spans = || from.iter().copied().zip(offsets.iter().copied());
         let expected: u64 = spans().map(|(next, end)| end.abs_diff(next)).sum();
-        let mut consumer = self.consume(spans());
+
         let layout = Layout::of(&self.settings, self.topic.partitions.len() as i32)?;
-        let progress = Progress::for_records(Some(expected), expected >= super::MIN_ROWS_FOR_PROGRESS);
-        let (mut records, mut bytes, mut key_buf) = (0, 0, Vec::new());
-        while let Some(chunk) = consumer.next().await? {
-            for (record, _) in &chunk.decoded.records {
-                let key = record.key.as_deref();
-                match (
-                    key.and_then(|key| layout.shown(chunk.partition.1, key, &mut key_buf)),
-                    &record.value,
-                ) {
-                    (Some(key), Some(value)) => {
-                        let expires = expiry_of(record);
-                        spool.put(Row { key, value, expires })?;
-                        bytes += value.len() as u64;
-                    }
-                    (Some(key), None) => spool.delete(key)?,
-                    (None, _) => {
-                        let reason = match key.is_some_and(|key| layout.partition(key) != chunk.partition.1) {
-                            true => SkipReason::WrongPartition,
-                            false => SkipReason::InvalidKey,
-                        };
-                        self.skipped.lock().add(chunk.partition.1, record, reason);
-                    }
+        let mut key_buf = Vec::new();
+        let visit = |partition, record: &Record| {
+            let key = record.key.as_deref();
+            let shown = key.and_then(|key| layout.shown(partition, key, &mut key_buf));
+            match (shown, &record.value) {
+                (Some(key), Some(value)) => {
+                    let expires = expiry_of(record);
+                    spool.put(Row { key, value, expires })?;
+                    return Ok(value.len());
+                }
+                (Some(key), None) => spool.delete(key)?,
+                (None, _) => {
+                    let reason = match key.is_some_and(|key| layout.partition(key) != partition) {
+                        true => SkipReason::WrongPartition,
+                        false => SkipReason::InvalidKey,
+                    };
+                    self.skipped.lock().add(partition, record, reason);
                 }
             }
-            records += chunk.decoded.records.len() as u64;
-            progress.set(records, bytes);
-        }
-        progress.finish();
+            Ok(0)
+        };
+        let (records, hidden) = self.for_each_record(spans(), expected, visit).await?;
         self.skipped.lock().warn(name, layout.partitioner);
         spool.set_missing(self.missing_key_counts().values().sum());
         self.check_same_topic().await?;
@@ -212,7 +221,7 @@ impl Log {
             offsets,
             taken_ms,
             records,
-            has_gaps: records + consumer.unseen() < expected,
+            has_gaps: records + hidden < expected,
         })
     }
 

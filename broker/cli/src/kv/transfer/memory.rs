@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 
 use super::{plural, table_writer, with_hint};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClusterArgs, setting_in};
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, table_query};
 
@@ -97,12 +97,7 @@ pub(in crate::kv) async fn write_rows(
 async fn table_memory_limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
     let of_broker = async |id: i32| {
         let entries = cluster.configs(&Resource::broker(id), false).await.ok()?;
-        entries
-            .into_iter()
-            .find(|entry| entry.name == LIMIT_SETTING)?
-            .value?
-            .parse::<u64>()
-            .ok()
+        setting_in(&entries, LIMIT_SETTING)?.parse::<u64>().ok()
     };
     let nodes = cluster.nodes().await;
     let limits = join_all(nodes.iter().map(|node| of_broker(node.id)));

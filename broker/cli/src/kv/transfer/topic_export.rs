@@ -2,14 +2,15 @@
 
 use client::admin::OffsetSpec;
 use files::{Format, RecordSpool, TopicRecord};
+use storage::record_batch::Record;
 
 use super::log::{self, Log};
+use super::plural;
 use super::target::Target;
-use super::{MIN_ROWS_FOR_PROGRESS, plural};
 use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::output::human_bytes;
-use crate::progress::Progress;
+use crate::partitions::{offset_queries, partitions_of};
 
 /// The offsets in the exported range that had no record, except for transaction markers and aborted records.
 struct OffsetGaps {
@@ -28,10 +29,7 @@ pub(in crate::kv) async fn run(
     let name = &log.topic.name;
     let starts = log.offsets(OffsetSpec::Earliest).await?;
     // Fetch the high watermarks first, so that only an open transaction can put a last stable offset below them.
-    let partitions = log.topic.partitions.iter();
-    let specs: Vec<_> = partitions
-        .map(|it| ((name.clone(), it.index), OffsetSpec::Latest))
-        .collect();
+    let specs = offset_queries(&partitions_of(&log.topic), OffsetSpec::Latest);
     let high_watermarks = log.cluster.offsets(&specs, false).await?;
     let ends = log.offsets(OffsetSpec::Latest).await?;
 
@@ -77,35 +75,28 @@ async fn spool_records(
 ) -> Result<OffsetGaps, ToolError> {
     let ranges = || starts.iter().copied().zip(ends.iter().copied());
     let expected: u64 = ranges().map(|(start, end)| (end - start).max(0) as u64).sum();
-    let mut consumer = log.consume(ranges());
-    let progress = Progress::for_records(Some(expected), expected >= MIN_ROWS_FOR_PROGRESS);
-    let (mut records, mut bytes, mut first_gaps) = (0, 0, starts.to_vec());
-    while let Some(chunk) = consumer.next().await? {
-        let partition = chunk.partition.1;
-        for (record, _) in &chunk.decoded.records {
-            let headers = record.headers.iter();
-            let headers: Vec<_> = headers.map(|it| (&it.key[..], it.value.as_deref())).collect();
-            spool.push(TopicRecord {
-                partition,
-                offset: record.offset,
-                timestamp: record.timestamp,
-                key: record.key.as_deref(),
-                value: record.value.as_deref(),
-                headers: &headers,
-            })?;
-            let first_gap = &mut first_gaps[partition as usize];
-            *first_gap += i64::from(*first_gap == record.offset);
-            bytes += record.value.as_ref().map_or(0, |value| value.len() as u64);
-        }
-        records += chunk.decoded.records.len() as u64;
-        progress.set(records, bytes);
-    }
-    progress.finish();
+    let mut first_gaps = starts.to_vec();
+    let visit = |partition, record: &Record| {
+        let headers = record.headers.iter();
+        let headers: Vec<_> = headers.map(|it| (&it.key[..], it.value.as_deref())).collect();
+        spool.push(TopicRecord {
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        })?;
+        let first_gap = &mut first_gaps[partition as usize];
+        *first_gap += i64::from(*first_gap == record.offset);
+        Ok(record.value.as_ref().map_or(0, |value| value.len()))
+    };
+    let (records, hidden) = log.for_each_record(ranges(), expected, visit).await?;
     log.check_same_topic().await?;
     let new_starts = log.offsets(OffsetSpec::Earliest).await?;
     let mut partitions = first_gaps.iter().zip(ends).zip(&new_starts);
     Ok(OffsetGaps {
-        offsets: expected.saturating_sub(records + consumer.unseen()),
+        offsets: expected.saturating_sub(records + hidden),
         maybe_deleted: partitions.any(|((gap, end), start)| gap < end.min(start)),
     })
 }

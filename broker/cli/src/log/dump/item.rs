@@ -186,14 +186,10 @@ impl Item {
                     some(synced_mark)
                 )
             }
-            Item::Problem {
-                position: Some(position),
-                problem,
-            } => format!("  PROBLEM at byte {position}: {problem}"),
-            Item::Problem {
-                position: None,
-                problem,
-            } => format!("  PROBLEM: {problem}"),
+            Item::Problem { position, problem } => match position {
+                Some(position) => format!("  PROBLEM at byte {position}: {problem}"),
+                None => format!("  PROBLEM: {problem}"),
+            },
         }
     }
 }

@@ -22,7 +22,7 @@ use storage::leader_epochs::LeaderEpochs;
 use storage::log::parse_name;
 use storage::offset_index::{ENTRY_SIZE as OFFSET_ENTRY, OffsetIndexView};
 use storage::producer_state::ProducerStates;
-use storage::record_batch::{BatchHeader, Records, TimestampType, verify_crc};
+use storage::record_batch::{BatchHeader, Records, verify_crc};
 use storage::ring::{RingContents, RingName};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 use uuid::Uuid;
@@ -31,7 +31,8 @@ use super::KeyArgs;
 use super::segment_file::{Entry, SegmentFile, trim_padding};
 use crate::error::ToolError;
 use crate::log::file_name;
-use crate::record_json::{Header, Text};
+use crate::output::{write_json_line, write_yaml_document};
+use crate::record_json::{Header, Text, timestamp_type_name};
 use client::MAX_DECOMPRESSED_BYTES;
 use consensus::node_of;
 use decode::InternalTopicFormat;
@@ -202,10 +203,7 @@ impl<W: Write> Dump<'_, W> {
             codec: attributes
                 .codec()
                 .map_or_else(|problem| problem.to_string(), |codec| codec.to_string()),
-            timestamp_type: match attributes.timestamp_type() {
-                TimestampType::CreateTime => "create",
-                TimestampType::LogAppendTime => "append",
-            },
+            timestamp_type: timestamp_type_name(attributes.timestamp_type()),
             base_timestamp: header.base_timestamp,
             max_timestamp: header.max_timestamp,
             producer_id: header.producer_id,
@@ -248,12 +246,7 @@ impl<W: Write> Dump<'_, W> {
                 timestamp: record.timestamp,
                 key: text(&record.key),
                 value,
-                headers: (record.headers.iter())
-                    .map(|header| Header {
-                        name: String::from_utf8_lossy(&header.key).into_owned(),
-                        value: text(&header.value),
-                    })
-                    .collect(),
+                headers: record.headers.iter().map(Header::of).collect(),
                 decoded,
             })))?;
         }
@@ -494,14 +487,8 @@ impl<W: Write> Dump<'_, W> {
     fn print(&mut self, item: &Item) -> Result<(), ToolError> {
         let written = match self.args.output {
             DumpFormat::Text => writeln!(self.output, "{}", item.to_text_line()),
-            DumpFormat::Json => {
-                let written = serde_json::to_writer(&mut self.output, item).map_err(io::Error::from);
-                written.and_then(|()| self.output.write_all(b"\n"))
-            }
-            DumpFormat::Yaml => match serde_saphyr::to_string(item) {
-                Ok(text) => write!(self.output, "---\n{text}"),
-                Err(problem) => Err(io::Error::other(problem.to_string())),
-            },
+            DumpFormat::Json => write_json_line(&mut self.output, item),
+            DumpFormat::Yaml => write_yaml_document(&mut self.output, item),
         };
         written.map_err(ToolError::from_output)
     }
