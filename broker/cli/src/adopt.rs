@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rustix::fs::Mode;
 use serde::Serialize;
 
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::log::{KeyArgs, fix_ownership};
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
@@ -102,8 +102,7 @@ impl AdoptArgs {
             ..ServeArgs::default()
         };
         let config = serve.load(&host_name());
-        let config = config
-            .map_err(|problem| ToolError::Failed(format!("Weir would not start with these settings: {problem}")))?;
+        let config = config.map_err(|problem| failed!("Weir would not start with these settings: {problem}"))?;
         let (image, none) = (Image::empty(""), Overrides::new());
         let schema = BrokerSchema {
             config: &config,
@@ -158,11 +157,11 @@ impl AdoptArgs {
         // Kafka applied the vendor settings, so the node must not start without them.
         fallback::mark(data_dir).map_err(|error| {
             let (dir, name) = (data_dir.display(), fallback::MARKER);
-            ToolError::Failed(format!("created {dir}, but not the empty file {name} in it: {error}"))
+            failed!("created {dir}, but not the empty file {name} in it: {error}")
         })?;
         fix_ownership(data_dir).map_err(|error| {
             let dir = data_dir.display();
-            ToolError::Failed(format!("created {dir}, but its files are still owned by root: {error}"))
+            failed!("created {dir}, but its files are still owned by root: {error}")
         })?;
         Ok(written)
     }

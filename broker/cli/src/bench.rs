@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::cluster_args::ClusterArgs;
 use super::confirm::warn;
-use super::error::{ToolError, explain};
+use super::error::{ToolError, bail, explain, failed};
 use super::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
 use super::produce::CodecName;
 use super::signals::shutdown_signal;
@@ -171,10 +171,10 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
     let deleted = cluster.delete_topics(&[&name]).await;
     let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());
     let deleted = deleted.map_err(|problem| {
-        ToolError::Failed(format!(
+        failed!(
             "cannot delete topic {name}: {}\n  delete it with `weir topic delete {name}`",
             explain(&problem)
-        ))
+        )
     });
     if let (Err(_), Err(leftover)) = (&measured, &deleted) {
         warn(leftover.reason());
@@ -192,13 +192,13 @@ async fn check_free_space(cluster: &Cluster, bytes: u64) -> Result<(), ToolError
             .space
             .filter(|(_, free)| *free < bytes.saturating_mul(FREE_SPACE_FACTOR))
         {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "broker {} has {} free in {}, not enough to write up to {}\n  lower --max-mib",
                 dir.broker,
                 human_bytes(free),
                 dir.path,
                 human_bytes(bytes)
-            )));
+            );
         }
     }
     Ok(())
@@ -255,7 +255,7 @@ async fn run_workloads(
     if args.should_run(Workload::EndToEnd) {
         let first = leaders(cluster, topic).await?.into_iter().next();
         let target = first.and_then(|leader| Some((leader.server, *leader.partitions.first()?)));
-        let (server, partition) = target.ok_or_else(|| ToolError::Failed(format!("topic {topic} has no leader")))?;
+        let (server, partition) = target.ok_or_else(|| failed!("topic {topic} has no leader"))?;
         let load = EndToEndLoad {
             topic: topic.to_owned(),
             server,
@@ -297,7 +297,7 @@ async fn run_blocking(
     load: impl FnOnce() -> Result<Measured, Problem> + Send + 'static,
 ) -> Result<Measured, ToolError> {
     let result = tokio::task::spawn_blocking(load).await;
-    let result = result.map_err(|problem| ToolError::Failed(format!("the workload ended early: {problem}")))?;
+    let result = result.map_err(|problem| failed!("the workload ended early: {problem}"))?;
     result.map_err(|problem| {
         ToolError::Failed(match problem {
             Problem::Connect(server, problem) => format!("cannot connect to {server}: {}", in_words(&problem)),

@@ -11,7 +11,7 @@ use clap_complete::ArgValueCandidates;
 
 use super::command_config::CommandConfig;
 use super::dynamic_completion;
-use super::error::{ToolError, did_you_mean, explain};
+use super::error::{ToolError, did_you_mean, explain, failed};
 use super::profile::Profiles;
 use crate::output::print_stderr;
 use client::admin::{ConfigEntry, Resource, Topic};
@@ -176,7 +176,7 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, ToolError>>) -> R
         .enable_all()
         .thread_name("weir-tool")
         .build();
-    let runtime = runtime.map_err(|problem| ToolError::Failed(format!("cannot start threads: {problem}")))?;
+    let runtime = runtime.map_err(|problem| failed!("cannot start threads: {problem}"))?;
     let result = runtime.block_on(work);
     // Do not wait for a thread that is still blocked on stdin.
     runtime.shutdown_background();
@@ -202,9 +202,9 @@ pub(super) async fn find_topic(cluster: &Cluster, name: &str) -> Result<Option<T
 pub(super) async fn unknown_topic_error(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
-    ToolError::Failed(format!(
+    failed!(
         "topic {name} does not exist{near}\n  list the topics with `weir topic list`, or create it with `weir topic create {name}`"
-    ))
+    )
 }
 
 /// Converts a client error, reporting `UNKNOWN_TOPIC_OR_PARTITION` as a missing topic.

@@ -6,7 +6,7 @@ use std::path::Path;
 use security::Properties;
 use security::client::Settings;
 
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use weir_config::java_properties;
 
 /// The properties that the CLI uses. Others are ignored, because other clients may share the file.
@@ -36,5 +36,5 @@ pub(super) fn read_properties(path: &Path) -> Result<Properties, ToolError> {
 }
 
 fn file_error(path: &Path, problem: &dyn Display) -> ToolError {
-    ToolError::Failed(format!("{}: {problem}", path.display()))
+    failed!("{}: {problem}", path.display())
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Write};
 
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::output::{is_interactive, print_stderr};
 
 /// Prints a warning to standard error, in every output format.
@@ -26,7 +26,7 @@ pub(super) fn confirm(assume_yes: bool, question: &str) -> Result<(), ToolError>
         )));
     }
     let mut stderr = io::stderr();
-    let failed = |problem: io::Error| ToolError::Failed(format!("cannot ask for confirmation: {problem}"));
+    let failed = |problem: io::Error| failed!("cannot ask for confirmation: {problem}");
     write!(stderr, "{question} [y/N] ")
         .and_then(|()| stderr.flush())
         .map_err(failed)?;

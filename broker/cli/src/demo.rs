@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::cluster::status;
 use super::cluster_args::{ClusterArgs, block_on};
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::output::OutputArgs;
 use super::signals::shutdown_signal;
 use weir_config::HostPort;
@@ -48,7 +48,7 @@ struct Node {
 impl DemoArgs {
     fn broker_command(&self, program: &Path, id: u16) -> Result<Command, ToolError> {
         let dir = self.data_dir.join(id.to_string());
-        let failed = |problem| ToolError::Failed(format!("{}: {problem}", dir.display()));
+        let failed = |problem| failed!("{}: {problem}", dir.display());
         std::fs::create_dir_all(&dir).map_err(failed)?;
         let log = File::options()
             .create(true)
@@ -77,8 +77,7 @@ impl DemoArgs {
 impl Node {
     fn start(&mut self) -> Result<(), ToolError> {
         let process = self.command.spawn();
-        let process =
-            process.map_err(|problem| ToolError::Failed(format!("node {} cannot start: {problem}", self.id)))?;
+        let process = process.map_err(|problem| failed!("node {} cannot start: {problem}", self.id))?;
         self.process = Ok(process);
         Ok(())
     }
@@ -133,8 +132,8 @@ impl Node {
 }
 
 pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
-    let program = super::executable::path()
-        .map_err(|problem| ToolError::Failed(format!("cannot locate the weir executable: {problem}")))?;
+    let program =
+        super::executable::path().map_err(|problem| failed!("cannot locate the weir executable: {problem}"))?;
     let mut nodes = Vec::new();
     for id in 1..=args.nodes {
         let (command, process) = (args.broker_command(&program, id)?, Err(Instant::now()));

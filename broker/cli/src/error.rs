@@ -19,6 +19,18 @@ pub enum ToolError {
     Unread,
 }
 
+/// A [`ToolError::Failed`] with a formatted message.
+macro_rules! failed {
+    ($($message:tt)*) => { $crate::error::ToolError::Failed(format!($($message)*)) };
+}
+
+/// Returns a [`ToolError::Failed`] with a formatted message.
+macro_rules! bail {
+    ($($message:tt)*) => { return Err($crate::error::failed!($($message)*)) };
+}
+
+pub(super) use {bail, failed};
+
 impl ToolError {
     pub(crate) fn failed(problem: impl ToString) -> Self {
         ToolError::Failed(problem.to_string())

@@ -9,7 +9,7 @@ use clap_complete::env::Shells;
 
 use super::Cli;
 use super::dynamic_completion::COMPLETE_VAR;
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use crate::output::print_stdout;
 
 /// Arguments of `weir completions`.
@@ -37,12 +37,8 @@ pub(super) fn completions(args: &CompletionsArgs) -> Result<(), ToolError> {
     if args.dynamic {
         let shells = Shells::builtins();
         let shell = shells.completer(&args.shell.to_string());
-        let shell = shell.ok_or_else(|| {
-            ToolError::Failed(format!(
-                "{} does not support dynamic completion: omit --dynamic",
-                args.shell
-            ))
-        })?;
+        let shell =
+            shell.ok_or_else(|| failed!("{} does not support dynamic completion: omit --dynamic", args.shell))?;
         shell
             .write_registration(COMPLETE_VAR, "weir", "weir", &program_name(), &mut script)
             .map_err(ToolError::from_output)?;
@@ -70,7 +66,7 @@ pub(super) fn man(args: &ManArgs) -> Result<(), ToolError> {
         rendered.map_err(ToolError::from_output)?;
         return print_stdout(&page);
     };
-    let failed = |problem: io::Error| ToolError::Failed(format!("cannot write to {}: {problem}", dir.display()));
+    let failed = |problem: io::Error| failed!("cannot write to {}: {problem}", dir.display());
     std::fs::create_dir_all(dir).map_err(failed)?;
     clap_mangen::generate_to(Cli::command(), dir).map_err(failed)
 }

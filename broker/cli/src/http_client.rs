@@ -17,7 +17,7 @@ use serde::Deserialize;
 use tokio::net::TcpStream;
 
 use crate::cluster_args::ClusterArgs;
-use crate::error::{SECURITY_ADVICE, ToolError};
+use crate::error::{SECURITY_ADVICE, ToolError, failed};
 use weir_config::HostPort;
 
 const MAX_RESPONSE_BYTES: usize = 1 << 30;
@@ -95,7 +95,7 @@ impl HttpClient {
             let response = self.start_request(request).await?;
             let headers = response.headers().clone();
             let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_RESPONSE_BYTES).await;
-            let body = body.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
+            let body = body.map_err(|problem| failed!("the response was cut off: {problem}"))?;
             Ok(HttpResponse { headers, body })
         };
         self.with_timeout(exchange).await
@@ -113,10 +113,10 @@ impl HttpClient {
 
     async fn with_timeout<T>(&self, result: impl Future<Output = Result<T, ToolError>>) -> Result<T, ToolError> {
         let timed_out = || {
-            ToolError::Failed(format!(
+            failed!(
                 "no response within {} s: raise --timeout. Before retrying a write, check whether it was applied",
                 self.options.timeout.as_secs()
-            ))
+            )
         };
         let result = tokio::time::timeout(self.options.timeout, result).await;
         result.unwrap_or_else(|_| Err(timed_out()))
@@ -131,11 +131,11 @@ impl HttpClient {
                 Err(problem) => problems.push(format!("{broker}: {problem}")),
             }
         }
-        Err(ToolError::Failed(format!(
+        Err(failed!(
             "cannot connect to any broker: {}\n  start a broker there (`weir serve`), or set another address with --bootstrap-server \
              HOST:PORT or WEIR_BOOTSTRAP",
             problems.join("; ")
-        )))
+        ))
     }
 }
 
@@ -145,15 +145,15 @@ async fn send_on(
     security: &Settings,
     outgoing: HttpRequest,
 ) -> Result<Response<Incoming>, ToolError> {
-    let auth_error = |problem: &dyn Display| ToolError::Failed(format!("{broker}: {problem}\n  {SECURITY_ADVICE}"));
+    let auth_error = |problem: &dyn Display| failed!("{broker}: {problem}\n  {SECURITY_ADVICE}");
     let http_error = |problem: hyper::Error| match tls::refusal(&problem) {
         Some(error) => auth_error(&error),
         None if problem.is_parse() && !security.has_tls() => {
             auth_error(&"the response is not HTTP; if the listener uses TLS, set security.protocol to SSL or SASL_SSL")
         }
-        None => ToolError::Failed(format!(
+        None => failed!(
             "{broker} did not respond over HTTP: {problem}\n  this command needs a Weir broker with http in weir.doors"
-        )),
+        ),
     };
     let server = socket.peer_addr().map_err(|problem| auth_error(&problem))?.ip();
     let authorization = security
@@ -176,7 +176,7 @@ async fn send_on(
         .uri(&outgoing.path)
         .header(header::HOST, broker.to_string())
         .body(Body::from(outgoing.body))
-        .map_err(|problem| ToolError::Failed(format!("cannot build the request: {problem}")))?;
+        .map_err(|problem| failed!("cannot build the request: {problem}"))?;
     request.headers_mut().extend(outgoing.headers);
     let response = match sender.send_request(request).await {
         Ok(response) => response,
@@ -230,7 +230,7 @@ impl LineStream {
             }
             let frame = std::future::poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await;
             let Some(frame) = frame else { return Ok(None) };
-            let frame = frame.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
+            let frame = frame.map_err(|problem| failed!("the response was cut off: {problem}"))?;
             self.buffer.extend(frame.into_data().unwrap_or_default());
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_args::existing_topic;
-use super::error::{ToolError, explain};
+use super::error::{ToolError, explain, failed};
 use super::output::OutputArgs;
 use client::admin::{Disks, OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster, ErrorCode};
@@ -85,9 +85,9 @@ pub(super) fn check_partition(topic: &Topic, index: i32) -> Result<(), ToolError
     if topic.partitions.iter().any(|it| it.index == index) {
         return Ok(());
     }
-    Err(ToolError::Failed(format!(
+    Err(failed!(
         "topic {name} has no partition {index}: it has {count}, numbered from 0"
-    )))
+    ))
 }
 
 pub(super) fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::cluster_args::{ClusterArgs, block_on};
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::http_client::HttpClient;
 use super::output::{Cell, Format, OutputArgs, Page, Report};
 
@@ -56,7 +56,7 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
         "-" => io::read_to_string(io::stdin()),
         query => Ok(query.to_owned()),
     };
-    let query = query.map_err(|problem| ToolError::Failed(format!("cannot read the query: {problem}")))?;
+    let query = query.map_err(|problem| failed!("cannot read the query: {problem}"))?;
     block_on(async { run_query(&HttpClient::new(&args.cluster)?, query, args.output).await })
 }
 

@@ -9,7 +9,7 @@ use super::acl_entries;
 use super::parse::{self, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
@@ -89,9 +89,7 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
     let cluster = chosen.cluster.connect().await?;
     let rules = chosen.matching_acls(&cluster).await?;
     if rules.is_empty() {
-        return Err(ToolError::failed(
-            "no ACL matches\n  list the ACLs with `weir acl list`",
-        ));
+        bail!("no ACL matches\n  list the ACLs with `weir acl list`");
     }
     let listed: String = rules
         .iter()

@@ -12,7 +12,7 @@ use remote::{Bucket, Keys, OWNER};
 use tokio::runtime::Handle;
 
 use crate::confirm::confirm_on_terminal;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::log::fix_ownership;
 use crate::remote::master_keys;
 
@@ -93,7 +93,7 @@ impl FromRemoteArgs {
         }
         restored.map_err(|error| match error {
             RemoteRestoreError::Restore(error) => ToolError::failed(error),
-            error => ToolError::Failed(format!("{url}: {error}")),
+            error => failed!("{url}: {error}"),
         })
     }
 }

@@ -13,7 +13,7 @@ use objects::Location;
 use rustix::fs::Mode;
 
 use super::cluster_args::{ClusterArgs, block_on};
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::output::OutputArgs;
 use super::progress::Progress;
 use report::BackupReport;
@@ -103,9 +103,9 @@ async fn take_backup(args: &BackupArgs) -> Result<(), ToolError> {
     let (pruned, failure) = pruned.map_or_else(|error| (None, Some(error)), |pruned| (pruned, None));
     args.output.show(&BackupReport { taken, pruned })?;
     match failure {
-        Some(error) => Err(ToolError::Failed(format!(
+        Some(error) => Err(failed!(
             "the backup succeeded, but old backups were not removed: {error}"
-        ))),
+        )),
         None => Ok(()),
     }
 }
@@ -160,10 +160,10 @@ impl From<Error> for ToolError {
     fn from(error: Error) -> Self {
         match error {
             Error::Cluster(problem) => problem.into(),
-            Error::Missing(_) | Error::Damaged { .. } => ToolError::Failed(format!(
+            Error::Missing(_) | Error::Damaged { .. } => failed!(
                 "{error}\n  `weir backup verify --all` lists all such files; an earlier backup (--backup) or other topics (--topic) \
                  may be intact"
-            )),
+            ),
             error => ToolError::failed(error),
         }
     }

@@ -9,7 +9,7 @@ use weir_config::encryption::users;
 use super::from_remote::FromRemoteArgs;
 use super::{LocationArgs, open_store, with_progress};
 use crate::cluster_args::block_on;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::log::{KeyArgs, fix_ownership};
 use crate::seed_nodes::SeedNodesArgs;
 use crate::time::parse_time;
@@ -89,8 +89,6 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
 fn chown_data_dir(data_dir: &Path) -> Result<(), ToolError> {
     fix_ownership(data_dir).map_err(|error| {
         let dir = data_dir.display();
-        ToolError::Failed(format!(
-            "restored {dir}, but its files are still owned by root: {error}"
-        ))
+        failed!("restored {dir}, but its files are still owned by root: {error}")
     })
 }

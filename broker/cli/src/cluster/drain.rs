@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::unknown_node_error;
 use crate::cluster_args::{ClusterArgs, setting_in, tables_among};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
 use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
@@ -239,11 +239,11 @@ async fn check_drained(cluster: &Cluster, node: i32, stay: &[String]) -> Result<
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(ToolError::Failed(format!(
+    Err(failed!(
         "node {node} still has replicas of {}: their reassignments were cancelled or changed, or the replicas are new\n  \
          keep the node running, and run `weir cluster drain {node}` again",
         short_list(&left)
-    )))
+    ))
 }
 
 pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {

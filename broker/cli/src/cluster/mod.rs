@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::cluster_args::{ClusterArgs, block_on};
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::output::{Cell, OutputArgs, Page, Report, Table};
 
 /// Arguments of `weir cluster`.
@@ -218,5 +218,5 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
 
 fn unknown_node_error(id: i32, known: impl Iterator<Item = i32>) -> ToolError {
     let known = known.map(|id| id.to_string()).collect::<Vec<_>>().join(", ");
-    ToolError::Failed(format!("node {id} does not exist; the cluster has nodes {known}"))
+    failed!("node {id} does not exist; the cluster has nodes {known}")
 }

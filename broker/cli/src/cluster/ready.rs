@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::in_words;
 use weir_config::HostPort;
@@ -35,9 +35,9 @@ impl Report for Readiness {
 pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError> {
     let (is_ready, body) = fetch_readiness(admin).map_err(|problem| {
         let problem = in_words(&problem);
-        ToolError::Failed(format!(
+        failed!(
             "cannot check readiness at {admin}: {problem}\n  pass the broker's admin address (weir.admin.listen) with --admin"
-        ))
+        )
     })?;
     let reasons = match is_ready {
         true => Vec::new(),

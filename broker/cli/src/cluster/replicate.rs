@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::drain::uncordoned_nodes;
 use crate::cluster_args::{ClusterArgs, existing_topic};
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::{Cell, OutputArgs, Page, Report, short_list};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
@@ -72,10 +72,10 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
     let tie_breakers = cluster.tie_breakers().await?;
     if nodes.len() < wanted {
         let count = nodes.len();
-        return Err(ToolError::Failed(format!(
+        bail!(
             "replication factor {wanted} exceeds the number of running brokers ({count}): start more brokers, or lower \
                  --replication-factor"
-        )));
+        );
     }
     // Best effort: reassigning does not need the permission to read the brokers' settings.
     let preferred = uncordoned_nodes(&cluster, nodes.clone()).await.unwrap_or_default();
@@ -135,10 +135,10 @@ async fn check_replicated(
             return Ok(());
         }
         if started.elapsed() >= cluster.timeout() {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "still fewer than {wanted} replicas of {}: the reassignments were cancelled or changed\n  run the command again",
                 short_list(&left)
-            )));
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

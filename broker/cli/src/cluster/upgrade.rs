@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::Cluster;
 use client::admin::{ClusterInfo, Feature};
@@ -106,9 +106,6 @@ async fn check_same_release(cluster: &Cluster, info: &ClusterInfo) -> Result<(),
         .collect();
     match behind.is_empty() {
         true => Ok(()),
-        false => Err(ToolError::Failed(format!(
-            "{}\n  upgrade every node first",
-            behind.join(", ")
-        ))),
+        false => Err(failed!("{}\n  upgrade every node first", behind.join(", "))),
     }
 }

@@ -5,7 +5,7 @@ use clap::Args;
 use super::list::SettingEntry;
 use super::{ResourceArgs, unknown_setting_error};
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
@@ -35,10 +35,7 @@ pub(super) async fn run(args: &GetArgs) -> Result<(), ToolError> {
         return Err(unknown_setting_error(&resource, &args.name, &entries));
     };
     if entry.sensitive {
-        return Err(ToolError::Failed(format!(
-            "{} is sensitive, so brokers do not return its value",
-            args.name
-        )));
+        bail!("{} is sensitive, so brokers do not return its value", args.name);
     }
     args.output.show(&SettingEntry::new(&resource, entry.clone(), false))
 }

@@ -10,7 +10,7 @@ use clap_complete::ArgValueCompleter;
 
 use super::cluster_args::existing_topic;
 use super::dynamic_completion;
-use super::error::{ToolError, did_you_mean};
+use super::error::{ToolError, did_you_mean, failed};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
 use node::config::hint::of_value;
@@ -114,9 +114,7 @@ fn suggest_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Stri
 fn unknown_setting_error(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolError {
     let near = suggest_setting(name, entries.iter().map(|entry| entry.name.as_str()));
     let option = resource_flag(resource);
-    ToolError::Failed(format!(
-        "{resource} has no setting {name}{near}\n  list the settings with `weir config list --all{option}`"
-    ))
+    failed!("{resource} has no setting {name}{near}\n  list the settings with `weir config list --all{option}`")
 }
 
 /// All topic settings are writable. Weir reports its own as read-only so that other tools do not copy them.

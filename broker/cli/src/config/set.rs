@@ -10,7 +10,7 @@ use super::impact::{self, PARTITIONER};
 use super::{ResourceArgs, explain_config_error, unknown_setting_error};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::{confirm_on_terminal, warn};
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, is_interactive};
 use client::Cluster;
@@ -213,10 +213,10 @@ async fn confirm_impact(
     }
     impact.warnings.iter().for_each(|warning| warn(warning));
     if !impact.blockers.is_empty() && !args.yes && (args.dry_run || !is_interactive()) {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "{}\nnothing was changed; to accept the loss, add --yes",
             impact.blockers.join("\n")
-        )));
+        );
     }
     impact.blockers.iter().for_each(|blocker| warn(blocker));
     let is_harmless = impact.warnings.is_empty() && impact.blockers.is_empty();
@@ -232,10 +232,10 @@ async fn check_fnv1a_support(cluster: &Cluster, topic: &Resource) -> Result<(), 
             .and_then(|entry| entry.documentation)
             .is_some_and(|text| text.contains("fnv1a"))
         {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "broker {} runs a release without {PARTITIONER}=fnv1a: upgrade all brokers first",
                 node.id
-            )));
+            );
         }
     }
     Ok(())

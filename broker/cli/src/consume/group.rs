@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::offsets::{self, End, Start};
 use super::{ConsumeArgs, Output, stdout_closed};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::partitions::resolve_partitions;
 use crate::signals::shutdown_signal;
 use client::admin::{OffsetSpec, TopicPartition};
@@ -108,11 +108,11 @@ impl GroupConsumer {
     fn join_error(&self, problem: ClientError) -> ToolError {
         const INCONSISTENT_GROUP_PROTOCOL: ErrorCode = ErrorCode(23);
         match problem.code() {
-            Some(INCONSISTENT_GROUP_PROTOCOL) => ToolError::Failed(format!(
+            Some(INCONSISTENT_GROUP_PROTOCOL) => failed!(
                 "{problem}\n  the members of group {} use an unsupported assignor (supported: range, roundrobin): stop them first, or \
                  use another group",
                 self.name
-            )),
+            ),
             _ => problem.into(),
         }
     }

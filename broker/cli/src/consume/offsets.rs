@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::error::{ToolError, explain};
+use crate::error::{ToolError, explain, failed};
 use crate::partitions::offset_queries;
 use crate::time::parse_time;
 use client::admin::{OffsetSpec, TopicPartition};
@@ -131,10 +131,11 @@ impl Start {
 }
 
 fn out_of_range(partition: &TopicPartition, offset: i64, first: i64, last: i64) -> ToolError {
-    ToolError::Failed(format!(
+    failed!(
         "{}-{} has no offset {offset}: the range is {first} to {last}\n  start at an offset in that range, at beginning or at end",
-        partition.0, partition.1
-    ))
+        partition.0,
+        partition.1
+    )
 }
 
 #[cfg(test)]

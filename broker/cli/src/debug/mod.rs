@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use super::cluster_args::block_on;
 use super::doctor::{Diagnosis, TargetArgs, collect};
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
 const ARCHIVE_ROOT: &str = "weir-bundle";
@@ -96,9 +96,7 @@ pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
     let written = create_private(&path).and_then(|file| bundle.write_tar(&file, now).and_then(|()| file.metadata()));
     let written = written.map_err(|problem| {
         let path = path.display();
-        ToolError::Failed(format!(
-            "cannot create {path}: {problem}\n  choose another file, or - for standard output"
-        ))
+        failed!("cannot create {path}: {problem}\n  choose another file, or - for standard output")
     })?;
     args.output.show(&BundleReport {
         file: path,
@@ -116,7 +114,7 @@ fn create_private(path: &Path) -> io::Result<File> {
 async fn collect_bundle(args: &BundleArgs) -> Result<Bundle, ToolError> {
     let mut bundle = Bundle::default();
     for (number, path) in (1..).zip(&args.logs) {
-        let read_error = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
+        let read_error = |problem| failed!("cannot read the log {}: {problem}", path.display());
         bundle.add(format!("log-{number}.txt"), &host::tail_log(path).map_err(read_error)?);
     }
     let (facts, cluster) = collect::gather_facts(&args.target).await?;

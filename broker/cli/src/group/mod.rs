@@ -7,7 +7,7 @@ mod reset;
 
 use clap::{Args, Subcommand};
 
-use super::error::{ToolError, did_you_mean};
+use super::error::{ToolError, did_you_mean, failed};
 use client::{ClientError, Cluster, ErrorCode};
 
 /// The group type of share groups.
@@ -48,7 +48,5 @@ async fn with_group_hint(cluster: &Cluster, name: &str, problem: ClientError) ->
     }
     let groups = cluster.groups().await.unwrap_or_default();
     let near = did_you_mean(name, groups.iter().map(|group| group.name.as_str()));
-    ToolError::Failed(format!(
-        "group {name} does not exist{near}\n  list the groups with `weir group list`"
-    ))
+    failed!("group {name} does not exist{near}\n  list the groups with `weir group list`")
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::SHARE_GROUP_TYPE;
 use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail, failed};
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::{offset_queries, resolve_partitions};
 use crate::time::parse_time;
@@ -124,10 +124,11 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     let is_share = match cluster.group(&args.group).await {
         Ok(group) if !group.members.is_empty() => return Err(active_members_error(&args.group, group.members.len())),
         Ok(group) if args.share && group.kind != SHARE_GROUP_TYPE => {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "{} is a {} group\n  omit --share, or choose another name",
-                args.group, group.kind
-            )));
+                args.group,
+                group.kind
+            );
         }
         Ok(group) => group.kind == SHARE_GROUP_TYPE,
         Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => args.share,
@@ -147,10 +148,10 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         false => resolve_partitions(&cluster, &args.topics).await?,
     };
     if partitions.is_empty() {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "group {} has no committed offsets for existing topics\n  select topics with --topic",
             args.group
-        )));
+        );
     }
     let target = target_offsets(&cluster, &partitions, args.reset_target(), &committed).await?;
     let mut plan = ResetPlan {
@@ -186,10 +187,10 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     args.output.show(&plan)?;
     let has = |code: ErrorCode| outcomes.values().any(|outcome| *outcome == Err(code));
     match plan.partitions.iter().any(|step| step.error.is_some()) {
-        true if has(ErrorCode::UNKNOWN_MEMBER_ID) => Err(ToolError::Failed(format!(
+        true if has(ErrorCode::UNKNOWN_MEMBER_ID) => Err(failed!(
             "a member joined group {} during the reset\n  stop its members and retry",
             args.group
-        ))),
+        )),
         true => Err(ToolError::Reported),
         false => Ok(()),
     }
@@ -210,11 +211,11 @@ async fn current_offsets(
 }
 
 fn active_members_error(group: &str, count: usize) -> ToolError {
-    ToolError::Failed(format!(
+    failed!(
         "group {group} has {count} active member{}, so its offsets cannot be reset\n  stop them first; `weir group describe {group}` \
          lists them",
         if count == 1 { "" } else { "s" }
-    ))
+    )
 }
 
 async fn target_offsets(
@@ -235,10 +236,10 @@ async fn target_offsets(
         let (first, end) = (offset(&earliest).unwrap_or(0), offset(&latest).unwrap_or(0));
         let now = offset(committed);
         let to = target_offset(goal, first, end, now, offset(&by_time)).ok_or_else(|| {
-            ToolError::Failed(format!(
+            failed!(
                 "cannot shift {}-{}: the group has no committed offset\n  set one with --to-earliest, --to-latest, --to-time or --to-offset",
                 partition.0, partition.1
-            ))
+            )
         })?;
         targets.insert(partition.clone(), to);
     }

@@ -9,7 +9,7 @@ use super::scan::print_query_warning;
 use super::stats::await_unique_index;
 use super::{TableArgs, indexes};
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::http_client::{HttpClient, table_query, url_encode};
 
 /// How long to wait for the check whether the index would be empty.
@@ -39,7 +39,7 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
         let name = args.index.clone().plain().to_string();
         let state = await_unique_index(&args.table.table, &name, &args.cluster).await?;
         if state.starts_with("failed") {
-            return Err(ToolError::Failed(format!("index {} {state}", args.index)));
+            bail!("index {} {state}", args.index);
         }
         eprintln!("{}: {state}", args.index);
     }

@@ -5,7 +5,7 @@ use model::Index;
 
 use super::{TableArgs, indexes};
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 
 #[derive(Debug, Args)]
 pub(super) struct DropIndexArgs {
@@ -22,11 +22,11 @@ pub(super) async fn run(args: &DropIndexArgs) -> Result<(), ToolError> {
     let mut list = indexes::read(&cluster, table).await?;
     // The kind has to match too, so that `email` never removes the constraint `email:unique`.
     if !list.contains(&args.index) {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "table {table} has no index {}\n  {}",
             args.index,
             indexes::summary(table, &list)
-        )));
+        );
     }
     list.retain(|index| *index != args.index);
     indexes::write(&cluster, table, &list).await?;

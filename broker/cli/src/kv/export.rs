@@ -17,7 +17,7 @@ use super::transfer::target::Target;
 use super::transfer::{self, FormatName, STDIO_NAME, now_ms, plural, schema_rows, topic_export};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
-use crate::error::{ToolError, did_you_mean};
+use crate::error::{ToolError, did_you_mean, failed};
 use crate::http_client::{HttpClient, table_query};
 use crate::output::human_bytes;
 use crate::signals;
@@ -86,7 +86,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     tokio::select! {
         biased;
         // A write blocked on a stream would never notice the signal, so streams keep the default handler.
-        () = signals::shutdown_signal(), if !is_stream => Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
+        () = signals::shutdown_signal(), if !is_stream => Err(failed!("interrupted: {} was not written", args.file)),
         exported = export => exported,
     }
 }
@@ -140,9 +140,7 @@ pub(super) async fn open_table(cluster: &Arc<Cluster>, name: &str) -> Result<Log
 async fn unknown_table_error(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
-    ToolError::Failed(format!(
-        "table {name} does not exist{near}\n  list the topics with `weir topic list`"
-    ))
+    failed!("table {name} does not exist{near}\n  list the topics with `weir topic list`")
 }
 
 impl TableCopy {

@@ -5,7 +5,7 @@ use model::{Condition, FieldPath, Index, Test, Words};
 
 use super::scan::{self, ScanArgs};
 use super::stats::Stats;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 
 #[derive(Debug, Args)]
 pub(super) struct FindArgs {
@@ -29,10 +29,10 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
     let words = Words::new(&args.words.join(" "));
     let has_words = |field| Condition::test(field, Test::Matches(words.clone()));
     let Some(in_any) = fields.into_iter().map(has_words).reduce(|one, other| one | other) else {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "{0} has no text index\n  add one with `weir kv add-index {0} FIELD:text`, or select a field with --in",
             args.rows.table.table
-        )));
+        );
     };
     scan::scan_and_print(&args.rows, &(in_any & filter).to_string()).await
 }

@@ -17,7 +17,7 @@ use super::transfer::{
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail, failed};
 use crate::http_client::HttpClient;
 
 #[derive(Debug, Args)]
@@ -104,7 +104,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         None => Input::File(source::spool_stdin(&import)?),
     };
     let (Destination::Existing(wanted) | Destination::New(wanted)) = import.options.destination.clone();
-    let read_error = |problem: files::Error| ToolError::Failed(format!("{label}: {problem}\n  nothing was written"));
+    let read_error = |problem: files::Error| failed!("{label}: {problem}\n  nothing was written");
     let types = match (&existing, &input) {
         (Some(log), Input::File(file)) => {
             args.field_types(log, import.untyped_columns(file).map_err(read_error)?)
@@ -196,10 +196,10 @@ impl ImportArgs {
     fn import_options(&self, existing: Option<&Log>) -> Result<ImportOptions, ToolError> {
         let destination = match existing {
             Some(log) if self.settings_differ_from(log) => {
-                return Err(ToolError::Failed(format!(
+                bail!(
                     "{} already exists and does not match --config or --partitions: omit them, or import into a new table",
                     log.topic.name
-                )));
+                );
             }
             Some(log) => Destination::Existing(log.settings.clone()),
             None => Destination::New(self.config.iter().cloned().collect()),

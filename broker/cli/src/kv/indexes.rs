@@ -5,7 +5,7 @@ use client::admin::{ConfigChange, Resource};
 use model::Index;
 
 use crate::cluster_args::{existing_topic, setting_in};
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 
 pub(super) const INDEXES_SETTING: &str = "kv.indexes";
 
@@ -17,10 +17,10 @@ pub(super) async fn read(cluster: &Cluster, table: &str) -> Result<Vec<Index>, T
     let known = known
         .ok_or_else(|| ToolError::Failed("this cluster does not support tables: they are a Weir feature".to_owned()))?;
     if setting_in(&entries, "kv.enable") != Some("true") {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "topic {table} is not a table\n  convert it with `weir topic alter {table} --set cleanup.policy=compact --set kv.enable=true`\n  \
              warning: compaction then deletes all but the latest record of each key"
-        )));
+        );
     }
     Index::list(known.value.as_deref().unwrap_or_default()).map_err(ToolError::failed)
 }

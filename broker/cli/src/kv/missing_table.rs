@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::ErrorCode;
 
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 
 /// After this long without metadata, the broker's own error is shown.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,9 +39,9 @@ async fn explain_missing_row(
     if !matches!(&error, ToolError::Failed(message) if *message == no_row) || !is_missing.await {
         return error;
     }
-    ToolError::Failed(format!(
+    failed!(
         "table {table} does not exist\n  create it by writing a row with `weir kv put {table} KEY VALUE`, or with `weir kv create {table}`"
-    ))
+    )
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::transfer::log::{self, Log};
 use super::transfer::{self, memory, now_ms, plural, run_blocking, source, table_writer, with_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail, failed};
 use crate::time::{format_time, parse_time};
 
 #[derive(Debug, Args)]
@@ -48,9 +48,9 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let existing = Log::find(&cluster, name).await?;
     let destination = match &existing {
         Some(log) if log.offsets(OffsetSpec::Latest).await?.iter().any(|end| *end > 0) => {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "{name} already exists and has records: restore into a new table, or overwrite its rows with `weir kv import {name} {location}`"
-            )));
+            );
         }
         Some(log) => Destination::Existing(log.settings.clone()),
         None => Destination::New(Settings::new()),
@@ -65,8 +65,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         now_ms: now_ms(),
     };
     let file = source::open(&location, &FileImport::new(options.clone())).await?;
-    let read_error =
-        |problem: &dyn std::fmt::Display| ToolError::Failed(format!("{location}: {problem}\n  nothing was written"));
+    let read_error = |problem: &dyn std::fmt::Display| failed!("{location}: {problem}\n  nothing was written");
     let mut read = run_blocking(move || files::read(file, &options))
         .await
         .map_err(|problem| read_error(&problem))?;
@@ -110,9 +109,9 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         plural(written.map_err(|problem| with_hint(problem, hint))?, "row")
     );
     match transfer::incomplete_warning(&location, read.missing) {
-        Some(problem) if !args.allow_skipped => Err(ToolError::Failed(format!(
+        Some(problem) if !args.allow_skipped => Err(failed!(
             "{problem}\n  {name} is usable as it is; --allow-skipped turns this error into a warning"
-        ))),
+        )),
         problem => {
             problem.iter().for_each(|problem| warn(problem));
             Ok(())
@@ -132,10 +131,7 @@ impl RestoreArgs {
         }
         let (all, until_ms) = (snapshot::list(&location).await?, self.until.unwrap_or(i64::MAX));
         let newest = snapshots::newest(all, self.of.as_deref(), &self.table, until_ms);
-        snapshot::file_location(
-            &self.place,
-            &newest.map_err(|why| ToolError::Failed(format!("{location}: {why}")))?,
-        )
+        snapshot::file_location(&self.place, &newest.map_err(|why| failed!("{location}: {why}"))?)
     }
 
     /// Replays the records after the snapshot into `spool`, and warns about writes that may be missing.
@@ -159,12 +155,12 @@ impl RestoreArgs {
         let has_offsets =
             from.len() == ends.len() && (0..from.len()).all(|at| (starts[at]..=ends[at]).contains(&from[at]));
         if !has_offsets || !formats_match(&log.settings, origin)? {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "the log of {name} does not continue the snapshot: its key or value type has changed, or it lacks those offsets (it \
                  has {} to {})",
                 log::format_offsets(&starts),
                 log::format_offsets(&ends)
-            )));
+            );
         }
         let reached = match self.until {
             Some(until) => log.read(from, OffsetSpec::Time(until.saturating_add(1)), spool).await?,

@@ -9,7 +9,7 @@ use model::Revision;
 
 use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::http_client::{HttpClient, HttpRequest, row_path};
 use crate::output::print_stdout;
 use crate::time::parse_seconds;
@@ -133,7 +133,7 @@ fn read_value() -> Result<Vec<u8>, ToolError> {
         }
         std::io::Result::Ok(())
     };
-    read().map_err(|problem| ToolError::Failed(format!("cannot read standard input: {problem}")))?;
+    read().map_err(|problem| failed!("cannot read standard input: {problem}"))?;
     if value.len() > limit.bytes() {
         let advice = "it is stored as one row; to load many rows, use `weir kv import`";
         return Err(ToolError::Failed(limit.exceeded("standard input", advice)));

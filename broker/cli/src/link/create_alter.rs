@@ -10,7 +10,7 @@ use super::report::LinkConfig;
 use super::{NamedLinkArgs, delete, fresh_status, setting_names};
 use crate::cluster_args::parse_address;
 use crate::command_config::read_properties;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::quota::parse_byte_rate;
 use weir_config::HostPort;
 
@@ -94,18 +94,16 @@ pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Resul
     let (name, changes) = (&named.name, settings.changes(&[])?);
     let cluster = named.common.cluster.connect().await?;
     if link::names(&cluster).await?.contains(name) {
-        return Err(ToolError::Failed(format!(
-            "link {name} already exists\n  change it with `weir link alter {name}`, or choose another name"
-        )));
+        bail!("link {name} already exists\n  change it with `weir link alter {name}`, or choose another name");
     }
     cluster.alter_configs(&link::resource(name), &changes, false).await?;
     let status = fresh_status(&cluster, name, cluster.timeout()).await?;
     if let Some(failure) = &status.failure
         && delete(&cluster, name).await.is_ok()
     {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "{failure}\n  no link was created: the brokers connect to --bootstrap with the TLS and SASL settings of --source-config"
-        )));
+        );
     }
     named.show(&cluster, status).await
 }
@@ -119,9 +117,7 @@ pub(super) async fn alter(AlterArgs { settings, named }: &AlterArgs) -> Result<(
         ));
     }
     if LinkConfig::fetch(&cluster, name).await?.promoted {
-        return Err(ToolError::Failed(format!(
-            "link {name} is promoted and no longer mirrors anything: create a new link"
-        )));
+        bail!("link {name} is promoted and no longer mirrors anything: create a new link");
     }
     cluster.alter_configs(&link::resource(name), &changes, false).await?;
     named

@@ -13,7 +13,7 @@ use link::Status;
 use link::definition::COPIED_RULE;
 
 use super::cluster_args::ClusterArgs;
-use super::error::{ToolError, did_you_mean};
+use super::error::{ToolError, bail, did_you_mean};
 use super::output::OutputArgs;
 use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
@@ -93,9 +93,7 @@ impl NamedLinkArgs {
         let names = link::names(&cluster).await?;
         if !names.contains(&self.name) {
             let (name, near) = (&self.name, did_you_mean(&self.name, names.iter().map(String::as_str)));
-            return Err(ToolError::Failed(format!(
-                "link {name} does not exist{near}\n  list the links with `weir link list`"
-            )));
+            bail!("link {name} does not exist{near}\n  list the links with `weir link list`");
         }
         Ok(cluster)
     }
@@ -153,9 +151,7 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     all.sort_by_key(|setting| !setting.starts_with(COPIED_RULE));
     let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
     if all.len() > MAX_UNSETS_PER_REQUEST && !LinkConfig::fetch(cluster, name).await?.promoted {
-        return Err(ToolError::Failed(format!(
-            "promote the link first with `weir link promote {name}`"
-        )));
+        bail!("promote the link first with `weir link promote {name}`");
     }
     for chunk in all.rchunks(MAX_UNSETS_PER_REQUEST).rev() {
         cluster.alter_configs(&resource, chunk, false).await?;

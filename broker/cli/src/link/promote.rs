@@ -12,7 +12,7 @@ use link::definition::PROMOTED;
 use super::report::LinkConfig;
 use super::{NamedLinkArgs, POLL_INTERVAL, STATUS_TIMEOUT, fresh_status, is_fresh};
 use crate::confirm::confirm;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 
 const MIN_PRINT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -59,7 +59,7 @@ pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
         if elapsed >= cluster.timeout() {
             args.named.show(&cluster, status).await?;
             let problem = "the link is promoted, but not all topics are writable yet: they will be when their partitions have leaders";
-            return Err(ToolError::Failed(format!("{problem}\n  see `weir cluster health`")));
+            bail!("{problem}\n  see `weir cluster health`");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -74,9 +74,7 @@ async fn wait_until_safe(cluster: &Cluster, args: &PromoteArgs) -> Result<(), To
         }
         let obstacles = status.obstacles.join("\n  ");
         if args.wait.is_some_and(|seconds| started.elapsed().as_secs() >= seconds) {
-            return Err(ToolError::Failed(format!(
-                "it is not safe to switch, and nothing was changed:\n  {obstacles}"
-            )));
+            bail!("it is not safe to switch, and nothing was changed:\n  {obstacles}");
         }
         if obstacles != printed && (printed.is_empty() || started.elapsed() >= printed_at + MIN_PRINT_INTERVAL) {
             args.named.common.output.note(&format!("waiting:\n  {obstacles}"));

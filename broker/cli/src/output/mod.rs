@@ -14,7 +14,7 @@ use anstream::{AutoStream, ColorChoice};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::error::ToolError;
+use super::error::{ToolError, failed};
 pub(super) use page::{Cell, Page, Table};
 pub(super) use weir_health::human_bytes;
 
@@ -127,8 +127,7 @@ impl OutputArgs {
 
     /// Renders a report with color codes, which the output stream strips if needed.
     pub(super) fn render<R: Report>(&self, report: &R) -> Result<String, ToolError> {
-        let failed =
-            |problem: &dyn std::fmt::Display| ToolError::Failed(format!("cannot serialize the result: {problem}"));
+        let failed = |problem: &dyn std::fmt::Display| failed!("cannot serialize the result: {problem}");
         match self.output {
             Format::Table => {
                 let mut page = Page::default();

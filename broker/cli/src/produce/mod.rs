@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, unknown_topic_error};
 use super::dynamic_completion;
-use super::error::{ToolError, explain};
+use super::error::{ToolError, explain, failed};
 use super::escapes::{Delimiter, parse_delimiter};
 use super::output::{Format, OutputArgs, print_stderr};
 use super::progress::Progress;
@@ -241,12 +241,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
             .await;
         progress.finish();
         let written = Report::new(&args.topic, producer.written());
-        let with_count = |message: String| {
-            ToolError::Failed(format!(
-                "{message}\n  written before the error: {}",
-                written.summary_line()
-            ))
-        };
+        let with_count = |message: String| failed!("{message}\n  written before the error: {}", written.summary_line());
         // Records read before an input error have been sent.
         let result = match sent {
             Ok(_) => reader.await.unwrap_or(Ok(Vec::new())).map_err(with_count),

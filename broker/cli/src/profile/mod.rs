@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::cluster_args::parse_address;
 use super::command_config::CommandConfig;
-use super::error::ToolError;
+use super::error::{ToolError, bail, failed};
 use super::output::{Cell, OutputArgs, Page, Report, Table};
 pub(super) use store::{Profile, Profiles};
 use weir_config::HostPort;
@@ -125,14 +125,14 @@ fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
         return Err(ToolError::usage("the profile name must not be empty"));
     }
     if all.profiles.contains_key(&args.name) && !args.replace {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "profile {} already exists\n  choose another name, or add --replace",
             args.name
-        )));
+        );
     }
     let absolute_path = |file: &PathBuf| {
         CommandConfig::read(file)?;
-        std::path::absolute(file).map_err(|problem| ToolError::Failed(format!("{}: {problem}", file.display())))
+        std::path::absolute(file).map_err(|problem| failed!("{}: {problem}", file.display()))
     };
     let profile = Profile {
         bootstrap_server: args.bootstrap_server.iter().map(HostPort::to_string).collect(),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{ToolError, did_you_mean};
+use crate::error::{ToolError, did_you_mean, failed};
 
 /// The contents of `profiles.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,10 +39,10 @@ impl Profiles {
     pub(crate) fn get(&self, name: &str) -> Result<&Profile, ToolError> {
         self.profiles.get(name).ok_or_else(|| {
             let near = did_you_mean(name, self.profiles.keys().map(String::as_str));
-            ToolError::Failed(format!(
+            failed!(
                 "profile {name} does not exist{near}\n  list the profiles with `weir profile list`, or create it with `weir profile \
                  add {name} --bootstrap-server HOST:PORT`"
-            ))
+            )
         })
     }
 
@@ -65,9 +65,9 @@ impl Profiles {
     fn read_from(path: &Path) -> Result<Self, ToolError> {
         let failed = |problem: &dyn std::fmt::Display| {
             let path = path.display();
-            ToolError::Failed(format!(
+            failed!(
                 "cannot read the profiles in {path}: {problem}\n  fix the file, or remove it and add the profiles again"
-            ))
+            )
         };
         match std::fs::read_to_string(path) {
             Ok(text) => toml::from_str(&text).map_err(|problem| failed(&problem.to_string().trim_end())),
@@ -77,9 +77,8 @@ impl Profiles {
     }
 
     fn write_to(&self, path: &Path) -> Result<(), ToolError> {
-        let failed = |problem: &dyn std::fmt::Display| {
-            ToolError::Failed(format!("cannot write the profiles to {}: {problem}", path.display()))
-        };
+        let failed =
+            |problem: &dyn std::fmt::Display| failed!("cannot write the profiles to {}: {problem}", path.display());
         let text = toml::to_string(self).map_err(|problem| failed(&problem))?;
         let temp = path.with_extension(format!("toml.{}", std::process::id()));
         let written = path.parent().map_or(Ok(()), std::fs::create_dir_all);

@@ -7,7 +7,7 @@ use weir_health::remote::{RemoteReport, remote_findings};
 use weir_health::{Facts, Finding, Severity};
 
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::http_client::HttpClient;
 use crate::output::OutputArgs;
 
@@ -25,10 +25,10 @@ pub(crate) async fn fetch(cluster: &Cluster, args: &ClusterArgs) -> Result<Optio
     match HttpClient::new(args)?.get("/cluster/remote").await {
         Ok(response) => response.json(),
         Err(error) if error.reason().starts_with(UNKNOWN_PATH_ERROR_PREFIX) => Ok(None),
-        Err(error) if error.reason().ends_with("400 Bad Request") => Err(ToolError::Failed(format!(
+        Err(error) if error.reason().ends_with("400 Bad Request") => Err(failed!(
             "{}\n  the status of tiered storage needs http in weir.doors",
             error.reason()
-        ))),
+        )),
         Err(error) => Err(error),
     }
 }

@@ -13,7 +13,7 @@ use super::report;
 use crate::cluster::health::draw_findings;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, plural};
 
 #[derive(Debug, clap::Args)]
@@ -86,10 +86,10 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
         report.faults.retain(|it| it.topic.as_ref().is_none_or(|it| it == name));
         report.unknown_topic_ids.clear();
         if report.topics.is_empty() {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "topic {name} is not tiered\n  enable it with `weir topic alter {name} --set {}=true`",
                 report::TIERING_SETTING
-            )));
+            );
         }
     }
     let output = args.output.json_if(args.json);

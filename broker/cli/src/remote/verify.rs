@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::master_keys;
 use crate::cluster_args::{ClusterArgs, existing_topic, setting_in};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
 
 /// How many partitions, and how many footers per partition, are checked concurrently.
@@ -237,7 +237,7 @@ async fn check_all_partitions(
         .partitions
         .sort_by_key(|it| (it.topic.clone(), it.partition, it.prefix.clone()));
     match &args.topic {
-        Some(topic) if found.partitions.is_empty() => Err(ToolError::Failed(format!("the store has no topic {topic}"))),
+        Some(topic) if found.partitions.is_empty() => Err(failed!("the store has no topic {topic}")),
         _ => Ok(()),
     }
 }

@@ -17,7 +17,7 @@ use super::display;
 use super::execute::{fetch_page, tables};
 use super::statement::{self, SQL_KEYWORDS};
 use crate::cluster_args::ClusterArgs;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::http_client::HttpClient;
 
 const MAX_HISTORY_ENTRIES: usize = 1_000;
@@ -34,7 +34,7 @@ pub(super) struct Editor {
 
 impl Editor {
     pub(super) fn new(cluster: ClusterArgs) -> Result<Self, ToolError> {
-        let failed = |problem| ToolError::Failed(format!("cannot use the terminal: {problem}"));
+        let failed = |problem| failed!("cannot use the terminal: {problem}");
         let config = Config::builder()
             .completion_type(CompletionType::List)
             .history_ignore_space(true);

@@ -14,7 +14,7 @@ use files::text_encoding::TextReader;
 use rustyline::error::ReadlineError;
 
 use super::cluster_args::ClusterArgs;
-use super::error::ToolError;
+use super::error::{ToolError, bail, failed};
 use editor::Editor;
 use execute::execute;
 use statement::{Statement, StatementBuffer};
@@ -46,7 +46,7 @@ async fn run_interactive(cluster: &ClusterArgs) -> Result<(), ToolError> {
             Ok(line) => pending.push(&line),
             Err(ReadlineError::Interrupted) => pending.finish().and(None),
             Err(ReadlineError::Eof) => return Ok(()),
-            Err(problem) => return Err(ToolError::Failed(format!("cannot read the terminal: {problem}"))),
+            Err(problem) => bail!("cannot read the terminal: {problem}"),
         };
         let Some(text) = complete else { continue };
         editor.add_history(&text);
@@ -77,10 +77,10 @@ async fn run_script(cluster: &ClusterArgs) -> Result<(), ToolError> {
             first = number;
         }
         let failed = |problem: &str| {
-            ToolError::Failed(format!(
+            failed!(
                 "line {first}: {}\n  the remaining lines were not run",
                 display::escape_message(problem)
-            ))
+            )
         };
         let mut line = String::new();
         let read = input.by_ref().take(MAX_STATEMENT_BYTES as u64 + 1).read_line(&mut line);

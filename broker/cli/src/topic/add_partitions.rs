@@ -10,7 +10,7 @@ use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
 use crate::config::impact::{check_failed_warning, record_count};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::dynamic_completion;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
@@ -62,10 +62,10 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
     let now = i32::try_from(before).unwrap_or(i32::MAX);
     let total = args.total.unwrap_or_else(|| now.saturating_add(args.add.unwrap_or(0)));
     if total <= now {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "topic {} already has {now} partitions, and the count can only be increased: pass a larger --total",
             args.name
-        )));
+        );
     }
     let warning = compaction_warning(&cluster, &topic).await;
     if let Some(warning) = warning.unwrap_or_else(|problem| Some(check_failed_warning(&args.name, problem))) {

@@ -7,7 +7,7 @@ use super::hanging;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::dynamic_completion;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::outcomes::Outcome;
 use crate::output::OutputArgs;
 use client::Cluster;
@@ -47,10 +47,7 @@ pub(super) async fn run(args: &AbortArgs) -> Result<(), ToolError> {
 async fn abort_by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<(), ToolError> {
     let known = super::describe_id(cluster, id).await?;
     if known.state != "Ongoing" {
-        return Err(ToolError::Failed(format!(
-            "{id} has no open transaction: its state is {}",
-            known.state
-        )));
+        bail!("{id} has no open transaction: its state is {}", known.state);
     }
     confirm(
         args.yes,
@@ -75,10 +72,10 @@ async fn abort_hanging(
     let mut found = hanging::find(cluster, &[(topic.to_owned(), index)]).await?;
     found.retain(|it| it.start_offset == offset);
     let Some(open) = found.first() else {
-        return Err(ToolError::Failed(format!(
+        bail!(
             "no hanging transaction at offset {offset} of {topic}-{index}\n  run `weir transaction find-hanging`; abort a transaction \
              that its coordinator knows by its id"
-        )));
+        );
     };
     cluster.abort_in_partition(open).await?;
     args.output.note("aborted");

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
 use crate::dynamic_completion;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail, failed};
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::partitions_of;
 use client::Cluster;
@@ -69,10 +69,10 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
     args.output.show_list(&report(&hanging), "no hanging transactions")?;
     let Some(first) = hanging.first() else { return Ok(()) };
     let ((topic, index), start_offset) = (&first.partition, first.start_offset);
-    Err(ToolError::Failed(format!(
+    Err(failed!(
         "read_committed consumers are blocked\n  abort each transaction, for example with `weir transaction abort --topic {topic} \
              --partition {index} --start-offset {start_offset}`"
-    )))
+    ))
 }
 
 /// Returns the open transactions that no coordinator knows. Checks again afterwards, to exclude those that completed
@@ -89,9 +89,7 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
         open.retain(|it| it.producer_id != listed.producer_id || !known.partitions.contains(&it.partition));
     }
     if coordinator_epochs(cluster).await? != leaders {
-        return Err(ToolError::failed(
-            "transaction coordinators moved during the check: retry",
-        ));
+        bail!("transaction coordinators moved during the check: retry");
     }
     let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
     let still = cluster.open_transactions(&Vec::from_iter(suspects)).await?;
@@ -106,10 +104,10 @@ async fn coordinator_epochs(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>
     let state = topics.iter().filter(|it| it.name == TRANSACTION_STATE_TOPIC);
     let leaders = state.flat_map(|it| &it.partitions).map(|it| {
         let leader = it.leader.ok_or_else(|| {
-            ToolError::Failed(format!(
+            failed!(
                 "cannot find hanging transactions: {TRANSACTION_STATE_TOPIC}-{} has no leader\n  run `weir cluster health`",
                 it.index
-            ))
+            )
         })?;
         Ok((leader, it.leader_epoch))
     });

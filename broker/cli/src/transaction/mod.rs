@@ -7,7 +7,7 @@ mod list;
 
 use clap::{Args, Subcommand};
 
-use super::error::{ToolError, did_you_mean};
+use super::error::{ToolError, did_you_mean, failed};
 use client::admin::TransactionDescription;
 use client::{Cluster, ErrorCode};
 
@@ -47,9 +47,9 @@ async fn describe_id(cluster: &Cluster, id: &str) -> Result<TransactionDescripti
         Err(problem) if problem.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
             let all = cluster.transactions(&[]).await.unwrap_or_default();
             let near = did_you_mean(id, all.iter().map(|it| it.id.as_str()));
-            Err(ToolError::Failed(format!(
+            Err(failed!(
                 "transactional id {id} does not exist{near}\n  list the ids with `weir transaction list`"
-            )))
+            ))
         }
         found => Ok(found?),
     }

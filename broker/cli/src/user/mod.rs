@@ -8,7 +8,7 @@ use security::sasl::{Hash, ITERATIONS, Mechanism, USUAL_ITERATIONS};
 
 use super::cluster_args::ClusterArgs;
 use super::confirm::confirm;
-use super::error::{ToolError, did_you_mean, explain};
+use super::error::{ToolError, bail, did_you_mean, explain};
 use super::outcomes::{Outcome, Outcomes};
 use super::output::OutputArgs;
 use client::admin::User;
@@ -91,9 +91,7 @@ async fn add(args: &SetPasswordArgs, if_not_exists: bool) -> Result<(), ToolErro
     } else if if_not_exists {
         outcomes.push(Outcome::skipped(name, "exists"));
     } else {
-        return Err(ToolError::Failed(format!(
-            "user {name} already exists\n  change the password with `weir user passwd {name}`"
-        )));
+        bail!("user {name} already exists\n  change the password with `weir user passwd {name}`");
     }
     outcomes.show(&args.output)
 }

@@ -12,7 +12,7 @@ use rustix::termios::{
 };
 use zeroize::Zeroizing;
 
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use weir_config::password::{self, PasswordError};
 
 const PASSWORD_VAR: &str = "WEIR_NEW_PASSWORD";
@@ -26,7 +26,7 @@ pub(super) struct PasswordArgs {
 
 impl PasswordArgs {
     pub(super) fn read(&self, user: &str) -> Result<Zeroizing<String>, ToolError> {
-        let failed = |source: &str, error: PasswordError| ToolError::Failed(format!("{source} {error}"));
+        let failed = |source: &str, error: PasswordError| failed!("{source} {error}");
         if let Some(path) = &self.password_file {
             return password::of_file(path).map_err(|error| failed(&path.to_string_lossy(), error));
         }

@@ -12,7 +12,7 @@ use weir_view::{Definition, Envelope, Format, OnError, SETTING};
 use super::parse_duration_ms;
 use crate::cluster_args::{ClusterArgs, existing_topic, setting_in, topic_setting};
 use crate::dynamic_completion;
-use crate::error::{ToolError, explain};
+use crate::error::{ToolError, bail, explain};
 use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
@@ -136,15 +136,14 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
             let existing = topic_setting(&cluster, &args.name, SETTING).await?;
             if existing.and_then(|text| Definition::parse(&text).ok()).as_ref() != Some(&definition) {
-                let message = format!("'{}' exists, and is not a view with this definition", args.name);
-                return Err(ToolError::Failed(message));
+                bail!("'{}' exists, and is not a view with this definition", args.name);
             }
             (topic.partitions, topic.replication_factor) = (None, None);
             "exists"
         }
         Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => {
             let needs = format!("this needs Create on '{}' and Read on '{}'", args.name, args.from);
-            return Err(ToolError::Failed(format!("{}\n  {needs}", explain(&problem))));
+            bail!("{}\n  {needs}", explain(&problem));
         }
         Err(problem) => return Err(problem.into()),
     };

@@ -10,7 +10,7 @@ use super::describe::DescribeArgs;
 use super::parse_duration_ms;
 use crate::cluster_args::{existing_topic, find_topic, topic_setting};
 use crate::confirm::confirm;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::outcomes::Outcome;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -60,12 +60,10 @@ pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), T
         }
         let timed_out = max_wait.is_some_and(|ms| started.elapsed().as_millis() >= ms as u128);
         match described.state {
-            ViewState::Stopped => return Err(ToolError::Failed(format!("view '{name}' is stopped{reason}"))),
+            ViewState::Stopped => bail!("view '{name}' is stopped{reason}"),
             state if timed_out => {
                 let state = state.name();
-                return Err(ToolError::Failed(format!(
-                    "view '{name}' has not caught up; it is {state}{reason}"
-                )));
+                bail!("view '{name}' has not caught up; it is {state}{reason}");
             }
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
@@ -81,8 +79,7 @@ pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), T
     let cluster = view.cluster.connect().await?;
     let source = find_topic(&cluster, &described.source).await?;
     if source.map(|it| node::topic_id::encode(it.id)).as_ref() != Some(&described.definition.source_id) {
-        let message = format!("the source of view '{name}' was deleted: delete the view and create it again");
-        return Err(ToolError::Failed(message));
+        bail!("the source of view '{name}' was deleted: delete the view and create it again");
     }
     let count = topic_setting(&cluster, name, RESUME_SETTING).await?;
     let count = count
@@ -98,9 +95,7 @@ pub(super) async fn delete(DeleteArgs { yes, view }: &DeleteArgs) -> Result<(), 
     let (cluster, name) = (view.cluster.connect().await?, &view.name);
     existing_topic(&cluster, name).await?;
     if topic_setting(&cluster, name, SETTING).await?.is_none() {
-        return Err(ToolError::Failed(format!(
-            "'{name}' is not a view: use `weir topic delete`"
-        )));
+        bail!("'{name}' is not a view: use `weir topic delete`");
     }
     confirm(
         *yes,

@@ -5,7 +5,7 @@ use std::path::Path;
 use node::RecoverMetadata;
 use serde::Serialize;
 
-use crate::error::ToolError;
+use crate::error::{ToolError, bail, failed};
 use crate::log::{KeyArgs, LockedDataDir, fix_ownership};
 use crate::output::{Cell, Page, Report};
 
@@ -41,9 +41,7 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<M
     let target = LockedDataDir::open_to_repair(dir, key).map_err(ToolError::Failed)?;
     let dir = target.data_dir.display();
     if target.meta.place.is_none() {
-        return Err(ToolError::Failed(format!(
-            "{dir} belongs to a standalone broker, which needs no recovery: start it"
-        )));
+        bail!("{dir} belongs to a standalone broker, which needs no recovery: start it");
     }
     let recovery = RecoverMetadata {
         disk: target.disk.clone(),
@@ -52,7 +50,7 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<M
     };
     let log_end = recovery.run(accepts_loss);
     fix_ownership(&target.data_dir)
-        .map_err(|error| ToolError::Failed(format!("cannot transfer the files to the owner of {dir}: {error}")))?;
+        .map_err(|error| failed!("cannot transfer the files to the owner of {dir}: {error}"))?;
     let log_end = log_end.map_err(ToolError::failed)?;
     Ok(MetadataReport {
         done: accepts_loss,

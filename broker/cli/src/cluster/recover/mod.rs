@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::status;
 use crate::cluster_args::{ClusterArgs, block_on};
-use crate::error::ToolError;
+use crate::error::{ToolError, bail, failed};
 use crate::log::KeyArgs;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, short_list};
 use weir_health::status::{DegradedPartition, OfflineReplica, Status};
@@ -227,19 +227,17 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         let all_reported = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
         let status = poll_status(&args.cluster, all_reported).await?;
         if status.controller.is_none() {
-            return Err(ToolError::failed(
+            bail!(
                 "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
-                 cluster recover --data-dir DIR`",
-            ));
+                 cluster recover --data-dir DIR`"
+            );
         }
         if let Some(name) = args
             .names
             .iter()
             .find(|name| !leaderless_partitions(&status).any(|it| matches_name(it, name)))
         {
-            return Err(ToolError::Failed(format!(
-                "{name} matches no partition without a leader; `weir cluster status` lists those"
-            )));
+            bail!("{name} matches no partition without a leader; `weir cluster status` lists those");
         }
         let mut partitions = steps(&status);
         let left = match args.accept_loss {
@@ -252,10 +250,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         })?;
         match left.is_empty() {
             true => Ok(()),
-            false => Err(ToolError::Failed(format!(
-                "still without a leader: {}",
-                short_list(&left)
-            ))),
+            false => Err(failed!("still without a leader: {}", short_list(&left))),
         }
     })
 }

@@ -5,7 +5,7 @@ use client::admin::{TieBreakerChange, TopicPartition};
 use serde::Serialize;
 
 use super::{PARTITIONS_PER_REQUEST, POLL_INTERVAL, ReplicateArgs};
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::{Cell, Page, Report, human_bytes};
 
 #[derive(Debug, Serialize)]
@@ -72,9 +72,9 @@ async fn await_added(cluster: &Cluster, targets: &[(TopicPartition, Vec<i32>)]) 
         let is_added = |name: &TopicPartition| states.get(name).is_some_and(|it| it.broker.is_some());
         match targets.iter().find(|(name, _)| !is_added(name)) {
             Some(((topic, index), _)) if stale_polls == MAX_STALE_POLLS => {
-                return Err(ToolError::Failed(format!(
+                bail!(
                     "{topic}-{index} has no tie-breaker: it was changed meanwhile, or the controller does not support them"
-                )));
+                );
             }
             Some(_) => stale_polls += 1,
             None if targets.iter().any(|(name, _)| states[name].is_moving) => {}

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 
 use super::TargetArgs;
 use super::facts::{Facts, Host};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use client::Cluster;
 use weir_config::HostPort;
 
@@ -95,9 +95,7 @@ fn readable_dir(dir: &Path) -> Result<PathBuf, ToolError> {
     let found = std::fs::read_dir(dir).and_then(|_| dir.canonicalize());
     found.map_err(|problem| {
         let dir = dir.display();
-        ToolError::Failed(format!(
-            "cannot read {dir}: {problem}\n  pass an existing directory, and run as a user who can read it"
-        ))
+        failed!("cannot read {dir}: {problem}\n  pass an existing directory, and run as a user who can read it")
     })
 }
 

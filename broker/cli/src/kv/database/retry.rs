@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use databases::TableAddress;
 
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::output::print_stderr;
 use crate::signals;
 
@@ -92,7 +92,7 @@ impl AttemptError {
     pub(super) fn into_tool_error(self, db_table: &TableAddress) -> ToolError {
         match self {
             AttemptError::Weir(problem) => problem,
-            AttemptError::Database(problem) => ToolError::Failed(format!("{db_table}: {problem}")),
+            AttemptError::Database(problem) => failed!("{db_table}: {problem}"),
         }
     }
 }

@@ -14,7 +14,7 @@ use storage::record_batch::Record;
 use super::skipped::SkippedKeys;
 use super::{now_ms, plural};
 use crate::cluster_args::{find_topic, setting_in};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::partitions::{offset_queries, partitions_of};
 use crate::progress::Progress;
 
@@ -51,11 +51,11 @@ impl Log {
     /// Looks up a table. Returns `None` if the topic does not exist, and fails if it is not a table.
     pub(in crate::kv) async fn find(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
         match Log::find_topic(cluster, name).await? {
-            Some(log) if !log.is_table => Err(ToolError::Failed(format!(
+            Some(log) if !log.is_table => Err(failed!(
                 "topic {name} is not a table\n  convert it with `weir topic alter {name} --set cleanup.policy=compact --set \
                  kv.enable=true`\n  warning: compaction then deletes all but the latest record of each key; to save every record, \
                  use `weir kv export {name} FILE`"
-            ))),
+            )),
             log => Ok(log),
         }
     }
@@ -172,10 +172,10 @@ impl Log {
             }
         }
         let name = &self.topic.name;
-        Err(ToolError::Failed(format!(
+        Err(failed!(
             "{name} is written and compacted faster than it can be read, so rows could be missing\n  retry, or delay compaction with \
              `weir topic alter {name} --set min.compaction.lag.ms=3600000`"
-        )))
+        ))
     }
 
     /// Reads the records between `from` and `to` into `spool`.
@@ -230,9 +230,7 @@ impl Log {
         let name = &self.topic.name;
         match self.cluster.topic(name).await?.id == self.topic.id {
             true => Ok(()),
-            false => Err(ToolError::Failed(format!(
-                "{name} was deleted and recreated while it was being read"
-            ))),
+            false => Err(failed!("{name} was deleted and recreated while it was being read")),
         }
     }
 

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::{plural, table_writer, with_hint};
 use crate::cluster_args::{ClusterArgs, setting_in};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::http_client::{HttpClient, table_query};
 
 const LIMIT_SETTING: &str = "weir.tables.memory.bytes";
@@ -41,10 +41,10 @@ pub(in crate::kv) async fn check_rows_fit(
 ) -> Result<Option<u64>, ToolError> {
     let needed = rows.saturating_mul(MIN_BYTES_PER_ROW);
     match table_memory_limit(cluster, partitions).await {
-        Some(limit) if needed > limit => Err(ToolError::Failed(format!(
+        Some(limit) if needed > limit => Err(failed!(
             "the keys of {} need at least {needed} bytes of memory, but {LIMIT_SETTING} allows {limit}\n  {OUT_OF_MEMORY_ADVICE}\n  no row was written",
             plural(rows, "row")
-        ))),
+        )),
         limit => Ok(limit),
     }
 }
@@ -78,9 +78,9 @@ pub(in crate::kv) async fn write_rows(
     let all_written = format!("all rows were written to the topic, but the table does not fit: {OUT_OF_MEMORY_ADVICE}");
     match (memory_used(&http, name).await, limit) {
         // The broker admits whole batches, so the last one can exceed the limit.
-        (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(ToolError::Failed(format!(
+        (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(failed!(
             "{name} uses {after} bytes of memory, but {LIMIT_SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
-        ))),
+        )),
         (Err(problem), _) if is_memory_error(&problem) => Err(with_hint(problem, all_written)),
         // Writing needs neither the Read permission nor HTTP. An import that polls warns only once.
         (Err(ToolError::Failed(problem)), _) => {

@@ -21,7 +21,7 @@ use clap::ValueEnum;
 use files::Format;
 use objects::Location;
 
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 pub(super) use crate::output::plural;
 pub(super) use crate::time::now_ms;
 
@@ -70,13 +70,13 @@ pub(super) fn parse_location(name: &str) -> Result<Location, ToolError> {
 }
 
 pub(super) fn file_error(verb: &str, name: impl Display, problem: impl Display) -> ToolError {
-    ToolError::Failed(format!("cannot {verb} {name}: {problem}"))
+    failed!("cannot {verb} {name}: {problem}")
 }
 
 /// Appends a line to an error's message.
 pub(super) fn with_hint(error: ToolError, line: impl Display) -> ToolError {
     match error {
-        ToolError::Failed(message) => ToolError::Failed(format!("{message}\n  {line}")),
+        ToolError::Failed(message) => failed!("{message}\n  {line}"),
         other => other,
     }
 }

@@ -11,7 +11,7 @@ use objects::object_store::path::Path;
 use objects::object_store::{self, ObjectStoreExt};
 
 use super::file_error;
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 
 /// Copies standard input to a temporary file.
 pub(in crate::kv) fn spool_stdin(import: &FileImport) -> Result<File, ToolError> {
@@ -50,5 +50,5 @@ pub(super) async fn download(location: &Location, path: &Path) -> Result<File, S
 
 fn copy_to_temp(source: impl Read, name: impl Display, import: &FileImport) -> Result<File, ToolError> {
     let copy = import.copy_stream(source);
-    copy.map_err(|problem| ToolError::Failed(format!("{name}: {problem}\n  nothing was written")))
+    copy.map_err(|problem| failed!("{name}: {problem}\n  nothing was written"))
 }

@@ -8,7 +8,7 @@ use super::log::{self, Log};
 use super::plural;
 use super::target::Target;
 use crate::confirm::warn;
-use crate::error::ToolError;
+use crate::error::{ToolError, bail};
 use crate::output::human_bytes;
 use crate::partitions::{offset_queries, partitions_of};
 
@@ -58,10 +58,10 @@ pub(in crate::kv) async fn run(
         (_, false) => eprintln!("weir: {name} has no record at {offsets}, as after compaction"),
         (_, true) if allow_skipped => warn(&format!("up to {removed} of {name} were deleted during the export")),
         (_, true) => {
-            return Err(ToolError::Failed(format!(
+            bail!(
                 "the export of {name} is incomplete: up to {removed} were deleted before they could be read\n  raise retention.ms \
                  or retention.bytes and retry; to accept that, add --allow-skipped"
-            )));
+            );
         }
     }
     Ok(())

@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 use super::KeyArgs;
 use super::segment_file::{Entry, SegmentFile, trim_padding};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::log::file_name;
 use crate::output::{write_json_line, write_yaml_document};
 use crate::record_json::{Header, Text, timestamp_type_name};
@@ -103,7 +103,7 @@ struct Dump<'a, W: Write> {
 
 impl<W: Write> Dump<'_, W> {
     fn dump_path(&mut self, path: &Path) -> Result<(), ToolError> {
-        let read_error = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
+        let read_error = |problem: io::Error| failed!("cannot read {}: {problem}", path.display());
         if !fs::metadata(path).map_err(read_error)?.is_dir() {
             return self.dump_file(path);
         }
@@ -158,7 +158,7 @@ impl<W: Write> Dump<'_, W> {
             _ => Some(InternalTopicFormat::Metadata),
         };
         let schema = schema.filter(|_| self.args.decode);
-        let read_error = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
+        let read_error = |problem: io::Error| failed!("cannot read {}: {problem}", path.display());
         let mut segment = SegmentFile::open_on(&*self.disk_for_file(path)?, path).map_err(read_error)?;
         while let Some(entry) = segment.next().map_err(read_error)? {
             match entry {
@@ -463,7 +463,7 @@ impl<W: Write> Dump<'_, W> {
             let mut bytes = vec![0; size as usize];
             read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
         });
-        read.map_err(|problem| ToolError::Failed(format!("cannot read {}: {problem}", path.display())))
+        read.map_err(|problem| failed!("cannot read {}: {problem}", path.display()))
     }
 
     fn print_header(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
