@@ -11,10 +11,10 @@ use ::bench::load::plan::{EndToEndLoad, FetchLoad, Leader, Percentiles, ProduceL
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::cluster_args::ClusterArgs;
+use super::cluster_args::ClientArgs;
 use super::confirm::warn;
 use super::error::{ToolError, bail, explain, failed};
-use super::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
+use super::output::{Cell, Page, Report, Table, human_bytes};
 use super::produce::CodecName;
 use super::signals::shutdown_signal;
 use client::admin::{NewTopic, OffsetSpec};
@@ -72,9 +72,7 @@ pub struct BenchArgs {
     #[arg(long, default_value = "1024", value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=1 << 20))]
     max_mib: u64,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 /// A workload to measure.
@@ -152,7 +150,7 @@ impl BenchArgs {
 }
 
 pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     check_free_space(&cluster, args.max_mib << 20).await?;
     let name = format!("weir-bench-{}", uuid::Uuid::new_v4().simple());
     let topic = NewTopic {
@@ -162,7 +160,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
         configs: Vec::new(),
     };
     cluster.create_topic(&topic, false).await?;
-    args.output
+    args.client
         .note(&format!("benchmarking with topic {name}, which is deleted afterwards"));
     let measured = tokio::select! {
         measured = run_workloads(args, &cluster, &name) => measured,
@@ -180,7 +178,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
         warn(leftover.reason());
     }
     let results = measured?;
-    args.output.show(&results)?;
+    args.client.show(&results)?;
     deleted?;
     ToolError::fail_silently_if(results.iter().any(|result| result.errors > 0))
 }

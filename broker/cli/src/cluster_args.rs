@@ -13,7 +13,7 @@ use super::command_config::CommandConfig;
 use super::dynamic_completion;
 use super::error::{ToolError, did_you_mean, explain, failed};
 use super::profile::Profiles;
-use crate::output::print_stderr;
+use crate::output::{OutputArgs, Report, print_stderr};
 use client::admin::{ConfigEntry, Resource, Topic};
 use client::{ClientError, Cluster, Delay, ErrorCode, Options};
 use weir_config::HostPort;
@@ -43,6 +43,29 @@ pub(super) struct ClusterArgs {
     /// Timeout for each operation [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400), help_heading = "Cluster")]
     timeout: Option<u64>,
+}
+
+// The options of a command that queries a cluster and prints a report. Clap would take a doc comment as help text.
+#[derive(Debug, Args)]
+pub(super) struct ClientArgs {
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+impl ClientArgs {
+    pub(super) async fn connect(&self) -> Result<Arc<Cluster>, ToolError> {
+        self.cluster.connect().await
+    }
+
+    pub(super) fn show(&self, report: &impl Report) -> Result<(), ToolError> {
+        self.output.show(report)
+    }
+
+    pub(super) fn note(&self, text: &str) {
+        self.output.note(text);
+    }
 }
 
 impl ClusterArgs {

@@ -6,9 +6,8 @@ use security::acl::{ALL, Permission, Rule};
 
 use super::acl_entries;
 use super::parse::{self, Operations, ResourcePattern};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
@@ -25,9 +24,7 @@ pub(super) struct AddArgs {
     #[arg(long, default_value = ALL, value_parser = parse::host)]
     host: String,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), ToolError> {
@@ -43,6 +40,6 @@ pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), To
             permission,
         }));
     }
-    args.cluster.connect().await?.create_rules(&rules).await?;
-    args.output.show(&acl_entries(&rules))
+    args.client.connect().await?.create_rules(&rules).await?;
+    args.client.show(&acl_entries(&rules))
 }

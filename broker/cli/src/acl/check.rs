@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::AclEntry;
 use super::parse::{self, ResourcePattern};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
@@ -30,9 +30,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     host: IpAddr,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -58,7 +56,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
             "specify one operation and one resource, such as: read topic:orders",
         ));
     }
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let rules = cluster.rules().await?;
     let mut authorizer = Authorizer::new(fetch_policy(&cluster).await.unwrap_or_else(|| {
         eprintln!("weir: the broker does not report super.users and allow.everyone.if.no.acl.found, so only the ACLs are checked");
@@ -82,7 +80,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
         Verdict::By(rule) => Some(rule.into()),
         _ => None,
     };
-    args.output.show(&CheckResult {
+    args.client.show(&CheckResult {
         allowed: verdict.allows(),
         reason: verdict.to_string(),
         rule,

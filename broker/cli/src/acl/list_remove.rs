@@ -7,10 +7,9 @@ use security::acl::{Filter, Names, Operation, Permission, Rule};
 
 use super::acl_entries;
 use super::parse::{self, ResourcePattern};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::confirm::confirm;
 use crate::error::{ToolError, bail};
-use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -36,9 +35,7 @@ pub(super) struct ListArgs {
     #[arg(long, conflicts_with = "allowing")]
     denying: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Args)]
@@ -76,8 +73,8 @@ impl ListArgs {
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
-    let rules = args.matching_acls(&*args.cluster.connect().await?).await?;
-    args.output.show_list(&acl_entries(&rules), "no ACLs")
+    let rules = args.matching_acls(&*args.client.connect().await?).await?;
+    args.client.output.show_list(&acl_entries(&rules), "no ACLs")
 }
 
 pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<(), ToolError> {
@@ -86,7 +83,7 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
             "select the ACLs to remove, for example with --user or --resource",
         ));
     }
-    let cluster = chosen.cluster.connect().await?;
+    let cluster = chosen.client.connect().await?;
     let rules = chosen.matching_acls(&cluster).await?;
     if rules.is_empty() {
         bail!("no ACL matches\n  list the ACLs with `weir acl list`");
@@ -97,6 +94,6 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
         .collect();
     confirm(*yes, &format!("Remove these ACLs?\n{listed}"))?;
     cluster.delete_rules(&rules).await?;
-    chosen.output.note("removed:");
-    chosen.output.show(&acl_entries(&rules))
+    chosen.client.note("removed:");
+    chosen.client.show(&acl_entries(&rules))
 }

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use objects::Location;
 use rustix::fs::Mode;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::{ClientArgs, block_on};
 use super::error::{ToolError, failed};
 use super::output::OutputArgs;
 use super::progress::Progress;
@@ -39,9 +39,7 @@ pub struct BackupArgs {
     #[arg(long)]
     users: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -94,14 +92,14 @@ pub(super) fn run(args: &BackupArgs) -> Result<(), ToolError> {
 
 async fn take_backup(args: &BackupArgs) -> Result<(), ToolError> {
     let store = open_store(args.place.as_deref().unwrap_or_default())?;
-    let source = ClusterSource::new(args.cluster.connect().await?).with_users(args.users);
+    let source = ClusterSource::new(args.client.connect().await?).with_users(args.users);
     let taken = with_progress(async |progress| backup::take(&source, &store, args.full, progress).await).await?;
     let pruned = match args.keep {
         Some(keep) => backup::prune(&store, keep).await.map(Some),
         None => Ok(None),
     };
     let (pruned, failure) = pruned.map_or_else(|error| (None, Some(error)), |pruned| (pruned, None));
-    args.output.show(&BackupReport { taken, pruned })?;
+    args.client.show(&BackupReport { taken, pruned })?;
     match failure {
         Some(error) => Err(failed!(
             "the backup succeeded, but old backups were not removed: {error}"

@@ -7,9 +7,9 @@ use clap::Args;
 use serde::Serialize;
 
 use super::unknown_node_error;
-use crate::cluster_args::{ClusterArgs, setting_in, tables_among};
+use crate::cluster_args::{ClientArgs, setting_in, tables_among};
 use crate::error::{ToolError, failed};
-use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, plural, short_list};
+use crate::output::{Cell, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
 use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
@@ -34,9 +34,7 @@ pub(super) struct DrainArgs {
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -247,7 +245,7 @@ async fn check_drained(cluster: &Cluster, node: i32, stay: &[String]) -> Result<
 }
 
 pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let mut topics = cluster.topics().await?;
     let nodes = cluster.describe().await?.nodes;
     let states = cluster.tie_breakers().await?;
@@ -258,7 +256,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     }
     if args.undo {
         set_cordoned(&cluster, args.node, false).await?;
-        return args.output.show(&UndoReport { node: args.node });
+        return args.client.show(&UndoReport { node: args.node });
     }
     // An offline node cannot be cordoned, but gets no new replicas anyway.
     if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
@@ -318,7 +316,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 break;
             }
             if left != std::mem::replace(&mut reported, left) {
-                args.output.note(&format!(
+                args.client.note(&format!(
                     "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
                 ));
             }
@@ -335,7 +333,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 .and_then(|it| it.broker)
                 .is_some_and(|id| id == args.node || listed.contains(&id))
     };
-    args.output.show(&DrainReport {
+    args.client.show(&DrainReport {
         tie_breakers: tie_breakers.iter().map(|(partition, _)| name(partition)).collect(),
         without_tie_breaker: targets
             .iter()

@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::{peer_links, ready};
-use crate::cluster_args::{ClusterArgs, block_on};
+use crate::cluster_args::{ClientArgs, ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, plural};
+use crate::output::{Cell, Page, Report, plural};
 use crate::signals::shutdown_signal;
 use crate::time::format_time;
 use client::Cluster;
@@ -29,9 +29,7 @@ pub(super) struct HealthArgs {
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644", requires = "ready")]
     admin: HostPort,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -91,13 +89,13 @@ impl Health {
 
 pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     if args.ready {
-        return ready::run(&args.admin, &args.output);
+        return ready::run(&args.admin, &args.client.output);
     }
-    let check = async || check_health(&*args.cluster.connect().await?, &args.cluster).await;
+    let check = async || check_health(&*args.client.connect().await?, &args.client.cluster).await;
     block_on(async {
         let Some(seconds) = args.watch else {
             let health = check().await?;
-            args.output.show(&health)?;
+            args.client.show(&health)?;
             return health.exit_result();
         };
         let mut last: Option<Result<Health, String>> = None;
@@ -109,9 +107,9 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
                     Ok(health) => Ok(health),
                 };
                 if last.as_ref() != Some(&health) {
-                    args.output.note(&format_time(Timestamp::now().as_millisecond()));
+                    args.client.note(&format_time(Timestamp::now().as_millisecond()));
                     match &health {
-                        Ok(health) => args.output.show(health)?,
+                        Ok(health) => args.client.show(health)?,
                         Err(message) => eprintln!("weir: {message}"),
                     }
                     last = Some(health);

@@ -15,9 +15,9 @@ mod upgrade;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::{ClientArgs, block_on};
 use super::error::{ToolError, failed};
-use super::output::{Cell, OutputArgs, Page, Report, Table};
+use super::output::{Cell, Page, Report, Table};
 
 /// Arguments of `weir cluster`.
 #[derive(Debug, Args)]
@@ -29,9 +29,7 @@ pub struct ClusterCommandArgs {
     #[arg(long)]
     apis: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -173,7 +171,7 @@ pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
 }
 
 async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let topics = cluster.topics().await?;
     let info = cluster.describe().await?;
     let disks = cluster.disks().await?;
@@ -198,7 +196,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
     };
     let without_leader = partitions().filter(|it| it.leader.is_none()).count();
     let out_of_service = disks.troubles.len();
-    args.output.show(&ClusterDescription {
+    args.client.show(&ClusterDescription {
         cluster_id: info.id,
         controller: info.controller,
         topics: topics.len(),
@@ -211,7 +209,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         apis: info.apis.into_iter().filter(|_| args.apis).map(api).collect(),
     })?;
     if without_leader + out_of_service + disks.silent.len() > 0 {
-        args.output.note("the cluster has problems: run `weir cluster health`");
+        args.client.note("the cluster has problems: run `weir cluster health`");
     }
     Ok(())
 }

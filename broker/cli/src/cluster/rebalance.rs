@@ -9,9 +9,9 @@ use node::metadata::rebalance::{
 };
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list, plural, short_list};
+use crate::output::{Cell, Page, Report, Table, human_bytes, id_list, plural, short_list};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const MIN_PRINT_INTERVAL: Duration = Duration::from_secs(2);
@@ -30,9 +30,7 @@ pub(super) struct RebalanceArgs {
     #[arg(long, conflicts_with_all = ["dry_run", "throttle"])]
     cancel: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -68,11 +66,11 @@ struct CancelReport {
 }
 
 pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     if args.cancel {
         let before = require_supported(cluster.query_rebalance(Query::Status).await?)?;
         let after = require_supported(cluster.command_rebalance(Command::Cancel).await?)?;
-        return args.output.show(&CancelReport {
+        return args.client.show(&CancelReport {
             cancelled: before.job.is_some_and(|job| job.is_running()),
             continuing: after.moving,
             continuous: after.continuous,
@@ -80,7 +78,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
     }
     if args.dry_run {
         let (job, plan) = fetch_preview(&cluster, Query::Plan).await?;
-        return args.output.show(&PlanReport {
+        return args.client.show(&PlanReport {
             brokers: plan.brokers,
             copies: plan.copies,
             leader_changes: plan.leader_changes,
@@ -100,7 +98,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
         broker.after = broker.before;
         broker.before = earlier.map_or_else(Share::default, |it| it.before);
     }
-    args.output.show(&RunReport {
+    args.client.show(&RunReport {
         state: job.state,
         brokers,
         moved: job.moved,
@@ -132,7 +130,7 @@ async fn start_and_follow(cluster: &Cluster, args: &RebalanceArgs) -> Result<Job
         job, bytes_per_second, ..
     } = require_supported(cluster.command_rebalance(start).await?)?;
     let mut job = require_supported(job)?;
-    args.output.note(&format!(
+    args.client.note(&format!(
         "rebalancing at up to {}/s per broker; it continues after Ctrl-C, until `weir cluster rebalance --cancel`",
         human_bytes(job.bytes_per_second.unwrap_or(bytes_per_second))
     ));
@@ -140,7 +138,7 @@ async fn start_and_follow(cluster: &Cluster, args: &RebalanceArgs) -> Result<Job
     while job.is_running() {
         tokio::time::sleep(POLL_INTERVAL).await;
         let status = cluster.query_rebalance(Query::Status).await.inspect_err(|_| {
-            args.output
+            args.client
                 .note("the rebalance continues: run this command again to follow it");
         })?;
         // A deposed controller may not know of this job.
@@ -152,7 +150,7 @@ async fn start_and_follow(cluster: &Cluster, args: &RebalanceArgs) -> Result<Job
             .as_ref()
             .is_none_or(|(last, at)| *last != line && at.elapsed() >= MIN_PRINT_INTERVAL);
         if is_due && job.is_running() && (job.planned.replicas > 0 || !job.waiting_for.is_empty()) {
-            args.output.note(&line);
+            args.client.note(&line);
             printed = Some((line, Instant::now()));
         }
     }

@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use super::status;
 use super::unknown_node_error;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::confirm::confirm;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, short_list};
+use crate::output::{Cell, Page, Report, short_list};
 
 #[derive(Debug, Args)]
 pub(super) struct ReplaceArgs {
@@ -19,9 +19,7 @@ pub(super) struct ReplaceArgs {
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,7 +43,7 @@ impl Report for ReplaceReport {
 }
 
 pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
-    let before = status::fetch(&args.cluster).await?;
+    let before = status::fetch(&args.client.cluster).await?;
     let node = before.nodes.iter().find(|node| node.id == args.node);
     let node = node.ok_or_else(|| unknown_node_error(args.node, before.nodes.iter().map(|node| node.id)))?;
     if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
@@ -57,8 +55,8 @@ pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
         confirm(args.yes, &question)?;
     }
     let stays = node.replicas > 0 || before.quorum.reserved_voters.contains(&args.node);
-    args.cluster.connect().await?.unregister(args.node).await?;
-    args.output.show(&ReplaceReport {
+    args.client.connect().await?.unregister(args.node).await?;
+    args.client.show(&ReplaceReport {
         node: args.node,
         to_be_replaced: stays,
     })

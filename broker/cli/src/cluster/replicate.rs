@@ -11,9 +11,9 @@ use client::cluster::{Cluster, Node};
 use serde::Serialize;
 
 use super::drain::uncordoned_nodes;
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::cluster_args::{ClientArgs, existing_topic};
 use crate::error::{ToolError, bail};
-use crate::output::{Cell, OutputArgs, Page, Report, short_list};
+use crate::output::{Cell, Page, Report, short_list};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,9 +33,7 @@ pub(super) struct ReplicateArgs {
     #[arg(long, requires = "tie_breakers", conflicts_with = "replication_factor")]
     dry_run: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 impl ReplicateArgs {
@@ -61,7 +59,7 @@ impl Report for ReplicateReport {
 }
 
 pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
-    let (cluster, wanted) = (args.cluster.connect().await?, usize::from(args.replication_factor));
+    let (cluster, wanted) = (args.client.connect().await?, usize::from(args.replication_factor));
     for name in &args.topics {
         existing_topic(&cluster, name).await?;
     }
@@ -101,7 +99,7 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         cluster.reassign(chunk).await?;
     }
     if !targets.is_empty() {
-        args.output
+        args.client
             .note("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
     }
     loop {
@@ -112,7 +110,7 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     check_replicated(&cluster, &targets, wanted).await?;
-    args.output.show(&ReplicateReport {
+    args.client.show(&ReplicateReport {
         replication_factor: wanted,
         partitions: targets.len(),
     })

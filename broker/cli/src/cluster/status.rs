@@ -4,19 +4,17 @@ use clap::Args;
 use weir_health::status::{DegradedPartition, NodeStatus, QuorumStatus, Status};
 
 use super::safe_to_stop::SafeToStopArgs;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClientArgs, ClusterArgs};
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list, short_list};
+use crate::output::{Cell, Page, Report, Table, id_list, short_list};
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
     spare: SafeToStopArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 fn partition_note_cell(partition: &DegradedPartition) -> Cell {
@@ -99,7 +97,7 @@ pub(super) async fn fetch_at(http: &HttpClient) -> Result<Status, ToolError> {
 }
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), ToolError> {
-    let (status, verdict) = args.spare.wait(&args.cluster).await?;
-    args.output.show(&status)?;
+    let (status, verdict) = args.spare.wait(&args.client.cluster).await?;
+    args.client.show(&status)?;
     verdict
 }

@@ -3,9 +3,9 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::{ToolError, failed};
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 use client::Cluster;
 use client::admin::{ClusterInfo, Feature};
 use node::metadata::features::{
@@ -28,9 +28,7 @@ pub(super) struct UpgradeArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -69,7 +67,7 @@ impl Report for UpgradeReport {
 }
 
 pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let info = cluster.describe().await?;
     check_same_release(&cluster, &info).await?;
     let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
@@ -83,7 +81,7 @@ pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
         to: it.level,
         name: it.name,
     });
-    args.output.show(&UpgradeReport {
+    args.client.show(&UpgradeReport {
         dry_run: args.dry_run,
         features: features.collect(),
     })

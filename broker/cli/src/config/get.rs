@@ -4,9 +4,9 @@ use clap::Args;
 
 use super::list::SettingEntry;
 use super::{ResourceArgs, unknown_setting_error};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::{ToolError, bail};
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
@@ -16,9 +16,7 @@ pub(super) struct GetArgs {
     #[command(flatten)]
     resource: ResourceArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 impl Report for SettingEntry {
@@ -28,7 +26,7 @@ impl Report for SettingEntry {
 }
 
 pub(super) async fn run(args: &GetArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let resource = args.resource.existing_resource(&cluster).await?;
     let entries = cluster.configs(&resource, false).await?;
     let Some(entry) = entries.iter().find(|entry| entry.name == args.name) else {
@@ -37,5 +35,5 @@ pub(super) async fn run(args: &GetArgs) -> Result<(), ToolError> {
     if entry.sensitive {
         bail!("{} is sensitive, so brokers do not return its value", args.name);
     }
-    args.output.show(&SettingEntry::new(&resource, entry.clone(), false))
+    args.client.show(&SettingEntry::new(&resource, entry.clone(), false))
 }

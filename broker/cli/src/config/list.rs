@@ -4,9 +4,9 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{ResourceArgs, is_read_only};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::output::{Cell, Page, Report, Table};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 
 #[derive(Debug, Args)]
@@ -20,9 +20,7 @@ pub(super) struct ListArgs {
     #[arg(long)]
     docs: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -77,7 +75,7 @@ impl Report for Vec<SettingEntry> {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let resource = args.resource.existing_resource(&cluster).await?;
     let entries = cluster.configs(&resource, args.docs).await?;
     let wanted = entries
@@ -91,5 +89,5 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         _ if args.all => "no settings",
         _ => "no settings are overridden; --all includes the defaults",
     };
-    args.output.show_list(&listed, if_empty)
+    args.client.output.show_list(&listed, if_empty)
 }

@@ -8,11 +8,11 @@ use serde::Serialize;
 
 use super::impact::{self, PARTITIONER};
 use super::{ResourceArgs, explain_config_error, unknown_setting_error};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClientArgs, ClusterArgs};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::{ToolError, bail};
 use crate::name_value::NameValue;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, is_interactive};
+use crate::output::{Cell, Page, Report, Table, is_interactive};
 use client::Cluster;
 use client::admin::{ConfigChange, Resource, ResourceKind};
 use model::KeyPartitioner;
@@ -27,9 +27,7 @@ pub(super) struct SetArgs {
     #[command(flatten)]
     resource: ResourceArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 /// Changes of settings.
@@ -94,17 +92,9 @@ impl Report for ChangeReport {
 }
 
 pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let resource = args.resource.existing_resource(&cluster).await?;
-    apply_changes(
-        &cluster,
-        &args.cluster,
-        &resource,
-        &args.values,
-        &args.changes,
-        &args.output,
-    )
-    .await
+    apply_changes(&cluster, &args.client, &resource, &args.values, &args.changes).await
 }
 
 /// Rejects `--unset` of an unknown setting. Brokers accept it silently, which would hide a typo.
@@ -129,11 +119,10 @@ async fn reject_unknown_unsets(
 
 pub(crate) async fn apply_changes(
     cluster: &Arc<Cluster>,
-    cluster_args: &ClusterArgs,
+    client: &ClientArgs,
     resource: &Resource,
     values: &[NameValue],
     args: &ChangeArgs,
-    output: &OutputArgs,
 ) -> Result<(), ToolError> {
     let mut changes = args.changes(values);
     if changes.is_empty() {
@@ -144,7 +133,7 @@ pub(crate) async fn apply_changes(
     if changes.iter().any(|change| impact::is_risky(resource, change)) {
         // Validate first: a rejected change needs no impact check.
         alter(cluster, resource, &changes, true).await?;
-        confirm_impact(cluster, cluster_args, resource, &mut changes, args).await?;
+        confirm_impact(cluster, &client.cluster, resource, &mut changes, args).await?;
     }
     alter(cluster, resource, &changes, args.dry_run).await?;
     let change = |change: ConfigChange| {
@@ -168,7 +157,7 @@ pub(crate) async fn apply_changes(
             value: value.map(|value| if is_secret { "(hidden)".to_owned() } else { value }),
         }
     };
-    output.show(&ChangeReport {
+    client.show(&ChangeReport {
         of: resource.to_string(),
         dry_run: args.dry_run,
         changes: changes.into_iter().map(change).collect(),

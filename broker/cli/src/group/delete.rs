@@ -4,12 +4,11 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 
 use super::with_group_hint;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::confirm::confirm;
 use crate::dynamic_completion;
 use crate::error::{ToolError, explain};
 use crate::outcomes::{Outcome, Outcomes};
-use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
@@ -20,13 +19,11 @@ pub(super) struct DeleteArgs {
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let list = args.names.join(", ");
     confirm(args.yes, &format!("Delete {list} and all committed offsets?"))?;
     let mut outcomes = Outcomes::new("group", "deleted");
@@ -38,5 +35,5 @@ pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
             Err(problem) => Outcome::failed(name, explain(&problem)),
         });
     }
-    outcomes.show(&args.output)
+    outcomes.show(&args.client.output)
 }

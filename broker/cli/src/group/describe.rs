@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::list::state_cell;
 use super::{SHARE_GROUP_TYPE, with_group_hint};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
@@ -24,9 +24,7 @@ pub(super) struct DescribeArgs {
     #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::groups))]
     names: Vec<String>,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -89,12 +87,12 @@ impl Report for Vec<GroupDetails> {
 }
 
 pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let mut all = Vec::with_capacity(args.names.len());
     for name in &args.names {
-        all.push(describe(&cluster, name, &args.output).await?);
+        all.push(describe(&cluster, name, &args.client.output).await?);
     }
-    args.output.show(&all)
+    args.client.show(&all)
 }
 
 async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Result<GroupDetails, ToolError> {

@@ -3,9 +3,9 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::output::{Cell, Page, Report, Table};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -13,9 +13,7 @@ pub(super) struct ListArgs {
     #[arg(value_name = "TEXT")]
     filter: Option<String>,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -51,7 +49,7 @@ pub(super) fn state_cell(state: &str) -> Cell {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let is_wanted = |name: &str| args.filter.as_ref().is_none_or(|text| name.contains(text.as_str()));
     let groups = cluster.groups().await?;
     let listed = groups
@@ -65,5 +63,5 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             coordinator: group.coordinator,
         });
     let all: Vec<_> = listed.collect();
-    args.output.show_list(&all, "no groups")
+    args.client.output.show_list(&all, "no groups")
 }

@@ -8,10 +8,10 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
 use super::SHARE_GROUP_TYPE;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail, failed};
-use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::output::{Cell, Page, Report, Table};
 use crate::partitions::{offset_queries, resolve_partitions};
 use crate::time::parse_time;
 use client::admin::{OffsetSpec, TopicPartition};
@@ -56,9 +56,7 @@ pub(super) struct ResetArgs {
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 /// The position to reset to.
@@ -119,7 +117,7 @@ impl ResetArgs {
 }
 
 pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     // The reset creates the group if it does not exist.
     let is_share = match cluster.group(&args.group).await {
         Ok(group) if !group.members.is_empty() => return Err(active_members_error(&args.group, group.members.len())),
@@ -140,7 +138,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             let existing = cluster.partitions().await?;
             let (kept, gone): (Vec<_>, Vec<_>) = committed.keys().cloned().partition(|it| existing.contains(it));
             for (topic, partition) in gone {
-                args.output
+                args.client
                     .note(&format!("skipping {topic}-{partition}: the partition no longer exists"));
             }
             kept
@@ -168,8 +166,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             .collect(),
     };
     if !args.execute {
-        args.output.show(&plan)?;
-        args.output
+        args.client.show(&plan)?;
+        args.client
             .note("nothing was changed; add --execute to apply this plan");
         return Ok(());
     }
@@ -184,7 +182,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             None => Some("missing from the broker's response".to_owned()),
         };
     }
-    args.output.show(&plan)?;
+    args.client.show(&plan)?;
     let has = |code: ErrorCode| outcomes.values().any(|outcome| *outcome == Err(code));
     match plan.partitions.iter().any(|step| step.error.is_some()) {
         true if has(ErrorCode::UNKNOWN_MEMBER_ID) => Err(failed!(

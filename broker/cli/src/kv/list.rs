@@ -6,10 +6,10 @@ use model::Index;
 use serde::Serialize;
 
 use super::stats::Stats;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClientArgs, ClusterArgs};
 use crate::confirm::warn;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
+use crate::output::{Cell, Page, Report, Table, plural};
 
 const MAX_CONCURRENT_COUNTS: usize = 8;
 
@@ -22,9 +22,7 @@ pub(super) struct ListArgs {
     #[arg(long)]
     no_count: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -61,7 +59,7 @@ impl Report for Vec<TableEntry> {
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let mut tables = find_tables(args).await?;
     if !args.no_count {
-        let count = |table| count_rows(table, &args.cluster);
+        let count = |table| count_rows(table, &args.client.cluster);
         stream::iter(&mut tables)
             .for_each_concurrent(MAX_CONCURRENT_COUNTS, count)
             .await;
@@ -70,9 +68,9 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         Some(text) => format!("no table has {text:?} in its name"),
         None => "no tables; create one with `weir kv create TABLE`".to_owned(),
     };
-    args.output.show_list(&tables, if_empty)?;
+    args.client.output.show_list(&tables, if_empty)?;
     if tables.iter().any(|table| table.invalid > Some(0)) {
-        args.output.note("list skipped records with `weir kv skipped TABLE`");
+        args.client.note("list skipped records with `weir kv skipped TABLE`");
     }
     for table in &tables {
         if let Some(error) = &table.error {
@@ -84,7 +82,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
 
 /// Uses only metadata, so it also finds the tables that cannot be read.
 async fn find_tables(args: &ListArgs) -> Result<Vec<TableEntry>, ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let mut topics = cluster.topics().await?;
     let text = args.filter.as_deref().unwrap_or_default();
     topics.retain(|topic| !topic.is_internal && topic.name.contains(text));

@@ -15,9 +15,9 @@ use storage::record_batch::Record;
 use super::TableArgs;
 use super::row_rules::RowRules;
 use super::transfer::log::Log;
-use crate::cluster_args::{ClusterArgs, unknown_topic_error};
+use crate::cluster_args::{ClientArgs, unknown_topic_error};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, plural};
+use crate::output::{Cell, Page, Report, Table, plural};
 use crate::record_json::Text;
 
 /// The reason for a record without a key. The broker counts keys, so its statistics do not include these records.
@@ -33,9 +33,7 @@ pub(super) struct SkippedArgs {
     #[arg(long, short = 'n', default_value = "100", value_name = "N")]
     limit: usize,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -60,19 +58,19 @@ struct SkippedRecord {
 }
 
 pub(super) async fn run(args: &SkippedArgs) -> Result<(), ToolError> {
-    let (name, cluster) = (&args.table.table, args.cluster.connect().await?);
+    let (name, cluster) = (&args.table.table, args.client.connect().await?);
     let Some(log) = Log::find(&cluster, name).await? else {
         return Err(unknown_topic_error(&cluster, name).await);
     };
     let rules = RowRules::of(&log.settings, log.topic.partitions.len() as i32)?;
     let mut found = scan(&log, &rules).await?;
     let report = SkippedReport::of(&mut found, args.limit, rules.layout.partitioner)?;
-    args.output.show(&report)?;
+    args.client.show(&report)?;
     match (report.records.len() as u64, found.count()) {
-        (_, 0) => args.output.note(&format!("{name} has no skipped records")),
+        (_, 0) => args.client.note(&format!("{name} has no skipped records")),
         (listed, all) if listed < all => {
             let records = plural(all, "record");
-            args.output
+            args.client
                 .note(&format!("listed {listed} of {records}; raise --limit for more"));
         }
         _ => {}

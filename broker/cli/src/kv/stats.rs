@@ -8,10 +8,10 @@ use model::SkipReason;
 use serde::{Deserialize, Serialize};
 
 use super::TableArgs;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClientArgs, ClusterArgs};
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, table_query};
-use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
+use crate::output::{Cell, Page, Report, human_bytes};
 
 const INDEX_BUILD_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -21,9 +21,7 @@ pub(super) struct StatsArgs {
     #[command(flatten)]
     table: TableArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 /// The HTTP API's response to `?stats`.
@@ -109,7 +107,8 @@ impl Stats {
 }
 
 pub(super) async fn run(args: &StatsArgs) -> Result<(), ToolError> {
-    args.output.show(&Stats::fetch(&args.table.table, &args.cluster).await?)
+    args.client
+        .show(&Stats::fetch(&args.table.table, &args.client.cluster).await?)
 }
 
 /// Waits until a unique index is no longer building, or until the timeout, and returns its state.

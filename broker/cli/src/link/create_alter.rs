@@ -92,7 +92,7 @@ impl SettingsArgs {
 /// Creates a link, and deletes it again if its source is unreachable.
 pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Result<(), ToolError> {
     let (name, changes) = (&named.name, settings.changes(&[])?);
-    let cluster = named.common.cluster.connect().await?;
+    let cluster = named.client.connect().await?;
     if link::names(&cluster).await?.contains(name) {
         bail!("link {name} already exists\n  change it with `weir link alter {name}`, or choose another name");
     }

@@ -12,9 +12,8 @@ use client::admin::ConfigChange;
 use link::Status;
 use link::definition::COPIED_RULE;
 
-use super::cluster_args::ClusterArgs;
+use super::cluster_args::ClientArgs;
 use super::error::{ToolError, bail, did_you_mean};
-use super::output::OutputArgs;
 use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
 use report::{LinkConfig, StatusReport};
@@ -51,26 +50,18 @@ enum LinkCommand {
 }
 
 #[derive(Debug, Args)]
-struct ClientArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-#[derive(Debug, Args)]
 struct NamedLinkArgs {
     /// Link name
     name: String,
     #[command(flatten)]
-    common: ClientArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &LinkArgs) -> Result<(), ToolError> {
     match &args.command {
         LinkCommand::Create(args) => create_alter::create(args).await,
         LinkCommand::Alter(args) => create_alter::alter(args).await,
-        LinkCommand::List(common) => list(common).await,
+        LinkCommand::List(client) => list(client).await,
         LinkCommand::Status(named) => {
             let cluster = named.connect().await?;
             named
@@ -80,7 +71,7 @@ pub(super) async fn run(args: &LinkArgs) -> Result<(), ToolError> {
         LinkCommand::Promote(args) => promote::run(args).await,
         LinkCommand::Delete(named) => {
             delete(&*named.connect().await?, &named.name).await?;
-            named.common.output.note(&format!("deleted link {}", named.name));
+            named.client.note(&format!("deleted link {}", named.name));
             Ok(())
         }
     }
@@ -89,7 +80,7 @@ pub(super) async fn run(args: &LinkArgs) -> Result<(), ToolError> {
 impl NamedLinkArgs {
     /// Connects, and fails if the link does not exist.
     async fn connect(&self) -> Result<std::sync::Arc<Cluster>, ToolError> {
-        let cluster = self.common.cluster.connect().await?;
+        let cluster = self.client.connect().await?;
         let names = link::names(&cluster).await?;
         if !names.contains(&self.name) {
             let (name, near) = (&self.name, did_you_mean(&self.name, names.iter().map(String::as_str)));
@@ -100,17 +91,17 @@ impl NamedLinkArgs {
 
     async fn show(&self, cluster: &Cluster, status: Status) -> Result<(), ToolError> {
         let link = LinkConfig::fetch(cluster, &self.name).await?;
-        self.common.output.show(&StatusReport::new(link, status))
+        self.client.show(&StatusReport::new(link, status))
     }
 }
 
-async fn list(common: &ClientArgs) -> Result<(), ToolError> {
-    let cluster = common.cluster.connect().await?;
+async fn list(client: &ClientArgs) -> Result<(), ToolError> {
+    let cluster = client.connect().await?;
     let mut links = Vec::new();
     for name in link::names(&cluster).await? {
         links.push(LinkConfig::fetch(&cluster, &name).await?);
     }
-    common.output.show_list(&links, "no links")
+    client.output.show_list(&links, "no links")
 }
 
 /// Whether the controller started its check less than `max_age` ago.

@@ -38,7 +38,7 @@ pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
     if !LinkConfig::fetch(&cluster, name).await?.promoted {
         if args.force {
             let obstacles = fresh_status(&cluster, name, STATUS_TIMEOUT).await?.obstacles;
-            obstacles.iter().for_each(|it| args.named.common.output.note(it));
+            obstacles.iter().for_each(|it| args.named.client.note(it));
             confirm(
                 args.yes,
                 &format!("Promote {name} now, without the data that has not been mirrored?"),
@@ -77,7 +77,7 @@ async fn wait_until_safe(cluster: &Cluster, args: &PromoteArgs) -> Result<(), To
             bail!("it is not safe to switch, and nothing was changed:\n  {obstacles}");
         }
         if obstacles != printed && (printed.is_empty() || started.elapsed() >= printed_at + MIN_PRINT_INTERVAL) {
-            args.named.common.output.note(&format!("waiting:\n  {obstacles}"));
+            args.named.client.note(&format!("waiting:\n  {obstacles}"));
             (printed, printed_at) = (obstacles, started.elapsed());
         }
     }

@@ -5,9 +5,9 @@ use client::Cluster;
 use node::metadata::remote_repair::{Options, Reply, Request};
 use serde::Serialize;
 
-use crate::cluster_args::{ClusterArgs, unknown_topic_error};
+use crate::cluster_args::{ClientArgs, unknown_topic_error};
 use crate::error::{ToolError, explain};
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct RepairArgs {
@@ -24,9 +24,7 @@ pub(super) struct RepairArgs {
     #[arg(long)]
     confirm_recovery: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -77,7 +75,7 @@ impl Report for Repairs {
 }
 
 pub(super) async fn run(args: &RepairArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let partitions = resolve_names(&cluster, &args.names).await?;
     let mut options = Options::default();
     (options.run, options.is_deep) = (rand::random(), args.deep);
@@ -92,7 +90,7 @@ pub(super) async fn run(args: &RepairArgs) -> Result<(), ToolError> {
             repairs.partitions.push(repair(&cluster, name, request).await);
         }
     }
-    args.output.show(&repairs)?;
+    args.client.show(&repairs)?;
     ToolError::fail_silently_if(!repairs.store.is_ok() || !repairs.partitions.iter().all(Repair::is_ok))
 }
 

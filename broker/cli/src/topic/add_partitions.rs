@@ -6,12 +6,12 @@ use client::Cluster;
 use client::admin::Topic;
 use serde::Serialize;
 
-use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
+use crate::cluster_args::{ClientArgs, existing_topic, topic_setting};
 use crate::config::impact::{check_failed_warning, record_count};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail};
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("how_many").required(true).args(["add", "total"])))]
@@ -32,9 +32,7 @@ pub(super) struct AddPartitionsArgs {
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -56,7 +54,7 @@ impl Report for AddPartitionsReport {
 }
 
 pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let topic = existing_topic(&cluster, &args.name).await?;
     let before = topic.partitions.len();
     let now = i32::try_from(before).unwrap_or(i32::MAX);
@@ -78,9 +76,9 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
     if !args.dry_run {
         // Ignore a timeout: the partitions exist, and clients will wait for their leaders.
         let _ = cluster.await_leaders(&args.name, total.unsigned_abs() as usize).await;
-        args.output.note("existing keys may now map to different partitions");
+        args.client.note("existing keys may now map to different partitions");
     }
-    args.output.show(&AddPartitionsReport {
+    args.client.show(&AddPartitionsReport {
         name: args.name.clone(),
         partitions_before: before,
         partitions: total,

@@ -3,11 +3,10 @@
 use clap::Args;
 use clap_complete::ArgValueCompleter;
 
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::cluster_args::{ClientArgs, existing_topic};
 use crate::config::{ChangeArgs, apply_changes};
 use crate::dynamic_completion;
 use crate::error::ToolError;
-use crate::output::OutputArgs;
 use client::admin::Resource;
 
 #[derive(Debug, Args)]
@@ -18,21 +17,11 @@ pub(super) struct AlterArgs {
     #[command(flatten)]
     changes: ChangeArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &AlterArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     existing_topic(&cluster, &args.name).await?;
-    apply_changes(
-        &cluster,
-        &args.cluster,
-        &Resource::topic(&args.name),
-        &[],
-        &args.changes,
-        &args.output,
-    )
-    .await
+    apply_changes(&cluster, &args.client, &Resource::topic(&args.name), &[], &args.changes).await
 }

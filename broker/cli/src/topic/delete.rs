@@ -3,12 +3,11 @@
 use clap::Args;
 use clap_complete::ArgValueCompleter;
 
-use crate::cluster_args::{ClusterArgs, with_topic_hint};
+use crate::cluster_args::{ClientArgs, with_topic_hint};
 use crate::confirm::confirm;
 use crate::dynamic_completion;
 use crate::error::{ToolError, explain};
 use crate::outcomes::{Outcome, Outcomes};
-use crate::output::OutputArgs;
 use client::ErrorCode;
 
 #[derive(Debug, Args)]
@@ -23,13 +22,11 @@ pub(super) struct DeleteArgs {
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let list = args.names.join(", ");
     confirm(args.yes, &format!("Delete {list} and all records?"))?;
     let names: Vec<&str> = args.names.iter().map(String::as_str).collect();
@@ -44,5 +41,5 @@ pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
             Err(problem) => Outcome::failed(name, explain(&problem)),
         });
     }
-    outcomes.show(&args.output)
+    outcomes.show(&args.client.output)
 }

@@ -9,10 +9,10 @@ use node::topic_id;
 use serde::Serialize;
 use weir_health::remote::{RemoteReport, Tiers};
 
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::cluster_args::{ClientArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
+use crate::output::{Cell, Page, Report, Table, human_bytes, id_list};
 use crate::partitions::{available_offsets, warn_missing_sizes};
 use crate::remote::report;
 use crate::view::{ViewInfo, views_of};
@@ -25,9 +25,7 @@ pub(super) struct DescribeArgs {
     #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     names: Vec<String>,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -139,9 +137,9 @@ impl Report for Vec<TopicDetails> {
 }
 
 pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let disks = cluster.disks().await?;
-    warn_missing_sizes(&disks, &args.output);
+    warn_missing_sizes(&disks, &args.client.output);
     let tie_breakers = cluster.tie_breakers().await?;
     // A user without permission to describe log directories cannot get the tiered storage status either.
     let names: Vec<&str> = args
@@ -150,12 +148,12 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
         .filter(|_| !disks.dirs.is_empty())
         .map(String::as_str)
         .collect();
-    let remote = report::fetch_if_tiered(&cluster, &args.cluster, &names, &args.output).await;
+    let remote = report::fetch_if_tiered(&cluster, &args.client.cluster, &names, &args.client.output).await;
     let mut all = Vec::with_capacity(args.names.len());
     for name in &args.names {
         all.push(describe(&cluster, name, &disks, &tie_breakers, &remote, args).await?);
     }
-    args.output.show(&all)
+    args.client.show(&all)
 }
 
 async fn describe(
@@ -168,10 +166,10 @@ async fn describe(
 ) -> Result<TopicDetails, ToolError> {
     let topic = existing_topic(cluster, name).await?;
     let configs = cluster.configs(&Resource::topic(name), false).await?;
-    let (output, mut views) = (&args.output, Vec::new());
+    let (output, mut views) = (&args.client.output, Vec::new());
     // Only Weir has this setting. Kafka must not get an HTTP request.
     if configs.iter().any(|it| it.name == "kv.enable") {
-        match views_of(&args.cluster, name, &topic_id::encode(topic.id)).await {
+        match views_of(&args.client.cluster, name, &topic_id::encode(topic.id)).await {
             Ok(found) => views = found,
             Err(error) => output.note(&format!(
                 "weir: cannot list the views of {name} over HTTP: {}",

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
+use crate::output::{Cell, Page, Report, Table, human_bytes};
 use crate::partitions::warn_missing_sizes;
 use crate::remote::report;
 
@@ -20,9 +20,7 @@ pub(super) struct ListArgs {
     #[arg(long, short)]
     all: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -66,10 +64,10 @@ impl Report for Vec<TopicEntry> {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let mut topics = cluster.topics().await?;
     let disks = cluster.disks().await?;
-    warn_missing_sizes(&disks, &args.output);
+    warn_missing_sizes(&disks, &args.client.output);
     let troubles = &disks.troubles;
     let by_topic = disks.sizes.as_ref().map(|sizes| {
         let mut by_topic: BTreeMap<String, u64> = BTreeMap::new();
@@ -83,7 +81,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     // A user without permission to describe log directories cannot get the tiered storage status either.
     let names = topics.iter().filter(|_| !disks.dirs.is_empty());
     let names: Vec<&str> = names.map(|it| it.name.as_str()).collect();
-    let remote = report::fetch_if_tiered(&cluster, &args.cluster, &names, &args.output).await;
+    let remote = report::fetch_if_tiered(&cluster, &args.client.cluster, &names, &args.client.output).await;
     let listed = topics.into_iter().map(|topic| TopicEntry {
         remote_bytes: remote.remote_bytes(&topic.name),
         bytes: by_topic
@@ -107,9 +105,9 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         Some(text) => format!("no topic has {text:?} in its name"),
         None => "no topics; create one with `weir topic create NAME`".to_owned(),
     };
-    args.output.show_list(&all, if_empty)?;
+    args.client.output.show_list(&all, if_empty)?;
     if all.iter().any(|topic| topic.impaired > 0) {
-        args.output.note("the cluster has problems: run `weir cluster health`");
+        args.client.note("the cluster has problems: run `weir cluster health`");
     }
     Ok(())
 }

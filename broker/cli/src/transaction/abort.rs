@@ -4,12 +4,11 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 
 use super::hanging;
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::confirm::confirm;
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail};
 use crate::outcomes::Outcome;
-use crate::output::OutputArgs;
 use client::Cluster;
 
 #[derive(Debug, Args)]
@@ -30,13 +29,11 @@ pub(super) struct AbortArgs {
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &AbortArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     match (&args.id, &args.topic, args.partition.zip(args.start_offset)) {
         (Some(id), ..) => abort_by_id(args, &cluster, id).await,
         (None, Some(topic), Some((index, offset))) => abort_hanging(args, &cluster, (topic, index), offset).await,
@@ -54,7 +51,7 @@ async fn abort_by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<()
         &format!("Abort the transaction of {id} and fence its producer?"),
     )?;
     cluster.fence(id, known.timeout_ms).await?;
-    Outcome::done(id).show("transaction", "aborted", &args.output)
+    Outcome::done(id).show("transaction", "aborted", &args.client.output)
 }
 
 /// Aborts only a hanging transaction. If a coordinator could still commit it, the commit would lack this partition's
@@ -78,6 +75,6 @@ async fn abort_hanging(
         );
     };
     cluster.abort_in_partition(open).await?;
-    args.output.note("aborted");
-    args.output.show(&hanging::report(&found))
+    args.client.note("aborted");
+    args.client.show(&hanging::report(&found))
 }

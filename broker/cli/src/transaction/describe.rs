@@ -3,9 +3,9 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 use crate::time::format_time;
 
 #[derive(Debug, Args)]
@@ -14,9 +14,7 @@ pub(super) struct DescribeArgs {
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -60,7 +58,7 @@ impl Report for Vec<TransactionDetails> {
 }
 
 pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let mut all = Vec::new();
     for id in &args.ids {
         let found = super::describe_id(&cluster, id).await?;
@@ -78,5 +76,5 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
             partitions: partitions.collect(),
         });
     }
-    args.output.show(&all)
+    args.client.show(&all)
 }

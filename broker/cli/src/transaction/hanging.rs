@@ -6,10 +6,10 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail, failed};
-use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::output::{Cell, Page, Report, Table};
 use crate::partitions::partitions_of;
 use client::Cluster;
 use client::admin::{OpenTransaction, TopicPartition};
@@ -21,9 +21,7 @@ pub(super) struct HangingArgs {
     #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: Option<String>,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -59,14 +57,16 @@ impl Report for Vec<HangingTransaction> {
 }
 
 pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let topics = match &args.topic {
         Some(name) => vec![cluster.topic(name).await?],
         None => cluster.topics().await?,
     };
     let partitions = topics.iter().flat_map(partitions_of);
     let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
-    args.output.show_list(&report(&hanging), "no hanging transactions")?;
+    args.client
+        .output
+        .show_list(&report(&hanging), "no hanging transactions")?;
     let Some(first) = hanging.first() else { return Ok(()) };
     let ((topic, index), start_offset) = (&first.partition, first.start_offset);
     Err(failed!(

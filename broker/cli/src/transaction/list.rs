@@ -3,9 +3,9 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use crate::output::{Cell, Page, Report, Table};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -16,9 +16,7 @@ pub(super) struct ListArgs {
     #[arg(long)]
     open: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -41,7 +39,7 @@ impl Report for Vec<TransactionEntry> {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
-    let mut all = args.cluster.connect().await?.transactions(&[]).await?;
+    let mut all = args.client.connect().await?.transactions(&[]).await?;
     all.retain(|it| args.filter.as_ref().is_none_or(|text| it.id.contains(text.as_str())));
     all.retain(|it| !args.open || it.state == "Ongoing" || it.state.starts_with("Prepare"));
 
@@ -51,5 +49,5 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         producer_id: it.producer_id,
         coordinator: it.coordinator,
     });
-    args.output.show_list(&listed.collect(), "no transactions")
+    args.client.output.show_list(&listed.collect(), "no transactions")
 }

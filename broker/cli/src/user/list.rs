@@ -1,20 +1,11 @@
 //! `weir user list`.
 
-use clap::Args;
 use security::sasl::Mechanism;
 use serde::Serialize;
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
-
-#[derive(Debug, Args)]
-pub(super) struct ListArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
+use crate::output::{Cell, Page, Report};
 
 #[derive(Debug, Serialize)]
 struct UserEntry {
@@ -38,8 +29,8 @@ impl Report for Vec<UserEntry> {
     }
 }
 
-pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
-    let all = args.cluster.connect().await?.users().await?;
+pub(super) async fn run(args: &ClientArgs) -> Result<(), ToolError> {
+    let all = args.connect().await?.users().await?;
 
     let credential = |(hash, iterations)| Credential {
         mechanism: Mechanism::Scram(hash).name(),

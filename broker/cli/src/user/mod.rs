@@ -6,11 +6,10 @@ mod password;
 use clap::{Args, Subcommand};
 use security::sasl::{Hash, ITERATIONS, Mechanism, USUAL_ITERATIONS};
 
-use super::cluster_args::ClusterArgs;
+use super::cluster_args::ClientArgs;
 use super::confirm::confirm;
 use super::error::{ToolError, bail, did_you_mean, explain};
 use super::outcomes::{Outcome, Outcomes};
-use super::output::OutputArgs;
 use client::admin::User;
 use client::{ClientError, Cluster};
 use password::PasswordArgs;
@@ -27,7 +26,7 @@ enum UserCommand {
     /// Create a user with a password
     Add(AddArgs),
     /// List users and their SASL mechanisms
-    List(list::ListArgs),
+    List(ClientArgs),
     /// Change a user's password
     Passwd(SetPasswordArgs),
     /// Delete users; their ACLs and delegation tokens are kept
@@ -54,9 +53,7 @@ struct SetPasswordArgs {
     #[command(flatten)]
     password: PasswordArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Args)]
@@ -68,9 +65,7 @@ struct DeleteArgs {
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
@@ -83,7 +78,7 @@ pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
 }
 
 async fn add(args: &SetPasswordArgs, if_not_exists: bool) -> Result<(), ToolError> {
-    let (cluster, name) = (args.cluster.connect().await?, &args.name);
+    let (cluster, name) = (args.client.connect().await?, &args.name);
     let mut outcomes = Outcomes::new("user", "added");
     if !cluster.users().await?.iter().any(|user| user.name == *name) {
         set_password(&cluster, args, &Hash::ALL.map(|hash| (hash, USUAL_ITERATIONS))).await?;
@@ -93,15 +88,15 @@ async fn add(args: &SetPasswordArgs, if_not_exists: bool) -> Result<(), ToolErro
     } else {
         bail!("user {name} already exists\n  change the password with `weir user passwd {name}`");
     }
-    outcomes.show(&args.output)
+    outcomes.show(&args.client.output)
 }
 
 async fn passwd(args: &SetPasswordArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let all = cluster.users().await?;
     let user = find_user(&all, &args.name).map_err(ToolError::Failed)?;
     set_password(&cluster, args, &user.credentials).await?;
-    Outcome::done(&args.name).show("user", "changed", &args.output)
+    Outcome::done(&args.name).show("user", "changed", &args.client.output)
 }
 
 /// Sends one request per mechanism, because a request can change only one credential of a user.
@@ -116,7 +111,7 @@ async fn set_password(cluster: &Cluster, args: &SetPasswordArgs, credentials: &[
 }
 
 async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let all = cluster.users().await?;
     confirm(args.yes, &format!("Delete {}?", args.names.join(", ")))?;
     let mut outcomes = Outcomes::new("user", "deleted");
@@ -130,7 +125,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
         };
         outcomes.push(deleted.await.unwrap_or_else(|error| Outcome::failed(name, error)));
     }
-    outcomes.show(&args.output)
+    outcomes.show(&args.client.output)
 }
 
 fn find_user<'a>(all: &'a [User], name: &str) -> Result<&'a User, String> {

@@ -10,11 +10,11 @@ use serde::Serialize;
 use weir_view::{Definition, Envelope, Format, OnError, SETTING};
 
 use super::parse_duration_ms;
-use crate::cluster_args::{ClusterArgs, existing_topic, setting_in, topic_setting};
+use crate::cluster_args::{ClientArgs, existing_topic, setting_in, topic_setting};
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail, explain};
 use crate::name_value::NameValue;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, Page, Report};
 
 const NOT_AUTHORIZED: ErrorCode = ErrorCode(29);
 /// The settings of a view, unless `--config` overrides them.
@@ -95,9 +95,7 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -122,7 +120,7 @@ impl Report for CreateReport {
 }
 
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.client.connect().await?;
     let (mut topic, definition) = args.plan_view_topic(&cluster).await?;
     let outcome = match cluster.create_topic(&topic, args.dry_run).await {
         Ok(_) if args.dry_run => "would be created",
@@ -147,7 +145,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         }
         Err(problem) => return Err(problem.into()),
     };
-    args.output.show(&CreateReport {
+    args.client.show(&CreateReport {
         name: topic.name,
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use weir_view::{Description, ViewState};
 
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClientArgs, ClusterArgs};
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, url_encode};
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
@@ -18,14 +18,6 @@ pub(super) struct DescribeArgs {
     pub(super) cluster: ClusterArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ListArgs {
-    #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
 }
 
 /// A view as `GET /views/NAME` returns it.
@@ -53,7 +45,7 @@ pub(super) async fn describe(args: &DescribeArgs) -> Result<(), ToolError> {
     args.output.show(&args.fetch("").await?)
 }
 
-pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
+pub(super) async fn list(args: &ClientArgs) -> Result<(), ToolError> {
     let listed: ViewList = HttpClient::new(&args.cluster)?.get("/views").await?.json()?;
     args.output.show(&listed.views)
 }

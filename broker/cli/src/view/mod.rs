@@ -6,6 +6,7 @@ mod manage;
 
 use clap::{Args, Subcommand};
 
+use crate::cluster_args::ClientArgs;
 use crate::error::ToolError;
 
 pub(crate) use describe::{ViewInfo, views_of};
@@ -24,7 +25,7 @@ enum ViewCommand {
     /// Show a view's definition, state, lag and skipped records
     Describe(describe::DescribeArgs),
     /// List views with their state and lag
-    List(describe::ListArgs),
+    List(ClientArgs),
     /// Wait until a view has all records that its source has now
     Wait(manage::WaitArgs),
     /// Restart a stopped view, without the records that it has missed

@@ -13,10 +13,10 @@ use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
 use serde::Serialize;
 
 use super::status;
-use crate::cluster_args::{ClusterArgs, block_on};
+use crate::cluster_args::{ClientArgs, ClusterArgs, block_on};
 use crate::error::{ToolError, bail, failed};
 use crate::log::KeyArgs;
-use crate::output::{Cell, OutputArgs, Page, Report, Table, short_list};
+use crate::output::{Cell, Page, Report, Table, short_list};
 use weir_health::status::{DegradedPartition, OfflineReplica, Status};
 
 /// How long to wait for nodes to report their leaderless replicas, and later the new leaders.
@@ -40,9 +40,7 @@ pub(super) struct RecoverArgs {
     #[command(flatten)]
     key: KeyArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -220,12 +218,12 @@ async fn find_remote_ends(
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
     if let Some(dir) = &args.data_dir {
-        return args.output.show(&metadata::recover(dir, &args.key, args.accept_loss)?);
+        return args.client.show(&metadata::recover(dir, &args.key, args.accept_loss)?);
     }
     block_on(async {
         let steps = |status: &Status| plan_recovery(status, &args.names, args.node);
         let all_reported = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
-        let status = poll_status(&args.cluster, all_reported).await?;
+        let status = poll_status(&args.client.cluster, all_reported).await?;
         if status.controller.is_none() {
             bail!(
                 "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
@@ -241,10 +239,10 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         }
         let mut partitions = steps(&status);
         let left = match args.accept_loss {
-            true => recover_partitions(&args.cluster, &mut partitions).await?,
+            true => recover_partitions(&args.client.cluster, &mut partitions).await?,
             false => Vec::new(),
         };
-        args.output.show(&RecoveryPlan {
+        args.client.show(&RecoveryPlan {
             done: args.accept_loss,
             partitions,
         })?;

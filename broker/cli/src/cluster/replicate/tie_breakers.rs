@@ -52,11 +52,11 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
         for chunk in targets.chunks(PARTITIONS_PER_REQUEST) {
             cluster.reassign_with(chunk, Some(TieBreakerChange::Add)).await?;
         }
-        args.output
+        args.client
             .note("waiting for the tie-breakers to catch up; Ctrl-C does not cancel the copying");
         await_added(cluster, &targets).await?;
     }
-    args.output.show(&TieBreakerReport {
+    args.client.show(&TieBreakerReport {
         partitions: targets.len(),
         bytes,
         dry_run: args.dry_run,
