@@ -145,6 +145,11 @@ impl TableAuthorizer {
         }
     }
 
+    /// Checks a permission on a table without auditing a denial.
+    pub(super) fn allows(&self, caller: &Caller, permission: Permission, topic: &str) -> bool {
+        self.check_table(caller, permission, topic, false).is_ok()
+    }
+
     pub(super) fn topic_exists(&self, topic: &str) -> bool {
         self.node.image().topic(topic).is_some()
     }

@@ -66,7 +66,7 @@ impl Unit {
 }
 
 fn invalid_expiry_error(command: &str) -> Halt {
-    Halt::Error(format!("ERR invalid expire time in '{command}' command").into())
+    format!("ERR invalid expire time in '{command}' command").into()
 }
 
 /// The `NX`, `XX`, `GT` and `LT` options of the `EXPIRE` commands.
@@ -89,7 +89,7 @@ impl ExpireCondition {
                 b"LT" => &mut only_if.lt,
                 _ => {
                     let option = String::from_utf8_lossy(&option[..option.len().min(128)]);
-                    return Err(Halt::Error(format!("ERR Unsupported option {option}").into()));
+                    return Err(format!("ERR Unsupported option {option}").into());
                 }
             };
             *field = true;

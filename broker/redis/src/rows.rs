@@ -30,6 +30,12 @@ pub enum Halt {
     Pause(BatchPause),
 }
 
+impl From<String> for Halt {
+    fn from(error: String) -> Self {
+        Halt::Error(error.into())
+    }
+}
+
 impl From<&'static str> for Halt {
     fn from(error: &'static str) -> Self {
         Halt::Error(error.into())

@@ -153,9 +153,7 @@ pub fn hello(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies)
             }
             _ => {
                 let option = String::from_utf8_lossy(option);
-                return Err(Halt::Error(
-                    format!("ERR Syntax error in HELLO option '{option}'").into(),
-                ));
+                return Err(format!("ERR Syntax error in HELLO option '{option}'").into());
             }
         };
     }
@@ -191,13 +189,13 @@ fn check_sub_arity(command: &str, args: &[Bytes], count: usize) -> Done {
 
 pub(super) fn unknown_subcommand(command: &str, args: &[Bytes]) -> Halt {
     let name = String::from_utf8_lossy(&args[1][..args[1].len().min(128)]);
-    Halt::Error(format!("ERR unknown subcommand '{name}'. Try {command} HELP.").into())
+    format!("ERR unknown subcommand '{name}'. Try {command} HELP.").into()
 }
 
 /// The error for a subcommand that Redis has and Weir lacks.
 fn unsupported_subcommand(command: &str, args: &[Bytes]) -> Halt {
     let name = String::from_utf8_lossy(&args[1]).to_uppercase();
-    Halt::Error(format!("ERR {command} {name} is not supported").into())
+    format!("ERR {command} {name} is not supported").into()
 }
 
 pub(super) fn client(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
@@ -304,11 +302,7 @@ pub(super) fn info(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut Re
 
 pub(super) fn command(_: &mut ServerContext<'_>, args: &[Bytes], out: &mut Replies) -> Done {
     let named = |name: &Bytes| Command::by_name(name);
-    let Some(subcommand) = args.get(1) else {
-        out.array(COMMANDS.len());
-        COMMANDS.iter().for_each(|command| describe(command, out));
-        return Ok(());
-    };
+    let subcommand = args.get(1).map_or(&b"INFO"[..], |name| name);
     match subcommand.to_ascii_uppercase().as_slice() {
         b"COUNT" => {
             check_sub_arity("command", args, 0)?;

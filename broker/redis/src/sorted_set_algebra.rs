@@ -73,9 +73,7 @@ impl Query {
     fn parse(rows: &mut dyn Rows, name: &[u8], args: &[Bytes], operation: u8, output: Output) -> Result<Self, Halt> {
         let count @ 1.. = parse_int(&args[0])? else {
             let name = String::from_utf8_lossy(name).to_lowercase();
-            return Err(Halt::Error(
-                format!("ERR at least 1 input key is needed for '{name}' command").into(),
-            ));
+            return Err(format!("ERR at least 1 input key is needed for '{name}' command").into());
         };
         let (keys, mut options) = args[1..].split_at_checked(count as usize).ok_or(SYNTAX)?;
         let mut query = Query {

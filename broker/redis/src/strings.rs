@@ -225,11 +225,9 @@ pub(super) fn append(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
     let (key, more) = (&args[1], &args[2]);
     let row = rows.get_for_update(key)?;
     let (before, expiry) = row.map_or((Bytes::new(), None), |row| (row.value, row.ends_ms));
-    let mut value = BytesMut::with_capacity(before.len() + more.len());
-    value.extend_from_slice(&before);
-    value.extend_from_slice(more);
+    let value = [&before[..], more].concat();
     out.number(value.len() as i64);
-    rows.write(key, Some(value.freeze()), expiry)
+    rows.write(key, Some(value.into()), expiry)
 }
 
 pub(super) fn setrange(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {

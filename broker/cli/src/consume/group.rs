@@ -36,7 +36,7 @@ pub(super) struct GroupConsumer {
 
 enum StopReason {
     Rebalance,
-    /// The end was reached, the user interrupted, or an error occurred.
+    /// The end was reached, or the user interrupted.
     Done,
 }
 

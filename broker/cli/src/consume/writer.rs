@@ -28,6 +28,7 @@ pub(super) struct RecordWriter<W: Write = Stdout> {
     output: BufWriter<W>,
     style: Style,
     pub(super) records: u64,
+    /// Total size of the keys and values written.
     pub(super) bytes: u64,
 }
 

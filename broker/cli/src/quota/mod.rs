@@ -6,9 +6,8 @@ mod report;
 use clap::{Args, Subcommand};
 use security::quota::Kind;
 
-use super::cluster_args::ClusterArgs;
+use super::cluster_args::ClientArgs;
 use super::error::{ToolError, did_you_mean};
-use super::output::OutputArgs;
 use entity::EntityArgs;
 use report::QuotaList;
 
@@ -59,9 +58,7 @@ struct CommonArgs {
     #[command(flatten)]
     entity: EntityArgs,
     #[command(flatten)]
-    cluster: ClusterArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    client: ClientArgs,
 }
 
 pub(super) async fn run(args: &QuotaArgs) -> Result<(), ToolError> {
@@ -78,27 +75,27 @@ async fn set(quotas: &[(Kind, f64)], common: &CommonArgs) -> Result<(), ToolErro
         .iter()
         .map(|(kind, value)| (kind.key().to_owned(), Some(*value)))
         .collect();
-    common.cluster.connect().await?.alter_quotas(&entity, &changes).await?;
+    common.client.connect().await?.alter_quotas(&entity, &changes).await?;
     let set = quotas.iter().map(|(kind, value)| (&entity, kind.key(), *value));
-    common.output.show(&QuotaList::new(set))
+    common.client.show(&QuotaList::new(set))
 }
 
 async fn list(common: &CommonArgs) -> Result<(), ToolError> {
     let wanted = common.entity.selected_entity();
-    let mut all = common.cluster.connect().await?.quotas().await?;
+    let mut all = common.client.connect().await?.quotas().await?;
     all.retain(|entity, _| wanted.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
     if all.is_empty() {
-        common.output.note("no quotas");
+        common.client.note("no quotas");
     }
     let each = all
         .iter()
         .flat_map(|(entity, values)| values.iter().map(move |(key, value)| (entity, key.as_str(), *value)));
-    common.output.show(&QuotaList::new(each))
+    common.client.show(&QuotaList::new(each))
 }
 
 async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
     let entity = common.entity.require_entity()?;
-    let cluster = common.cluster.connect().await?;
+    let cluster = common.client.connect().await?;
     let mut removed = cluster.quotas().await?.remove(&entity).unwrap_or_default();
     removed.retain(|key, _| quotas.is_empty() || quotas.iter().any(|kind| kind.key() == key));
     if removed.is_empty() {
@@ -107,8 +104,8 @@ async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
     }
     let changes: Vec<_> = removed.keys().map(|key| (key.clone(), None)).collect();
     cluster.alter_quotas(&entity, &changes).await?;
-    common.output.note("removed:");
-    common.output.show(&QuotaList::new(
+    common.client.note("removed:");
+    common.client.show(&QuotaList::new(
         removed.iter().map(|(key, value)| (&entity, key.as_str(), *value)),
     ))
 }

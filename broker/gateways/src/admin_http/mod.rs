@@ -3,8 +3,8 @@
 //! Responses are plain text. `/readyz` returns 200 if every fault-free partition is serving. Ready or not, it lists the
 //! faulty partitions, one per line.
 
-mod first_bytes;
 mod secured;
+mod sniffing;
 
 use std::fmt;
 use std::io;
@@ -22,7 +22,7 @@ use weir_metrics::Metrics;
 use weir_network::authentication::Authenticator;
 
 use crate::TableAuthorizer;
-use first_bytes::SniffingListener;
+use sniffing::SniffingListener;
 
 /// The source of the `/readyz` response.
 pub trait Readiness: Send + Sync + 'static {

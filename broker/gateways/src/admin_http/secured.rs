@@ -23,7 +23,7 @@ use weir_network::authentication::{Authenticator, ConnectionRejected, IncomingCo
 use weir_network::connection::ConnectionInfo;
 use weir_network::connection::stream::Stream;
 
-use super::first_bytes::ACCEPT_BACK_OFF;
+use super::sniffing::ACCEPT_BACK_OFF;
 use crate::TableAuthorizer;
 use crate::console;
 use crate::http::Login;

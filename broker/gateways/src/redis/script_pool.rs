@@ -87,9 +87,7 @@ impl Runner {
     fn script_permits(&self, writes: bool) -> Arc<Semaphore> {
         let (authorizer, script_pool) = (&self.inner.authorizer, &self.inner.script_pool);
         let is_read_only = match self.caller.as_ref().filter(|caller| authorizer.acls_apply_to(caller)) {
-            Some(caller) => {
-                (authorizer.check_table(caller, Permission::Write, self.session.topic.name(), false)).is_err()
-            }
+            Some(caller) => !authorizer.allows(caller, Permission::Write, self.session.topic.name()),
             // A forwarded command carries no user, so the command's own flag decides.
             None => self.session.is_forwarded && !writes,
         };

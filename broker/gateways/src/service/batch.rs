@@ -57,20 +57,13 @@ pub(super) fn results_to_reply(results: Vec<Result<Written>>) -> Result<Reply, A
 }
 
 fn as_put(write: &Result<RowChange>) -> Option<RowWrite> {
-    let Ok(RowChange {
-        key,
-        change: Change::Put(value),
-        only_if,
-        end,
-    }) = write
-    else {
-        return None;
-    };
+    let write = write.as_ref().ok()?;
+    let Change::Put(value) = &write.change else { return None };
     Some(RowWrite {
-        key: key.clone(),
+        key: write.key.clone(),
         value: value.clone(),
-        only_if: *only_if,
-        end: end.unwrap_or_default(),
+        only_if: write.only_if,
+        end: write.end.unwrap_or_default(),
     })
 }
 

@@ -18,22 +18,13 @@ pub(super) async fn get_many(topic: Topic, keys: Vec<Bytes>, written: bool, max_
     for key in &keys {
         let row = match written {
             true => topic.entry(key).await?.map(|entry| {
-                let model::Entry {
-                    key,
-                    value,
-                    revision,
-                    written,
-                    expires,
-                } = entry;
-                (
-                    KvRow {
-                        key,
-                        value,
-                        revision,
-                        expires,
-                    },
-                    Some(written),
-                )
+                let row = KvRow {
+                    key: entry.key,
+                    value: entry.value,
+                    revision: entry.revision,
+                    expires: entry.expires,
+                };
+                (row, Some(entry.written))
             }),
             false => topic.get(key).await?.map(|row| (row, None)),
         };

@@ -223,7 +223,7 @@ impl ReplyStream {
         let read = spawn_blocking(move || {
             let (mut chunk, mut bytes, started) = (Vec::new(), 0, Instant::now());
             while bytes < BLOCK_CHUNK_BYTES && started.elapsed() < MAX_CHUNK_READ_TIME {
-                let blocks = reader.blocks().expect("the caller has checked `has_blocks`");
+                let blocks = reader.blocks().expect("the caller has checked `supports_row_blocks`");
                 let Some((_, block)) = blocks.next_block()? else {
                     return Ok((None, chunk));
                 };

@@ -97,11 +97,7 @@ impl TableService {
         let mut view: Value = serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()))?;
         let (image, [owner, _]) = (self.authorizer.node.image(), VIEW_OWNER_SETTINGS);
         view["owner"] = image.overrides(ResourceType::Topic, name).get(owner).cloned().into();
-        let may_read = |topic: &str| {
-            self.authorizer
-                .check_table(caller, Permission::Read, topic, false)
-                .is_ok()
-        };
+        let may_read = |topic: &str| self.authorizer.allows(caller, Permission::Read, topic);
         if !may_read(name) {
             view["recent_skips"] = Value::Array(Vec::new());
         }
@@ -117,11 +113,7 @@ impl TableService {
         // If no controller is reachable, falls back to the local metadata.
         let _ = self.tables.know_newest().await;
         let image = self.authorizer.node.image().clone();
-        let is_visible = |name: &&str| {
-            self.authorizer
-                .check_table(caller, Permission::Describe, name, false)
-                .is_ok()
-        };
+        let is_visible = |name: &&str| self.authorizer.allows(caller, Permission::Describe, name);
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
         let mut names: Vec<_> = names.filter(is_visible).collect();
         if let Some(source) = query

@@ -64,8 +64,7 @@ impl CallerCatalog {
         self.catalog
             .service
             .authorizer
-            .check_table(&self.caller, Permission::Describe, name, false)
-            .is_ok()
+            .allows(&self.caller, Permission::Describe, name)
     }
 
     fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {

@@ -2,7 +2,7 @@
 //! B-tree pages that order the elements.
 //!
 //! Invariant: every change to a collection's elements writes its head, last and in the same batch. So only the head
-//! needs to be in a batch's read set. A stream's consumer groups have their own root record (see `side_map`).
+//! needs to be in a batch's read set. A stream's consumer groups have their own root record (see `stream_metadata`).
 //!
 //! Invariant: the other records are keyed by a collection id that is never reused. Once no head has that id, they are
 //! orphaned permanently.
@@ -12,7 +12,7 @@ mod copy;
 mod garbage;
 mod named_elements;
 mod page;
-mod side_map;
+mod stream_metadata;
 
 use std::ops::Range;
 
@@ -27,7 +27,7 @@ pub(crate) use btree::{MAX_READ_ENTRIES, READ_TOO_LARGE};
 pub use garbage::{collect_garbage, is_garbage_record};
 pub(crate) use named_elements::{name_of, sequence_or_score};
 use page::Page;
-pub(crate) use side_map::StreamMetadataMap;
+pub(crate) use stream_metadata::StreamMetadataMap;
 
 pub(crate) const CORRUPT: &str =
     "ERR this key is corrupt: its records were modified outside the Redis protocol; DEL it";

@@ -183,7 +183,7 @@ impl Command {
 }
 
 pub(crate) fn wrong_arity(command: &str) -> Halt {
-    Halt::Error(format!("ERR wrong number of arguments for '{command}' command").into())
+    format!("ERR wrong number of arguments for '{command}' command").into()
 }
 
 /// Maximum bytes of a client's arguments quoted in an error.
@@ -199,7 +199,7 @@ fn unknown_command(args: &[Bytes]) -> Halt {
         others.push_str(&format!("'{}' ", text(arg)));
     }
     let name = text(&args[0]);
-    Halt::Error(format!("ERR unknown command '{name}', with args beginning with: {others}").into())
+    format!("ERR unknown command '{name}', with args beginning with: {others}").into()
 }
 
 #[cfg(test)]

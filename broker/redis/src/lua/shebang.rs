@@ -26,7 +26,7 @@ impl<'s> Source<'s> {
             .position(|byte| *byte == b'\n')
             .ok_or("ERR Invalid script shebang")?;
         let line = String::from_utf8_lossy(&source[..end]);
-        let refused = |what: &str, word: &str| Err(Halt::Error(format!("ERR {what}: {word}").into()));
+        let refused = |what: &str, word: &str| Err(format!("ERR {what}: {word}").into());
         let (mut words, mut writes) = (line.split_ascii_whitespace(), true);
         if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
             return refused("Unexpected engine in script shebang", engine);

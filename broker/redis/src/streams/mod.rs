@@ -57,7 +57,7 @@ fn help(command: &str, subcommands: &[Subcommand], out: &mut Replies) -> Done {
 
 fn subcommand_syntax_error(command: &str, args: &[Bytes]) -> Halt {
     let name = display_arg(&args[1]);
-    Halt::Error(format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP.").into())
+    format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try {command} HELP.").into()
 }
 
 /// Formats a client's argument for an error message.

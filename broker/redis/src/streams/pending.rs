@@ -21,9 +21,7 @@ fn open_stream_and_group(rows: &mut dyn Rows, args: &[Bytes]) -> Result<(Collect
     let groups = Groups::open(rows, &stream)?;
     let Some(group) = groups.get(rows, &args[2])? else {
         let (key, group) = (display_arg(&args[1]), display_arg(&args[2]));
-        return Err(Halt::Error(
-            format!("NOGROUP No such key '{key}' or consumer group '{group}'").into(),
-        ));
+        return Err(format!("NOGROUP No such key '{key}' or consumer group '{group}'").into());
     };
     Ok((stream, groups, group))
 }
@@ -194,9 +192,7 @@ pub(crate) fn xclaim(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
             }
             Some(arg) if is_keyword(name, "lastid") => last = id::parse(arg, 0)?,
             _ => {
-                return Err(Halt::Error(
-                    format!("ERR Unrecognized XCLAIM option '{}'", display_arg(name)).into(),
-                ));
+                return Err(format!("ERR Unrecognized XCLAIM option '{}'", display_arg(name)).into());
             }
         }
     }

@@ -109,12 +109,6 @@ fn parse_options(args: &[Bytes]) -> Result<(bool, Option<i64>), Halt> {
 }
 
 pub(super) fn no_group(key: &[u8], name: &[u8]) -> Halt {
-    Halt::Error(
-        format!(
-            "NOGROUP No such consumer group '{}' for key name '{}'",
-            display_arg(name),
-            display_arg(key)
-        )
-        .into(),
-    )
+    let (key, name) = (display_arg(key), display_arg(name));
+    format!("NOGROUP No such consumer group '{name}' for key name '{key}'").into()
 }

@@ -53,7 +53,7 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
     describe_stream(&counters, out);
     let all = groups.all(rows)?;
     let Some(limit) = limit else {
-        int_field("groups", Some(all.len() as i64), out);
+        int_field("groups", all.len() as i64, out);
         for (name, id) in [
             ("first-entry", first_id(rows, &stream)?),
             ("last-entry", last_existing_id(rows, &stream)?),
@@ -80,14 +80,14 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> D
 }
 
 fn describe_stream(counters: &Counters, out: &mut Replies) {
-    int_field("length", Some(counters.len), out);
+    int_field("length", counters.len, out);
     // Clients expect the radix tree fields. They are estimated from Redis' 100 entries per key.
     let keys = (counters.len + 99) / 100;
-    int_field("radix-tree-keys", Some(keys), out);
-    int_field("radix-tree-nodes", Some(keys + 1), out);
+    int_field("radix-tree-keys", keys, out);
+    int_field("radix-tree-nodes", keys + 1, out);
     id_field("last-generated-id", counters.last, out);
     id_field("max-deleted-entry-id", counters.max_deleted, out);
-    int_field("entries-added", Some(counters.added), out);
+    int_field("entries-added", counters.added, out);
     id_field("recorded-first-entry-id", counters.first, out);
 }
 
@@ -96,8 +96,8 @@ fn list_groups(rows: &mut dyn Rows, groups: &Groups, counters: &Counters, out: &
     out.array(all.len());
     for group in &all {
         start_named_map(6, &group.name, out);
-        int_field("consumers", Some(groups.consumers(rows, group)?.len() as i64), out);
-        int_field("pending", Some(groups.pending_count(rows, group, None)? as i64), out);
+        int_field("consumers", groups.consumers(rows, group)?.len() as i64, out);
+        int_field("pending", groups.pending_count(rows, group, None)? as i64, out);
         progress_fields(group, counters, out);
     }
     Ok(())
@@ -108,12 +108,8 @@ fn list_consumers(rows: &mut dyn Rows, groups: &Groups, group: &Group, out: &mut
     out.array(consumers.len());
     for (name, seen_ms) in consumers {
         start_named_map(3, &name, out);
-        int_field(
-            "pending",
-            Some(groups.pending_count(rows, group, Some(&name))? as i64),
-            out,
-        );
-        int_field("idle", Some(rows.now_ms().saturating_sub(seen_ms).max(0)), out);
+        int_field("pending", groups.pending_count(rows, group, Some(&name))? as i64, out);
+        int_field("idle", rows.now_ms().saturating_sub(seen_ms).max(0), out);
     }
     Ok(())
 }
@@ -128,7 +124,7 @@ fn describe_group(
     let begin = out.len();
     let list_pending = |rows: &mut dyn Rows, consumer: Option<&[u8]>, out: &mut Replies| -> Done {
         let ranks = groups.pending_ranks(rows, group, consumer, (0, Id::MAX))?;
-        int_field("pel-count", Some((ranks.end - ranks.start) as i64), out);
+        int_field("pel-count", (ranks.end - ranks.start) as i64, out);
         let found = groups.pending_at(rows, group, limit_ranks(ranks, limit))?;
         out.bulk(b"pending");
         out.array(found.len());
@@ -151,7 +147,7 @@ fn describe_group(
     out.array(consumers.len());
     for (name, seen_ms) in consumers {
         start_named_map(4, &name, out);
-        int_field("seen-time", Some(seen_ms), out);
+        int_field("seen-time", seen_ms, out);
         list_pending(rows, Some(&name), out)?;
     }
     Ok(())
@@ -170,9 +166,9 @@ fn start_named_map(fields: usize, name: &[u8], out: &mut Replies) {
     out.bulk(name);
 }
 
-fn int_field(field: &str, value: Option<i64>, out: &mut Replies) {
+fn int_field(field: &str, value: impl Into<Option<i64>>, out: &mut Replies) {
     out.bulk(field.as_bytes());
-    match value {
+    match value.into() {
         Some(value) => out.number(value),
         None => out.null(),
     }

@@ -53,7 +53,14 @@ impl DatabaseExportArgs {
         allow_skipped: bool,
     ) -> Result<(), ToolError> {
         if self.follow {
-            return retry::until_stopped(&mut Follower::new(self, cluster, name, db_table), db_table).await;
+            let mut follower = Follower {
+                args: self,
+                cluster,
+                name,
+                target: db_table,
+                printed: Default::default(),
+            };
+            return retry::until_stopped(&mut follower, db_table).await;
         }
         let once = async {
             let log = export::open_table(&cluster.connect().await?, name).await?;

@@ -31,11 +31,11 @@ const STALE_END_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REMEMBERED_NOTES: usize = 10_000;
 
 pub(super) struct Follower<'f> {
-    args: &'f DatabaseExportArgs,
-    cluster: &'f ClusterArgs,
-    name: &'f str,
-    target: &'f TableAddress,
-    printed: BTreeSet<String>,
+    pub(super) args: &'f DatabaseExportArgs,
+    pub(super) cluster: &'f ClusterArgs,
+    pub(super) name: &'f str,
+    pub(super) target: &'f TableAddress,
+    pub(super) printed: BTreeSet<String>,
 }
 
 enum RoundResult {
@@ -89,22 +89,7 @@ impl Retryable for Follower<'_> {
     }
 }
 
-impl<'f> Follower<'f> {
-    pub(super) fn new(
-        args: &'f DatabaseExportArgs,
-        cluster: &'f ClusterArgs,
-        name: &'f str,
-        target: &'f TableAddress,
-    ) -> Self {
-        Follower {
-            args,
-            cluster,
-            name,
-            target,
-            printed: BTreeSet::new(),
-        }
-    }
-
+impl Follower<'_> {
     /// Returns the position to resume from. If the table has no position or no rows, loads a snapshot first.
     async fn start_position(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, AttemptError> {
         loop {

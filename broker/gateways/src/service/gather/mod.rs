@@ -20,6 +20,7 @@ use tables::{PartitionSet, Preference, Topic};
 
 use super::forward::{ForwardError, LazyHttpRequest};
 use super::retry::wait_for_node_failure;
+use super::stream::{Source, stream_outcome};
 use super::{CallOutput, Outcome, RequestContext, Result, Retry, TableService};
 pub(super) use merged::MergedStream;
 pub(super) use part::{QueryPhase, SubRequest, SubRequestOptions};
@@ -100,6 +101,10 @@ impl Gather<'_> {
 
     fn prefer_local(&self) -> Preference {
         Preference::Node(self.node().meta().node_id)
+    }
+
+    fn stream(&self, merged: MergedStream) -> Outcome {
+        stream_outcome(Source::Merged(Box::new(merged)), self.context, None)
     }
 
     /// Runs an operation on every partition, or only on `key`'s partition. The results are sorted by their first

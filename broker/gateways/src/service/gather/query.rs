@@ -9,7 +9,6 @@ use table_api::{Operation, Output, Page, Reply, Search, check_has_fields};
 use tables::{Preference, merge_pages};
 
 use super::{Gather, MergedStream, QueryPhase, SubRequestOptions, SubRequestResult};
-use crate::service::stream::{self, Source};
 use crate::service::{Outcome, Result, offload_if_large, unexpected_reply};
 
 impl Gather<'_> {
@@ -52,11 +51,7 @@ impl Gather<'_> {
                     .scatter_search(search, &self.sub_request_options(search).await?)
                     .await?;
                 let rows = MergedStream::for_rows(self.node(), results, search.find.limit.unwrap_or(usize::MAX))?;
-                return Ok(stream::stream_outcome(
-                    Source::Merged(Box::new(rows)),
-                    self.context,
-                    None,
-                ));
+                return Ok(self.stream(rows));
             }
         }))
     }

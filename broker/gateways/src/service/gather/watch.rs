@@ -8,7 +8,6 @@ use table_api::{ApiError, Chunk, Item, Operation, Reply, Watch};
 use tables::GatheredPlace;
 
 use super::{Gather, MergedStream, QueryPhase, SubRequestOptions, SubRequestResult, wait_for_node_failure};
-use crate::service::stream::{self, Source};
 use crate::service::{Outcome, Result, unexpected_reply};
 
 /// The streams of all parts after their first event, which is a heartbeat.
@@ -49,11 +48,7 @@ impl Gather<'_> {
             ],
         };
         let merged = MergedStream::for_watch(self.node(), open, Chunk(first))?;
-        Ok(stream::stream_outcome(
-            Source::Merged(Box::new(merged)),
-            self.context,
-            None,
-        ))
+        Ok(self.stream(merged))
     }
 
     async fn open_watch(&self, watch: &Watch, from: From) -> Result<OpenWatch> {
