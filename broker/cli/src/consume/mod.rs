@@ -145,7 +145,6 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
         let committed = !args.read_uncommitted;
         let options = FetchOptions {
             committed,
-
             finish_others: end != End::Never,
             ..FetchOptions::default()
         };

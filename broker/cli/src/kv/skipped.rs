@@ -83,7 +83,6 @@ async fn scan(log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
     let starts = log.offsets(OffsetSpec::Earliest).await?;
     let spans: Vec<_> = starts.into_iter().zip(log.offsets(OffsetSpec::Latest).await?).collect();
     let total: u64 = spans.iter().map(|(start, end)| end.abs_diff(*start)).sum();
-
     let mut spool = Spool::new(&std::env::temp_dir(), 0)?;
     let (mut has_skipped, mut id) = (false, Vec::new());
     let visit = |partition, record: &Record| {

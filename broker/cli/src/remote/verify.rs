@@ -184,7 +184,6 @@ async fn open_bucket(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Res
             "the store is encrypted: give its key with --key-file or --key-command",
         ));
     }
-
     Ok(Ok(
         bucket.with_cipher(owner.cipher(keys.as_ref().map(|it| it as &dyn Keys))?)
     ))

@@ -42,7 +42,6 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let mut all = args.client.connect().await?.transactions(&[]).await?;
     all.retain(|it| args.filter.as_ref().is_none_or(|text| it.id.contains(text.as_str())));
     all.retain(|it| !args.open || it.state == "Ongoing" || it.state.starts_with("Prepare"));
-
     let listed = all.into_iter().map(|it| TransactionEntry {
         id: it.id,
         state: it.state,

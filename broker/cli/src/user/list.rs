@@ -31,7 +31,6 @@ impl Report for Vec<UserEntry> {
 
 pub(super) async fn run(args: &ClientArgs) -> Result<(), ToolError> {
     let all = args.connect().await?.users().await?;
-
     let credential = |(hash, iterations)| Credential {
         mechanism: Mechanism::Scram(hash).name(),
         iterations,

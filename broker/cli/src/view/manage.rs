@@ -72,7 +72,6 @@ pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), T
 
 pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), ToolError> {
     let (described, name) = (view.fetch("").await?, &view.name);
-
     if described.state != ViewState::Stopped {
         return Outcome::skipped(name, "is not stopped").show("view", "resumed", &view.output);
     }

@@ -29,7 +29,6 @@ impl Cluster {
             Some((topic, index)) => format!("{topic}-{index}"),
             None => "the remote store".to_owned(),
         };
-
         // A repair is idempotent.
         let attempt = async || {
             let broker = match &partition {

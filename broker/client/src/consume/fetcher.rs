@@ -188,7 +188,6 @@ impl Consumer {
 impl DecodeJob {
     fn start(fetched: FetchedBatches) -> Self {
         let (sender, chunks) = mpsc::channel(MAX_BUFFERED_CHUNKS);
-
         let take = move |piece| sender.blocking_send(piece).is_ok();
         let task = tokio::task::spawn_blocking(move || {
             decode(&fetched.bytes, fetched.offset, fetched.end, &fetched.aborted, take)

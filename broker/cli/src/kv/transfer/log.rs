@@ -190,7 +190,6 @@ impl Log {
         let offsets: Vec<_> = ends.iter().zip(&from).map(|(end, from)| *end.max(from)).collect();
         let spans = || from.iter().copied().zip(offsets.iter().copied());
         let expected: u64 = spans().map(|(next, end)| end.abs_diff(next)).sum();
-
         let layout = Layout::of(&self.settings, self.topic.partitions.len() as i32)?;
         let mut key_buf = Vec::new();
         let visit = |partition, record: &Record| {
