@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
-use super::life::{TestEnv, wait};
+use super::fixture::{TestEnv, wait};
 use super::run_seeds;
 use crate::{OnlyIf, Outcome, Write};
 

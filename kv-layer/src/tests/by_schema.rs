@@ -14,7 +14,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use super::life::{TestClock, TestEnv, TestHost, wait};
+use super::fixture::{TestClock, TestEnv, TestHost, wait};
 use super::run_seeds;
 use crate::catalog::definition::TableAdmin;
 use crate::store::IndexKind;

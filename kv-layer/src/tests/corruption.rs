@@ -14,8 +14,8 @@ use storage::disk::SimulatedDisk;
 use storage::log::{HeaderWalk, LOG, Step};
 use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch, verify_crc};
 
-use super::life::{TOPIC, TestClock, TestEnv, TestHost, compact, wait};
-use super::past::set_lag;
+use super::fixture::{TOPIC, TestClock, TestEnv, TestHost, compact, wait};
+use super::point_in_time::set_lag;
 use super::run_seeds;
 use crate::store::{IndexKind, for_each_batch, unavailable};
 use crate::{Memory, Row, Watch};

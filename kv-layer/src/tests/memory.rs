@@ -11,7 +11,7 @@ use storage::compression::Codec;
 use storage::disk::SimulatedDisk;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::life::{TestClock, TestEnv, wait};
+use super::fixture::{TestClock, TestEnv, wait};
 use crate::{Memory, OnlyIf, Write};
 
 /// The number of rows that fit, out of [`KEYS`].

@@ -4,24 +4,24 @@
 //!
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one, with its events printed.
 
-mod across;
 mod batching;
 mod by_schema;
 mod cluster;
+mod command_batch;
 mod corruption;
-mod diary;
+pub(crate) mod fixture;
 mod history;
-mod kafka;
-pub(crate) mod life;
+mod idempotency;
+mod kafka_transactions;
+mod local_transactions;
 mod memory;
-mod once;
-mod past;
+mod point_in_time;
+mod recorder;
 mod recreated;
 mod scans;
 mod ttl;
-mod turns;
+mod unique_partitioned;
 mod watch;
-mod wide;
 mod world;
 
 use std::panic::catch_unwind;
@@ -102,7 +102,7 @@ fn detects_planted_table_bugs() {
 
 #[test]
 fn multi_table_transactions_are_serializable() {
-    let (runs, answers) = run_all(|seed, verbose| across::World::new(seed, verbose).run());
+    let (runs, answers) = run_all(|seed, verbose| local_transactions::World::new(seed, verbose).run());
     assert!(answers > 5 * runs, "hardly any commit was answered");
 }
 
@@ -117,19 +117,21 @@ fn detects_planted_multi_table_transaction_bugs() {
         Bug::DecidedOnUncommitted,
         Bug::DecisionCarriedOutTwice,
     ];
-    assert_bugs_detected(&bugs, |seed, verbose| across::World::new(seed, verbose).run());
+    assert_bugs_detected(&bugs, |seed, verbose| {
+        local_transactions::World::new(seed, verbose).run()
+    });
 }
 
 #[test]
 fn table_matches_read_committed_view() {
-    let (runs, answers) = run_seeds(18, |seed, verbose| kafka::World::new(seed, verbose).run());
+    let (runs, answers) = run_seeds(18, |seed, verbose| kafka_transactions::World::new(seed, verbose).run());
     assert!(answers > 20 * runs, "hardly anything was answered");
 }
 
 /// With this seed, a power cut loses unsynced markers that follow segments which were due for compaction.
 #[test]
 fn compaction_ignores_unsynced_transaction_markers() {
-    kafka::World::new(227, false).run();
+    kafka_transactions::World::new(227, false).run();
 }
 
 #[test]
@@ -139,5 +141,7 @@ fn detects_planted_kafka_transaction_bugs() {
         Bug::AbortedRowListed,
         Bug::WriteBehindOpenTransaction,
     ];
-    assert_bugs_detected(&bugs, |seed, verbose| kafka::World::new(seed, verbose).run());
+    assert_bugs_detected(&bugs, |seed, verbose| {
+        kafka_transactions::World::new(seed, verbose).run()
+    });
 }

@@ -10,7 +10,7 @@ use node::metadata::record::{Record, RemoveTopicRecord};
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
-use super::life::{TOPIC, TestClock, TestEnv, compact, wait};
+use super::fixture::{TOPIC, TestClock, TestEnv, compact, wait};
 use crate::{OnlyIf, Outcome, Tables, Topic, Values, Write};
 
 fn write(env: &TestEnv, only_if: OnlyIf) -> Outcome {

@@ -13,7 +13,7 @@ use storage::compression::Codec;
 use storage::disk::{SimulatedDisk, read_exact_at, write_all_at};
 use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch};
 
-use super::life::{CLEANER, DELETE_RETENTION_MS, TestClock, TestEnv, compact};
+use super::fixture::{CLEANER, DELETE_RETENTION_MS, TestClock, TestEnv, compact};
 use super::run_seeds;
 use crate::planted::{INTERLEAVED, PLANTED, PlantedBug};
 use crate::{Memory, Row};

@@ -12,7 +12,7 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::life::{TOPIC, TestClock, TestHost, compact, wait};
+use super::fixture::{TOPIC, TestClock, TestHost, compact, wait};
 use crate::query::key_scan::scan_key_page;
 use crate::store::TTL_SETTING;
 use crate::{Memory, OnlyIf, Outcome, Table, Write};

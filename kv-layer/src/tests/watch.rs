@@ -8,7 +8,7 @@ use node::{CleanRound, CleanerSettings};
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
-use super::life::{CACHED, DELETE_RETENTION_MS, TestClock, TestEnv, wait};
+use super::fixture::{CACHED, DELETE_RETENTION_MS, TestClock, TestEnv, wait};
 use crate::{OnlyIf, Watch, Write};
 
 const SETTINGS: CleanerSettings = CleanerSettings {

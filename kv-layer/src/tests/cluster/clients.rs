@@ -16,8 +16,8 @@ use rand::seq::SliceRandom;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use crate::tests::diary::{KEYS, Recorder};
 use crate::tests::history::{Observed, RowId};
+use crate::tests::recorder::{KEYS, Recorder};
 use crate::{Tables, Topic, commit_all};
 
 /// The tables that transactions use, each with one partition. The last has one replica.

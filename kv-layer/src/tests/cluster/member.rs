@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use storage::disk::{Disk, SimulatedDisk};
 use tokio::sync::oneshot;
 
-use crate::tests::life::{CLEANER, TestClock, open_node};
+use crate::tests::fixture::{CLEANER, TestClock, open_node};
 use crate::{Network, RpcError, Tables, Task};
 
 /// Delivers a response. Dropping it simulates a broken connection.

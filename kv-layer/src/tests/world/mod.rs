@@ -16,7 +16,7 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::{CrashOptions, Fault};
 use storage::record_batch::ProducedBatch;
 
-use super::life::{CACHED, SKIPS_INVALID, TOPIC, TestClock, TestEnv, wait};
+use super::fixture::{CACHED, SKIPS_INVALID, TOPIC, TestClock, TestEnv, wait};
 use crate::Decided;
 
 /// The number of random operations per run.

@@ -10,7 +10,7 @@ use rand::RngExt;
 use super::{KEYS, KINDS, Rows, World};
 use crate::Row;
 use crate::store::IndexKind;
-use crate::tests::life::{TestEnv, wait};
+use crate::tests::fixture::{TestEnv, wait};
 
 impl World {
     /// An index lookup must return each matching row once, despite concurrent writes.

@@ -14,7 +14,7 @@ use storage::record_batch::BatchBuilder;
 use super::write::producer_batch;
 use super::{KEYS, World};
 use crate::store::IndexKind;
-use crate::tests::life::{TestEnv, wait_while};
+use crate::tests::fixture::{TestEnv, wait_while};
 use crate::{OnlyIf, UniqueState, Write};
 
 pub(super) fn unique_index() -> Index {

@@ -8,7 +8,7 @@ use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::{KEYS, PendingAck, Producer, World};
-use crate::tests::life::{TestEnv, wait};
+use crate::tests::fixture::{TestEnv, wait};
 use crate::{OnlyIf, Outcome, Write};
 
 pub(super) fn producer_batch(batch: &BatchBuilder) -> ProducedBatch {

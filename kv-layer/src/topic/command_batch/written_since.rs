@@ -93,7 +93,7 @@ mod tests {
     use storage::disk::SimulatedDisk;
 
     use super::*;
-    use crate::tests::life::{DELETE_RETENTION_MS, TestClock, TestEnv, compact, wait};
+    use crate::tests::fixture::{DELETE_RETENTION_MS, TestClock, TestEnv, compact, wait};
     use crate::{OnlyIf, Write};
 
     #[test]

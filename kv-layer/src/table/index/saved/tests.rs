@@ -11,7 +11,7 @@ use storage::log::{ENTRIES, parse_name};
 use super::file::{IndexFile, IndexFingerprint};
 use crate::store::{IndexKind, Keydir, checksum};
 use crate::table::index::IndexDefinition;
-use crate::tests::life::{TestClock, TestEnv, wait};
+use crate::tests::fixture::{TestClock, TestEnv, wait};
 use crate::{OnlyIf, SECRET_LEN, Write};
 
 const ROWS: u8 = 100;

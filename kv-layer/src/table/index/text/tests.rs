@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use crate::tests::life::{TestClock, TestEnv, compact, wait};
+use crate::tests::fixture::{TestClock, TestEnv, compact, wait};
 use crate::{OnlyIf, Write};
 
 const WORDS: [&str; 4] = ["rust", "Tea", "green", "!"];

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use model::Result;
 
-use super::survey_source::ScanSource;
+use super::scan_source::ScanSource;
 use crate::rpc::{DuplicateScanReply, DuplicateScanStep, unexpected_response};
 use crate::runtime::yield_now;
 use crate::store::{Blob, Constraint, UniqueState, ValueQuery, unavailable};

@@ -16,4 +16,4 @@ mod duplicates;
 mod intent;
 mod lookup;
 mod produce;
-mod survey_source;
+mod scan_source;

@@ -14,7 +14,7 @@ use node::metadata::record::{ConfigRecord, Record, TopicRecord};
 use storage::disk::SimulatedDisk;
 use uuid::Uuid;
 
-use super::life::{CACHED, TestClock, TestHost};
+use super::fixture::{CACHED, TestClock, TestHost};
 use crate::{Tables, Topic};
 
 /// Polls a future to completion, while stepping the node and yielding to the threads that open tables.

@@ -12,7 +12,7 @@ use storage::compaction::KEEP_MS;
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
-use super::life::{TestClock, TestEnv, compact, wait};
+use super::fixture::{TestClock, TestEnv, compact, wait};
 use crate::{EarlierAttempt, OnlyIf, Outcome, Table, Write, WriteId};
 
 const REQUESTS: u64 = 25;

@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use super::life::{TOPIC, TestClock, TestEnv, wait};
+use super::fixture::{TOPIC, TestClock, TestEnv, wait};
 use crate::planted::{PLANTED, PlantedBug};
 use crate::{OnlyIf, Outcome, Tables, Write};
 

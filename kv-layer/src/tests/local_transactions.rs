@@ -27,9 +27,9 @@ use storage::disk::simulated::CrashOptions;
 use storage::journal::GroupId;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 
-use super::diary::{KEYS, LAST_KEY, Recorder};
+use super::fixture::{CACHED, TestClock, TestHost, compact, wait};
 use super::history::{Logs, Observed, Operation, RowId, check, check_atomic};
-use super::life::{CACHED, TestClock, TestHost, compact, wait};
+use super::recorder::{KEYS, LAST_KEY, Recorder};
 use crate::store::IndexKind;
 use crate::transaction::{FindTable, InFlight, LocalCoordinator, TxnPart};
 use crate::{Memory, OnlyIf, Outcome, Table, Write};

@@ -17,7 +17,7 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{Admission, Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
-use super::life::{CACHED, STRICT, TOPIC, TestClock, TestEnv, compact, wait};
+use super::fixture::{CACHED, STRICT, TOPIC, TestClock, TestEnv, compact, wait};
 use crate::store::{IndexKind, Lock};
 use crate::{OnlyIf, Outcome, Watch, Write};
 

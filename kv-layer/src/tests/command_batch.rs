@@ -14,7 +14,7 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 use storage::planted::{Bug, plant};
 
-use super::life::{TestClock, TestEnv, wait};
+use super::fixture::{TestClock, TestEnv, wait};
 use super::{SEEDS, SEEDS_TO_CATCH, env_number};
 use crate::query::key_scan::scan_key_page;
 use crate::{CommandBatch, Settling, Tables, Topic, Values};
