@@ -13,27 +13,6 @@ pub(crate) enum PlantedBug {
     QueriesNotLocked,
     /// A follower serves a read without waiting for its leader's locks.
     FollowerReadsLockedRow,
-    /// Each replica hides rows by its own clock.
-    ExpiredByOwnClock,
-    /// Point-in-time reads consider only the current `min.compaction.lag.ms`, not earlier values.
-    EarlierLagsForgotten,
-    /// A partition reports a unique value as free although one of its writers has an intent for it.
-    IntentIgnored,
-    /// A partition reports a unique value as free before the write that freed it is durable.
-    FreedTooEarly,
-    /// A transaction locks a unique value only in the partition of its row.
-    ValueLockedInOnePartition,
-    /// A scan collects offsets from a keydir that is behind the compacted log.
-    ScanWithStaleKeydir,
-    /// A scan reads segments that compaction swapped in while it collected offsets.
-    ScanOfSwappedSegments,
-    /// Pages are merged beyond the last row of one that is truncated.
-    MergePastTruncatedPage,
-    /// After a failure, the partitions that have answered are read again.
-    #[cfg(test)]
-    RetryReadsTwice,
-    /// A partition without an available replica is left out.
-    MissingPartitionIgnored,
 }
 
 #[cfg(test)]

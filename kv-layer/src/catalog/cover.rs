@@ -12,7 +12,6 @@ use uuid::Uuid;
 
 use super::Tables;
 use super::routing::{is_assigned, no_replica_message, partition_of, replicas};
-use crate::planted::PlantedBug;
 use crate::table::leader_of;
 
 /// Some partitions of one topic. As text: the topic id, a colon, and the partitions with commas between them.
@@ -41,8 +40,6 @@ pub struct Cover {
     missing: BTreeSet<i32>,
     /// The number of failures by node and partition. `None` excludes the replica.
     failures: BTreeMap<(i32, i32), Option<usize>>,
-    #[cfg(test)]
-    read: BTreeSet<i32>,
 }
 
 impl PartitionSet {
@@ -86,8 +83,6 @@ impl Cover {
             preference,
             missing: partitions.collect(),
             failures: BTreeMap::new(),
-            #[cfg(test)]
-            read: BTreeSet::new(),
         }
     }
 
@@ -112,8 +107,6 @@ impl Cover {
     pub fn succeeded(&mut self, set: &PartitionSet) {
         for partition in &set.partitions {
             assert!(self.missing.remove(partition), "partition {partition} was read twice");
-            #[cfg(test)]
-            self.read.insert(*partition);
         }
     }
 
@@ -124,15 +117,11 @@ impl Cover {
             let count = self.failures.entry((node, *partition)).or_insert(Some(0));
             *count = count.filter(|_| may_recover).map(|count| count + 1);
         }
-        #[cfg(test)]
-        if PlantedBug::RetryReadsTwice.is_planted() {
-            self.missing.append(&mut self.read);
-        }
     }
 
     /// Assigns each unread partition to one of its `candidates` (leader first). The error lists those without any.
     fn assign_unread_partitions(
-        &mut self,
+        &self,
         candidates: impl Fn(i32) -> Vec<i32>,
     ) -> Result<Vec<(i32, PartitionSet)>, Vec<i32>> {
         let (mut shares, mut unavailable) = (BTreeMap::<i32, Vec<i32>>::new(), Vec::new());
@@ -152,11 +141,6 @@ impl Cover {
                 Some((_, node)) => shares.entry(node).or_default().push(partition),
                 None => unavailable.push(partition),
             }
-        }
-        if PlantedBug::MissingPartitionIgnored.is_planted() {
-            unavailable
-                .drain(..)
-                .for_each(|partition| _ = self.missing.remove(&partition));
         }
         let topic_id = self.topic_id;
         let shares = shares
@@ -229,7 +213,6 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::planted::PLANTED;
 
     /// Three of six nodes.
     fn replicas(partition: i32) -> Vec<i32> {
@@ -274,17 +257,6 @@ mod tests {
     #[test]
     fn each_partition_is_read_once_or_the_query_fails() {
         assert_eq!((0..2_000).find(|seed| !reads_each_partition_once(*seed)), None);
-    }
-
-    #[test]
-    fn planted_bugs_are_caught() {
-        let caught = [PlantedBug::RetryReadsTwice, PlantedBug::MissingPartitionIgnored].map(|bug| {
-            PLANTED.set(Some(bug));
-            let seed = (0..100).find(|seed| !reads_each_partition_once(*seed));
-            PLANTED.set(None);
-            seed
-        });
-        assert_eq!(caught, [Some(0), Some(14)]);
     }
 
     #[test]

@@ -4,7 +4,6 @@ use model::{Find, KvRow, Page, Ranking, Result, SearchTerms, TermStatistics};
 
 use super::plan::Plan;
 use super::top_n::TopN;
-use crate::planted::PlantedBug;
 use crate::topic::Topic;
 
 impl Topic {
@@ -39,8 +38,7 @@ pub fn merge_pages(find: &Find, ranking: &Ranking, pages: Vec<Page<KvRow>>) -> R
     let mut merged = TopN::new(ranking, find.limit.unwrap_or(usize::MAX), find.most_bytes);
     for row in pages.into_iter().flat_map(|page| page.rows) {
         let rank = ranking.rank(&row.key, &row.value)?;
-        let is_covered = end.as_ref().is_none_or(|end| ranking.compare(&rank, end).is_le());
-        if is_covered || PlantedBug::MergePastTruncatedPage.is_planted() {
+        if end.as_ref().is_none_or(|end| ranking.compare(&rank, end).is_le()) {
             merged.push(rank, row.key.len() + row.value.len(), row);
         }
     }
@@ -56,7 +54,6 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::planted::PLANTED;
 
     /// The page that one node returns for these rows.
     fn page_of<'r>(find: &Find, ranking: &Ranking, rows: impl Iterator<Item = &'r KvRow>) -> Page<KvRow> {
@@ -113,13 +110,5 @@ mod tests {
     #[test]
     fn merged_pages_have_each_row_once_and_in_order() {
         assert_eq!((0..200).find(|seed| !pages_have_all_rows(*seed)), None);
-    }
-
-    #[test]
-    fn merging_past_a_truncated_page_is_caught() {
-        PLANTED.set(Some(PlantedBug::MergePastTruncatedPage));
-        let caught = (0..20).find(|seed| !pages_have_all_rows(*seed));
-        PLANTED.set(None);
-        assert_eq!(caught, Some(6));
     }
 }

@@ -118,7 +118,7 @@ impl Table {
     pub(crate) fn keys_written_since(&self, mut from: i64) -> Result<Vec<KeyHash>> {
         let mut written = HashSet::new();
         // An index can be ahead of `applied`, but not of the commit. The loop ends because reads outpace writes.
-        while from < self.last_stable_position().offset && !Bug::SearchLooksOnce.is_planted() {
+        while from < self.last_stable_position().offset {
             let limit = self.last_stable_position();
             let Some(bytes) = read_log(&self.reader, from, limit)? else {
                 break;

@@ -35,7 +35,6 @@ use node::{Errand, Node, Partition};
 use parking_lot::Mutex;
 use storage::log::LogReader;
 
-use crate::planted::PlantedBug;
 use crate::store::{
     AppendCache, CacheOwner, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, PendingRecords, Reservation,
     RowLocks, SegmentFiles, ValueCheck, WriteQueue,
@@ -174,7 +173,7 @@ impl Table {
 
     /// Whether rows expire by the local clock. A replicated row expires only when the leader deletes it.
     pub(crate) fn expires_by_clock(&self) -> bool {
-        !self.is_replicated() || PlantedBug::ExpiredByOwnClock.is_planted()
+        !self.is_replicated()
     }
 
     /// Tracks pending records from `end` on. Earlier ones will be applied soon, unless a Kafka transaction is open.

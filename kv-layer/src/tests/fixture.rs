@@ -5,15 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use consensus::Durability;
+use consensus::{Append, AppendError, Durability};
 use model::{Index, Result};
 use node::config::{ConfiguredTopics, NodeConfig, Settings, metadata_partition};
 use node::metadata::image::Overrides;
 use node::{CleanerSettings, Clock, Node, OpenNode, PartitionSettings, TopicSettings};
 use storage::disk::SimulatedDisk;
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use crate::catalog::definition::TableAdmin;
-use crate::{Definition, Layout, Memory, SECRET_LEN, Setup, Table, TableSpec, Values, register_alone};
+use crate::store::IndexKind;
+use crate::{
+    Definition, Layout, Memory, OnlyIf, Outcome, SECRET_LEN, Search, Setup, Table, TableSpec, Values, Write,
+    register_alone,
+};
 
 pub(crate) const TOPIC: &str = "t";
 /// A topic whose writes are acknowledged before they are synced.
@@ -111,6 +116,43 @@ impl TestEnv {
         let table = host.indexed_table(topic, memory, indexes)?;
         Ok(TestEnv { node: host.node, table })
     }
+
+    /// Commits [`number_row`].
+    pub(crate) fn write_number(&self, key: u8, n: Option<u8>) -> Outcome {
+        wait(&self.node, self.table.write(number_row(key, n))).unwrap()
+    }
+
+    /// Searches all of [`number_index`], which is built if necessary.
+    pub(crate) fn search_numbers(&self) -> Search {
+        let index = number_index();
+        self.table
+            .build_index_inline(&IndexKind::for_index_fields(&index), || ())
+            .unwrap();
+        let lookup = index.lookup(&"n >= 0".parse().unwrap()).unwrap();
+        wait(&self.node, self.table.search(&index, &lookup)).unwrap()
+    }
+
+    /// Appends and commits a Kafka producer's batch.
+    pub(crate) fn produce(&self, batch: &BatchBuilder) -> Result<Append, AppendError> {
+        let bytes = batch.build();
+        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+        let appended = self.node.append(&self.table.partition, &batch);
+        while self.node.go_on() {}
+        appended
+    }
+}
+
+/// A write of the row `{"n": n}`, or its deletion.
+pub(crate) fn number_row(key: u8, n: Option<u8>) -> Write {
+    Write::new(
+        vec![key].into(),
+        n.map(|n| format!(r#"{{"n":{n}}}"#).into()),
+        OnlyIf::Always,
+    )
+}
+
+pub(crate) fn number_index() -> Index {
+    "n".parse().unwrap()
 }
 
 /// A running node without open tables.

@@ -12,6 +12,7 @@ mod corruption;
 pub(crate) mod fixture;
 mod history;
 mod idempotency;
+mod indexes;
 mod kafka_transactions;
 mod local_transactions;
 mod memory;
@@ -19,7 +20,9 @@ mod point_in_time;
 mod recorder;
 mod recreated;
 mod scans;
+mod sidecar_files;
 mod ttl;
+mod unique;
 mod unique_partitioned;
 mod watch;
 mod world;
@@ -84,19 +87,7 @@ fn table_matches_log_and_responses_survive_crashes() {
 
 #[test]
 fn detects_planted_table_bugs() {
-    let bugs = [
-        Bug::TableWithoutWindow,
-        Bug::RefusalAnsweredEarly,
-        Bug::SearchLooksOnce,
-        Bug::EntryLostWhileBuilt,
-        Bug::UniqueWithoutWindow,
-        Bug::SharedValuesSoughtFirst,
-        Bug::RepeatCheckedAgain,
-        Bug::KeyListOfAnotherState,
-        Bug::DeletionNotListed,
-        Bug::SavedIndexOfAnotherLog,
-        Bug::RowsSinceSavedLost,
-    ];
+    let bugs = [Bug::TableWithoutWindow, Bug::RefusalAnsweredEarly];
     assert_bugs_detected(&bugs, |seed, verbose| World::new(seed, verbose).run());
 }
 
@@ -111,7 +102,6 @@ fn detects_planted_multi_table_transaction_bugs() {
     let bugs = [
         Bug::HeldRowRead,
         Bug::HeldRowWritten,
-        Bug::HeldValueTaken,
         Bug::HeldRowNotSought,
         Bug::SearchRestsOnNothing,
         Bug::DecidedOnUncommitted,

@@ -6,25 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{AsOf, Error, Result, Revision};
 use node::config::{NodeConfig, Settings, SnapshotSettings};
-use node::{CleanRound, CleanerSettings, Clock};
+use node::{CleanRound, Clock};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use super::fixture::{TOPIC, TestClock, TestEnv, wait};
-use crate::planted::{PLANTED, PlantedBug};
+use super::fixture::{CLEANER, TOPIC, TestClock, TestEnv, wait};
 use crate::{OnlyIf, Outcome, Tables, Write};
 
 const STEPS: usize = 400;
 const KEYS: u8 = 24;
 const LAGS_MS: [i64; 4] = [0, 300, 2_000, 20_000];
-const CLEANER: CleanerSettings = CleanerSettings {
-    map_bytes: 1 << 20,
-    load_factor: 0.9,
-    io_bytes: 64 << 10,
-    max_decompressed: 1 << 20,
-    secret: (1, 2),
-};
 
 struct WrittenRecord {
     at_ms: i64,
@@ -203,10 +195,7 @@ fn rejects_point_in_time_affected_by_aborted_compaction() {
         })
     };
     assert!(first_row().unwrap_err().to_string().contains("was shorter"));
-    PLANTED.set(Some(PlantedBug::EarlierLagsForgotten));
-    let planted = first_row();
-    PLANTED.set(None);
-    assert_eq!(planted, Ok(None), "the row is lost, and only the earlier lag tells");
+    assert_eq!(env.table.row_at(0), Ok(None), "compaction has not removed the row");
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::panic::catch_unwind;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,11 +10,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
 use storage::disk::{SimulatedDisk, read_exact_at, write_all_at};
-use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch};
+use storage::record_batch::{BatchBuilder, HEADER_LEN};
 
 use super::fixture::{CLEANER, DELETE_RETENTION_MS, TestClock, TestEnv, compact};
 use super::run_seeds;
-use crate::planted::{INTERLEAVED, PLANTED, PlantedBug};
+use crate::planted::INTERLEAVED;
 use crate::{Memory, Row};
 
 struct World {
@@ -52,10 +51,12 @@ impl World {
             batch.push(node::Clock::wall_ms(&*self.clock), Some(&[key]), value.as_deref(), &[]);
             self.versions.entry(key).or_default().push(value);
         }
-        let bytes = batch.build();
-        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-        self.env.node.append(&self.env.table.partition, &batch).unwrap();
-        while self.env.node.go_on() {}
+        self.env.produce(&batch).unwrap();
+    }
+
+    /// Writes the rows `0..40`, which fill several segments.
+    fn write_all_rows(&mut self) {
+        (0..40).for_each(|key| self.produce(Codec::None, [(key, true)]));
     }
 
     /// Writes some batches, and may compact them.
@@ -147,17 +148,27 @@ fn a_scan_returns_each_key_once_while_the_log_is_compacted() {
 }
 
 #[test]
-fn planted_bugs_in_scans_are_found() {
-    for bug in [PlantedBug::ScanWithStaleKeydir, PlantedBug::ScanOfSwappedSegments] {
-        PLANTED.set(Some(bug));
-        let caught = (0..100).find_map(|seed| Some((seed, catch_unwind(|| run(seed, false)).err()?)));
-        PLANTED.set(None);
-        INTERLEAVED.set(None);
-        let (seed, why) = caught.unwrap_or_else(|| panic!("{bug:?} was not found"));
-        let why = why.downcast::<String>().unwrap();
-        assert!(why.contains("the scan has None"), "{bug:?}, seed {seed}: {why}");
-        println!("{bug:?} was found with seed {seed}");
-    }
+fn scan_applies_the_successors_of_compacted_records() {
+    let mut world = World::new(0, Memory::new(None));
+    world.write_all_rows();
+    let scan = world.env.table.scan().unwrap();
+    // With a writer waiting, the table falls behind the log.
+    world.env.table.writers.fetch_add(1, Ordering::AcqRel);
+    world.write_all_rows();
+    compact(&world.env.node);
+    assert_eq!(scan.flatten().count(), 40);
+}
+
+#[test]
+fn scan_keeps_the_segments_that_its_offsets_refer_to() {
+    let world = Rc::new(RefCell::new(World::new(0, Memory::new(None))));
+    world.borrow_mut().write_all_rows();
+    let (scan, other) = (world.borrow().env.table.scan().unwrap(), world.clone());
+    INTERLEAVED.set(Some(Box::new(move || {
+        other.borrow_mut().write_all_rows();
+        other.borrow_mut().clean_first_segment();
+    })));
+    assert_eq!(scan.flatten().count(), 40);
 }
 
 #[test]

@@ -15,7 +15,8 @@ use storage::disk::SimulatedDisk;
 use uuid::Uuid;
 
 use super::fixture::{CACHED, TestClock, TestHost};
-use crate::{Tables, Topic};
+use crate::store::{Lock, ValueStatus};
+use crate::{OnlyIf, Tables, Topic, Write};
 
 /// Polls a future to completion, while stepping the node and yielding to the threads that open tables.
 fn finish<T>(node: &Node, future: impl Future<Output = T>) -> T {
@@ -75,4 +76,27 @@ fn unique_value_is_reused_only_after_its_deletion_is_synced() {
     assert!(!is_synced());
     assert_ne!(put(b"eva").unwrap().partition, first);
     assert!(is_synced());
+}
+
+#[test]
+fn value_is_not_free_while_a_writer_or_transaction_wants_it() {
+    let node = TestHost::start(&SimulatedDisk::new(0), &Arc::default()).node;
+    make_table(&node);
+    let tables = Tables::new(node.clone(), &NodeConfig::new(Settings::default()).unwrap());
+    let table = finish(&node, tables.find(CACHED)).unwrap().unwrap().remove(0);
+    let writes = [Write::new("ana".into(), Some(r#"{"email":1}"#.into()), OnlyIf::Always)];
+    finish(&node, table.precheck_writes(&writes)).unwrap();
+
+    let clearance = finish(&node, table.get_clearance(&writes)).unwrap().unwrap();
+    let query = clearance.query();
+    let status = || finish(&node, table.lookup_values(&query)).unwrap().0;
+    assert!(matches!(status(), ValueStatus::Wanted(Some(_))));
+    drop(clearance);
+
+    // The transaction has no row in this partition.
+    let lock = Lock::new();
+    table.lock_txn_values(&query, &lock);
+    assert!(matches!(status(), ValueStatus::Wanted(None)));
+    table.release(&lock);
+    assert!(matches!(status(), ValueStatus::Taken(taken) if taken.is_empty()));
 }

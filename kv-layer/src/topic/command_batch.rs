@@ -492,17 +492,18 @@ impl CommandBatch {
             return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
-        let read_set = match Bug::TurnRestsOnNothing.is_planted() {
-            true => Vec::new(),
-            false => self.read_set,
-        };
-        let reads = read_set.len();
+        if Bug::TurnRestsOnNothing.is_planted() {
+            self.read_set.clear();
+        }
+        let reads = self.read_set.len();
         // The keys are needed only to report the violation of a unique index.
         let keys: Vec<_> = match table.has_unique_index() {
             true => self.writes.iter().map(|write| write.key.clone()).collect(),
             false => Vec::new(),
         };
-        let mut decided = table.submit_atomic(read_set.into(), self.writes, self.batching).await?;
+        let mut decided = table
+            .submit_atomic(self.read_set.into(), self.writes, self.batching)
+            .await?;
         if decided.iter().any(|one| matches!(one.outcome, Outcome::Refused(_))) {
             return Ok(None);
         }

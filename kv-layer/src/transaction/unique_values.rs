@@ -13,7 +13,6 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::TxnPart;
-use crate::planted::PlantedBug;
 use crate::store::{Blob, Blocked, Lock, Outcome, UniqueKeys, ValuePosition, ValueQuery, Write, indexes_of};
 use crate::table::Table;
 
@@ -188,11 +187,7 @@ impl Table {
 
     /// Locks the values until [`Table::release`]. The caller must hold the gate, and none may be locked already.
     pub(crate) fn lock_txn_values(&self, query: &ValueQuery, lock: &Arc<Lock>) {
-        for (name, values) in query
-            .0
-            .iter()
-            .filter(|_| !PlantedBug::ValueLockedInOnePartition.is_planted())
-        {
+        for (name, values) in &query.0 {
             if let Some(constraint) = self.constraint(name) {
                 let mut claims = constraint.claims.lock();
                 values.iter().for_each(|value| claims.lock_value(value, lock));

@@ -24,7 +24,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
-use storage::planted::Bug;
 use storage::record_batch::Records;
 use tokio::sync::watch;
 
@@ -192,9 +191,6 @@ impl IndexGuard<'_> {
             // A later record in the same batch may have overwritten the row.
             if keydir.is_latest(hash, offset) {
                 for (index, entries) in self.0.iter_mut().zip(entries) {
-                    if index.built.borrow().is_none() && Bug::EntryLostWhileBuilt.is_planted() {
-                        continue;
-                    }
                     for entry in &entries {
                         if index.blocks.put(entry, offset) {
                             index.blocks.add_sweep_debt(2);

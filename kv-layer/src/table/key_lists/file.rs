@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{KEYS, LogFiles, Segment};
-use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use storage::txn_index::Aborted;
 
@@ -92,9 +91,6 @@ impl SegmentCoverage {
 
     /// Whether a segment still starts with this prefix.
     fn matches(&self, segment: &Segment) -> bool {
-        if Bug::KeyListOfAnotherState.is_planted() {
-            return self.base == segment.base_offset();
-        }
         let size = segment.size();
         let cleaned = segment.cleaned().map(|cleaned| cleaned.stamps);
         if self.base != segment.base_offset() || self.stamps != cleaned || self.size > size {

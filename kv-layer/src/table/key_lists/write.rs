@@ -85,9 +85,6 @@ impl KeyListWriter {
             let times = table.write_times(header, batch)?;
             let at = Some((0, at));
             for_each_key(header, batch, at, table.max_decompressed, |key, location, value| {
-                if value.is_none() && Bug::DeletionNotListed.is_planted() {
-                    return;
-                }
                 let hash = table.keydir.hash(key);
                 let entries = &mut self.shards[hash.shard()];
                 let before = entries.len();

@@ -8,7 +8,6 @@ use model::{AsOf, Result};
 use node::metadata::image::ResourceType;
 
 use super::TableAsOf;
-use crate::planted::PlantedBug;
 use crate::store::unavailable;
 use crate::table::Table;
 
@@ -31,7 +30,6 @@ impl TableAsOf {
             )));
         }
         let is_cleaned = table.reader.segments().first().is_some_and(|it| it.cleaned().is_some());
-        let is_cleaned = is_cleaned && !PlantedBug::EarlierLagsForgotten.is_planted();
         let begin = table.reader.first_uncleaned().max(table.reader.start_offset());
         match self.until < begin || is_cleaned && self.valid_to_ms < table.compactable_until_ms()? {
             true => Err(AsOf::refusal(format!(

@@ -18,7 +18,6 @@ use storage::disk::read_exact_at;
 use storage::log::Segment;
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Records, verify_crc};
 
-use crate::planted::PlantedBug;
 use crate::store::{EXPIRES_HEADER, LiveOffsets, RowBlock, RowRef, decompress_records, parse_expiry, unavailable};
 use crate::table::Table;
 
@@ -56,9 +55,7 @@ impl LogOrderReader {
     pub(super) fn new(table: &Table) -> Result<Self> {
         for _ in 0..MAX_SCAN_RESTARTS {
             let mut segments = Vec::clone(&table.reader.segments());
-            if !PlantedBug::ScanWithStaleKeydir.is_planted() {
-                table.apply_to(table.reader.committed())?;
-            }
+            table.apply_to(table.reader.committed())?;
             let mut live = table.keydir.live_offsets(table.applied_offset());
             #[cfg(test)]
             crate::planted::run_interleaving_hook();
@@ -70,9 +67,6 @@ impl LogOrderReader {
                 continue;
             };
             segments.extend_from_slice(&current[last + 1..]);
-            if PlantedBug::ScanOfSwappedSegments.is_planted() {
-                segments = current.to_vec();
-            }
 
             segments.retain(|segment| segment.base_offset() <= committed.segment_base);
             let pin = |(number, segment): (usize, &Arc<Segment>)| {

@@ -201,7 +201,9 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
 /// Waits until the records on which the outcomes depend are durable.
 async fn await_dependencies(parts: &[TxnPart], results: &[PartResult]) -> Result<()> {
     for (part, results) in parts.iter().zip(results) {
-        if let Some(end) = results.depends_on.filter(|_| !Bug::DecidedOnUncommitted.is_planted()) {
+        if let Some(end) = results.depends_on
+            && !Bug::DecidedOnUncommitted.is_planted()
+        {
             part.table.await_commit(end).await?;
         }
         if part.table.is_partitioned() && part.table.has_unique_index() {

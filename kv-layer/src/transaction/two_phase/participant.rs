@@ -78,9 +78,12 @@ impl Cluster {
             let lock = Lock::new();
             table.lock_rows(&part.writes, &unique, &lock);
             table.lock_txn_values(query, &lock);
-            let reads = part.reads.iter().filter(|_| !PlantedBug::ReadsNotLocked.is_planted());
+            let reads = part
+                .reads
+                .iter()
+                .map(|(key, _)| table.keydir.hash(key))
+                .filter(|_| !PlantedBug::ReadsNotLocked.is_planted());
             let has_searched = !part.searches.is_empty() && !PlantedBug::QueriesNotLocked.is_planted();
-            let reads = reads.map(|(key, _)| table.keydir.hash(key));
             table.locks.lock_reads(reads, has_searched, &lock);
             let prepared = PreparedPart {
                 txn_id,

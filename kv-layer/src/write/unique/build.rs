@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use model::{Error, Index, Result, encode};
-use storage::planted::Bug;
 
 use crate::runtime::yield_now;
 use crate::store::{Constraint, UniqueState, key_text};
@@ -175,24 +174,15 @@ impl Table {
         }
         // Records from before the constraint have no claims, so they must be in the index.
         self.index_all_appended().await?;
-        let mut duplicates = None;
-        if Bug::SharedValuesSoughtFirst.is_planted() {
-            duplicates = Some(self.find_duplicates(constraint).await?);
-        }
         if !constraint.state.borrow().blocks_writes() {
             let _gate = self.gate.lock();
             constraint.state.send_replace(UniqueState::Checked);
         }
-        let duplicates = match duplicates {
-            Some(duplicates) => duplicates,
-            None => {
-                self.index_all_appended().await?;
-                match self.is_partitioned() {
-                    // Other partitions rely on this one even with duplicates, which the table-wide scan reports.
-                    true => Duplicates::default(),
-                    false => self.find_duplicates(constraint).await?,
-                }
-            }
+        self.index_all_appended().await?;
+        let duplicates = match self.is_partitioned() {
+            // Other partitions rely on this one even with duplicates, which the table-wide scan reports.
+            true => Duplicates::default(),
+            false => self.find_duplicates(constraint).await?,
         };
         let _gate = self.gate.lock();
         if write_epoch != self.write_epoch() {

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::{Append, AppendError};
 use model::{Error, Result};
-use storage::planted::Bug;
 use storage::record_batch::{BatchError, ProducedBatch, Record};
 
 use crate::store::{Blocked, Constraint, KeyHash, Lock, OnlyIf, UniqueKeys, Violation, Write, key_text};
@@ -71,7 +70,7 @@ impl Table {
 
     /// The lock of a transaction that may take or free one of these values. The caller must hold the gate.
     pub(crate) fn find_value_lock(&self, encoded: &UniqueKeys) -> Option<Arc<Lock>> {
-        if !self.locks.any_locked() || Bug::HeldValueTaken.is_planted() {
+        if !self.locks.any_locked() {
             return None;
         }
         let constraints = encoded
@@ -91,15 +90,11 @@ impl Table {
 
     /// The rows that currently have a value, including uncommitted ones.
     pub(super) fn value_owners(&self, constraint: &Constraint, value: &[u8]) -> Vec<ValueOwner> {
-        let mut owners = Vec::new();
-        if !Bug::UniqueWithoutWindow.is_planted() {
-            let claims = constraint.claims.lock();
-            owners.extend(claims.get(value).iter().map(|claim| ValueOwner {
-                hash: claim.hash,
-                offset: claim.offset,
-                key: Some(claim.key.clone()),
-            }));
-        }
+        let mut owners = Vec::from_iter(constraint.claims.lock().get(value).iter().map(|claim| ValueOwner {
+            hash: claim.hash,
+            offset: claim.offset,
+            key: Some(claim.key.clone()),
+        }));
         let entries = self.entries_of(&constraint.kind, value).into_iter();
         owners.extend(entries.map(|(hash, offset)| ValueOwner {
             hash,
@@ -136,9 +131,7 @@ impl Table {
         if encoded.constraints.is_empty() {
             return Ok(None);
         }
-        if let Some(duplicate) = self.partition.repeat_of(batch, now_ms)?
-            && !Bug::RepeatCheckedAgain.is_planted()
-        {
+        if let Some(duplicate) = self.partition.repeat_of(batch, now_ms)? {
             return Ok(Some(duplicate));
         }
         if let Some(reason) = self.uniques.why_blocked() {

@@ -21,7 +21,6 @@ use std::sync::atomic::Ordering;
 
 use model::Result;
 use storage::log::{ENTRIES, LogReader, parse_name};
-use storage::planted::Bug;
 use twox_hash::XxHash3_128;
 
 use super::IndexDefinition;
@@ -182,7 +181,7 @@ impl Table {
         };
         let saved = IndexFile::open(self.reader.files(), identity).inspect_err(|reason| unusable(reason));
         let saved = saved.ok()??;
-        if !saved.checkpoint.last.is_committed_in_log(&self.reader) && !Bug::SavedIndexOfAnotherLog.is_planted() {
+        if !saved.checkpoint.last.is_committed_in_log(&self.reader) {
             tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.kind, "saved index is stale; rebuilding it");
             return None;
         }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use model::Result;
-use storage::planted::Bug;
 use storage::record_batch::Records;
 
 use crate::store::{Row, for_each_batch, read_log, unavailable};
@@ -30,7 +29,7 @@ impl RowsSince {
         let table = &self.table;
         let limit = table.reader.high_watermark();
         let from = self.next.max(table.reader.start_offset());
-        if from >= limit.offset || Bug::RowsSinceSavedLost.is_planted() {
+        if from >= limit.offset {
             return Ok(false);
         }
         let Some(bytes) = read_log(&table.reader, from, limit)? else {

@@ -33,7 +33,7 @@ async fn expect_rows<const COUNT: usize>(client: Client) -> Result<()> {
 }
 
 impl World {
-    fn make_leader(&mut self, id: i32, topic: &str) {
+    pub(super) fn make_leader(&mut self, id: i32, topic: &str) {
         self.run_until("the node leads", |world| {
             world.node(id).topics().partition(topic, 0).is_some_and(|partition| {
                 world.node(id).ask_hand_over(partition.id, id);
@@ -93,6 +93,22 @@ fn one_wrong_clock_expires_no_row_early() {
             world.run_client(id, expect_rows::<2>);
         }
     }
+}
+
+#[test]
+fn follower_does_not_expire_rows_by_its_own_clock() {
+    let mut world = World::new(0, false);
+    let latest_ms = world.members.iter().map(|it| it.clock.wall_ms()).max().unwrap();
+    for (member, ahead_ms) in world.members.iter().zip([0, 600, 600]) {
+        member.clock.set_skew(latest_ms + ahead_ms - member.clock.wall_ms());
+    }
+    world.wait_ms(3_000);
+    world.make_leader(1, LEASES);
+    world.run_client(1, write_row::<0, 1>);
+    world.wait_ms(500);
+    world.run_client(2, expect_rows::<1>);
+    world.wait_ms(500);
+    world.run_client(2, expect_rows::<0>);
 }
 
 #[test]

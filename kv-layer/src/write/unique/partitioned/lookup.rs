@@ -6,7 +6,6 @@ use std::sync::Arc;
 use consensus::BatchEnd;
 use model::Result;
 
-use crate::planted::PlantedBug;
 use crate::store::{Blocked, Constraint, Intent, KeyHash, Lock, UniqueState, ValuePosition, ValueQuery, ValueStatus};
 use crate::table::Table;
 
@@ -33,14 +32,12 @@ impl Table {
                     .map_err(|error| self.lookup_error(&error))?,
             }
         };
-        if !PlantedBug::FreedTooEarly.is_planted() {
-            let lost = |_| self.lookup_error(&self.out_of_service_error());
-            if self.reader.high_watermark().offset < end.offset {
-                self.await_commit(end).await.map_err(lost)?;
-            }
-            self.await_sync(end.offset).await.map_err(lost)?;
-            self.confirm_leadership(write_epoch).await.map_err(lost)?;
+        let lost = |_| self.lookup_error(&self.out_of_service_error());
+        if self.reader.high_watermark().offset < end.offset {
+            self.await_commit(end).await.map_err(lost)?;
         }
+        self.await_sync(end.offset).await.map_err(lost)?;
+        self.confirm_leadership(write_epoch).await.map_err(lost)?;
         Ok((ValueStatus::Taken(taken), None))
     }
 
@@ -105,7 +102,7 @@ impl Table {
                 first = intents.min_by_key(|intent: &&Arc<Intent>| intent.priority).cloned();
             }
         }
-        Ok(first.filter(|_| !PlantedBug::IntentIgnored.is_planted()))
+        Ok(first)
     }
 
     /// The lock of a transaction that may take this value anywhere, or free it here. The caller must hold the gate.
