@@ -4,20 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Change, From, WatchPlace};
-use node::{CleanRound, CleanerSettings};
+use node::CleanRound;
+use storage::compression::Codec;
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
+use storage::record_batch::BatchBuilder;
 
-use super::fixture::{CACHED, DELETE_RETENTION_MS, TestClock, TestEnv, wait};
+use super::fixture::{CACHED, CLEANER, DELETE_RETENTION_MS, TestClock, TestEnv, wait};
 use crate::{OnlyIf, Watch, Write};
-
-const SETTINGS: CleanerSettings = CleanerSettings {
-    map_bytes: 1 << 20,
-    load_factor: 0.9,
-    io_bytes: 64 << 10,
-    max_decompressed: 1 << 20,
-    secret: (1, 2),
-};
 
 fn finish(env: &TestEnv, mut round: CleanRound) {
     while let Some(more) = env.node.cleaner().step(round, 1 << 20).0 {
@@ -89,7 +83,7 @@ fn watcher_restarts_once_if_tombstone_may_be_compacted() {
     for _ in 0..3 {
         // Only sealed segments are compacted, so roll the log.
         (0..20).for_each(|_| write(&env, "c", Some("1")));
-        while let Some(round) = env.node.cleaner().begin(&SETTINGS) {
+        while let Some(round) = env.node.cleaner().begin(&CLEANER) {
             finish(&env, round);
         }
         clock.advance(2 * DELETE_RETENTION_MS);
@@ -114,13 +108,13 @@ fn watcher_does_not_miss_tombstone_during_slow_compaction() {
     assert_eq!(changes(&env, &mut watcher), ["a"]);
     write(&env, "a", None);
     (0..20).for_each(|_| write(&env, "c", Some("1")));
-    let round = env.node.cleaner().begin(&SETTINGS).unwrap();
+    let round = env.node.cleaner().begin(&CLEANER).unwrap();
     clock.advance(DELETE_RETENTION_MS / 2);
     let cursor = watcher.place();
     finish(&env, round);
     (0..20).for_each(|_| write(&env, "c", Some("1")));
     clock.advance(DELETE_RETENTION_MS * 3 / 4);
-    while let Some(round) = env.node.cleaner().begin(&SETTINGS) {
+    while let Some(round) = env.node.cleaner().begin(&CLEANER) {
         finish(&env, round);
     }
     let received = changes(&env, &mut watch(&env, &From::Place(cursor)));
@@ -163,4 +157,16 @@ fn a_cursor_of_an_earlier_release_resumes() {
     };
     write(&env, "b", Some("1"));
     assert_eq!(changes(&env, &mut watch(&env, &From::Place(cursor))), ["b"]);
+}
+
+#[test]
+fn read_error_does_not_move_cursor_past_undelivered_changes() {
+    let env = TestEnv::start(&SimulatedDisk::new(1), &Arc::default());
+    let mut watcher = watch(&env, &From::Now);
+    write(&env, "a", Some("1"));
+    let (mut unreadable, too_large) = (BatchBuilder::new(Codec::Zstd), vec![0; env.table.max_decompressed]);
+    unreadable.push(env.table.now_ms(), Some(b"b"), Some(&too_large), &[]);
+    env.produce(&unreadable).unwrap();
+    assert!(watcher.read().is_err());
+    assert_eq!(watcher.place().offsets, [0]);
 }

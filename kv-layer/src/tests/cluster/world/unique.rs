@@ -4,11 +4,13 @@
 //! other. After the faults stop, every value must be available again.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::AppendError;
+use futures_util::FutureExt;
 use model::{Commit, End, Error, Precondition, Result, RowWrite, Values};
 use node::metadata::Decision;
 use node::metadata::image::{Partition as Assignment, ResourceType};
@@ -21,7 +23,7 @@ use uuid::Uuid;
 
 use super::{Message, NODES, STEP_MS, World};
 use crate::store::for_each_batch;
-use crate::tests::cluster::clients::Client;
+use crate::tests::cluster::clients::{Client, LEASES};
 use crate::{COMMIT_HEADER, Layout, Route, Topic, UniqueState, commit_all};
 
 const USERS: &str = "users";
@@ -331,4 +333,24 @@ impl Client {
     fn users(&self) -> Topic {
         Topic::new(self.tables.clone(), USERS, Values::Json, Vec::new())
     }
+}
+
+#[test]
+fn wait_for_unique_index_ends_when_leadership_is_lost() {
+    let mut world = World::new(0, false);
+    world.make_leader(1, LEASES);
+    world.run_client(1, |client| async move { client.tables.find(LEASES).await.map(drop) });
+    let tables = world.process(1).unwrap().tables().unwrap();
+    let table = tables.find(LEASES).now_or_never().unwrap().unwrap().unwrap().remove(0);
+    world.wait_ms(100);
+    // The index is not in the metadata, so maintenance never builds it.
+    let indexes = ["email:unique".parse().unwrap()];
+    table.set_unique_constraints(&indexes);
+    let mut waiting = pin!(table.await_unique_indexes(&indexes));
+    assert!(waiting.as_mut().now_or_never().is_none());
+
+    world.make_leader(2, LEASES);
+    table.wake_waiters_if_follower();
+    assert!(waiting.now_or_never().is_some());
+    assert!(!table.unique_states()[0].1.is_finished());
 }
