@@ -45,6 +45,10 @@ impl Table {
             && let Some(segment) = cached.segment(&self.reader)
         {
             let (header, start) = (&cached.appended.header, cached.appended.start);
+            assert!(
+                header.next_offset() <= limit.offset,
+                "a cached batch would be applied past the last stable offset"
+            );
             let file = self.files.get_or_assign_number(segment.file());
             self.update_keydir(header, &cached.bytes, file.map(|file| (file, start.position)))?;
             self.set_applied(header.next_offset());

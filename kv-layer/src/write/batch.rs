@@ -46,6 +46,14 @@ struct OpenBatch<'t> {
 impl OpenBatch<'_> {
     /// Adds a write, and returns its offset.
     fn push(&mut self, hash: KeyHash, write: &Write, write_id: Option<&WriteId>) -> i64 {
+        debug_assert!(
+            self.table.locks.find_lock(std::iter::once(hash)).is_none(),
+            "a write would change a row that a transaction has locked"
+        );
+        debug_assert!(
+            write_id.is_none_or(|id| !self.table.is_in_ledger(id, &write.key)),
+            "a second attempt of a write would be appended"
+        );
         let offset = self.base + self.batch.len() as i64;
         let mut headers = write.headers();
         headers.extend(write_id.map(WriteId::header));

@@ -137,6 +137,11 @@ impl Table {
         }
     }
 
+    /// Whether an earlier attempt of this write is known.
+    pub(super) fn is_in_ledger(&self, id: &WriteId, key: &[u8]) -> bool {
+        matches!(self.with_ledger(id, |ledger| ledger.lookup(id, key)), Ok(Ok(Some(_))))
+    }
+
     /// Records the id of an appended write. The caller must hold the gate.
     pub(crate) fn record_write_id(&self, id: &WriteId, key: &[u8], value: Option<&[u8]>, offset: i64) {
         if let Some(state) = self.ledgers.ledger_for(id).lock().as_mut() {

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use consensus::AppendError;
+use consensus::{Append, AppendError};
 use node::metadata::topic_name::is_internal_topic;
 use node::{Node, Partition};
 use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
@@ -25,7 +25,10 @@ impl Table {
     pub(crate) fn skip_reused_offsets(&self, led: Option<i32>) -> Result<(), AppendError> {
         let epoch = led.or_else(|| self.partition.leader_epoch());
         match epoch.and_then(|epoch| build_gap_batch(&self.node, &self.partition, epoch)) {
-            Some(batch) => self.node.append_past_gate(&self.partition, &batch, led).map(drop),
+            Some(batch) => self
+                .node
+                .append_past_gate(&self.partition, &batch, led)
+                .map(assert_skipped),
             None => Ok(()),
         }
     }
@@ -35,8 +38,15 @@ impl Table {
 pub fn skip_reused_offsets(node: &Node, partition: &Arc<Partition>) -> Result<(), AppendError> {
     let epoch = partition.leader_epoch();
     match epoch.and_then(|epoch| build_gap_batch(node, partition, epoch)) {
-        Some(batch) => node.append(partition, &batch).map(drop),
+        Some(batch) => node.append(partition, &batch).map(assert_skipped),
         None => Ok(()),
+    }
+}
+
+fn assert_skipped(gap: Append) {
+    if let Append::Written(gap) = gap {
+        let count = gap.end.offset - gap.start.offset;
+        assert!(count >= MIN_SKIPPED_OFFSETS as i64, "only {count} offsets were skipped");
     }
 }
 

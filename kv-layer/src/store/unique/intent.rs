@@ -77,6 +77,15 @@ impl UniquenessClearance {
         ValueQuery(self.values.iter().map(entry).collect())
     }
 
+    /// Whether lookups of each value find the intent.
+    pub(crate) fn is_intent_registered(&self) -> bool {
+        let is_own = |intent: &Arc<Intent>| Arc::ptr_eq(intent, &self.intent);
+        self.values.iter().all(|(constraint, values)| {
+            let intents = &constraint.claims.lock().intents;
+            values.iter().all(|value| intents.get(value).iter().any(is_own))
+        })
+    }
+
     pub(crate) fn position_of(&self, constraint: &Arc<Constraint>, value: &[u8]) -> Option<ValuePosition> {
         let index = self.values.iter().position(|(own, _)| Arc::ptr_eq(own, constraint))?;
         let found = self.values[index].1.binary_search_by(|own| own[..].cmp(value));

@@ -28,7 +28,9 @@ use storage::record_batch::Records;
 use tokio::sync::watch;
 
 use super::Table;
-use crate::store::{HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, indexes_of, unavailable};
+use crate::store::{
+    HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, has_schema_header, indexes_of, unavailable,
+};
 use blocks::Blocks;
 use saved::SavedIndexes;
 use text::TextIndexes;
@@ -103,6 +105,10 @@ impl IndexDefinition {
                 // If the schema is unknown, no fields are found: see [`missing_schema`].
                 let json = self.codec.as_ref().and_then(|it| it.try_decode(value));
                 let found = self.picker.pick(json.as_deref().unwrap_or(value)).unwrap_or_default();
+                debug_assert!(
+                    json.is_some() || !has_schema_header(value) || found.is_empty(),
+                    "an undecoded row would be indexed outside the catch-all range"
+                );
                 let mut fields = index.entries(&found).filter(|_| !found.is_empty());
                 let lists = (0..).zip(&found).filter(|(_, found)| matches!(found, Found::List(_)));
                 if let Some(fields) = &mut fields {

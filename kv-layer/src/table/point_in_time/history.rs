@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Error, Result, encode};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use storage::disk::DiskFile;
 
 use crate::store::{
@@ -166,15 +166,21 @@ impl History {
         file.filter(|_| version.units > 0).map(|file| (file, location))
     }
 
+    fn versions_below(&self, until: i64) -> RwLockReadGuard<'_, VersionsByKey> {
+        let keys = self.keys.read();
+        debug_assert!(keys.next >= until, "a point-in-time read uses an incomplete history");
+        keys
+    }
+
     /// The version of a stored key's row below offset `until`, even if it had expired.
     pub(super) fn version_of(&self, table: &Table, key: &Bytes, until: i64) -> Option<Version> {
-        let keys = self.keys.read();
+        let keys = self.versions_below(until);
         Version::find_visible(keys.versions.get(&sort_key(table, key.clone()))?, until, i64::MIN)
     }
 
     /// The number of rows below offset `until` that had not expired by `at_ms`.
     pub(super) fn count_visible_rows(&self, until: i64, at_ms: i64) -> u64 {
-        let keys = self.keys.read();
+        let keys = self.versions_below(until);
         let rows = keys.versions.values();
         rows.filter_map(|all| Version::find_visible(all, until, at_ms)).count() as u64
     }
@@ -189,7 +195,7 @@ impl History {
         if range.is_empty() {
             return (Vec::new(), None);
         }
-        let keys = self.keys.read();
+        let keys = self.versions_below(until);
         let bounds = (Bound::Included(&range.start[..]), Bound::Excluded(&range.end[..]));
         let mut keys = keys.versions.range::<[u8], _>(bounds);
         let page = keys.by_ref().take(KEYS_PER_STEP);

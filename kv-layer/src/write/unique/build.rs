@@ -239,6 +239,13 @@ impl Table {
 
     /// Finds the first duplicates, and the rows that have too many values to index.
     async fn find_duplicates(&self, constraint: &Constraint) -> Result<Duplicates> {
+        debug_assert!(
+            !matches!(
+                *constraint.state.borrow(),
+                UniqueState::Building { writes_wait: false, .. }
+            ),
+            "the scan for duplicates started before writes were checked"
+        );
         let mut duplicates = Duplicates::default();
         self.report_unindexable(constraint, &mut duplicates).await?;
         let mut rest = Some(value_range().start);

@@ -36,6 +36,8 @@ impl TextIndex {
         }
         let end = table.applied_offset();
         self.index_records(table, &mut state, end)?;
+        // The keydir decides which records are indexed, so an unapplied row would be skipped for good.
+        assert!(state.indexed_to <= end, "a text index passed the applied offset");
         state.is_built |= state.indexed_to >= end;
         let (rows, new) = (state.shelf.rows(), state.indexed_to - state.saved_to.unwrap_or(0));
         let should_save =

@@ -43,6 +43,10 @@ impl Table {
             .clearance
             .as_ref()
             .filter(|it| it.write_epoch == self.write_epoch());
+        debug_assert!(
+            clearance.is_none_or(|it| it.is_intent_registered()),
+            "a writer relies on other partitions without an intent for its unique values"
+        );
         let was_checked = |constraint: &Arc<Constraint>, value: &[u8]| {
             clearance.is_some_and(|it| it.position_of(constraint, value).is_some())
         };
