@@ -88,13 +88,7 @@ impl Cover {
 
     /// Leaves only this partition to read, or the last one if there are fewer.
     pub fn only(mut self, partition: i32) -> Self {
-        self.missing = self
-            .missing
-            .range(..=partition)
-            .next_back()
-            .copied()
-            .into_iter()
-            .collect();
+        self.missing = BTreeSet::from_iter(self.missing.range(..=partition).next_back().copied());
         self
     }
 

@@ -155,12 +155,7 @@ impl TableAdmin {
             let before = known.len();
             known.retain(|known| known != index);
             existed = known.len() < before;
-            let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
-            match known.is_empty() {
-                true => overrides.remove(INDEXES_SETTING),
-                false => overrides.insert(INDEXES_SETTING.to_owned(), Index::text(&known)),
-            };
-            records_to_alter_settings(context, topic, &overrides, [INDEXES_SETTING].into_iter())
+            records_to_set_indexes(context, topic, &known)
         };
         self.propose(node, decide).await?;
         Ok(existed)
@@ -326,8 +321,15 @@ fn records_to_add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index])
         return Ok(Vec::new());
     }
     known.extend(missing);
+    records_to_set_indexes(context, topic, &known)
+}
+
+fn records_to_set_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<Vec<Record>, Refusal> {
     let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
-    overrides.insert(INDEXES_SETTING.to_owned(), Index::text(&known));
+    match indexes.is_empty() {
+        true => overrides.remove(INDEXES_SETTING),
+        false => overrides.insert(INDEXES_SETTING.to_owned(), Index::text(indexes)),
+    };
     records_to_alter_settings(context, topic, &overrides, [INDEXES_SETTING].into_iter())
 }
 

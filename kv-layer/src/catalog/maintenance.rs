@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use node::Partition;
-use node::metadata::image::ResourceType;
 
 use super::Tables;
 use super::unique::REOPEN_BACKOFF;
@@ -75,16 +74,14 @@ impl Tables {
 
     /// Opens the tables with `kv.ttl.ms` that this node leads, so that rows expire even if only Kafka clients use them.
     pub(crate) fn open_ttl_tables(&self) {
-        let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
-        let topics = image.resources(ResourceType::Topic);
-        let topics = topics.filter(|(_, overrides)| overrides.contains_key(TTL_SETTING));
-        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
+        let image = self.node.image().clone();
+        let partitions = self.partitions_with_settings(&image, |settings| settings.contains_key(TTL_SETTING));
         let is_due = |partition: &&Arc<Partition>| {
             partition.settings().ttl_ms.is_some()
                 && partition.leader_epoch().is_some()
                 && !self.is_backing_off(partition)
         };
-        for partition in topics.flat_map(|topic| topic.partitions.values()).filter(is_due) {
+        for partition in partitions.iter().filter(is_due) {
             // A later pass retries after a failure.
             let _ = self.open(partition, &image);
         }

@@ -24,7 +24,7 @@ use std::time::Instant;
 use model::{Error, Index, Result, SkipReason};
 use node::config::NodeConfig;
 use node::metadata::decide::is_table;
-use node::metadata::image::{Image, ResourceType, Topic};
+use node::metadata::image::{Image, Overrides, ResourceType, Topic};
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Node, Partition, TopicObserver};
 use parking_lot::{Mutex, RwLock};
@@ -32,7 +32,7 @@ use storage::journal::GroupId;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
-use crate::runtime::{Worker, block_on, spawn_thread};
+use crate::runtime::{Worker, block_on, spawn_error, spawn_thread};
 use crate::store::{
     IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, indexes_of, load_secret, uses_schema,
     validates_produced_batches,
@@ -182,13 +182,13 @@ impl Tables {
 
     fn serving_tables(&self) -> Vec<Arc<Table>> {
         let opened = self.opened.read();
-        let tables = opened.values().filter_map(|handle| handle.table.borrow().clone()?.ok());
+        let tables = opened.values().filter_map(TableHandle::loaded);
         tables.filter(|table| table.serves()).collect()
     }
 
     /// Signals when to retry a batch after [`consensus::AppendError::Held`]. `None` if the table is not open.
     pub fn releases(&self, partition: &Partition) -> Option<Arc<Notify>> {
-        let table = self.opened.read().get(&partition.id)?.table.borrow().clone()?.ok()?;
+        let table = self.opened.read().get(&partition.id)?.loaded()?;
         Some(table.locks.released.clone())
     }
 
@@ -223,6 +223,14 @@ impl Tables {
         };
         let here = |index| self.node.topics().partition_by_id(known.id, index);
         Ok(Some((0..known.partitions.len() as i32).filter_map(here).collect()))
+    }
+
+    /// The local partitions of the topics whose settings match.
+    fn partitions_with_settings(&self, image: &Image, is_match: fn(&Overrides) -> bool) -> Vec<Arc<Partition>> {
+        let topics = image.resources(ResourceType::Topic).filter(|(_, it)| is_match(it));
+        let here = self.node.topics().load_full();
+        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
+        topics.flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
     pub(crate) fn open(&self, partition: &Arc<Partition>, image: &Image) -> Result<OpeningTable> {
@@ -310,7 +318,7 @@ impl Tables {
             Some(cluster) => cluster.network.spawn_long(Box::pin(open)),
             None => spawn_thread("weir-open", Box::pin(open)),
         };
-        thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
+        thread.map_err(spawn_error)?;
         opened.insert(handle.partition.id, handle);
         Ok(table)
     }
@@ -366,8 +374,7 @@ impl TopicObserver for Tables {
                 let indexes = indexes_of(image, topic);
                 let mut listed = handle.indexes.lock();
                 listed.clone_from(&indexes);
-                let table = handle.table.borrow().clone().and_then(Result::ok);
-                if let Some(table) = table {
+                if let Some(table) = handle.loaded() {
                     table.reload_ttl();
                     table.set_unique_constraints(&indexes);
                     let has_dropped = table.declare_indexes(&indexes);

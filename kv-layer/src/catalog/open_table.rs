@@ -68,7 +68,7 @@ impl Table {
             applying: Mutex::default(),
             append_cache: AppendCache::default(),
             cache_owner: setup.memory.batch_cache().new_owner(),
-            history: HistoryCache::new(&setup.memory),
+            history: HistoryCache::default(),
             key_lists: Mutex::default(),
             cleaned: Mutex::default(),
             tracked_from: AtomicI64::new(0),
@@ -128,7 +128,7 @@ impl Table {
         if !self.is_loaded() {
             return;
         }
-        if let Err(error) = self.apply_to(self.reader.high_watermark().offset) {
+        if let Err(error) = self.apply_committed() {
             tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot apply the log to the table; will retry");
         }
         self.relocate_compacted();

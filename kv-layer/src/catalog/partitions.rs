@@ -33,6 +33,18 @@ pub(crate) enum NeededPartitions<'k> {
     Partitions(&'k [i32]),
 }
 
+impl NeededPartitions<'_> {
+    /// The partitions that are named by key or index, sorted.
+    fn named(self, layout: &Layout) -> Vec<i32> {
+        match self {
+            NeededPartitions::All | NeededPartitions::Available => Vec::new(),
+            NeededPartitions::Key(key) => partitions_of(layout, [key]),
+            NeededPartitions::Keys(keys) => partitions_of(layout, keys),
+            NeededPartitions::Partitions(partitions) => partitions.to_vec(),
+        }
+    }
+}
+
 /// A snapshot of a table's partitions on this node: for each one its open table, or the reason why there is none.
 #[derive(Debug)]
 pub(crate) struct LocalPartitions {
@@ -55,8 +67,7 @@ impl LocalPartitions {
     }
 
     pub(crate) fn id(&self, partition: i32) -> GroupId {
-        let topic_id = self.topic_id;
-        GroupId { topic_id, partition }
+        GroupId::new(self.topic_id, partition)
     }
 
     pub(crate) fn get(&self, partition: i32) -> Result<&Arc<Table>> {
@@ -111,13 +122,10 @@ impl LocalPartitions {
     /// or a new layout shows only in retired tables.
     pub(crate) fn can_serve(&self, needed: NeededPartitions<'_>) -> bool {
         let serves = |table: &Result<Arc<Table>>| table.as_ref().is_ok_and(|table| table.serves());
-        let partitions = match needed {
-            _ if self.tables.iter().all(serves) => return true,
-            NeededPartitions::All | NeededPartitions::Available => return false,
-            NeededPartitions::Key(key) => partitions_of(&self.layout, [key]),
-            NeededPartitions::Keys(keys) => partitions_of(&self.layout, keys),
-            NeededPartitions::Partitions(partitions) => partitions.to_vec(),
-        };
+        if self.tables.iter().all(serves) {
+            return true;
+        }
+        let partitions = needed.named(&self.layout);
         !partitions.is_empty()
             && partitions
                 .iter()
@@ -191,12 +199,7 @@ impl Tables {
         if let Some(tables) = self.tables_if_all_serving(topic_id, layout.partitions) {
             return Ok(Some(local(layout, tables)));
         }
-        let of_keys = match needed {
-            NeededPartitions::All | NeededPartitions::Available => Vec::new(),
-            NeededPartitions::Key(key) => partitions_of(&layout, [key]),
-            NeededPartitions::Keys(keys) => partitions_of(&layout, keys),
-            NeededPartitions::Partitions(partitions) => partitions.to_vec(),
-        };
+        let named = needed.named(&layout);
         let start = |index: i32| {
             let partition = self.node.topics().partition_by_id(topic_id, index);
             let partition =
@@ -204,9 +207,7 @@ impl Tables {
             let is_needed = match needed {
                 NeededPartitions::All => true,
                 NeededPartitions::Available => has_leader(&partition),
-                NeededPartitions::Key(_) | NeededPartitions::Keys(_) | NeededPartitions::Partitions(_) => {
-                    of_keys.binary_search(&index).is_ok()
-                }
+                _ => named.binary_search(&index).is_ok(),
             };
             Ok((self.start_opening(&partition, &image, is_needed)?, partition, is_needed))
         };
@@ -259,7 +260,7 @@ impl Tables {
             let handle = opened
                 .get(&partition.id)
                 .filter(|handle| Arc::ptr_eq(&handle.partition, &partition))?;
-            let table = handle.table.borrow().clone()?.ok()?;
+            let table = handle.loaded()?;
             (table.serves() && table.is_open()).then_some(Ok(table))
         };
         (0..partitions).map(serving).collect()

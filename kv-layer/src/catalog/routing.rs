@@ -50,14 +50,9 @@ impl Tables {
         else {
             return at;
         };
-        let (leader, can_read) = (
-            at.node().unwrap_or(self.node.meta().node_id),
-            self.readable_replica_filter(known),
-        );
-        match touched_partitions(&image, known, None)
-            .into_iter()
-            .all(|partition| can_read(leader, partition))
-        {
+        let leader = at.node().unwrap_or(self.node.meta().node_id);
+        let can_read = self.readable_replica_filter(known);
+        match (0..known.partitions.len() as i32).all(|partition| can_read(leader, partition)) {
             true => at,
             false => self.read_at(topic),
         }
@@ -123,8 +118,7 @@ impl Tables {
                 let replica = self.node.topics().partition_by_id(topic.id, partition);
                 return replica.is_some_and(|replica| outage_reason(&replica).is_none());
             }
-            let topic_id = topic.id;
-            let led = self.node.peers().leaders().of(GroupId { topic_id, partition });
+            let led = self.node.peers().leaders().of(GroupId::new(topic.id, partition));
             let is_in_sync = led.is_none_or(|led| led.in_sync.contains(&node));
             is_in_sync && connected.contains(&node) && self.node.is_known_to_run(node)
         }

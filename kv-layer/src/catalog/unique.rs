@@ -1,11 +1,10 @@
 //! Opens the tables with unique indexes before producers write to them, and activates their constraints.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use model::Index;
 use node::Partition;
-use node::metadata::image::{Image, ResourceType};
+use node::metadata::image::Image;
 
 use super::Tables;
 use crate::store::{indexes_of, needs_producer_checks, validates_produced_batches};
@@ -20,33 +19,20 @@ fn can_open_table(partition: &Partition) -> bool {
 impl Tables {
     /// Opens the tables that validate producers' batches. Producers are rejected until these are open.
     pub(crate) fn open_validating_tables(&self, image: &Image) {
-        for partition in self.partitions_validating_producers(image) {
+        for partition in self.partitions_with_settings(image, needs_producer_checks) {
             // Maintenance retries after a failure.
             let _ = self.open(&partition, image);
         }
     }
 
-    /// The local partitions of the tables that validate producers' batches.
-    fn partitions_validating_producers(&self, image: &Image) -> Vec<Arc<Partition>> {
-        let topics = image.resources(ResourceType::Topic);
-        let topics = topics.filter(|(_, overrides)| needs_producer_checks(overrides));
-        let here = self.node.topics().load_full();
-        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
-        topics.flat_map(|topic| topic.partitions.values().cloned()).collect()
-    }
-
     /// Activates unique indexes, and reopens failed tables. Call it periodically and after adding an index.
     pub(crate) fn maintain_unique_indexes(&self) {
         let image = self.node.image().clone();
-        let (mut tables, mut closed) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
         let opened = self.opened.read();
         // A table has no handle if its load never started, or if the handle was dropped as stale.
-        let is_closed = |partition: &Arc<Partition>| can_open_table(partition) && !opened.contains_key(&partition.id);
-        closed.extend(
-            self.partitions_validating_producers(&image)
-                .into_iter()
-                .filter(is_closed),
-        );
+        let mut closed = self.partitions_with_settings(&image, needs_producer_checks);
+        closed.retain(|partition| can_open_table(partition) && !opened.contains_key(&partition.id));
         for handle in opened.values() {
             if !validates_produced_batches(&image, &handle.partition.topic) {
                 // A writer may still wait for the intent of a batch whose index has since been dropped.
@@ -102,7 +88,7 @@ impl Tables {
         let tables: Vec<_> = {
             let opened = self.opened.read();
             let of_topic = opened.values().filter(|handle| *handle.partition.topic == *topic);
-            let tables = of_topic.filter_map(|handle| handle.table.borrow().clone()?.ok());
+            let tables = of_topic.filter_map(|handle| handle.loaded());
             // Only a leader activates constraints.
             tables.filter(|table| table.is_ready_leader()).collect()
         };

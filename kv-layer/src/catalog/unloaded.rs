@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use consensus::AppendError;
 use node::Partition;
 use node::metadata::decide::{is_table, says_table};
-use node::metadata::image::ResourceType;
 use storage::record_batch::BatchHeader;
 
 use super::Tables;
@@ -46,12 +45,8 @@ impl Tables {
 
     /// Recounts the offsets of the table partitions on this node that are not loaded.
     pub(super) fn recount_unloaded_offsets(&self) {
-        let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
-        let topics = image.resources(ResourceType::Topic);
-        let topics = topics.filter(|(_, overrides)| says_table(overrides));
-        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
-        let partitions = topics.flat_map(|topic| topic.partitions.values());
-        let unloaded = partitions.filter(|partition| !self.is_loaded(partition));
+        let partitions = self.partitions_with_settings(&self.node.image(), says_table);
+        let unloaded = partitions.iter().filter(|partition| !self.is_loaded(partition));
         self.unloaded_offsets
             .store(unloaded.map(|it| offset_count(it)).sum(), Relaxed);
     }

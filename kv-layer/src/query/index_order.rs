@@ -2,9 +2,9 @@
 
 use model::{Error, Find, Matcher, Rank, Ranking, Result, Shape, encode};
 
-use super::YieldBudget;
 use super::plan::IndexOrder;
 use super::top_n::TopN;
+use super::{YieldBudget, match_row};
 use crate::table::value_range;
 use crate::topic::Topic;
 
@@ -38,16 +38,8 @@ impl Topic {
                 pace.add_row(row.value.len());
                 pace.yield_if_due().await;
                 let is_in_order = search.is_in_order(&row);
-                let row = table.with_display_key(row).into_kv(table.partition_index());
-                let row = match row.key.starts_with(&find.prefix) {
-                    true => matcher.complete(row),
-                    false => Ok(None),
-                };
-                let row = match row {
-                    Ok(Some(row)) => row,
-                    Ok(None) => continue,
-                    Err(Error::Decode { .. }) if find.skip_invalid => continue,
-                    Err(error) => return Err(error),
+                let Some(row) = match_row(find, matcher, table.to_kv(row))? else {
+                    continue;
                 };
                 let (rank, size) = (ranking.rank(&row.key, &row.value)?, row.key.len() + row.value.len());
                 if is_in_order && sorted.can_stop_at(&rank) {

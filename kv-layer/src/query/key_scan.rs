@@ -87,7 +87,7 @@ pub(crate) fn scan_key_page(tables: &[Arc<Table>], cursor: u64, count: usize) ->
         .filter(|it| it.partition_index() == number)
     {
         if (shard, from) == (0, 0) {
-            table.apply_to(table.reader.high_watermark().offset)?;
+            table.apply_committed()?;
         }
         let wanted = count.saturating_sub(keys.len()).max(1);
         let (hashes, next) = table

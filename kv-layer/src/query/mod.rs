@@ -18,7 +18,7 @@ mod top_n;
 
 use std::ops::Deref;
 
-use model::{Condition, Find, Matcher, Page, QuerySnapshot, Ranking, Relevance, Result, Shape};
+use model::{Condition, Error, Find, KvRow, Matcher, Page, QuerySnapshot, Ranking, Relevance, Result, Shape};
 
 use crate::runtime::yield_now;
 use crate::store::IndexKind;
@@ -55,20 +55,26 @@ impl YieldBudget {
     }
 }
 
+/// Evaluates the query's prefix and condition on a row. `None` if the row does not match or is skipped as invalid.
+fn match_row<S: Shape>(find: &Find, matcher: &Matcher<S>, row: KvRow) -> Result<Option<KvRow>> {
+    if !row.key.starts_with(&find.prefix) {
+        return Ok(None);
+    }
+    match matcher.complete(row) {
+        Err(Error::Decode { .. }) if find.skip_invalid => Ok(None),
+        matched => matched,
+    }
+}
+
 impl Topic {
     /// Runs a query. Without an order or a cursor the order of the rows is unspecified, except that a query for all
     /// rows returns them in key order.
     pub async fn rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
-        match find.has_order() {
-            true => Ok(self.page(find, shape).await?.rows),
-            false => self.unordered_rows(find, shape).await,
+        if find.has_order() {
+            return Ok(self.page(find, shape).await?.rows);
         }
-    }
-
-    async fn unordered_rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
-        let plan = self.plan(find, false).await?;
         let matcher = Matcher::new(&find.condition, shape);
-        let mut matches = Matches::new(plan.candidates(find, self).await?, &matcher, find);
+        let mut matches = self.matches(find, &matcher).await?;
         let (mut rows, limit) = (Vec::new(), find.limit.unwrap_or(usize::MAX));
         while rows.len() < limit
             && let Some(row) = matches.next().await?
@@ -114,7 +120,7 @@ impl Topic {
         Ok(sorted.into_page())
     }
 
-    /// Like [`Topic::scan_key_page`], and also returns the offsets up to which the query has seen all records.
+    /// Like [`Topic::page`], and also returns the offsets up to which the query has seen all records.
     pub async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let seen = QuerySnapshot {
             keys: self.key_format().await?,
@@ -149,7 +155,7 @@ impl Topic {
         self.matches(find, &matcher).await?.count(limit).await
     }
 
-    /// Describes the query and its plan without running it. With `is_page`, the plan is that of [`Topic::scan_key_page`].
+    /// Describes the query and its plan without running it. With `is_page`, the plan is that of [`Topic::page`].
     pub async fn explain(&self, find: &Find, is_page: bool) -> Result<String> {
         plan::explain(find, self, is_page).await
     }

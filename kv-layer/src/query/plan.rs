@@ -250,14 +250,12 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         let fields = index.fields()[..lookup.fields].iter().map(ToString::to_string);
         fields.collect::<Vec<_>>().join(" and ")
     };
+    let describe = |index: &Index| format!("{index}{}", index_state_suffix(topic, index));
     text += &match (plan, find.limit.filter(|_| is_key_ordered(find))) {
         (Plan::Key(_), _) => "\nreads the row of its key".to_owned(),
         (Plan::Index(index, lookup), _) => {
             let fields = looked_up(&index, &lookup);
-            format!(
-                "\nindex {index}{}: looks up {fields}{sorts}",
-                index_state_suffix(topic, &index)
-            )
+            format!("\nindex {}: looks up {fields}{sorts}", describe(&index))
         }
         (Plan::InOrder(IndexOrder { index, lookup, .. }), _) => {
             let fields = looked_up(&index, &lookup);
@@ -265,17 +263,11 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
                 true => String::new(),
                 false => format!("looks up {fields}, and "),
             };
-            format!(
-                "\nindex {index}{}: {known}reads the first rows by {}{refused}",
-                index_state_suffix(topic, &index),
-                find.order[0]
-            )
+            let (index, order) = (describe(&index), &find.order[0]);
+            format!("\nindex {index}: {known}reads the first rows by {order}{refused}")
         }
         (Plan::Text(words), _) => {
-            let indexes = words.indexes().into_iter();
-            let indexes: Vec<_> = indexes
-                .map(|index| format!("{index}{}", index_state_suffix(topic, index)))
-                .collect();
+            let indexes: Vec<_> = words.indexes().into_iter().map(describe).collect();
             format!("\nindex {}: looks up the words{sorts}", indexes.join(" and "))
         }
         (Plan::KeyOrder, _) => format!("\nno index: reads rows in the order of their keys{sorts}{refused}"),

@@ -2,11 +2,11 @@
 
 use std::collections::BinaryHeap;
 
-use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape, TermStatistics};
+use model::{Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape, TermStatistics};
 
-use super::YieldBudget;
 use super::full_text::{TextPlan, UNKNOWN_SCORE};
 use super::top_n::TopN;
+use super::{YieldBudget, match_row};
 use crate::topic::Topic;
 
 impl Topic {
@@ -50,11 +50,9 @@ impl Topic {
                 Some(rank) if sorted.is_past_cutoff(rank) => continue,
                 _ => {}
             }
-            let row = match matcher.complete(row.into_kv(partitions[hit.partition as usize].table.partition_index())) {
-                Ok(Some(row)) => row,
-                Ok(None) => continue,
-                Err(Error::Decode { .. }) if find.skip_invalid => continue,
-                Err(error) => return Err(error),
+            let row = row.into_kv(partitions[hit.partition as usize].table.partition_index());
+            let Some(row) = match_row(find, matcher, row)? else {
+                continue;
             };
             let rank = scored.map_or_else(|| ranking.rank(&row.key, &row.value), Ok)?;
             let size = row.key.len() + row.value.len();

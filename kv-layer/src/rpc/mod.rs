@@ -44,6 +44,10 @@ impl Cluster {
         }
     }
 
+    pub(crate) async fn call_with_retries(self: &Arc<Self>, id: GroupId, request: &Request) -> Result<Response> {
+        self.retry(|| self.call_leader(id, request)).await
+    }
+
     /// Sends one request to the partition's leader, and waits for the response while that node remains the leader.
     pub(crate) async fn call_leader(self: &Arc<Self>, id: GroupId, request: &Request) -> Result<Response> {
         if self.node.is_deleted(id.topic_id) {
@@ -101,7 +105,7 @@ impl Cluster {
     ) -> Result<Vec<Option<EarlierAttempt>>> {
         let writes = writes.into_iter().map(|(key, write_id)| (Blob(key), write_id));
         let request = Request::Earlier(id.into(), writes.collect());
-        match self.retry(|| self.call_leader(id, &request)).await? {
+        match self.call_with_retries(id, &request).await? {
             Response::Earlier(found) => Ok(found),
             _ => Err(unexpected_response()),
         }

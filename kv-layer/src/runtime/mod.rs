@@ -20,3 +20,7 @@ pub(crate) fn spawn_thread(name: &str, work: Task) -> std::io::Result<()> {
     let thread = Builder::new().name(name.to_owned());
     thread.spawn(move || block_on(work)).map(drop)
 }
+
+pub(crate) fn spawn_error(error: std::io::Error) -> model::Error {
+    model::Error::Unavailable(format!("cannot start a thread: {error}"))
+}

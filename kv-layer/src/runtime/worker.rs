@@ -2,7 +2,6 @@
 
 use std::panic::AssertUnwindSafe;
 use std::task::Poll;
-use std::thread::Builder;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -11,8 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-use super::Task;
-use super::block_on;
+use super::{Task, spawn_error, spawn_thread};
 
 const LOG_TARGET: &str = "tables::worker";
 
@@ -54,9 +52,7 @@ impl Worker {
             return Ok(());
         };
         let (sender, tasks) = unbounded_channel();
-        let thread = Builder::new().name("weir-commit".to_owned());
-        let started = thread.spawn(move || block_on(run_tasks(tasks)));
-        started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
+        spawn_thread("weir-commit", Box::pin(run_tasks(tasks))).map_err(spawn_error)?;
         let sent = sender.send(work);
         *queue = Some(sender);
         sent.map_err(|_| Error::Unavailable("the transaction thread has stopped".to_owned()))
@@ -88,6 +84,7 @@ mod tests {
     use std::task::{Context, Waker};
 
     use super::*;
+    use crate::block_on;
     use crate::runtime::yield_now;
 
     #[test]

@@ -19,7 +19,7 @@ use super::BatchCache;
 
 /// A cache that was used within this time is not evicted for another of its kind. Otherwise two could keep evicting each other.
 const RECENT_USE_WINDOW_MS: u64 = 60_000;
-/// Loading from the log may exceed the limit by `1 / SLACK`.
+/// Loading from the log may exceed the limit by this fraction.
 const LIMIT_SLACK_DIVISOR: usize = 8;
 
 /// The memory of a node's tables.
@@ -206,7 +206,7 @@ impl Reservation {
         self.bytes.load(Ordering::Relaxed) + self.cached.load(Ordering::Relaxed).saturating_sub(excess)
     }
 
-    pub(crate) fn budget(&self) -> &Memory {
+    pub(crate) fn budget(&self) -> &Arc<Memory> {
         &self.memory
     }
 }

@@ -43,7 +43,7 @@ pub use idempotency::{EarlierAttempt, WriteId};
 pub(crate) use idempotency::{EpochLedger, Ledgers, WRITE_ID_HEADER};
 pub(crate) use index_kind::IndexKind;
 pub use keydir::SECRET_LEN;
-pub(crate) use keydir::key_list::{KEY_ENTRY_LEN, KeyListEntry};
+pub(crate) use keydir::key_list::{KEY_ENTRY_LEN, encode_key_entry};
 pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
 pub(crate) use layout::{KEY_FORMAT_SETTING, VALUE_FORMAT_SETTING, uses_schema};
 pub use layout::{Layout, check_change};
@@ -66,7 +66,7 @@ pub(crate) use settings::{
     INDEXES_SETTING, TTL_SETTING, indexes_of, needs_producer_checks, validates_produced_batches,
 };
 pub use settings::{check_list_indexes, check_partitions, check_settings};
-pub(crate) use sidecar::{LastBatch, checksum, finish_file};
+pub(crate) use sidecar::{LastBatch, check_free_space, checksum, finish_file};
 pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;
 pub(crate) use unique::intent::{Intent, UniquenessClearance, ValuePosition, ValueQuery, ValueStatus, WriterPriority};

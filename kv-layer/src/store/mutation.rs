@@ -6,6 +6,7 @@ use bytes::Bytes;
 use consensus::BatchEnd;
 use model::{Error, Result};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use storage::record_batch::BatchBuilder;
 
 use super::expiry::EXPIRES_HEADER;
 use super::{EXPIRED_HEADER, Lock, PredicateReads, WriteId};
@@ -18,6 +19,9 @@ pub const MAX_BYTES_TOGETHER: usize = 16 << 20;
 pub(crate) const MAX_BATCH_BYTES: usize = 1 << 20;
 /// An upper bound for the overhead of a record, and of a batch.
 pub(crate) const FRAMING_OVERHEAD_BYTES: usize = 128;
+
+/// The name and value of a record header.
+type Header = (&'static str, Option<Bytes>);
 
 /// One write of one row.
 #[derive(Debug, Clone)]
@@ -112,12 +116,22 @@ impl Write {
         writes.iter().map(|write| write.value.as_ref())
     }
 
-    pub(crate) fn headers(&self) -> Vec<(&'static str, Option<Bytes>)> {
+    /// Adds the write's record to a batch. `txn_header` names its multi-partition transaction.
+    pub(crate) fn add_to(
+        &self,
+        batch: &mut BatchBuilder,
+        now_ms: i64,
+        id: Option<&WriteId>,
+        txn_header: Option<Header>,
+    ) {
         // Readers ignore an earlier expiry, and the row would stay.
         let expiry_ms = self.ends_ms.map(|expiry_ms| expiry_ms.max(model::MIN_EXPIRY_MS));
         let ends = expiry_ms.map(|expiry_ms| (EXPIRES_HEADER, Some(expiry_ms.to_string().into())));
         let is_expired = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED_HEADER, None));
-        ends.into_iter().chain(is_expired).collect()
+        let exemption = id.and_then(WriteId::compaction_exemption_header);
+        let headers = [ends, is_expired, id.map(WriteId::header), txn_header, exemption];
+        let headers = Vec::from_iter(headers.iter().flatten().map(|(name, value)| (*name, value.as_deref())));
+        batch.push(now_ms, Some(&self.key), self.value.as_deref(), &headers);
     }
 
     /// An upper bound for the size of the record, in bytes.

@@ -44,50 +44,36 @@ pub(crate) fn needs_producer_checks(overrides: &Overrides) -> bool {
 
 /// Validates the `kv.*` settings of a topic, beyond their types.
 pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
-    if overrides
-        .get(TTL_SETTING)
-        .is_some_and(|ms| ms.trim().parse() == Ok(0_i64))
-    {
-        let message = format!("Invalid value for {TTL_SETTING}: 0 would delete every row; use -1 to disable expiry");
-        return Err(Refusal::new(RefusalKind::Config, message));
+    let ttl_ms = overrides.get(TTL_SETTING).and_then(|ms| ms.trim().parse::<i64>().ok());
+    if ttl_ms == Some(0) {
+        return refuse(TTL_SETTING, "0 would delete every row; use -1 to disable expiry");
     }
     if let Some(Err(error)) = overrides.get(KEY_FORMAT_SETTING).map(|keys| keys.parse::<KeyFormat>()) {
-        let message = format!("Invalid value for {KEY_FORMAT_SETTING}: {error}");
-        return Err(Refusal::new(RefusalKind::Config, message));
+        return refuse(KEY_FORMAT_SETTING, error);
     }
     let Some(text) = overrides.get(INDEXES_SETTING) else {
         return Ok(());
     };
-    let indexes = Index::list(text);
-    let refused = |reason: String| {
-        Refusal::new(
-            RefusalKind::Config,
-            format!("Invalid value for {INDEXES_SETTING}: {reason}"),
+    let indexes = Index::list(text).or_else(|error| refuse(INDEXES_SETTING, error))?;
+    let layout = Layout::from_settings(overrides);
+    let admits_invalid = overrides.get(INVALID_RECORDS_SETTING).is_some_and(|it| it != "reject");
+    let reason = if !indexes.is_empty() && layout.values == Values::Bytes {
+        format!("a table with {VALUE_FORMAT_SETTING}=bytes has no fields to index")
+    } else if layout.by_schema && !indexes.iter().all(is_plain_index) {
+        format!("a table with {VALUE_FORMAT_SETTING}=schema supports only plain indexes: list field names only")
+    } else if admits_invalid && let Some(index) = indexes.iter().find(|index| index.is_unique()) {
+        format!(
+            "{index} needs {INVALID_RECORDS_SETTING}=reject, because invalid records cannot be checked for uniqueness"
         )
+    } else {
+        return Ok(());
     };
-    match indexes {
-        Err(error) => Err(refused(error.to_string())),
-        Ok(indexes) if !indexes.is_empty() && Layout::from_settings(overrides).values == Values::Bytes => Err(refused(
-            format!("a table with {VALUE_FORMAT_SETTING}=bytes has no fields to index"),
-        )),
-        Ok(indexes) if Layout::from_settings(overrides).by_schema && !indexes.iter().all(is_plain_index) => {
-            Err(refused(format!(
-                "a table with {VALUE_FORMAT_SETTING}=schema supports only plain indexes: list field names only"
-            )))
-        }
-        Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
-            Some(index)
-                if overrides
-                    .get(INVALID_RECORDS_SETTING)
-                    .is_some_and(|invalid| invalid != "reject") =>
-            {
-                Err(refused(format!(
-                    "{index} needs {INVALID_RECORDS_SETTING}=reject, because invalid records cannot be checked for uniqueness"
-                )))
-            }
-            _ => Ok(()),
-        },
-    }
+    refuse(INDEXES_SETTING, reason)
+}
+
+fn refuse<T>(setting: &str, reason: impl std::fmt::Display) -> Result<T, Refusal> {
+    let message = format!("Invalid value for {setting}: {reason}");
+    Err(Refusal::new(RefusalKind::Config, message))
 }
 
 /// Refuses an index with `[]` while a node may run an earlier release, which would ignore all indexes of the table, unique ones included.
@@ -95,8 +81,7 @@ pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Re
     let has_lists = |index: &Index| index.fields().iter().any(FieldPath::has_lists);
     match parse_indexes(overrides).into_iter().find(has_lists) {
         Some(index) if !knows_kafka_4_4(image) => {
-            let message = format!("Invalid value for {INDEXES_SETTING}: {index} has [], and {NEEDS_LEVEL_2}");
-            Err(Refusal::new(RefusalKind::Config, message))
+            refuse(INDEXES_SETTING, format!("{index} has [], and {NEEDS_LEVEL_2}"))
         }
         _ => Ok(()),
     }
@@ -112,12 +97,12 @@ pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), 
     let unique = parse_indexes(overrides).into_iter().find(Index::is_unique);
     match unique.filter(|_| partitions > 1 && says_table(overrides)) {
         None => Ok(()),
-        Some(index) => Err(Refusal::new(
-            RefusalKind::Config,
+        Some(index) => refuse(
+            INDEXES_SETTING,
             format!(
-                "Invalid value for {INDEXES_SETTING}: {index} on a table of {partitions} partitions is not supported while nodes may run an \
+                "{index} on a table of {partitions} partitions is not supported while nodes may run an \
                  earlier release: upgrade all nodes, then run `weir cluster upgrade`"
             ),
-        )),
+        ),
     }
 }

@@ -1,8 +1,10 @@
 //! Shared by the files that a table keeps next to its log (key lists, saved indexes): the log's fingerprint, and the checksum.
 
-use model::Result;
+use super::unavailable;
+use bytes::{Buf, BufMut};
+use model::{Error, Result};
 use storage::disk::read_exact_at;
-use storage::log::{LogReader, NewFile};
+use storage::log::{LogFiles, LogReader, NewFile};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use twox_hash::XxHash3_128;
 
@@ -55,22 +57,20 @@ impl LastBatch {
         Some(Self::new(slice.position, &BatchHeader::parse(&header).ok()?))
     }
 
-    pub(crate) fn encode(&self) -> [u8; Self::LEN] {
-        let mut bytes = [0; Self::LEN];
-        bytes[..8].copy_from_slice(&self.position.to_le_bytes());
-        bytes[8..16].copy_from_slice(&self.offset.to_le_bytes());
-        bytes[16..20].copy_from_slice(&self.epoch.to_le_bytes());
-        bytes[20..].copy_from_slice(&self.crc.to_le_bytes());
-        bytes
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(self.position);
+        out.put_i64_le(self.offset);
+        out.put_i32_le(self.epoch);
+        out.put_u32_le(self.crc);
     }
 
-    pub(crate) fn decode(bytes: &[u8; Self::LEN]) -> Self {
-        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+    /// `bytes` must be at least [`LastBatch::LEN`] long.
+    pub(crate) fn decode(mut bytes: &[u8]) -> Self {
         LastBatch {
-            position: number(0),
-            offset: number(8) as i64,
-            epoch: number(16) as i32,
-            crc: (number(16) >> 32) as u32,
+            position: bytes.get_u64_le(),
+            offset: bytes.get_i64_le(),
+            epoch: bytes.get_i32_le(),
+            crc: bytes.get_u32_le(),
         }
     }
 }
@@ -79,10 +79,18 @@ pub(crate) fn checksum(bytes: &[u8]) -> u64 {
     XxHash3_128::oneshot(bytes) as u64
 }
 
+/// Fails if fewer than `min_free_bytes` are free: scarce disk space is left to the log.
+pub(crate) fn check_free_space(files: &LogFiles, min_free_bytes: u64) -> Result<()> {
+    if files.disk.free_bytes(&files.dir).map_err(unavailable)? < min_free_bytes {
+        return Err(Error::Full("the disk is nearly full".to_owned()));
+    }
+    Ok(())
+}
+
 /// Installs a new file if writing it has succeeded, and discards it otherwise.
 pub(crate) fn finish_file<T>(new: NewFile, written: Result<T>) -> Result<T> {
     match written {
-        Ok(_) => new.put_in_place().map_err(super::unavailable)?,
+        Ok(_) => new.put_in_place().map_err(unavailable)?,
         Err(_) => new.discard(),
     }
     written

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::Result;
 use parking_lot::Mutex;
 
-use super::{Blocked, Decided, MAX_BATCH_BYTES, OnlyIf, ReadSet, UniqueKeys, UniquenessClearance, Write, WriteId};
+use super::{Blocked, Decided, MAX_BATCH_BYTES, OnlyIf, ReadSet, UniqueKeys, Write, WriteId};
 
 /// More writes than this make an efficient batch by themselves.
 const MAX_WAITING_WRITES: usize = 16;
@@ -62,16 +62,6 @@ pub(crate) struct QueuedWrites {
 }
 
 impl QueuedWrites {
-    /// Sets the idempotency ids, and the other partitions' responses about the unique values.
-    pub(crate) fn with_ids_and_clearance(
-        mut self,
-        ids: Vec<WriteId>,
-        clearance: Option<Arc<UniquenessClearance>>,
-    ) -> Self {
-        (self.ids, self.unique.clearance) = (ids, clearance);
-        self
-    }
-
     /// An upper bound for the size of the records, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.writes.iter().map(Write::size).sum()

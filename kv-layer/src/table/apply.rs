@@ -35,6 +35,11 @@ impl Table {
         self.check_log_intact()
     }
 
+    /// Applies all stable records that are committed now.
+    pub(crate) fn apply_committed(&self) -> Result<()> {
+        self.apply_to(self.reader.high_watermark().offset)
+    }
+
     /// Applies the next chunk of the log. The caller must hold `applying`.
     fn apply_next_chunk(&self) -> Result<()> {
         let limit = self.last_stable_position();
@@ -72,13 +77,7 @@ impl Table {
         if !self.indexes.has_any() || header.attributes.is_control() {
             return self.update_keydir(header, batch, at);
         }
-        let update = self
-            .indexes
-            .prepare_update(&self.keydir, &self.layout.keys, batch, self.max_decompressed)?;
-        let mut indexes = self.indexes.lock();
-        self.update_keydir(header, batch, at)?;
-        indexes.apply(&self.keydir, update);
-        Ok(())
+        self.apply_indexed(batch, || self.update_keydir(header, batch, at))
     }
 
     fn update_keydir(&self, header: &BatchHeader, batch: &Bytes, at: Option<(u16, u64)>) -> Result<()> {
@@ -203,18 +202,12 @@ impl Table {
         let position = cleaned.position;
         let bytes = read_batches(&self.reader, &cleaned.new, position..end, cleaned.new.base_offset())?;
         for_each_batch(&bytes, |at, header, batch| {
-            let location = Some((number, position + at as u64));
-            for_each_key(
-                header,
-                batch,
-                location,
-                self.max_decompressed,
-                |key, location, value| {
-                    if value.is_some() {
-                        self.keydir.relocate(self.keydir.hash(key), location);
-                    }
-                },
-            )
+            let at = Some((number, position + at as u64));
+            for_each_key(header, batch, at, self.max_decompressed, |key, location, value| {
+                if value.is_some() {
+                    self.keydir.relocate(self.keydir.hash(key), location);
+                }
+            })
         })?;
         cleaned.position += bytes.len() as u64;
         Ok(true)

@@ -97,6 +97,10 @@ impl Cluster {
         await_open(tables.begin_open(partition)?, partition).await
     }
 
+    pub(crate) async fn table_by_id(&self, id: GroupId) -> Result<Arc<Table>> {
+        self.table(&self.partition(id)?).await
+    }
+
     pub(crate) fn tables(&self) -> Result<Arc<dyn Catalog>> {
         self.tables.upgrade().ok_or_else(not_running_error)
     }
@@ -135,8 +139,7 @@ pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i3
         let announced = || here.led_elsewhere().map(|known| known.node_id);
         return alone.or_else(known).or_else(announced);
     }
-    let topic_id = topic.id;
-    let announced = node.peers().leaders().of(GroupId { topic_id, partition });
+    let announced = node.peers().leaders().of(GroupId::new(topic.id, partition));
     // Until a leader is announced, assume the preferred leader.
     let preferred = || topic.partition(partition)?.replicas.first().copied();
     announced.map(|known| known.node_id).or_else(preferred)

@@ -54,7 +54,7 @@ impl Table {
             return Err(self.cannot_serve_error());
         }
         self.settle_all().await?;
-        self.apply_to(self.reader.high_watermark().offset)
+        self.apply_committed()
     }
 
     /// Waits until the log is synced up to `end`, even with `write.caching`. Fails if the leadership is lost.

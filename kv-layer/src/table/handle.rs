@@ -42,6 +42,11 @@ impl TableHandle {
         }
     }
 
+    /// The table, if it has loaded.
+    pub(crate) fn loaded(&self) -> Option<Arc<Table>> {
+        self.table.borrow().clone()?.ok()
+    }
+
     /// Returns `keep`. Otherwise the table is retired, so that remaining references cannot write to it.
     pub(crate) fn keep_or_retire(&self, keep: bool) -> bool {
         if !keep && let Some(Ok(table)) = &*self.table.borrow() {

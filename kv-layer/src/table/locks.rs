@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use model::Result;
 use storage::planted::Bug;
 
@@ -36,6 +37,11 @@ impl Table {
             Some(lock) => lock.wait().await,
             None => Ok(()),
         }
+    }
+
+    /// The first read or write lock on any of these rows.
+    pub(crate) fn find_row_lock<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) -> Option<Arc<Lock>> {
+        self.locks.find_lock(keys.map(|key| self.keydir.hash(key)))
     }
 
     /// Whether a transaction is about to write this row.

@@ -198,6 +198,10 @@ impl Table {
         is_checked && self.is_ready_leader() || self.layout.is_valid_row(self.partition.id.partition, key, value)
     }
 
+    pub(crate) fn has_unique_index(&self) -> bool {
+        !self.uniques.0.load().is_empty()
+    }
+
     pub(crate) fn is_loaded(&self) -> bool {
         self.is_loaded.load(Ordering::Acquire)
     }
@@ -211,7 +215,7 @@ impl Table {
     }
 
     /// The memory budget of all tables.
-    pub(crate) fn memory(&self) -> &Memory {
+    pub(crate) fn memory(&self) -> &Arc<Memory> {
         self.memory.budget()
     }
 
@@ -282,12 +286,5 @@ impl Drop for Table {
 impl std::fmt::Debug for Table {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Table({})", self.partition)
-    }
-}
-
-impl Table {
-    /// Whether there is a unique index.
-    pub(crate) fn has_unique_index(&self) -> bool {
-        !self.uniques.0.load().is_empty()
     }
 }

@@ -78,12 +78,6 @@ impl Participant {
         self.cluster.upgrade().ok_or_else(not_running_error)
     }
 
-    fn is_two_phase_enabled(&self) -> bool {
-        self.cluster
-            .upgrade()
-            .is_some_and(|cluster| cluster.is_two_phase_enabled())
-    }
-
     /// The current term, if its fence is complete. Starts the fence of a new term.
     pub(crate) fn term(self: &Arc<Self>) -> Result<Term, Blocked> {
         let cluster = self.cluster().map_err(Blocked::Failed)?;
@@ -127,7 +121,7 @@ impl Participant {
 
     /// Blocks writes and leader reads until the fence is complete.
     pub(crate) fn check_fence_complete(self: &Arc<Self>) -> Result<(), Blocked> {
-        match self.is_two_phase_enabled() {
+        match self.cluster.upgrade().is_some_and(|it| it.is_two_phase_enabled()) {
             true => self.term().map(drop),
             false => Ok(()),
         }

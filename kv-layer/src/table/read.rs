@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Error, Result};
+use model::{Error, KvRow, Result};
 use storage::compression::Codec;
 use storage::log::Slice;
 use storage::planted::Bug;
@@ -18,17 +18,14 @@ const MAX_ATTEMPTS: usize = 16;
 impl Table {
     /// The number of rows.
     pub fn len(&self) -> Result<usize> {
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         // Exclude expired rows that are not deleted yet.
-        let expired = match self
+        let cutoff_ms = self
             .expiries
             .can_any_row_expire()
             .then(|| self.expiry_cutoff_ms())
-            .flatten()
-        {
-            Some(until_ms) => self.expiries.expired(until_ms, usize::MAX).len(),
-            None => 0,
-        };
+            .flatten();
+        let expired = cutoff_ms.map_or(0, |until_ms| self.expiries.expired(until_ms, usize::MAX).len());
         Ok(self.keydir.len().saturating_sub(expired))
     }
 
@@ -143,13 +140,14 @@ impl Table {
         let Some((_, _, batch)) = self.batch_at(offset)? else {
             return Ok(None);
         };
-        for record in Records::new(&batch, self.max_decompressed).map_err(unavailable)? {
-            let record = record.map_err(unavailable)?;
-            if record.offset == offset {
-                return Ok(Some(record));
-            }
-        }
-        Ok(None)
+        let is_other = |record: &Result<Record>| record.as_ref().is_ok_and(|record| record.offset != offset);
+        self.records(&batch)?.find(|record| !is_other(record)).transpose()
+    }
+
+    /// Decodes the records of a batch.
+    pub(crate) fn records(&self, batch: &Bytes) -> Result<impl Iterator<Item = Result<Record>> + use<>> {
+        let records = Records::new(batch, self.max_decompressed).map_err(unavailable)?;
+        Ok(records.map(|record| record.map_err(unavailable)))
     }
 
     /// Returns the newest version of the key's row, which may be uncommitted.
@@ -233,7 +231,7 @@ impl Table {
 
     /// Applies the successor of a record that compaction has removed. If that is gone too, it was a tombstone.
     fn resolve_compacted(&self, hash: KeyHash, offset: i64) -> Result<()> {
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         let _applying = self.applying.lock();
         if self.keydir.is_latest(hash, offset) && self.record_at(offset)?.is_none() {
             self.keydir.remove(hash);
@@ -257,12 +255,8 @@ impl Table {
         }
     }
 
-    /// Applies [`Table::with_display_key`] to each row.
-    pub(crate) fn with_display_keys<I>(self: &Arc<Self>, rows: I) -> impl Iterator<Item = Result<Row>> + use<I>
-    where
-        I: Iterator<Item = Result<Row>>,
-    {
-        let table = self.clone();
-        rows.map(move |row| row.map(|row| table.with_display_key(row)))
+    /// Converts a row to the form that clients get: with its displayed key and its revision.
+    pub(crate) fn to_kv(&self, row: Row) -> KvRow {
+        self.with_display_key(row).into_kv(self.partition_index())
     }
 }

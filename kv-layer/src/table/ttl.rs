@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 use model::{Result, Values};
-use storage::record_batch::{BatchHeader, Record, Records};
+use storage::record_batch::{BatchHeader, Record};
 
 use super::Table;
 use crate::store::TTL_SETTING;
@@ -112,8 +112,8 @@ impl Table {
         if header.attributes.is_control() {
             return Ok(());
         }
-        for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
-            let record = record.map_err(unavailable)?;
+        for record in self.records(batch)? {
+            let record = record?;
             if let Some(written_ms) = self.written_ms(&record) {
                 visit(&record, written_ms);
             }
@@ -162,7 +162,7 @@ impl Table {
     /// Whether the committed row of a key, or any row, is due for deletion by this node's clock.
     pub(crate) fn is_due_for_expiry(&self, key: Option<&[u8]>) -> model::Result<bool> {
         let Some(hash) = key.map(|key| self.keydir.hash(key)) else {
-            self.apply_to(self.reader.high_watermark().offset)?;
+            self.apply_committed()?;
             return Ok(self.expiries.can_any_row_expire() && !self.expiries.expired(self.now_ms(), 1).is_empty());
         };
         self.apply_for_keys(&[hash])?;

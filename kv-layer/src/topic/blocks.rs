@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use model::{Result, Values};
 
-use super::{PartitionRows, Rows, Topic};
+use super::rows::rows_of;
+use super::{Rows, Topic};
 use crate::store::RowBlock;
 use crate::table::Scan;
 
@@ -27,18 +28,22 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.walk_as_of(as_of, b"", None)).await;
         }
-        let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
+        let mut partitions = Vec::new();
         for table in self.readable_tables().await?.iter() {
             let scan = table.scan()?;
-            let scan = if is_sample_sized(rows) { scan.for_sample() } else { scan };
-            partitions.push((table.partition_index(), Box::new(table.with_display_keys(scan))));
+            let scan = if rows <= MAX_SAMPLE_ROWS {
+                scan.for_sample()
+            } else {
+                scan
+            };
+            partitions.push(rows_of(table, scan));
         }
         Ok(Rows::new(partitions, false))
     }
 
     /// Like [`Topic::scan_for`]. Returns `None` for a sample, a read of the past, or values that are not stored as JSON.
     pub(crate) async fn scan_row_blocks(&self, rows: usize) -> Result<Option<Blocks>> {
-        if self.past().is_some() || is_sample_sized(rows) {
+        if self.past().is_some() || rows <= MAX_SAMPLE_ROWS {
             return Ok(None);
         }
         let mut scans = VecDeque::new();
@@ -50,10 +55,6 @@ impl Topic {
         }
         Ok(Some(Blocks { scans }))
     }
-}
-
-fn is_sample_sized(rows: usize) -> bool {
-    rows <= MAX_SAMPLE_ROWS
 }
 
 impl Blocks {

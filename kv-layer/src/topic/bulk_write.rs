@@ -61,14 +61,15 @@ impl Topic {
         }
         let mut decided = Vec::with_capacity(by_partition.len());
         for (partition, (indexes, writes)) in by_partition {
-            let (table, ids) = (tables.get(partition)?, self.write_ids_at(&indexes));
-            decided.push((partition, table, indexes, table.submit_each(writes, &ids).await));
-        }
-        for (partition, table, indexes, (decided, done)) in decided {
-            if let Err(error) = done {
-                let rest = indexes[decided.len()..].iter();
+            let ids = Vec::from_iter(indexes.iter().filter_map(|index| self.ids().get(*index).copied()));
+            let (table, mut outcomes) = (tables.get(partition)?, Vec::with_capacity(writes.len()));
+            if let Err(error) = table.submit_each(writes, &ids, &mut outcomes).await {
+                let rest = indexes[outcomes.len()..].iter();
                 rest.for_each(|index| results[*index] = Err(error.clone()));
             }
+            decided.push((partition, table, indexes, outcomes));
+        }
+        for (partition, table, indexes, decided) in decided {
             // In reverse, because waiting for the last write covers all earlier ones.
             for (place, decided) in indexes.into_iter().zip(decided).rev() {
                 let revision = |offset| Revision { partition, offset };

@@ -25,8 +25,7 @@ pub(super) struct Placement {
 
 impl Placement {
     fn partition(&self, partition: i32) -> GroupId {
-        let topic_id = self.topic_id;
-        GroupId { topic_id, partition }
+        GroupId::new(self.topic_id, partition)
     }
 
     /// The partition of a key, and the key as it is stored.

@@ -30,14 +30,6 @@ impl Topic {
         self.ids.0.get(self.ids.1..).unwrap_or_default()
     }
 
-    /// The ids of the writes at these positions.
-    pub(super) fn write_ids_at(&self, indexes: &[usize]) -> Vec<WriteId> {
-        indexes
-            .iter()
-            .filter_map(|index| self.ids().get(*index).copied())
-            .collect()
-    }
-
     /// The partition and outcome of any earlier attempt of each write. `keys` are in the order of the ids.
     pub async fn earlier(&self, keys: &[Bytes]) -> Result<Vec<Option<(i32, EarlierAttempt)>>> {
         let mut found = vec![None; keys.len()];

@@ -159,11 +159,9 @@ impl Topic {
             return Ok(None);
         };
         let key = tables.stored_key(key)?;
-        let (partition, table) = tables.table_for_key(&key)?;
+        let (_, table) = tables.table_for_key(&key)?;
         self.await_readable(table, &key).await?;
-        Ok(table
-            .get(&key)?
-            .map(|row| table.with_display_key(row).into_kv(partition)))
+        Ok(table.get(&key)?.map(|row| table.to_kv(row)))
     }
 
     /// Returns the newest version of a row, which may be uncommitted, for a compare-and-set on its revision.
@@ -175,13 +173,11 @@ impl Topic {
             return Ok(None);
         };
         let key = tables.stored_key(key)?;
-        let (partition, table) = tables.table_for_key(&key)?;
+        let (_, table) = tables.table_for_key(&key)?;
         // Include the writes that an earlier leader has acknowledged.
         self.read_barrier(table, &key).await?;
         table.await_leadership().await?;
-        Ok(table
-            .newest(&key)?
-            .map(|row| table.with_display_key(row).into_kv(partition)))
+        Ok(table.newest(&key)?.map(|row| table.to_kv(row)))
     }
 
     /// Whether this key has a row.
@@ -223,9 +219,7 @@ impl Topic {
             let table = tables.get(0)?;
             self.await_all_readable(std::slice::from_ref(table)).await?;
             let rows = table.get_many(&keys)?.into_iter();
-            return Ok(rows
-                .map(|row| row.map(|row| table.with_display_key(row).into_kv(0)))
-                .collect());
+            return Ok(rows.map(|row| row.map(|row| table.to_kv(row))).collect());
         }
         let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, key) in keys.iter().enumerate() {
@@ -237,9 +231,9 @@ impl Topic {
         let touched = touched.collect::<Result<Vec<_>>>()?;
         self.await_all_readable(&touched).await?;
         let mut rows: Vec<_> = keys.iter().map(|_| None).collect();
-        for (table, (partition, (indexes, keys))) in touched.iter().zip(by_partition) {
+        for (table, (indexes, keys)) in touched.iter().zip(by_partition.into_values()) {
             for (index, row) in indexes.into_iter().zip(table.get_many(&keys)?) {
-                rows[index] = row.map(|row| table.with_display_key(row).into_kv(partition));
+                rows[index] = row.map(|row| table.to_kv(row));
             }
         }
         Ok(rows)
@@ -287,13 +281,10 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.walk_as_of(as_of, prefix, after)).await;
         }
-        let (mut partitions, mut keys): (Vec<(i32, PartitionRows)>, _) = (Vec::new(), KeyFormat::default());
+        let (mut partitions, mut keys) = (Vec::new(), KeyFormat::default());
         for table in self.readable_tables().await?.iter() {
             keys.clone_from(&table.layout.keys);
-            partitions.push((
-                table.partition_index(),
-                Box::new(table.with_display_keys(table.walk(prefix, after).await?)),
-            ));
+            partitions.push(rows::rows_of(table, table.walk(prefix, after).await?));
         }
         Ok(Rows::new(partitions, true).with_key_order(keys))
     }
@@ -320,12 +311,9 @@ impl Topic {
 
     /// The candidate rows of an index lookup.
     pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
-        let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
+        let mut partitions = Vec::new();
         for table in self.readable_tables().await?.iter() {
-            partitions.push((
-                table.partition_index(),
-                Box::new(table.with_display_keys(table.search(index, lookup).await?)),
-            ));
+            partitions.push(rows::rows_of(table, table.search(index, lookup).await?));
         }
         Ok(Rows::new(partitions, false))
     }

@@ -55,11 +55,11 @@ impl Topic {
             return Ok(None);
         };
         let key = Bytes::copy_from_slice(&tables.stored_key(key)?);
-        let (partition, table) = tables.table_for_key(&key)?;
+        let (_, table) = tables.table_for_key(&key)?;
         self.read_barrier(table, &key).await?;
         let snapshot = table.snapshot_at(as_of).await?;
         let row = snapshot.get(&key).await?;
-        Ok(row.map(|row| (table.with_display_key(row).into_kv(partition), snapshot)))
+        Ok(row.map(|row| (table.to_kv(row), snapshot)))
     }
 
     pub(super) async fn get_as_of(&self, as_of: AsOf, key: &[u8]) -> Result<Option<KvRow>> {

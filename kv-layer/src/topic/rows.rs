@@ -1,12 +1,23 @@
 //! Combines the rows of several partitions into one iterator, and adds their revisions.
 
 use std::iter::Peekable;
+use std::sync::Arc;
 
 use model::{KeyFormat, KvRow, Result, encode};
 
 use crate::store::Row;
+use crate::table::Table;
 
 pub(crate) type PartitionRows = Box<dyn Iterator<Item = Result<Row>> + Send>;
+
+/// A table's rows as an input of [`Rows::new`], with their keys in display form.
+pub(super) fn rows_of(
+    table: &Arc<Table>,
+    rows: impl Iterator<Item = Result<Row>> + Send + 'static,
+) -> (i32, PartitionRows) {
+    let (index, table) = (table.partition_index(), table.clone());
+    (index, Box::new(rows.map(move |row| Ok(table.with_display_key(row?)))))
+}
 
 /// The rows of a topic, read concurrently with writes.
 pub struct Rows {
@@ -61,26 +72,14 @@ impl Rows {
             return Some(self.partitions.len() - 1);
         }
         self.partitions.retain_mut(|(_, rows)| rows.peek().is_some());
-        let mut heads = self.partitions.iter_mut().enumerate();
-        let (mut least, head) = heads.next()?;
-        // An error sorts first, so it is returned immediately.
-        let keys = &self.keys;
-        let key = |head: Option<&Result<Row>>| {
-            let row = head?.as_ref().ok()?;
-            Some(keys.place(&row.key).into_owned())
-        };
-        let mut least_key = key(head.1.peek());
-        for (index, (_, rows)) in heads {
-            let other = key(rows.peek());
-            let is_less = match (&other, &least_key) {
-                (Some(one), Some(least)) => encode::compare_keys(one, least).is_lt(),
-                (other, least) => other < least,
-            };
-            if is_less {
-                (least, least_key) = (index, other);
-            }
-        }
-        Some(least)
+        let heads = self.partitions.iter_mut().map(|(_, rows)| rows.peek()?.as_ref().ok());
+        let keys = heads.map(|row| Some(self.keys.place(&row?.key)));
+        let least = keys.enumerate().min_by(|(_, one), (_, other)| match (one, other) {
+            (Some(one), Some(other)) => encode::compare_keys(one, other),
+            // An error sorts first, so it is returned immediately.
+            _ => one.cmp(other),
+        });
+        least.map(|(index, _)| index)
     }
 }
 

@@ -41,10 +41,6 @@ impl Topic {
             false => self.local_partitions(needed).await?,
         };
         let mut parts = BTreeMap::new();
-        let reads = commit
-            .reads
-            .into_iter()
-            .map(|(key, revision)| (key, unchanged_precondition(&revision)));
         let Some(tables) = tables else {
             // The preconditions were already checked against the missing table.
             return Ok(parts);
@@ -68,7 +64,8 @@ impl Topic {
                 searches.add(searched, self.values(), table, partition)?;
             }
         }
-        for (key, only_if) in reads {
+        for (key, revision) in commit.reads {
+            let only_if = unchanged_precondition(&revision);
             let (partition, table, key) = register(&key, only_if, true)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
             part.reads.push((key, partition_precondition(only_if, partition)));
@@ -78,10 +75,8 @@ impl Topic {
             let (partition, table, key) = register(&write.key, write.only_if, false)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
             part.ids.extend(self.ids().get(index));
-            let (only_if, expiry_ms) = (
-                partition_precondition(write.only_if, partition),
-                write.end.ms(part.table.write_time_ms()),
-            );
+            let only_if = partition_precondition(write.only_if, partition);
+            let expiry_ms = write.end.ms(part.table.write_time_ms());
             part.writes
                 .push(Write::new(key, write.value, only_if).with_expiry(expiry_ms));
         }
@@ -129,14 +124,12 @@ pub async fn commit_all(
         absent.push(is_absent);
         if is_absent {
             // Check first, so that a rejected commit creates no topic.
-            let reads = commit
-                .reads
-                .iter()
-                .map(|(key, revision)| (key, unchanged_precondition(revision)));
-            let writes = commit.writes.iter().map(|write| (&write.key, write.only_if));
-            reads
-                .chain(writes)
-                .try_for_each(|(key, only_if)| only_if.check(key, None))?;
+            for (key, revision) in &commit.reads {
+                unchanged_precondition(revision).check(key, None)?;
+            }
+            for write in &commit.writes {
+                write.only_if.check(&write.key, None)?;
+            }
         }
     }
     // A missing table has no rows to lock. If it is created before the validation, the commit starts over.
@@ -225,10 +218,7 @@ fn collect_revisions(
             *index += 1;
         }
     }
-    match refusal.or(violation) {
-        Some(refusal) => Err(refusal),
-        None => Ok(revisions),
-    }
+    refusal.or(violation).map_or(Ok(revisions), Err)
 }
 
 /// Converts a precondition for this partition. A revision of another partition never matches.
@@ -243,16 +233,15 @@ pub(super) fn unchanged_precondition(revision: &Option<Revision>) -> Preconditio
 
 /// Rejects a transaction that names a row twice or has too many rows. Each key is given with its table.
 pub fn check_together<'k, T: Eq + std::hash::Hash>(keys: impl Iterator<Item = (T, &'k Bytes)>) -> Result<()> {
-    let (mut distinct, mut count) = (HashSet::new(), 0);
+    let mut distinct = HashSet::new();
     for (table, key) in keys {
-        count += 1;
         if !distinct.insert((table, key)) {
             return Err(Error::invalid(format!(
                 "row '{}' appears twice in the transaction: read or write it once",
                 key_text(key)
             )));
         }
-        if count > MAX_TXN_ROWS {
+        if distinct.len() > MAX_TXN_ROWS {
             return Err(Error::invalid(format!(
                 "a transaction is limited to {MAX_TXN_ROWS} rows"
             )));

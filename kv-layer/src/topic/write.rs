@@ -128,9 +128,7 @@ impl Topic {
                 table.expire_row(&stored);
             }
             // Read uncommitted versions too, so that many updates of one row can share a sync.
-            let newest = table
-                .newest(&stored)?
-                .map(|row| table.with_display_key(row).into_kv(partition));
+            let newest = table.newest(&stored)?.map(|row| table.to_kv(row));
             let changed = change(newest.as_ref()).and_then(|changed| {
                 self.validate(key, changed.as_ref().map(|(value, _)| &value[..]))?;
                 Ok(changed)

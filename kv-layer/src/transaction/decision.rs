@@ -54,17 +54,14 @@ impl Decision {
 
     /// `None` if the bytes are truncated or from a newer version.
     pub fn decode(mut bytes: Bytes) -> Option<Self> {
-        if bytes.remaining() < 9 || bytes.get_u8() != VERSION {
+        if bytes.try_get_u8().ok()? != VERSION {
             return None;
         }
-        let txn_id = bytes.get_u64();
+        let txn_id = bytes.try_get_u64().ok()?;
         let mut parts = Vec::new();
         while bytes.has_remaining() {
-            if bytes.remaining() < PART_HEADER_LEN {
-                return None;
-            }
-            let partition = GroupId::new(Uuid::from_u128(bytes.get_u128()), bytes.get_i32());
-            let (from, len) = (bytes.get_i64(), bytes.get_u32() as usize);
+            let partition = GroupId::new(Uuid::from_u128(bytes.try_get_u128().ok()?), bytes.try_get_i32().ok()?);
+            let (from, len) = (bytes.try_get_i64().ok()?, bytes.try_get_u32().ok()? as usize);
             if bytes.remaining() < len {
                 return None;
             }

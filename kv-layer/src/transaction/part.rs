@@ -7,11 +7,10 @@ use bytes::Bytes;
 use consensus::BatchEnd;
 use model::{Error, Result};
 use storage::compression::Codec;
-use storage::record_batch::{BatchBuilder, Records};
+use storage::record_batch::BatchBuilder;
 
 use crate::store::{
     Blocked, OnlyIf, Outcome, PredicateReads, ReadSet, UniqueKeys, Write, WriteId, for_each_batch, read_log,
-    unavailable,
 };
 use crate::table::Table;
 
@@ -48,6 +47,7 @@ impl TxnPart {
 
 /// The result of validating one part.
 pub(crate) struct PartResult {
+    pub(super) is_refused: bool,
     pub(crate) outcomes: Vec<Outcome>,
     /// The end of the uncommitted records on which the outcomes depend, if any.
     pub(super) depends_on: Option<BatchEnd>,
@@ -70,54 +70,43 @@ pub(crate) fn assign_offsets(outcomes: &mut [Outcome], first: Outcome) -> i64 {
 }
 
 impl TxnPart {
-    /// Validates the part, and returns whether it is rejected, with the outcomes. The caller must hold the gate.
-    pub(crate) fn validate(&self, unique: &UniqueKeys) -> Result<(bool, PartResult), Blocked> {
+    /// Validates the part. The caller must hold the gate.
+    pub(crate) fn validate(&self, unique: &UniqueKeys) -> Result<PartResult, Blocked> {
         let (table, reads, writes) = (&self.table, &self.reads, &self.writes);
         table.check_writable(writes)?;
         table.check_write_ids(&self.ids, writes)?;
         table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
-        let lock = table.locks.find_lock(keys.clone().map(|key| table.keydir.hash(key)));
-        if let Some(lock) = lock.or_else(|| table.find_value_lock(unique)) {
-            return Err(Blocked::Lock(lock));
-        }
+        table.check_unlocked(keys.clone(), unique)?;
         if table.backlog_bytes_if_over_limit().is_some() {
             return Err(Blocked::Retry);
         }
         // Deletions may use the reserved disk space.
         if writes.iter().any(|write| write.value.is_some()) {
-            let room = table.node.check_room(&table.partition);
-            room.map_err(|full| Blocked::Failed(Error::Full(full.to_string())))?;
-            table
-                .reject_inserts_if_full(writes)
-                .map_or(Ok(()), |full| Err(Blocked::Failed(full)))?;
+            table.check_disk_space().map_err(Blocked::Failed)?;
+            table.check_memory_for_inserts(writes)?;
         }
         table.check_phantoms(&self.searches)?;
         // Read the time once, so that no row expires between the checks.
         let now_ms = table.now_ms();
-        let expired = table.expiry_tombstones(keys, now_ms);
-        if !expired.is_empty() {
-            table.delete_expired(expired)?;
-        }
+        table.delete_expired(table.expiry_tombstones(keys, now_ms))?;
         let refused = match table.check_preconditions(reads, writes, now_ms) {
             Some(refused) => Some(refused),
             None => {
                 let rows = writes.iter().map(|write| table.keydir.hash(&write.key));
                 match table.check_unique(unique, rows.enumerate(), now_ms) {
-                    Ok(expired) if expired.is_empty() => None,
                     Ok(expired) => table.delete_expired(expired).map(|()| None)?,
                     Err(violation) => Some(violation.into_outcomes(reads.len(), writes.len())),
                 }
             }
         };
-        let is_refused = refused.is_some();
-        let result = PartResult {
+        Ok(PartResult {
+            is_refused: refused.is_some(),
             outcomes: refused.unwrap_or_else(|| table.provisional_outcomes(reads.len(), writes, now_ms)),
             depends_on: table.uncommitted_end(),
             from: table.reader.end_offset(),
-        };
-        Ok((is_refused, result))
+        })
     }
 }
 
@@ -127,12 +116,8 @@ pub(crate) fn build_batch(part: &TxnPart, outcomes: &[Outcome], txn_id: u64) -> 
     let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), part.table.node.clock().wall_ms());
     for (index, (write, outcome)) in part.writes.iter().zip(&outcomes[part.reads.len()..]).enumerate() {
         if matches!(outcome, Outcome::Written(_)) {
-            let mut headers = write.headers();
-            headers.extend(part.ids.get(index).map(WriteId::header));
-            headers.push((COMMIT_HEADER, Some(txn_id.clone())));
-            headers.extend(part.ids.get(index).and_then(WriteId::compaction_exemption_header));
-            let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
-            batch.push(now_ms, Some(&write.key), write.value.as_deref(), &headers);
+            let txn_header = (COMMIT_HEADER, Some(txn_id.clone()));
+            write.add_to(&mut batch, now_ms, part.ids.get(index), Some(txn_header));
         }
     }
     if batch.is_empty() {
@@ -167,8 +152,8 @@ pub(crate) fn find_txn_ids(table: &Table, mut from: i64, end: i64) -> Result<Has
         };
         for_each_batch(&bytes, |_, header, batch| {
             from = header.next_offset();
-            for record in Records::new(batch, table.max_decompressed).map_err(unavailable)? {
-                let record = record.map_err(unavailable)?;
+            for record in table.records(batch)? {
+                let record = record?;
                 let txn_id = record.headers.iter().find(|header| header.key == COMMIT_HEADER);
                 let txn_id = txn_id.and_then(|txn_id| str::from_utf8(txn_id.value.as_deref()?).ok());
                 if let Some(txn_id) = txn_id.and_then(|txn_id| u64::from_str_radix(txn_id, 16).ok()) {

@@ -165,10 +165,7 @@ impl Table {
             return Ok(Vec::new());
         }
         for (position, constraint) in own.constraints.iter().enumerate() {
-            let has_values = own
-                .rows
-                .iter()
-                .any(|row| row.get(position).is_some_and(|it| !it.is_empty()));
+            let has_values = own.values_at(position).next().is_some();
             // The transaction was built before the index was known.
             if has_values && query.0.iter().all(|(name, _)| **name != *constraint.name) {
                 return Err(self.index_building_error(&constraint.name));

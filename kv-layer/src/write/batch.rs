@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use consensus::{Append, AppendError, BatchEnd};
 use model::{Error, Result};
 use parking_lot::Mutex;
 use storage::compression::Codec;
-use storage::log::LogError;
+use storage::log::{Appended, LogError};
 use storage::planted::Bug;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
@@ -23,7 +24,7 @@ impl QueuedWrites {
         QueuedWrites {
             unique: table.uniques.extract_unique_keys(Write::values(&writes)),
             writes,
-            ids: Vec::new(),
+            ids: read_set.as_ref().map(|set| set.ids.clone()).unwrap_or_default(),
             read_set,
             result: Mutex::new(None),
         }
@@ -55,14 +56,9 @@ impl OpenBatch<'_> {
             "a second attempt of a write would be appended"
         );
         let offset = self.base + self.batch.len() as i64;
-        let mut headers = write.headers();
-        headers.extend(write_id.map(WriteId::header));
-        headers.extend(write_id.and_then(WriteId::compaction_exemption_header));
         self.idempotent
             .extend(write_id.map(|write_id| (*write_id, write.clone(), offset)));
-        let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
-        let value = write.value.as_deref();
-        self.batch.push(self.now_ms, Some(&write.key), value, &headers);
+        write.add_to(&mut self.batch, self.now_ms, write_id, None);
         let pending = PendingRecord {
             offset,
             key: write.key.clone(),
@@ -105,8 +101,7 @@ impl Table {
                 return;
             }
         };
-        let space = self.node.check_room(&self.partition);
-        let space = space.map_err(|full| Error::Full(full.to_string()));
+        let space = self.check_disk_space();
         // Read the time once, so that no row expires between the validation and the append of atomic writes.
         let now_ms = self.now_ms();
         let mut open = OpenBatch {
@@ -133,9 +128,7 @@ impl Table {
         let is_appended = !batch.is_empty();
         let appended = self.append_batch(&batch, base, epoch);
         if appended.is_err() {
-            let mut pending = self.pending.lock();
-            replaced.into_iter().rev().for_each(|before| pending.roll_back(before));
-            self.uniques.roll_back(base);
+            self.roll_back_pending(replaced, base);
         }
         for (id, write, offset) in id.iter().filter(|_| appended.is_ok()) {
             self.record_write_id(id, &write.key, write.value.as_deref(), *offset);
@@ -174,26 +167,31 @@ impl Table {
         if self.partition.has_company() && writes_rows() && self.uniques.why_blocked().is_some() {
             return Err(Blocked::Retry);
         }
-        let lock = self.locks.find_lock(queued.keys().map(|key| self.keydir.hash(key)));
-        if let Some(lock) = lock.or_else(|| self.find_value_lock(unique)) {
-            return Err(Blocked::Lock(lock));
-        }
+        self.check_unlocked(queued.keys(), unique)?;
         if !self.has_clearance(unique, queued.writes.iter().map(|write| Some(&write.key))) {
             return Err(Blocked::Revalidate);
         }
         // Deletions may use the reserved disk space.
         if let Err(full) = space
-            && queued.writes.iter().any(|write| write.value.is_some())
+            && writes_rows()
         {
             return Err(Blocked::Failed(full.clone()));
         }
-        if let Some(full) = self.reject_inserts_if_full(&queued.writes) {
-            return Err(Blocked::Failed(full));
-        }
+        self.check_memory_for_inserts(&queued.writes)?;
         match &queued.read_set {
             Some(read_set) => self.check_phantoms(&read_set.searches),
             None => Ok(()),
         }
+    }
+
+    /// Blocks while a transaction has locked one of these rows or unique values.
+    pub(crate) fn check_unlocked<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k Bytes>,
+        unique: &UniqueKeys,
+    ) -> Result<(), Blocked> {
+        let lock = self.find_row_lock(keys).or_else(|| self.find_value_lock(unique));
+        lock.map_or(Ok(()), |lock| Err(Blocked::Lock(lock)))
     }
 
     /// Rejects writes to a view, or to a topic that a cluster link mirrors.
@@ -285,16 +283,32 @@ impl Table {
         let batch = ProducedBatch::new(header, bytes);
         let appended = self.node.append_past_gate(&self.partition, &batch, epoch);
         if let Ok(Append::Written(written)) = &appended {
-            assert!(
-                written.start.offset == base,
-                "the window expects the batch at {base} of {}, and it is at {}",
-                self.partition,
-                written.start.offset
-            );
+            self.assert_appended_at(written, base);
             self.append_cache.push(*written, batch.bytes);
         }
         let appended = appended.map(|append| Some(append.end()));
         appended.map_err(|error| self.to_blocked(error))
+    }
+
+    /// Asserts that a batch has the offsets that its pending records were given.
+    pub(super) fn assert_appended_at(&self, written: &Appended, base: i64) {
+        assert_eq!(
+            written.start.offset, base,
+            "wrong pending offsets in {}",
+            self.partition
+        );
+    }
+
+    /// Removes the pending records and claims of a batch that was not appended at `base`.
+    pub(super) fn roll_back_pending(&self, replaced: Vec<ReplacedEntry>, base: i64) {
+        let mut pending = self.pending.lock();
+        replaced.into_iter().rev().for_each(|before| pending.roll_back(before));
+        self.uniques.roll_back(base);
+    }
+
+    pub(crate) fn check_disk_space(&self) -> Result<()> {
+        let room = self.node.check_room(&self.partition);
+        room.map_err(|full| Error::Full(full.to_string()))
     }
 
     pub(super) fn to_blocked(&self, error: AppendError) -> Blocked {

@@ -46,7 +46,7 @@ impl Table {
         if keys.is_empty() {
             return keys;
         }
-        let decided = self.submit(writes, None).unwrap_or_default();
+        let decided = self.submit(writes).unwrap_or_default();
         let expired = keys.into_iter().zip(decided);
         let expired = expired.filter(|(_, decided)| matches!(decided.outcome, Outcome::Written(_)));
         expired.map(|(key, _)| key).collect()
@@ -55,10 +55,7 @@ impl Table {
     /// Deletes one row if it has expired.
     pub(crate) fn expire_row(&self, key: &[u8]) {
         if let Some(location) = self.keydir.find(self.keydir.hash(key)) {
-            _ = self.submit(
-                vec![expiry_tombstone(Bytes::copy_from_slice(key), location.offset)],
-                None,
-            );
+            _ = self.submit(vec![expiry_tombstone(Bytes::copy_from_slice(key), location.offset)]);
         }
     }
 
@@ -77,6 +74,9 @@ impl Table {
 
     /// Appends the tombstones of expired rows, ahead of a write that depends on them. The caller must hold the gate.
     pub(crate) fn delete_expired(&self, rows: Vec<Write>) -> Result<(), Blocked> {
+        if rows.is_empty() {
+            return Ok(());
+        }
         let queued = Arc::new(QueuedWrites::new(self, rows, None));
         self.validate_and_append(std::slice::from_ref(&queued));
         queued.take_result().map_or(Ok(()), |decided| decided.map(drop))

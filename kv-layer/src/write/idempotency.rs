@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use storage::record_batch::{Record, Records};
+use storage::record_batch::Record;
 
 use crate::runtime::yield_now;
 use crate::store::{
@@ -42,12 +42,11 @@ impl Table {
         let mut state = self.ledgers.ledger_for(id).lock();
         state.take_if(|state| state.epoch != epoch);
         let now_ms = self.write_time_ms();
-        let from_ms = self.now_ms()
-            - if id.sequence > 0 {
-                SEQUENCE_WINDOW_MS
-            } else {
-                ID_RETENTION_MS
-            };
+        let window_ms = match id.sequence {
+            0 => ID_RETENTION_MS,
+            _ => SEQUENCE_WINDOW_MS,
+        };
+        let from_ms = self.now_ms() - window_ms;
         let state = state.get_or_insert_with(|| EpochLedger {
             epoch,
             ledger: Ledger::new(now_ms, from_ms),
@@ -84,8 +83,8 @@ impl Table {
             }
             // The table's own batches have no producer.
             if header.producer_id < 0 && header.base_offset < state.end {
-                for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
-                    let record = record.map_err(unavailable)?;
+                for record in self.records(batch)? {
+                    let record = record?;
                     if let Some(id) = write_id_of(&record).filter(|id| (id.sequence > 0) == (kind.sequence > 0)) {
                         let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
                         state
@@ -187,10 +186,7 @@ impl Table {
         let _gate = self.gate.lock();
         self.check_leader_ready()?;
         // A multi-partition transaction that locks one of the rows may be another attempt.
-        if let Some(lock) = self
-            .locks
-            .find_lock(writes.iter().map(|(key, _)| self.keydir.hash(key)))
-        {
+        if let Some(lock) = self.find_row_lock(writes.iter().map(|(key, _)| key)) {
             return Err(Blocked::Lock(lock));
         }
         let now_ms = self.write_time_ms();

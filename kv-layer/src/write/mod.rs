@@ -28,7 +28,7 @@ use node::{Commit, Committed};
 use storage::record_batch::{BatchHeader, ProducedBatch};
 
 use crate::store::{
-    Batching, Blocked, Decided, MAX_KEY_BYTES, Outcome, QueuedWrites, ReadSet, Write, WriteId, check_total_size,
+    Batching, Decided, MAX_KEY_BYTES, Outcome, QueuedWrites, ReadSet, Write, WriteId, check_total_size,
     count_fitting_in_batch, unavailable,
 };
 use crate::table::Table;
@@ -45,66 +45,51 @@ impl Table {
 
     /// Validates and appends a write. The outcome is final only after [`Table::settled`].
     pub async fn decide(self: &Arc<Self>, write: Write) -> Result<Decided> {
-        let mut decided = self.decide_many(vec![write]).await?;
-        Ok(decided.pop().expect("one for each write"))
+        self.submit_with_id(write, &[]).await
     }
 
     /// Like [`Table::decide`], with the first of these idempotency ids, if any.
     pub(crate) async fn submit_with_id(self: &Arc<Self>, write: Write, ids: &[WriteId]) -> Result<Decided> {
         self.check_size(&write)?;
-        let (mut decided, done) = self.submit_each(vec![write], ids).await;
-        done.map(|()| decided.pop().expect("one for each write"))
+        let mut decided = Vec::with_capacity(1);
+        self.submit_each(vec![write], ids, &mut decided).await?;
+        Ok(decided.pop().expect("each write has an outcome"))
     }
 
     /// Like [`Table::decide`] for independent writes, batched in order. After an error, some may have been written.
     pub async fn decide_many(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<Decided>> {
         writes.iter().try_for_each(|write| self.check_size(write))?;
-        let (decided, done) = self.submit_each(writes, &[]).await;
-        done.map(|()| decided)
+        let mut decided = Vec::with_capacity(writes.len());
+        self.submit_each(writes, &[], &mut decided).await?;
+        Ok(decided)
     }
 
-    /// Like [`Table::decide_many`], with optional ids and without the size check. Returns the leading writes that have
-    /// an outcome, and the error that stopped the rest.
+    /// Like [`Table::decide_many`], with optional ids and without the size check. Adds the outcomes to `decided`,
+    /// which must be empty. After an error it has those of the leading writes.
     pub(crate) async fn submit_each(
         self: &Arc<Self>,
         mut writes: Vec<Write>,
         ids: &[WriteId],
-    ) -> (Vec<Decided>, Result<()>) {
-        let mut decided = Vec::with_capacity(writes.len());
-        if let Err(error) = self.load_ledger(ids).await {
-            return (decided, Err(error));
-        }
-        if let Err(error) = self.precheck_writes(&writes).await {
-            return (decided, Err(error));
-        }
+        decided: &mut Vec<Decided>,
+    ) -> Result<()> {
+        self.load_ledger(ids).await?;
+        self.precheck_writes(&writes).await?;
         while !writes.is_empty() {
             let rest = writes.split_off(count_fitting_in_batch(writes.iter().map(Write::size)));
             loop {
-                let ids = ids.iter().skip(decided.len()).take(writes.len()).copied().collect();
-                let submitted = match self.get_clearance(&writes).await {
-                    Ok(clearance) => {
-                        let queued =
-                            QueuedWrites::new(self, writes.clone(), None).with_ids_and_clearance(ids, clearance);
-                        self.submit_batched(queued, Batching::Shared).await
-                    }
-                    Err(error) => Err(Blocked::Failed(error)),
-                };
-                match submitted {
+                let clearance = self.get_clearance(&writes).await?;
+                let mut queued = QueuedWrites::new(self, writes.clone(), None);
+                queued.ids.extend(ids.iter().skip(decided.len()).take(writes.len()));
+                queued.unique.clearance = clearance;
+                match self.submit_batched(queued, Batching::Shared).await {
                     Ok(more) => break decided.extend(more),
-                    Err(blocked) => {
-                        let waited = match self.await_retry(blocked).await {
-                            Ok(()) => self.precheck_writes(&writes).await,
-                            late => late,
-                        };
-                        if let Err(error) = waited {
-                            return (decided, Err(error));
-                        }
-                    }
+                    Err(blocked) => self.await_retry(blocked).await?,
                 }
+                self.precheck_writes(&writes).await?;
             }
             writes = rest;
         }
-        (decided, Ok(()))
+        Ok(())
     }
 
     /// Appends the writes atomically, or none if a precondition or the read set fails. Each key may appear once.
@@ -131,8 +116,8 @@ impl Table {
         loop {
             self.precheck_phantoms(&read_set.searches).await?;
             let clearance = self.get_clearance(&writes).await?;
-            let queued = QueuedWrites::new(self, writes.clone(), Some(read_set.clone()))
-                .with_ids_and_clearance(read_set.ids.clone(), clearance);
+            let mut queued = QueuedWrites::new(self, writes.clone(), Some(read_set.clone()));
+            queued.unique.clearance = clearance;
             match self.submit_batched(queued, batching).await {
                 Ok(decided) => return Ok(decided),
                 Err(blocked) => self.await_retry(blocked).await?,
@@ -143,7 +128,7 @@ impl Table {
 
     /// Submits writes if that needs no waiting, and returns whether it did.
     pub(crate) fn try_submit(&self, writes: Vec<Write>) -> bool {
-        self.uniques.why_blocked().is_none() && self.submit(writes, None).is_ok()
+        self.uniques.why_blocked().is_none() && self.submit(writes).is_ok()
     }
 
     /// Appends the locked rows of a committed multi-partition transaction. Returns the outcome of the first row.

@@ -1,9 +1,8 @@
 //! Preconditions of writes, evaluated against the newest version of a row, including uncommitted records.
 
 use bytes::Bytes;
-use model::Error;
 
-use crate::store::{KeyHash, OnlyIf, Outcome, Write};
+use crate::store::{Blocked, KeyHash, OnlyIf, Outcome, Write};
 use crate::table::Table;
 
 impl Table {
@@ -29,9 +28,10 @@ impl Table {
     }
 
     /// Returns an error if memory is full and a write would insert a new key. The caller must hold the gate.
-    pub(crate) fn reject_inserts_if_full(&self, writes: &[Write]) -> Option<Error> {
+    pub(crate) fn check_memory_for_inserts(&self, writes: &[Write]) -> Result<(), Blocked> {
         let may_be_new = |write: &&Write| write.value.is_some() && is_met(write.only_if, None);
         self.reject_new_keys_if_full(writes.iter().filter(may_be_new).map(|write| &write.key))
+            .map_or(Ok(()), |full| Err(Blocked::Failed(full)))
     }
 
     /// The outcomes of validated reads and writes, with placeholder offsets. The caller must hold the gate.

@@ -9,12 +9,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::{AsStored, Error, Matcher, PredicateRead, Ranking, Result, Revision, Shape, Values};
 use storage::planted::Bug;
-use storage::record_batch::Records;
 
 use crate::runtime::yield_now;
-use crate::store::{
-    Blocked, PendingRecord, Predicate, PredicateReads, for_each_batch, key_text, read_up_to, unavailable,
-};
+use crate::store::{Blocked, PendingRecord, Predicate, PredicateReads, for_each_batch, key_text, read_up_to};
 use crate::table::Table;
 
 /// How long validation tries to catch up with concurrent writers.
@@ -69,7 +66,7 @@ impl Table {
             return Ok(());
         }
         let started = Instant::now();
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         let end = self.applied_offset();
         while self.scan_for_phantoms(searches, end)? {
             if started.elapsed() > VALIDATION_TIMEOUT {
@@ -143,8 +140,8 @@ impl Table {
             if header.attributes.is_control() || header.base_offset >= end {
                 return Ok(());
             }
-            for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
-                let record = record.map_err(unavailable)?;
+            for record in self.records(batch)? {
+                let record = record?;
                 let (Some(key), Some(value)) = (&record.key, &record.value) else {
                     continue;
                 };

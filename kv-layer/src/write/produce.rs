@@ -111,18 +111,9 @@ impl Table {
         }
         let appended = append(epoch);
         match &appended {
-            Ok(Append::Written(written)) => assert!(
-                written.start.offset == base,
-                "the window expects the batch at {base} of {}, and it is at {}",
-                self.partition,
-                written.start.offset
-            ),
+            Ok(Append::Written(written)) => self.assert_appended_at(written, base),
             // Nothing was written.
-            Ok(Append::Duplicate { .. }) | Err(_) => {
-                let mut pending = self.pending.lock();
-                replaced.into_iter().rev().for_each(|before| pending.roll_back(before));
-                self.uniques.roll_back(base);
-            }
+            Ok(Append::Duplicate { .. }) | Err(_) => self.roll_back_pending(replaced, base),
         }
         if records.is_err() {
             self.tracked_from.store(self.reader.end_offset(), Ordering::Release);
@@ -140,8 +131,7 @@ impl Table {
             participant.admit_producer()?;
         }
         if self.locks.any_locked() && !Bug::HeldRowWritten.is_planted() {
-            let keys = rows().filter_map(|record| record.key.as_ref());
-            match self.locks.find_lock(keys.map(|key| self.keydir.hash(key))) {
+            match self.find_row_lock(rows().filter_map(|record| record.key.as_ref())) {
                 Some(lock) => return Err(lock.producer_error()),
                 None if records.is_ok() => {}
                 None => return Err(AppendError::Held),

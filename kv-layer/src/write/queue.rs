@@ -10,15 +10,13 @@ use std::sync::atomic::Ordering;
 use model::Error;
 
 use crate::runtime::yield_now;
-use crate::store::{Batching, Blocked, CancelGuard, Decided, QueuedWrites, ReadSet, Write};
+use crate::store::{Batching, Blocked, CancelGuard, Decided, QueuedWrites, Write};
 use crate::table::Table;
 
 impl Table {
     /// Validates and appends writes, together with all that are queued.
-    pub(super) fn submit(&self, writes: Vec<Write>, read_set: Option<ReadSet>) -> Result<Vec<Decided>, Blocked> {
-        let ids = read_set.as_ref().map(|set| set.ids.clone());
-        let queued = QueuedWrites::new(self, writes, read_set).with_ids_and_clearance(ids.unwrap_or_default(), None);
-        self.process_queue(&self.queue.push(queued))
+    pub(super) fn submit(&self, writes: Vec<Write>) -> Result<Vec<Decided>, Blocked> {
+        self.process_queue(&self.queue.push(QueuedWrites::new(self, writes, None)))
     }
 
     /// As [`Table::submit`], for a writer that can yield.

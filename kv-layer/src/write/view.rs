@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Error, Result};
+use model::Result;
 
 use crate::store::Decided;
 use crate::table::Table;
@@ -13,8 +13,7 @@ impl Table {
     /// needs free memory. Pass the result to [`Table::settled`].
     pub async fn append_to_view(self: &Arc<Self>, batch: &Bytes, epoch: i32, end: i64, grows: bool) -> Result<Decided> {
         assert!(self.is_view, "{} is not a view", self.partition);
-        let room = self.node.check_room(&self.partition);
-        room.map_err(|full| Error::Full(full.to_string()))?;
+        self.check_disk_space()?;
         if grows && self.memory().is_full() {
             return Err(self.memory().full_error());
         }

@@ -23,31 +23,26 @@ const KIND_ROW_WITH_EXPIRY: u16 = 2;
 const KIND_SKIPPED: u16 = 3;
 const KIND_ROW_WITH_TTL: u16 = 4;
 
-/// Encodes a record's entry in a key list.
-pub(crate) struct KeyListEntry;
-
-impl KeyListEntry {
-    /// Appends a record's entry to `out`.
-    pub(crate) fn write(hash: KeyHash, location: Location, record: RecordKind, out: &mut Vec<u8>) {
-        let kind = match record {
-            RecordKind::Tombstone => KIND_TOMBSTONE,
-            RecordKind::Skipped(_) => KIND_SKIPPED,
-            RecordKind::Row(None) => KIND_ROW,
-            RecordKind::Row(Some(_)) => KIND_ROW_WITH_EXPIRY,
-            RecordKind::RowWithTtl(_) => KIND_ROW_WITH_TTL,
-        };
-        let Slot([low, offset, bytes], checksum) = match record {
-            RecordKind::Skipped(reason) => Slot::for_skipped_record(hash, location.offset, reason),
-            _ => Slot::new(hash, location),
-        };
-        let mut put = |words: [u64; 3]| {
-            words.iter().for_each(|word| out.extend(word.to_le_bytes()));
-            out.extend(checksum.to_le_bytes());
-        };
-        put([low, offset, bytes & !(0xffff << 48) | u64::from(kind) << 48]);
-        if let RecordKind::Row(Some(time_ms)) | RecordKind::RowWithTtl(time_ms) = record {
-            put([time_ms as u64, 0, 0]);
-        }
+/// Appends a record's entry to `out`.
+pub(crate) fn encode_key_entry(hash: KeyHash, location: Location, record: RecordKind, out: &mut Vec<u8>) {
+    let kind = match record {
+        RecordKind::Tombstone => KIND_TOMBSTONE,
+        RecordKind::Skipped(_) => KIND_SKIPPED,
+        RecordKind::Row(None) => KIND_ROW,
+        RecordKind::Row(Some(_)) => KIND_ROW_WITH_EXPIRY,
+        RecordKind::RowWithTtl(_) => KIND_ROW_WITH_TTL,
+    };
+    let Slot([low, offset, bytes], checksum) = match record {
+        RecordKind::Skipped(reason) => Slot::for_skipped_record(hash, location.offset, reason),
+        _ => Slot::new(hash, location),
+    };
+    let mut put = |words: [u64; 3]| {
+        words.iter().for_each(|word| out.extend(word.to_le_bytes()));
+        out.extend(checksum.to_le_bytes());
+    };
+    put([low, offset, bytes & !(0xffff << 48) | u64::from(kind) << 48]);
+    if let RecordKind::Row(Some(time_ms)) | RecordKind::RowWithTtl(time_ms) = record {
+        put([time_ms as u64, 0, 0]);
     }
 }
 

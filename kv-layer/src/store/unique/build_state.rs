@@ -43,10 +43,4 @@ impl DuplicateScan {
         task.not_before = 0;
         self.state.send_replace(UniqueState::Checked);
     }
-
-    /// Wakes the waiters after the index was dropped.
-    pub(crate) fn cancel(&self) {
-        self.state
-            .send_replace(UniqueState::Failed("the index was dropped".into()));
-    }
 }

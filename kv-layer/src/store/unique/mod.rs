@@ -123,12 +123,20 @@ impl Constraint {
         }
     }
 
-    /// Whether a row has too many values to index.
-    pub(crate) fn has_too_many_values(&self, value: &[u8]) -> bool {
+    /// Whether this is one of a row's unique values. The index entry for a missing field is not.
+    pub(crate) fn has_value(&self, row: &[u8], value: &[u8]) -> bool {
+        self.extract_unique_values(row).iter().flatten().any(|it| it == value)
+    }
+
+    /// Rejects a row that has too many values to index.
+    pub(crate) fn check_value_count(&self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         // Several lists produce their cross product.
         let has_lists = || value.iter().filter(|byte| **byte == b'[').nth(1).is_some();
         let may_have = value.len() >= SMALL_ROW_BYTES || self.index.fields().len() > 1 && has_lists();
-        may_have && self.extract_unique_values(value).is_none()
+        match may_have && self.extract_unique_values(value).is_none() {
+            true => Err(self.too_many_values_error(key)),
+            false => Ok(()),
+        }
     }
 
     pub(crate) fn is_enforced(&self) -> bool {
@@ -156,6 +164,18 @@ pub(crate) struct UniqueKeys {
     pub(crate) rows: Vec<RowUniqueValues>,
     /// The other partitions' responses about these values.
     pub(crate) clearance: Option<Arc<UniquenessClearance>>,
+}
+
+impl UniqueKeys {
+    /// The enforced constraints, each with its position in a row's values.
+    pub(crate) fn enforced(&self) -> impl Iterator<Item = (usize, &Arc<Constraint>)> {
+        self.constraints.iter().enumerate().filter(|(_, it)| it.is_enforced())
+    }
+
+    /// The values of all rows for the constraint at this position.
+    pub(crate) fn values_at(&self, position: usize) -> impl Iterator<Item = &Vec<u8>> {
+        self.rows.iter().filter_map(move |row| row.get(position)).flatten()
+    }
 }
 
 /// The unique values of one row, per constraint.
@@ -224,26 +244,21 @@ impl Constraints {
 
     /// Unlocks a transaction's values after it has written its rows or aborted.
     pub(crate) fn release(&self, lock: &Arc<Lock>) {
-        self.0
-            .load()
-            .iter()
-            .for_each(|constraint| constraint.claims.lock().release(lock));
+        self.update_claims(|claims| claims.release(lock));
     }
 
     /// Drops the claims from this offset on, after a failed append. The caller must hold the gate.
     pub(crate) fn roll_back(&self, from: i64) {
-        self.0
-            .load()
-            .iter()
-            .for_each(|constraint| constraint.claims.lock().roll_back(from));
+        self.update_claims(|claims| claims.roll_back(from));
     }
 
     /// Drops the claims below `applied`, which the indexes now cover.
     pub(crate) fn remove_applied(&self, applied: i64) {
-        self.0
-            .load()
-            .iter()
-            .for_each(|constraint| constraint.claims.lock().remove_applied(applied));
+        self.update_claims(|claims| claims.remove_applied(applied));
+    }
+
+    fn update_claims(&self, update: impl Fn(&mut Claims)) {
+        self.0.load().iter().for_each(|it| update(&mut it.claims.lock()));
     }
 
     /// Drops all claims and restarts each constraint's build, because other leaders may have enforced other

@@ -23,18 +23,9 @@ impl Table {
     /// Reads the next live entries from `from` atomically, at most two per value. Also returns where to continue.
     pub(crate) fn next_entries(&self, kind: &IndexKind, from: &[u8]) -> (Vec<ValueEntry>, Option<Vec<u8>>) {
         let now_ms = self.now_ms();
-        let is_expired = |hash, offset| {
-            self.expiries
-                .get(hash, offset)
-                .is_some_and(|expiry_ms| expiry_ms <= now_ms)
-        };
         let (mut found, mut next) = (Vec::<ValueEntry>::new(), None);
-        let list = self.indexes.list.read();
-        let Some(index) = list.iter().find(|index| index.definition.kind == *kind) else {
-            return (found, next);
-        };
-        index.blocks.scan(from, &[u8::MAX], |entry, offset| {
-            if live_key(&self.keydir, entry, offset).is_none_or(|hash| is_expired(hash, offset)) {
+        self.scan_index(kind, from, &[u8::MAX], |entry, offset| {
+            if self.unexpired_key(entry, offset, now_ms).is_none() {
                 return true;
             }
             let value = entry[..entry.len() - HASH_LEN].to_vec();
@@ -53,32 +44,20 @@ impl Table {
     /// The key hash and offset of all entries with exactly this value, including stale ones.
     pub(crate) fn entries_of(&self, kind: &IndexKind, value: &[u8]) -> Vec<(KeyHash, i64)> {
         let (mut found, range) = (Vec::new(), encode::beginning_with(value.to_vec()));
-        let list = self.indexes.list.read();
-        if let Some(index) = list.iter().find(|index| index.definition.kind == *kind) {
-            index.blocks.scan(&range.start, &range.end, |entry, offset| {
-                let hash = entry.strip_prefix(value).and_then(|hash| hash.try_into().ok());
-                found.extend(hash.map(|hash| (KeyHash::from_bytes(hash), offset)));
-                true
-            });
-        }
+        self.scan_index(kind, &range.start, &range.end, |entry, offset| {
+            let hash = entry.strip_prefix(value).and_then(|hash| hash.try_into().ok());
+            found.extend(hash.map(|hash| (KeyHash::from_bytes(hash), offset)));
+            true
+        });
         found
     }
 
     /// Returns the next duplicate value from `from` on, or where to continue. Both are `None` at the end.
     pub(crate) fn next_duplicate(&self, kind: &IndexKind, from: &[u8]) -> (Option<Duplicate>, Option<Vec<u8>>) {
         let now_ms = self.now_ms();
-        let is_expired = |hash, offset| {
-            self.expiries
-                .get(hash, offset)
-                .is_some_and(|expiry_ms| expiry_ms <= now_ms)
-        };
         let (mut value, mut row, mut checked) = (Vec::new(), None, 0);
         let (mut found, mut next) = (None, None);
-        let list = self.indexes.list.read();
-        let Some(index) = list.iter().find(|index| index.definition.kind == *kind) else {
-            return (None, None);
-        };
-        index.blocks.scan(from, &[u8::MAX], |entry, offset| {
+        self.scan_index(kind, from, &[u8::MAX], |entry, offset| {
             let current = &entry[..entry.len() - HASH_LEN];
             if current != value {
                 if checked >= KEYS_PER_STEP {
@@ -88,7 +67,7 @@ impl Table {
                 (value, row) = (current.to_vec(), None);
             }
             checked += 1;
-            let live = live_key(&self.keydir, entry, offset).filter(|hash| !is_expired(*hash, offset));
+            let live = self.unexpired_key(entry, offset, now_ms);
             let Some(hash) = live else { return true };
             let Some(first) = row.replace((hash, offset)) else {
                 return true;
@@ -97,5 +76,20 @@ impl Table {
             false
         });
         (found.map(|rows| Duplicate { value, rows }), next)
+    }
+
+    /// Visits the entries of an index, if it exists, in `from..end` until `visit` returns `false`.
+    fn scan_index(&self, kind: &IndexKind, from: &[u8], end: &[u8], visit: impl FnMut(&[u8], i64) -> bool) {
+        let list = self.indexes.list.read();
+        if let Some(index) = list.iter().find(|index| index.definition.kind == *kind) {
+            index.blocks.scan(from, end, visit);
+        }
+    }
+
+    /// The key of an entry, unless the entry is stale or its row has expired.
+    fn unexpired_key(&self, entry: &[u8], offset: i64, now_ms: i64) -> Option<KeyHash> {
+        let hash = live_key(&self.keydir, entry, offset)?;
+        let expiry_ms = self.expiries.get(hash, offset);
+        expiry_ms.is_none_or(|expiry_ms| expiry_ms > now_ms).then_some(hash)
     }
 }

@@ -32,7 +32,7 @@ impl Table {
     /// The rows whose displayed keys have `prefix` and sort after `after`. The first walk builds the key index.
     pub async fn walk(self: &Arc<Self>, prefix: &[u8], after: Option<&[u8]>) -> Result<Walk> {
         let is_indexed = self.try_build_index(&IndexKind::Keys).await?;
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         let keys = &self.layout.keys;
         let after = after.map(|after| keys.place(after));
         let mut walk = Walk {

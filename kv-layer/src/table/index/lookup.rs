@@ -64,7 +64,7 @@ impl Table {
     ) -> Result<Search> {
         let kind = IndexKind::for_index_fields(kind);
         let mut is_indexed = self.try_build_index(&kind).await?;
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         if is_indexed && let Err(error) = self.reindex_catch_all(&kind).await {
             // The index may have been evicted meanwhile.
             is_indexed = self.check_rebuild_delay(&kind).is_ok();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::{Error, Result};
 
-use super::{CATCH_ALL_PREFIX, IndexDefinition, catch_all_range, live_key};
+use super::{CATCH_ALL_PREFIX, IndexDefinition, catch_all_range};
 use crate::runtime::yield_now;
 use crate::store::{IndexKind, KeyHash};
 use crate::table::Table;
@@ -41,7 +41,7 @@ impl Table {
         let entries = definition.entries(&self.layout.keys, hash, &row.key, &row.value);
         let catch_all = [CATCH_ALL_PREFIX, &hash.to_bytes()[..]].concat();
         let mut list = self.indexes.list.write();
-        let index = list.iter_mut().find(|index| Arc::ptr_eq(&index.definition, definition));
+        let index = list.iter_mut().find(|index| index.is(definition));
         let Some(index) = index.filter(|_| !entries.contains(&catch_all) && self.keydir.is_latest(hash, row.offset))
         else {
             return Ok(());
@@ -51,9 +51,7 @@ impl Table {
         }
         // A different offset makes the entry stale. Any later record of the key has at least this offset.
         index.blocks.put(&catch_all, row.offset + 1);
-        index.blocks.add_sweep_debt(2 * (entries.len() + 1));
-        let is_live = |entry: &[u8], offset| live_key(&self.keydir, entry, offset).is_some();
-        index.blocks.sweep_stale_entries(is_live);
+        index.sweep(&self.keydir, entries.len() + 1);
         Ok(())
     }
 }

@@ -23,14 +23,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
-use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
-use storage::record_batch::Records;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::Table;
-use crate::store::{
-    HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, has_schema_header, indexes_of, unavailable,
-};
+use crate::runtime::spawn_error;
+use crate::store::{HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, has_schema_header, indexes_of};
 use blocks::Blocks;
 use saved::SavedIndexes;
 use text::TextIndexes;
@@ -68,6 +66,24 @@ struct Index {
     blocks: Blocks,
     /// `None` while the index is being built.
     built: watch::Sender<Option<Result<()>>>,
+}
+
+impl Index {
+    /// Compares by identity, because an index of the same kind may have been dropped and added again.
+    fn is(&self, definition: &Arc<IndexDefinition>) -> bool {
+        Arc::ptr_eq(&self.definition, definition)
+    }
+
+    fn is_built(&self) -> bool {
+        matches!(*self.built.borrow(), Some(Ok(())))
+    }
+
+    /// Drops stale entries, after `changes` entries were added or became stale.
+    fn sweep(&mut self, keydir: &Keydir, changes: usize) {
+        self.blocks.add_sweep_debt(2 * changes);
+        let is_live = |entry: &[u8], offset| live_key(keydir, entry, offset).is_some();
+        self.blocks.sweep_stale_entries(is_live);
+    }
 }
 
 /// Receives the result of an index build.
@@ -122,19 +138,6 @@ impl IndexDefinition {
     }
 }
 
-/// The index entries of one batch.
-pub(crate) struct IndexUpdate {
-    rows: Vec<IndexedRow>,
-    tombstones: usize,
-}
-
-struct IndexedRow {
-    hash: KeyHash,
-    offset: i64,
-    /// The row's entries, per index.
-    entries: Vec<Vec<Vec<u8>>>,
-}
-
 impl Indexes {
     pub(crate) fn has_any(&self) -> bool {
         self.has_any.load(Ordering::Acquire)
@@ -149,68 +152,6 @@ impl Indexes {
     fn definitions(&self) -> Vec<Arc<IndexDefinition>> {
         self.list.read().iter().map(|index| index.definition.clone()).collect()
     }
-
-    /// Computes the index entries of a batch, without the write lock.
-    pub(crate) fn prepare_update(
-        &self,
-        keydir: &Keydir,
-        keys: &KeyFormat,
-        batch: &Bytes,
-        max_decompressed: usize,
-    ) -> Result<IndexUpdate> {
-        let definitions = self.definitions();
-        let (mut rows, mut tombstones) = (Vec::new(), 0);
-        for record in Records::new(batch, max_decompressed).map_err(unavailable)? {
-            let record = record.map_err(unavailable)?;
-            match (&record.key, &record.value) {
-                (Some(key), Some(value)) => {
-                    let hash = keydir.hash(key);
-                    let entries = definitions
-                        .iter()
-                        .map(|definition| definition.entries(keys, hash, key, value));
-                    rows.push(IndexedRow {
-                        hash,
-                        offset: record.offset,
-                        entries: entries.collect(),
-                    });
-                }
-                (Some(_), None) => tombstones += 1,
-                (None, _) => {}
-            }
-        }
-        Ok(IndexUpdate { rows, tombstones })
-    }
-
-    /// Blocks queries while the keydir and the indexes are updated.
-    pub(crate) fn lock(&self) -> IndexGuard<'_> {
-        IndexGuard(self.list.write())
-    }
-}
-
-/// Exclusive access to the indexes while a batch is applied.
-pub(crate) struct IndexGuard<'i>(RwLockWriteGuard<'i, Vec<Index>>);
-
-impl IndexGuard<'_> {
-    /// Adds the entries of rows that the keydir already has.
-    pub(crate) fn apply(&mut self, keydir: &Keydir, update: IndexUpdate) {
-        for IndexedRow { hash, offset, entries } in update.rows {
-            // A later record in the same batch may have overwritten the row.
-            if keydir.is_latest(hash, offset) {
-                for (index, entries) in self.0.iter_mut().zip(entries) {
-                    for entry in &entries {
-                        if index.blocks.put(entry, offset) {
-                            index.blocks.add_sweep_debt(2);
-                        }
-                    }
-                }
-            }
-        }
-        for index in self.0.iter_mut() {
-            index.blocks.add_sweep_debt(2 * update.tombstones);
-            let is_live = |entry: &[u8], offset| live_key(keydir, entry, offset).is_some();
-            index.blocks.sweep_stale_entries(is_live);
-        }
-    }
 }
 
 /// The key of an entry, unless the entry is stale.
@@ -220,6 +161,39 @@ fn live_key(keydir: &Keydir, entry: &[u8], offset: i64) -> Option<KeyHash> {
 }
 
 impl Table {
+    /// Applies a batch to the keydir and the indexes. Queries are blocked only after its entries have been computed.
+    pub(super) fn apply_indexed(&self, batch: &Bytes, update_keydir: impl FnOnce() -> Result<()>) -> Result<()> {
+        let definitions = self.indexes.definitions();
+        let (mut rows, mut tombstones) = (Vec::new(), 0);
+        for record in self.records(batch)? {
+            let record = record?;
+            match (&record.key, &record.value) {
+                (Some(key), Some(value)) => {
+                    let (keys, hash) = (&self.layout.keys, self.keydir.hash(key));
+                    let per_index = definitions.iter().map(|it| it.entries(keys, hash, key, value));
+                    rows.push((hash, record.offset, Vec::from_iter(per_index)));
+                }
+                (Some(_), None) => tombstones += 1,
+                (None, _) => {}
+            }
+        }
+        let mut list = self.indexes.list.write();
+        update_keydir()?;
+        // A later record in the same batch may have overwritten a row.
+        rows.retain(|(hash, offset, _)| self.keydir.is_latest(*hash, *offset));
+        for (_, offset, per_index) in rows {
+            for (index, entries) in list.iter_mut().zip(per_index) {
+                for entry in &entries {
+                    if index.blocks.put(entry, offset) {
+                        index.blocks.add_sweep_debt(2);
+                    }
+                }
+            }
+        }
+        list.iter_mut().for_each(|index| index.sweep(&self.keydir, tombstones));
+        Ok(())
+    }
+
     /// Waits until an index is ready, and builds it if necessary.
     pub(crate) async fn build_index(self: &Arc<Self>, kind: &IndexKind) -> Result<()> {
         let (mut built, to_build) = self.begin_index_build(kind)?;
@@ -231,8 +205,7 @@ impl Table {
                 table.finish_index_build(&defined, filled.unwrap_or_else(panicked));
             };
             if let Err(error) = self.spawn_long_task("weir-index", Box::pin(build)) {
-                let error = Error::Unavailable(format!("cannot start a thread: {error}"));
-                self.finish_index_build(&definition, Err(error));
+                self.finish_index_build(&definition, Err(spawn_error(error)));
             }
         }
         let built = built.wait_for(Option::is_some).await.map(|built| built.clone());
@@ -308,15 +281,7 @@ impl Table {
         if let Some(built) = find(&list) {
             return Ok((built, None));
         }
-        // The index may have just been added to the metadata.
-        let is_declared = || {
-            let known = indexes_of(&self.node.image(), &self.partition.topic);
-            known.iter().any(|index| IndexKind::for_index_fields(index) == *kind)
-        };
-        if self.indexes.is_dropped(kind) && !is_declared() {
-            return Err(index_dropped_error(kind));
-        }
-        self.check_rebuild_delay(kind)?;
+        self.check_buildable(kind)?;
         let (sender, built) = watch::channel(None);
         let definition = Arc::new(IndexDefinition {
             codec: self.schema_codec().filter(|_| *kind != IndexKind::Keys),
@@ -332,6 +297,19 @@ impl Table {
         Ok((built, Some(definition)))
     }
 
+    /// Fails if an index was dropped, or was evicted too recently.
+    fn check_buildable(&self, kind: &IndexKind) -> Result<()> {
+        // The index may have just been added to the metadata.
+        let is_declared = || {
+            let known = indexes_of(&self.node.image(), &self.partition.topic);
+            known.iter().any(|index| IndexKind::for_index_fields(index) == *kind)
+        };
+        if self.indexes.is_dropped(kind) && !is_declared() {
+            return Err(index_dropped_error(kind));
+        }
+        self.check_rebuild_delay(kind)
+    }
+
     /// Reports the result of a build to its waiters. A failed index is removed, so that the build can be retried.
     fn finish_index_build(&self, definition: &Arc<IndexDefinition>, result: Result<()>) {
         if result.is_err() {
@@ -339,7 +317,7 @@ impl Table {
         }
         let _applying = self.applying.lock();
         let list = self.indexes.list.write();
-        if let Some(index) = list.iter().find(|index| Arc::ptr_eq(&index.definition, definition)) {
+        if let Some(index) = list.iter().find(|index| index.is(definition)) {
             index.built.send_replace(Some(Ok(())));
         }
     }
@@ -348,7 +326,7 @@ impl Table {
     fn remove_index(&self, definition: &Arc<IndexDefinition>, reason: impl FnOnce() -> Option<Error>) {
         let applying = self.applying.lock();
         let mut list = self.indexes.list.write();
-        let position = list.iter().position(|index| Arc::ptr_eq(&index.definition, definition));
+        let position = list.iter().position(|index| index.is(definition));
         let Some(position) = position else { return };
         let Some(error) = reason() else { return };
         let Index { blocks, built, .. } = list.remove(position);
@@ -389,7 +367,7 @@ impl Table {
             ));
         }
         let mut list = self.indexes.list.write();
-        let index = list.iter_mut().find(|index| Arc::ptr_eq(&index.definition, definition));
+        let index = list.iter_mut().find(|index| index.is(definition));
         let Some(index) = index else { return Ok(false) };
         for (offset, entries) in &batch {
             // If the row was overwritten meanwhile, its new entries exist already, and these are stale.
@@ -416,7 +394,7 @@ impl Table {
         let list = self.indexes.list.read();
         let index = list.iter().find(|index| index.definition.kind == *kind);
         // A dropped index may be in the middle of a rebuild.
-        let index = index.filter(|index| matches!(*index.built.borrow(), Some(Ok(()))));
+        let index = index.filter(|index| index.is_built());
         let index = index.ok_or_else(|| index_dropped_error(kind))?;
         self.mark_index_used(&index.definition.used_ms);
         let visit = |entry: &[u8], offset| {

@@ -6,11 +6,12 @@
 //! footer   `Identity` │ `Coverage` │ u32 blocks │ u64 checksum of index and footer │ magic
 //! ```
 //!
-//! An entry has 28 bytes ([`crate::store::KeyListEntry`]); numbers are little-endian. Invariant: a list is used only if
+//! An entry has 28 bytes ([`crate::store::encode_key_entry`]); numbers are little-endian. Invariant: a list is used only if
 //! the segment is the one that it was built from, and each section only if its checksum matches.
 
 use std::sync::Arc;
 
+use bytes::{Buf, BufMut};
 use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{KEYS, LogFiles, Segment};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
@@ -38,11 +39,9 @@ impl KeyListFingerprint {
         let (secret, layout) = bytes.split_at_mut(SECRET_LEN);
         secret.copy_from_slice(table.keydir.secret());
         let mut input = table.layout.to_string().into_bytes();
-        input.extend_from_slice(if table.expiries.tracks_write_times() {
-            b" with times"
-        } else {
-            b""
-        });
+        if table.expiries.tracks_write_times() {
+            input.extend_from_slice(b" with times");
+        }
         input.extend(aborted.iter().flat_map(|aborted| aborted.last_offset.to_le_bytes()));
         layout.copy_from_slice(&checksum(&input).to_le_bytes());
         KeyListFingerprint(bytes)
@@ -63,29 +62,24 @@ pub(super) struct SegmentCoverage {
 }
 
 impl SegmentCoverage {
-    fn encode(&self) -> [u8; COVERAGE_ENCODED_LEN] {
-        let mut bytes = Vec::with_capacity(COVERAGE_ENCODED_LEN);
-        bytes.extend(self.base.to_le_bytes());
-        bytes.extend(self.size.to_le_bytes());
-        bytes.extend(self.next_offset.to_le_bytes());
-        bytes.extend(
-            self.stamps
-                .map_or(0, |stamps| 1 << 32 | u64::from(stamps))
-                .to_le_bytes(),
-        );
-        bytes.extend(self.last.encode());
-        bytes.resize(COVERAGE_ENCODED_LEN, 0);
-        bytes.try_into().expect("it was given that length")
+    fn encode(&self, out: &mut Vec<u8>) {
+        let end = out.len() + COVERAGE_ENCODED_LEN;
+        out.put_i64_le(self.base);
+        out.put_u64_le(self.size);
+        out.put_i64_le(self.next_offset);
+        out.put_u64_le(self.stamps.map_or(0, |stamps| 1 << 32 | u64::from(stamps)));
+        self.last.encode(out);
+        out.resize(end, 0);
     }
 
     fn decode(bytes: &[u8; COVERAGE_ENCODED_LEN]) -> Self {
-        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        let mut bytes = &bytes[..];
         SegmentCoverage {
-            base: number(0) as i64,
-            size: number(8),
-            next_offset: number(16) as i64,
-            stamps: (number(24) >> 32 != 0).then_some(number(24) as u32),
-            last: LastBatch::decode(bytes[32..32 + LastBatch::LEN].try_into().expect("of that length")),
+            base: bytes.get_i64_le(),
+            size: bytes.get_u64_le(),
+            next_offset: bytes.get_i64_le(),
+            stamps: Some(bytes.get_u64_le()).filter(|it| it >> 32 != 0).map(|it| it as u32),
+            last: LastBatch::decode(bytes),
         }
     }
 
@@ -153,9 +147,9 @@ impl KeyList {
         }
         let (mut blocks, mut position) = (Vec::new(), 0);
         for block in index[..index_len as usize].chunks_exact(SHARDS * SECTION_LEN) {
-            let section = |bytes: &[u8]| ShardSection {
-                entries: u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]),
-                checksum: u32::from_le_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]),
+            let section = |mut bytes: &[u8]| ShardSection {
+                entries: bytes.get_u32_le(),
+                checksum: bytes.get_u32_le(),
             };
             let sections: Vec<ShardSection> = block.chunks_exact(SECTION_LEN).map(section).collect();
             let entries: u64 = sections.iter().map(|section| u64::from(section.entries)).sum();
@@ -195,19 +189,16 @@ impl KeyList {
 }
 
 /// Encodes the count and checksum of a shard's entries in one block.
-pub(super) fn encode_section(entries: &[u8]) -> [u8; SECTION_LEN] {
-    let count = (entries.len() / KEY_ENTRY_LEN) as u32;
-    let mut section = [0; SECTION_LEN];
-    section[..4].copy_from_slice(&count.to_le_bytes());
-    section[4..].copy_from_slice(&(checksum(entries) as u32).to_le_bytes());
-    section
+pub(super) fn encode_section(entries: &[u8], index: &mut Vec<u8>) {
+    index.put_u32_le((entries.len() / KEY_ENTRY_LEN) as u32);
+    index.put_u32_le(checksum(entries) as u32);
 }
 
 /// Encodes the index and footer, which follow the blocks.
 pub(super) fn encode_trailer(mut index: Vec<u8>, identity: &KeyListFingerprint, covered: &SegmentCoverage) -> Vec<u8> {
     let blocks = (index.len() / (SHARDS * SECTION_LEN)) as u32;
     index.extend(identity.0);
-    index.extend(covered.encode());
+    covered.encode(&mut index);
     index.extend(blocks.to_le_bytes());
     let checksum = checksum(&index);
     index.extend(checksum.to_le_bytes());

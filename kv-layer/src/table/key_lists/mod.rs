@@ -7,7 +7,6 @@ mod file;
 mod write;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::thread::available_parallelism;
 
@@ -70,23 +69,23 @@ impl Table {
                 .map_or(limit, |next| next.base_offset())
                 .min(limit);
             let list = KeyList::open(self.reader.files(), segment);
+            // Compaction may have left a gap after the last batch.
+            let end_of = |list: &KeyList| match list.covered.size == segment.size() {
+                true => end,
+                false => list.covered.next_offset,
+            };
             let list = list.filter(|list| {
-                let is_whole = list.covered.size == segment.size();
-                let until = if is_whole { end } else { list.covered.next_offset };
-                let aborted = || self.reader.aborted_among(&segments, segment.base_offset(), until);
+                let aborted = || {
+                    self.reader
+                        .aborted_among(&segments, segment.base_offset(), end_of(list))
+                };
                 list.covered.next_offset <= limit
                     && aborted().is_ok_and(|aborted| list.identity == KeyListFingerprint::of(self, &aborted))
             });
             let covered = list.as_ref().map_or(0, |list| list.covered.size);
             if let Some(list) = list {
                 self.key_lists.lock().set_listed_bytes(segment, covered);
-                // Compaction may have left a gap after the last batch.
-                let to = if covered == segment.size() {
-                    end
-                } else {
-                    list.covered.next_offset
-                };
-                run.push((list, to));
+                run.push((end_of(&list), list));
             }
             if covered < segment.size() {
                 self.load_key_lists(std::mem::take(&mut run))?;
@@ -99,11 +98,11 @@ impl Table {
 
     /// Loads consecutive key lists, each given with its end offset. If one is corrupt, `applied` does not advance, and
     /// replaying the log overwrites the partial result.
-    fn load_key_lists(&self, run: Vec<(KeyList, i64)>) -> Result<()> {
-        let Some(&(_, end)) = run.last() else { return Ok(()) };
+    fn load_key_lists(&self, run: Vec<(i64, KeyList)>) -> Result<()> {
+        let Some(&(end, _)) = run.last() else { return Ok(()) };
         let _applying = self.applying.lock();
         let mut lists = Vec::with_capacity(run.len());
-        for (list, _) in run {
+        for (_, list) in run {
             let Some(file) = self.files.get_or_assign_number(list.segment.file()) else {
                 return Ok(());
             };
@@ -133,16 +132,13 @@ impl Table {
             }
             Ok(true)
         };
-        let is_intact = match threads {
-            1 => load(0)?,
-            _ => std::thread::scope(|scope| {
-                let others: Vec<_> = (1..threads).map(|first| scope.spawn(move || load(first))).collect();
-                let own = load(0);
-                let each = others.into_iter().map(|thread| thread.join().unwrap_or(Ok(false)));
-                each.chain([own])
-                    .try_fold(true, |all, one: Result<bool>| Ok(all & one?))
-            })?,
-        };
+        let is_intact = std::thread::scope(|scope| {
+            let others: Vec<_> = (1..threads).map(|first| scope.spawn(move || load(first))).collect();
+            let own = load(0);
+            let each = others.into_iter().map(|thread| thread.join().unwrap_or(Ok(false)));
+            each.chain([own])
+                .try_fold(true, |all, one: Result<bool>| Ok(all & one?))
+        })?;
         if is_intact {
             self.set_applied(end);
         } else {
@@ -210,9 +206,7 @@ impl Table {
                 .binary_search_by_key(&base, |segment| segment.base_offset())
                 .is_ok()
         };
-        let deleted: Vec<i64> = lists.listed.keys().copied().filter(|base| !exists(*base)).collect();
-        for base in deleted {
-            lists.listed.remove(&base);
+        for (base, _) in lists.listed.extract_if(|base, _| !exists(*base)) {
             self.remove_list(base);
         }
         let sealed = segments.iter().zip(segments.iter().skip(1));
@@ -241,9 +235,8 @@ impl Table {
     fn remove_list(&self, base: i64) {
         let files = self.reader.files();
         if let Some(_held) = files.hold() {
-            let path: PathBuf = files.path(base, KEYS);
             // A leftover file fails validation and is ignored.
-            let _ = files.disk.remove_file(&path);
+            let _ = files.disk.remove_file(&files.path(base, KEYS));
         }
     }
 }

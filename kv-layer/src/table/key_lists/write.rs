@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Error, Result};
+use model::Result;
 use storage::log::{KEYS, LogFiles, NewFile, Segment};
 use storage::planted::Bug;
 use storage::record_batch::BatchHeader;
@@ -10,8 +10,8 @@ use storage::txn_index::{Aborted, AbortedSet};
 
 use super::file::{KeyListFingerprint, SegmentCoverage, encode_section, encode_trailer};
 use crate::store::{
-    KEY_ENTRY_LEN, KeyListEntry, LastBatch, SHARDS, finish_file, for_each_batch, for_each_key, read_batches,
-    unavailable,
+    KEY_ENTRY_LEN, LastBatch, SHARDS, check_free_space, encode_key_entry, finish_file, for_each_batch, for_each_key,
+    read_batches, unavailable,
 };
 use crate::table::Table;
 
@@ -41,10 +41,7 @@ impl KeyListWriter {
         aborted: Vec<Aborted>,
     ) -> Result<KeyListWriter> {
         let base = segment.base_offset();
-        // Leave scarce disk space to the log.
-        if files.disk.free_bytes(&files.dir).map_err(unavailable)? < end {
-            return Err(Error::Full("the disk is nearly full".to_owned()));
-        }
+        check_free_space(files, end)?;
         Ok(KeyListWriter {
             segment: segment.clone(),
             end,
@@ -89,7 +86,7 @@ impl KeyListWriter {
                 let entries = &mut self.shards[hash.shard()];
                 let before = entries.len();
                 let kind = times.attach_write_time(table.classify_record(key, location.offset, value), location.offset);
-                KeyListEntry::write(hash, location, kind, entries);
+                encode_key_entry(hash, location, kind, entries);
                 self.entries += (entries.len() - before) / KEY_ENTRY_LEN;
             })
         })?;
@@ -102,7 +99,7 @@ impl KeyListWriter {
 
     fn end_block(&mut self) -> Result<()> {
         for entries in &mut self.shards {
-            self.index.extend(encode_section(entries));
+            encode_section(entries, &mut self.index);
             self.file.write(entries).map_err(unavailable)?;
             entries.clear();
         }

@@ -13,7 +13,8 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use storage::disk::DiskFile;
 
 use crate::store::{
-    FileLocation, Location, Memory, READ_BYTES, RecordKind, Reservation, for_each_batch, for_each_key, read_stable,
+    CachePriority, FileLocation, Location, Memory, READ_BYTES, RecordKind, Reservation, for_each_batch, for_each_key,
+    read_stable,
 };
 use crate::table::Table;
 
@@ -21,7 +22,7 @@ use crate::table::Table;
 const LENGTH_UNIT_BYTES: usize = 64;
 /// The memory per key, excluding its bytes and versions.
 const KEY_OVERHEAD: usize = 96;
-/// A history leaves `1 / RESERVE_DIVISOR` of the memory budget to writers.
+/// A history leaves this fraction of the memory budget to writers.
 const WRITER_MEMORY_RESERVE_DIVISOR: usize = 4;
 /// The number of keys that are read under one lock.
 const KEYS_PER_STEP: usize = 256;
@@ -124,11 +125,8 @@ impl History {
     }
 
     fn check_memory(&self, table: &Table) -> Result<()> {
-        let bound = self.memory.budget().bound();
-        match self.memory.budget().make_room(
-            bound / WRITER_MEMORY_RESERVE_DIVISOR,
-            crate::store::CachePriority::Implicit,
-        ) {
+        let (budget, bound) = (self.memory.budget(), self.memory.budget().bound());
+        match budget.make_room(bound / WRITER_MEMORY_RESERVE_DIVISOR, CachePriority::Implicit) {
             true => Ok(()),
             false => Err(Error::Unavailable(format!(
                 "not enough memory for the history of {}: raise weir.tables.memory.bytes ({bound}) or lower min.compaction.lag.ms",

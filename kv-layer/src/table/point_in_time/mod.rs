@@ -19,7 +19,7 @@ use storage::record_batch::BatchHeader;
 
 use super::Table;
 use crate::runtime::yield_now;
-use crate::store::{CachePriority, EvictableCache, Memory, Row, read_up_to, unavailable};
+use crate::store::{CachePriority, EvictableCache, Row, read_up_to, unavailable};
 use history::History;
 
 /// How far a requested time may be ahead of this node's clock, to allow for clock skew of the client.
@@ -29,21 +29,9 @@ const HISTORY_IDLE_TIMEOUT_MS: u64 = 300_000;
 /// How often one read rebuilds the history after compaction has replaced its files.
 const MAX_HISTORY_REBUILDS: usize = 8;
 
-/// A table's state for point-in-time reads.
-pub(crate) struct HistoryCache {
-    memory: Arc<Memory>,
-    /// The history, and the monotonic time of its last use.
-    history: Mutex<Option<(Arc<History>, u64)>>,
-}
-
-impl HistoryCache {
-    pub(crate) fn new(memory: &Arc<Memory>) -> Self {
-        HistoryCache {
-            memory: memory.clone(),
-            history: Mutex::default(),
-        }
-    }
-}
+/// A table's history, if it is built, and the monotonic time of its last use.
+#[derive(Default)]
+pub(crate) struct HistoryCache(Mutex<Option<(Arc<History>, u64)>>);
 
 /// A table at one point in time.
 #[derive(Clone)]
@@ -132,7 +120,7 @@ impl Table {
 
     /// Readers keep an evicted history until they finish.
     pub(crate) fn history_cache(self: &Arc<Self>) -> Option<EvictableCache> {
-        let (table, used_ms) = (self.clone(), self.history.history.lock().as_ref()?.1);
+        let (table, used_ms) = (self.clone(), self.history.0.lock().as_ref()?.1);
         Some(EvictableCache {
             priority: CachePriority::Implicit,
             idle_ms: self.node.clock().monotonic_ms().saturating_sub(used_ms),
@@ -141,7 +129,7 @@ impl Table {
     }
 
     fn discard_history(&self) {
-        let discarded = self.history.history.lock().take();
+        let discarded = self.history.0.lock().take();
         drop(discarded);
     }
 
@@ -150,7 +138,7 @@ impl Table {
         let is_stale = |(history, used_ms): &mut (Arc<History>, u64)| {
             self.node.clock().monotonic_ms() > *used_ms + HISTORY_IDLE_TIMEOUT_MS || history.is_outdated(self)
         };
-        let evicted = self.history.history.lock().take_if(is_stale);
+        let evicted = self.history.0.lock().take_if(is_stale);
         drop(evicted);
     }
 }
@@ -183,12 +171,12 @@ impl TableAsOf {
 
     /// Returns a history that covers all records of this snapshot.
     async fn history(&self) -> Result<Arc<History>> {
-        let (table, cache) = (&self.table, &self.table.history);
+        let table = &self.table;
         for _ in 0..MAX_HISTORY_REBUILDS {
             table.evict_history();
             let history = {
-                let mut cached = cache.history.lock();
-                let (history, used_ms) = cached.get_or_insert_with(|| (Arc::new(History::new(&cache.memory)), 0));
+                let mut cached = table.history.0.lock();
+                let (history, used_ms) = cached.get_or_insert_with(|| (Arc::new(History::new(table.memory())), 0));
                 *used_ms = table.node.clock().monotonic_ms();
                 history.clone()
             };

@@ -16,7 +16,7 @@ use model::{Error, Result};
 use storage::compression::Codec;
 use storage::disk::read_exact_at;
 use storage::log::Segment;
-use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Records, verify_crc};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, verify_crc};
 
 use crate::store::{EXPIRES_HEADER, LiveOffsets, RowBlock, RowRef, decompress_records, parse_expiry, unavailable};
 use crate::table::Table;
@@ -281,8 +281,8 @@ impl Table {
     /// The offsets of a batch's records that have expired, by `kv.ttl.ms` or by their own header.
     fn expired_offsets(&self, batch: &Bytes) -> Result<Vec<i64>> {
         let mut expired = Vec::new();
-        for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
-            let record = record.map_err(unavailable)?;
+        for record in self.records(batch)? {
+            let record = record?;
             if self.is_record_expired(&record) {
                 expired.push(record.offset);
             }

@@ -39,7 +39,7 @@ enum Reader {
 impl Table {
     /// Scans all rows. The scan sees everything that is committed now, and possibly later writes.
     pub fn scan(self: &Arc<Self>) -> Result<Scan> {
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         Ok(Scan {
             table: self.clone(),
             reader: Reader::NotStarted,

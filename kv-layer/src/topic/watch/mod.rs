@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Change, From, KvRow, Result, Revision, WatchPlace};
-use storage::record_batch::{BatchHeader, Record, Records};
+use storage::record_batch::Record;
 use tokio::sync::Notify;
 
-use crate::store::{EXPIRED_HEADER, expiry_of, read_stable, unavailable};
+use crate::store::{EXPIRED_HEADER, expiry_of, for_each_batch, read_stable};
 use crate::table::Table;
 
 pub use gathered::GatheredPlace;
@@ -304,21 +304,19 @@ impl WatchedPartition {
         if from < self.snapshot_end {
             table.apply_to(self.snapshot_end)?;
         }
-        let (mut changes, mut at, mut next) = (Vec::new(), 0, from);
-        while at < bytes.len() {
-            let header = BatchHeader::parse(&bytes[at..]).map_err(unavailable)?;
-            let end = (at + header.size()).min(bytes.len());
-            if !header.attributes.is_control() && aborted.of(&header).is_none() {
-                let batch = bytes.slice(at..end);
-                for record in Records::new(&batch, table.max_decompressed).map_err(unavailable)? {
-                    let record = record.map_err(unavailable)?;
+        let (mut changes, mut next) = (Vec::new(), from);
+        for_each_batch(&bytes, |_, header, batch| {
+            next = header.next_offset();
+            if !header.attributes.is_control() && aborted.of(header).is_none() {
+                for record in table.records(batch)? {
+                    let record = record?;
                     if record.offset >= from {
                         changes.extend(self.record_to_change(record, prefix));
                     }
                 }
             }
-            (at, next) = (end, header.next_offset());
-        }
+            Ok(())
+        })?;
         schema::decode(table, &mut changes)?;
         // Advance last, so that an error loses no change.
         self.next = next;
@@ -332,9 +330,9 @@ impl WatchedPartition {
         if !shown.starts_with(prefix) || (self.table.is_view && key == crate::store::VIEW_CHECKPOINT_KEY) {
             return None;
         }
-        if record.offset < self.snapshot_end {
-            let location = self.table.keydir.find(self.table.keydir.hash(&key));
-            location.filter(|location| location.offset == record.offset)?;
+        let keydir = &self.table.keydir;
+        if record.offset < self.snapshot_end && !keydir.is_latest(keydir.hash(&key), record.offset) {
+            return None;
         }
         let revision = Revision {
             partition: self.number,

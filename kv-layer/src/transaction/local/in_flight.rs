@@ -60,6 +60,12 @@ impl InFlightPart {
         }
     }
 
+    pub(super) fn unlock(&mut self) {
+        if let Some((table, lock)) = self.lock.take() {
+            table.release(&lock);
+        }
+    }
+
     /// Whether the rows are unwritten and no task is writing them.
     pub(super) fn needs_recovery(&self) -> bool {
         let lock = self.lock.as_ref();
@@ -75,10 +81,7 @@ impl InFlightPart {
     /// Marks the rows as unwritten if the partition failed before they were synced, so that recovery looks for them.
     fn reset_if_lost(&mut self) {
         let partition = self.partition.as_ref();
-        if partition.is_some_and(|partition| partition.leader_epoch().is_none())
-            && !self.is_synced()
-            && self.end.is_some()
-        {
+        if partition.is_some_and(|partition| partition.leader_epoch().is_none()) && !self.is_synced() {
             self.end = None;
         }
     }
@@ -144,9 +147,7 @@ impl InFlight {
     /// Removes a transaction that did not commit, and releases its locks.
     pub(super) fn abort(&mut self, id: u64) {
         let mut parts = self.commits.remove(&id).unwrap_or_default();
-        for (table, lock) in parts.iter_mut().filter_map(|part| part.lock.take()) {
-            table.release(&lock);
-        }
+        parts.iter_mut().for_each(InFlightPart::unlock);
         self.release_compaction_holds(parts);
     }
 }
@@ -197,9 +198,7 @@ impl LocalCoordinator {
         let parts = open.commits.get_mut(&id).into_iter().flatten();
         for part in parts.filter(|part| part.id == table.partition.id) {
             part.end = Some(end);
-            if let Some((table, lock)) = part.lock.take() {
-                table.release(&lock);
-            }
+            part.unlock();
         }
     }
 
@@ -212,11 +211,9 @@ impl LocalCoordinator {
     pub(crate) fn delete_synced_decisions(&self) {
         let mut open = self.txns.lock();
         let committed = self.log.reader.high_watermark().offset;
-        let (gone, deleted): (Vec<_>, Vec<_>) = std::mem::take(&mut open.deleted)
-            .into_iter()
-            .partition(|(end, _)| *end <= committed);
-        open.deleted = deleted;
-        open.release_compaction_holds(gone.into_iter().flat_map(|(_, parts)| parts).collect());
+        let gone = open.deleted.extract_if(.., |(end, _)| *end <= committed);
+        let gone = gone.flat_map(|(_, parts)| parts).collect();
+        open.release_compaction_holds(gone);
 
         open.commits
             .values_mut()

@@ -60,8 +60,7 @@ impl LocalCoordinator {
                 Validation::Prepared(results, lock) => break (results, lock),
             }
         };
-        let done = self.commit_prepared(&parts, &mut results, &lock).await;
-        match done {
+        match self.commit_prepared(&parts, &mut results, &lock).await {
             Ok(()) => lock.release(),
             Err(Failure::Aborted(error)) => {
                 parts.iter().for_each(|part| part.table.release(&lock));
@@ -153,7 +152,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
     let mut unique: Vec<_> = parts.iter().map(encode).collect();
     // Gates are always locked in this order.
     let _gates: Vec<_> = order.iter().map(|table| table.gate.lock()).collect();
-    let (mut results, mut is_refused) = (Vec::with_capacity(parts.len()), false);
+    let mut results = Vec::with_capacity(parts.len());
     let mut conflict = txn_values.duplicate();
     for (index, (part, unique)) in parts.iter().zip(&mut unique).enumerate() {
         if !part.table.serves() {
@@ -177,18 +176,14 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
             Err(blocked) => return Ok(Validation::Blocked(index, blocked)),
         }
         match part.validate(unique) {
-            Ok((is_refused_here, result)) => {
-                is_refused |= is_refused_here;
-                results.push(result);
-            }
+            Ok(result) => results.push(result),
             Err(blocked) => return Ok(Validation::Blocked(index, blocked)),
         }
     }
-    if let Some(conflict) = conflict {
+    if let Some(conflict) = &conflict {
         conflict.record_in_outcomes(&mut results[conflict.part].outcomes, parts[conflict.part].reads.len());
-        is_refused = true;
     }
-    if is_refused {
+    if conflict.is_some() || results.iter().any(|result| result.is_refused) {
         return Ok(Validation::Rejected(results));
     }
     let lock = Lock::new();

@@ -149,9 +149,7 @@ impl LocalCoordinator {
         for part in commits.flat_map(|(_, parts)| parts).filter(|part| part.id == id) {
             part.end = Some(end);
             part.partition = table.map(|table| table.partition.clone());
-            if let Some((table, lock)) = part.lock.take() {
-                table.release(&lock);
-            }
+            part.unlock();
         }
     }
 }

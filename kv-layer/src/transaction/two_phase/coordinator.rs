@@ -315,12 +315,9 @@ impl Cluster {
 
     /// Waits until every decision that any coordinator has appended so far is either committed here or discarded.
     async fn await_decisions(&self, log: &Table, epoch: i32) -> Result<()> {
-        log.settle_all()
-            .await
-            .map_err(|_| self.no_leader_error(DECISION_LOG_PARTITION))?;
-        log.confirm_leadership(epoch.into())
-            .await
-            .map_err(|_| self.no_leader_error(DECISION_LOG_PARTITION))
+        let lost = |_| self.no_leader_error(DECISION_LOG_PARTITION);
+        log.settle_all().await.map_err(lost)?;
+        log.confirm_leadership(epoch.into()).await.map_err(lost)
     }
 
     /// Registers a transaction as active. `None` if it already is.

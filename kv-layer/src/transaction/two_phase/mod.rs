@@ -65,7 +65,7 @@ impl Cluster {
                     .await
                     .map(Response::Earlier),
                 Request::Survey(id, index, step) => {
-                    let table = self.table(&self.partition(id.into())?).await?;
+                    let table = self.table_by_id(id.into()).await?;
                     table.handle_scan_step(&index, step).await.map(Response::Survey)
                 }
             }
@@ -93,10 +93,7 @@ impl Cluster {
     pub(crate) async fn commit(self: &Arc<Self>, transaction: Transaction) -> Result<Vec<PartResponse>> {
         self.ensure_decision_log().await?;
         let (count, request) = (transaction.shares.len(), Request::Commit(transaction));
-        match self
-            .retry(|| self.call_leader(DECISION_LOG_PARTITION, &request))
-            .await?
-        {
+        match self.call_with_retries(DECISION_LOG_PARTITION, &request).await? {
             Response::Done(done) if done.len() == count => Ok(done),
             Response::Done(_) => Err(Error::Elsewhere("a table was just created: retry".to_owned())),
             _ => Err(unexpected_response()),

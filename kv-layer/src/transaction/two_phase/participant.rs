@@ -72,9 +72,9 @@ impl Cluster {
         }
         let unique = table.uniques.refresh_unique_keys(&unique, Write::values(&part.writes));
         let taken = table.check_txn_values(query, &unique, &part.writes)?;
-        let (is_refused, result) = part.validate(&unique)?;
+        let result = part.validate(&unique)?;
         let rows = build_batch(part, &result.outcomes, txn_id).map_err(Blocked::Failed)?;
-        if !is_refused && taken.is_empty() {
+        if !result.is_refused && taken.is_empty() {
             let lock = Lock::new();
             table.lock_rows(&part.writes, &unique, &lock);
             table.lock_txn_values(query, &lock);
@@ -193,7 +193,7 @@ impl Cluster {
             .into_iter()
             .map(|(Blob(key), write_id)| (key, write_id))
             .collect();
-        self.table(&self.partition(id)?).await?.earlier_attempts(&writes).await
+        self.table_by_id(id).await?.earlier_attempts(&writes).await
     }
 }
 

@@ -105,7 +105,7 @@ impl Cluster {
     /// On the leader: deletes one row, or all rows, if expired by this node's clock. Returns whether none is left, or
     /// the time up to which they must be hidden instead.
     pub(super) async fn expire_rows(&self, id: GroupId, key: Option<&[u8]>) -> Result<Response> {
-        let table = self.table(&self.partition(id)?).await?;
+        let table = self.table_by_id(id).await?;
         table.await_leadership().await?;
         for _ in 0..MAX_EXPIRY_ROUNDS {
             if !table.is_due_for_expiry(key)? {
@@ -126,14 +126,14 @@ impl Cluster {
     /// Reads a row from the partition's leader. Needs no local replica.
     pub(crate) async fn get(self: &Arc<Self>, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
         let request = Request::Get(id.into(), Blob::of(key));
-        match self.retry(|| self.call_leader(id, &request)).await? {
+        match self.call_with_retries(id, &request).await? {
             Response::Row(row) => Ok(row),
             _ => Err(unexpected_response()),
         }
     }
 
     pub(super) async fn handle_get(&self, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
-        let table = self.table(&self.partition(id)?).await?;
+        let table = self.table_by_id(id).await?;
         table.read_barrier(Some(key)).await.map_err(into_retriable)?;
         Ok(table.get(key)?.map(FoundRow::of))
     }

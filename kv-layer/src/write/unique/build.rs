@@ -27,6 +27,14 @@ pub(super) struct Duplicates {
     pub(super) messages: Vec<String>,
 }
 
+impl Duplicates {
+    pub(super) fn add(&mut self, value: Vec<u8>, key: &str, other_key: &str, fields: impl std::fmt::Display) {
+        let message = format!("rows '{key}' and '{other_key}' have the same {fields}");
+        self.messages.push(message);
+        self.values.push(value);
+    }
+}
+
 impl Table {
     /// Sets the table's unique constraints from these indexes. [`Table::maintain_unique_indexes`] activates them.
     pub(crate) fn set_unique_constraints(&self, indexes: &[Index]) {
@@ -51,10 +59,9 @@ impl Table {
             .filter(|old| !constraints.iter().any(|new| Arc::ptr_eq(new, old)))
         {
             // Wake the waiters of the dropped constraint.
-            dropped
-                .state
-                .send_replace(UniqueState::Failed("the index was dropped".into()));
-            dropped.scan.cancel();
+            for state in [&dropped.state, &dropped.scan.state] {
+                state.send_replace(UniqueState::Failed("the index was dropped".into()));
+            }
         }
         self.uniques.0.store(Arc::new(constraints));
     }
@@ -210,7 +217,7 @@ impl Table {
         // So were open Kafka transactions, which can add no more records now.
         self.await_kafka_transactions().await?;
         self.settle_all().await?;
-        self.apply_to(self.reader.high_watermark().offset)
+        self.apply_committed()
     }
 
     fn is_duplicate(&self, constraint: &Constraint, value: &[u8]) -> bool {
@@ -259,20 +266,9 @@ impl Table {
                 let after = encode::beginning_with(found.value.clone()).end;
                 rest = match (self.latest_row(one)?, self.stored_row(other)?) {
                     (Some(row), Some(other)) if row.offset == offset => {
-                        // Entries for a missing field are not duplicates.
-                        if constraint
-                            .extract_unique_values(&row.value)
-                            .is_some_and(|values| values.contains(&found.value))
-                        {
-                            let (key, other, both) = (
-                                key_text(&row.key),
-                                key_text(&other.key),
-                                constraint.index.show(&row.value),
-                            );
-                            duplicates
-                                .messages
-                                .push(format!("rows '{key}' and '{other}' have the same {both}"));
-                            duplicates.values.push(found.value);
+                        if constraint.has_value(&row.value, &found.value) {
+                            let fields = constraint.index.show(&row.value);
+                            duplicates.add(found.value, &key_text(&row.key), &key_text(&other.key), fields);
                         }
                         Some(after)
                     }

@@ -33,7 +33,7 @@ impl Table {
         rows: impl Iterator<Item = (usize, KeyHash)>,
         now_ms: i64,
     ) -> Result<Vec<Write>, Violation> {
-        if !encoded.constraints.iter().any(|constraint| constraint.is_enforced()) {
+        if encoded.enforced().next().is_none() {
             return Ok(Vec::new());
         }
         // Only the last record of each key counts.
@@ -41,12 +41,7 @@ impl Table {
         let mut in_order: Vec<_> = rows.iter().map(|(hash, row)| (*row, *hash)).collect();
         in_order.sort_unstable();
         let mut expired = BTreeMap::new();
-        for (position, constraint) in encoded
-            .constraints
-            .iter()
-            .enumerate()
-            .filter(|(_, constraint)| constraint.is_enforced())
-        {
+        for (position, constraint) in encoded.enforced() {
             let mut wanted = HashSet::new();
             for (row, _) in &in_order {
                 for value in encoded.rows[*row].get(position).into_iter().flatten() {
@@ -73,18 +68,9 @@ impl Table {
         if !self.locks.any_locked() {
             return None;
         }
-        let constraints = encoded
-            .constraints
-            .iter()
-            .enumerate()
-            .filter(|(_, constraint)| constraint.is_enforced());
-        constraints.into_iter().find_map(|(position, constraint)| {
-            let values = encoded.rows.iter().filter_map(|row| row.get(position)).flatten();
-            values.into_iter().find_map(|value| {
-                let locked = constraint.claims.lock().lock_of(value).cloned();
-                let owners = || self.value_owners(constraint, value).into_iter().map(|owner| owner.hash);
-                locked.or_else(|| self.locks.find_lock(owners()))
-            })
+        encoded.enforced().find_map(|(position, constraint)| {
+            let mut values = encoded.values_at(position);
+            values.find_map(|value| self.value_lock(constraint, value))
         })
     }
 
@@ -151,12 +137,9 @@ impl Table {
             let (Some(key), Some(value)) = (&record.key, &record.value) else {
                 continue;
             };
-            if let Some(constraint) = encoded
-                .constraints
-                .iter()
-                .find(|constraint| constraint.has_too_many_values(value))
-            {
-                return Err(refused(position, constraint.too_many_values_error(key).to_string()));
+            for constraint in encoded.constraints.iter() {
+                let checked = constraint.check_value_count(key, value);
+                checked.map_err(|error| refused(position, error.to_string()))?;
             }
         }
         if let Some(lock) = self.find_value_lock(encoded) {
@@ -176,13 +159,12 @@ impl Table {
             );
             refused(row, reason)
         })?;
-        if !expired.is_empty() {
-            self.delete_expired(expired).map_err(|blocked| match blocked {
-                Blocked::Retry | Blocked::Revalidate | Blocked::InTransaction => AppendError::NotReady,
-                Blocked::Lock(lock) => lock.producer_error(),
-                Blocked::Failed(error) | Blocked::Conflict(error) => AppendError::NotChecked(error.to_string()),
-            })?;
-        }
+
+        self.delete_expired(expired).map_err(|blocked| match blocked {
+            Blocked::Retry | Blocked::Revalidate | Blocked::InTransaction => AppendError::NotReady,
+            Blocked::Lock(lock) => lock.producer_error(),
+            Blocked::Failed(error) | Blocked::Conflict(error) => AppendError::NotChecked(error.to_string()),
+        })?;
         Ok(None)
     }
 
@@ -206,14 +188,8 @@ impl Table {
                 };
                 return Err(Error::Unavailable(format!("unique index {}: {state}", constraint.name)));
             }
-            let has_too_many = |write: &&Write| {
-                write
-                    .value
-                    .as_ref()
-                    .is_some_and(|value| constraint.has_too_many_values(value))
-            };
-            if let Some(write) = writes.iter().find(has_too_many) {
-                return Err(constraint.too_many_values_error(&write.key));
+            for (key, value) in writes.iter().filter_map(|it| Some((&it.key, it.value.as_ref()?))) {
+                constraint.check_value_count(key, value)?;
             }
         }
         Ok(())

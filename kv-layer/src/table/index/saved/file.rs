@@ -1,7 +1,7 @@
 //! The file `<number>.entries` next to a log: a snapshot of an index.
 //!
 //! ```text
-//! chunks   each: u32 length │ u64 checksum │ entries from `Blocks::bytes`
+//! chunks   each: u32 length │ u64 checksum │ entries from `Blocks::encode_chunk`
 //! footer   `Checkpoint` │ u64 length of all chunks │ u64 checksum of the footer │ magic
 //! ```
 //!
@@ -10,10 +10,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Buf;
 use storage::disk::{DiskFile, read_exact_at};
-use storage::log::{ENTRIES, LogFiles};
+use storage::log::{ENTRIES, LogFiles, NewFile};
 
-use crate::store::{LastBatch, checksum};
+use crate::store::{LastBatch, checksum, unavailable};
+use crate::table::Table;
 use crate::table::index::blocks::Blocks;
 use crate::table::index::blocks::encoding::MAX_CHUNK_OVERSHOOT_BYTES;
 
@@ -50,23 +52,29 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    fn encode(&self) -> Vec<u8> {
-        let identity = self.identity.0.to_le_bytes();
-        [&identity[..], &self.from.to_le_bytes(), &self.last.encode()].concat()
-    }
-
-    fn decode(bytes: &[u8; CHECKPOINT_LEN]) -> Option<Self> {
-        let (identity, rest) = bytes.split_first_chunk::<16>()?;
-        let (from, last) = rest.split_first_chunk::<8>()?;
-        Some(Checkpoint {
-            identity: IndexFingerprint(u128::from_le_bytes(*identity)),
-            from: i64::from_le_bytes(*from),
-            last: LastBatch::decode(last.try_into().ok()?),
-        })
+    fn decode(footer: &[u8; FOOTER_LEN]) -> Self {
+        let mut bytes = &footer[..];
+        Checkpoint {
+            identity: IndexFingerprint(bytes.get_u128_le()),
+            from: bytes.get_i64_le(),
+            last: LastBatch::decode(bytes),
+        }
     }
 }
 
-pub(super) fn chunk_header(entries: &[u8]) -> [u8; CHUNK_HEADER_LEN] {
+/// The batch that ends a checkpoint. An index has only committed records.
+pub(super) fn last_batch(table: &Table) -> model::Result<LastBatch> {
+    LastBatch::of(&table.reader).ok_or_else(|| unavailable("the log's last batch was removed"))
+}
+
+/// Appends a chunk, and returns its length in the file.
+pub(super) fn write_chunk(file: &mut NewFile, entries: &[u8]) -> model::Result<u64> {
+    file.write(&chunk_header(entries)).map_err(unavailable)?;
+    file.write(entries).map_err(unavailable)?;
+    Ok((CHUNK_HEADER_LEN + entries.len()) as u64)
+}
+
+fn chunk_header(entries: &[u8]) -> [u8; CHUNK_HEADER_LEN] {
     let mut header = [0; CHUNK_HEADER_LEN];
     header[..4].copy_from_slice(&(entries.len() as u32).to_le_bytes());
     header[4..].copy_from_slice(&checksum(entries).to_le_bytes());
@@ -75,7 +83,9 @@ pub(super) fn chunk_header(entries: &[u8]) -> [u8; CHUNK_HEADER_LEN] {
 
 /// The footer that follows `len` bytes of chunks.
 pub(super) fn encode_footer(checkpoint: &Checkpoint, len: u64) -> Vec<u8> {
-    let mut footer = checkpoint.encode();
+    let mut footer = checkpoint.identity.0.to_le_bytes().to_vec();
+    footer.extend(checkpoint.from.to_le_bytes());
+    checkpoint.last.encode(&mut footer);
     footer.extend(len.to_le_bytes());
     footer.extend(checksum(&footer).to_le_bytes());
     footer.extend(MAGIC);
@@ -99,10 +109,7 @@ impl IndexFile {
         let len = len.checked_sub(FOOTER_LEN as u64).ok_or("the file is truncated")?;
         let mut bytes = [0; FOOTER_LEN];
         read_exact_at(&*file, &mut bytes, len).map_err(|_| "cannot read the file")?;
-        let checkpoint = bytes
-            .first_chunk()
-            .and_then(Checkpoint::decode)
-            .ok_or("the footer is missing")?;
+        let checkpoint = Checkpoint::decode(&bytes);
         if encode_footer(&checkpoint, len) != bytes {
             return Err("the footer is corrupt or from another version");
         }

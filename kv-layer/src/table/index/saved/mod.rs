@@ -105,7 +105,7 @@ impl Table {
                 // A placeholder until the file is complete.
                 let (from, last) = (self.applied_offset(), None);
                 saves.saved.insert(to_save.identity, SavedPosition { from, last });
-                match IndexFileWriter::begin(self, to_save.definition, to_save.identity, to_save.size) {
+                match IndexFileWriter::begin(self, to_save) {
                     Ok(writing) => writing,
                     Err(error) => {
                         self.log_save_error(&error);
@@ -139,9 +139,7 @@ impl Table {
             false => SAVE_RATIO,
         };
         let list = self.indexes.list.read();
-        let built = list
-            .iter()
-            .filter(|index| matches!(*index.built.borrow(), Some(Ok(()))));
+        let built = list.iter().filter(|index| index.is_built());
         let built = built.map(|index| (index.definition.clone(), index.blocks.len(), index.blocks.size()));
         let built: Vec<_> = built.collect();
         drop(list);
@@ -165,7 +163,7 @@ impl Table {
     ) -> Result<Box<dyn Iterator<Item = Result<Row>>>> {
         match self.load_saved_index(definition) {
             Some(from) => {
-                self.apply_to(self.reader.high_watermark().offset)?;
+                self.apply_committed()?;
                 Ok(Box::new(RowsSince::new(self, from)))
             }
             None => Ok(Box::new(self.scan()?.with_expired())),
@@ -196,9 +194,7 @@ impl Table {
         {
             let _applying = self.applying.lock();
             let mut list = self.indexes.list.write();
-            let index = list
-                .iter_mut()
-                .find(|index| Arc::ptr_eq(&index.definition, definition))?;
+            let index = list.iter_mut().find(|index| index.is(definition))?;
             // The entries that this discards are newer than the file, and will be added again.
             index.blocks = blocks;
             let new = (self.applied_offset() - saved.checkpoint.from).max(0) as usize;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use model::Result;
-use storage::record_batch::Records;
 
 use crate::store::{Row, for_each_batch, read_log, unavailable};
 use crate::table::Table;
@@ -43,8 +42,8 @@ impl RowsSince {
             if header.attributes.is_control() {
                 return Ok(());
             }
-            for record in Records::new(batch, table.max_decompressed).map_err(unavailable)? {
-                let record = record.map_err(unavailable)?;
+            for record in table.records(batch)? {
+                let record = record?;
                 let (Some(key), Some(value)) = (record.key, record.value) else {
                     continue;
                 };

@@ -1,11 +1,11 @@
 //! Saves text indexes in the same file format as other indexes, with one segment per chunk.
 
-use model::{Error, Index, Result};
+use model::{Index, Result};
 use storage::log::NewFile;
 use text::{Segment, Shelf};
 
-use super::file::{Checkpoint, IndexFile, chunk_header, encode_footer};
-use crate::store::{IndexKind, LastBatch, finish_file, unavailable};
+use super::file::{Checkpoint, IndexFile, encode_footer, last_batch, write_chunk};
+use crate::store::{CachePriority, IndexKind, check_free_space, finish_file, unavailable};
 use crate::table::Table;
 
 const LOG_TARGET: &str = "tables::index::saved::text";
@@ -17,20 +17,15 @@ impl Table {
             let partition = &self.partition;
             tracing::warn!(target: LOG_TARGET, %partition, %index, %reason, "cannot load a saved index; rebuilding it");
         };
-        let saved = IndexFile::open(
-            self.reader.files(),
-            self.index_fingerprint(&IndexKind::for_index_fields(index)),
-        );
+        let identity = self.index_fingerprint(&IndexKind::for_index_fields(index));
+        let saved = IndexFile::open(self.reader.files(), identity);
         let saved = saved.inspect_err(|reason| unusable(reason)).ok()??;
         if !saved.checkpoint.last.is_committed_in_log(&self.reader) || saved.checkpoint.from > self.applied_offset() {
             return None;
         }
         let (mut segments, mut chunk, mut position) = (Vec::new(), Vec::new(), 0);
         while position < saved.len {
-            let has_room = |_, end: u64| {
-                self.memory()
-                    .make_room(end as usize, crate::store::CachePriority::Declared)
-            };
+            let has_room = |_, end: u64| self.memory().make_room(end as usize, CachePriority::Declared);
             let read = saved.read_chunk(&mut position, usize::MAX, has_room, &mut chunk);
             read.inspect_err(|reason| unusable(reason)).ok()?;
             let segment = Segment::from_bytes(&chunk);
@@ -47,24 +42,15 @@ impl Table {
     }
 
     fn write_text_index_file(&self, index: &Index, shelf: &Shelf, from: i64) -> Result<()> {
-        let (files, identity) = (
-            self.reader.files(),
-            self.index_fingerprint(&IndexKind::for_index_fields(index)),
-        );
-        // Leave scarce disk space to the log.
-        if files.disk.free_bytes(&files.dir).map_err(unavailable)? / 2 < shelf.size() as u64 {
-            return Err(Error::Full("the disk is nearly full".to_owned()));
-        }
-        let last = LastBatch::of(&self.reader).ok_or_else(|| unavailable("the log's last batch was removed"))?;
+        let identity = self.index_fingerprint(&IndexKind::for_index_fields(index));
+        let files = self.reader.files();
+        check_free_space(files, 2 * shelf.size() as u64)?;
+        let last = last_batch(self)?;
         let mut new = NewFile::begin(files, &identity.path(files)).map_err(unavailable)?;
         let mut write = || {
             let mut len = 0;
             for segment in shelf.segments() {
-                let chunk = segment.to_bytes()?;
-                for bytes in [&chunk_header(&chunk)[..], &chunk] {
-                    new.write(bytes).map_err(unavailable)?;
-                    len += bytes.len() as u64;
-                }
+                len += write_chunk(&mut new, &segment.to_bytes()?)?;
             }
             new.write(&encode_footer(&Checkpoint { identity, from, last }, len))
                 .map_err(unavailable)?;

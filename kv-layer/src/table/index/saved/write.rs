@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use model::{Error, Result};
+use model::Result;
 use storage::log::NewFile;
 
-use super::file::{CHUNK_BYTES, Checkpoint, IndexFingerprint, chunk_header, encode_footer};
-use crate::store::{LastBatch, finish_file, unavailable};
+use super::IndexToSave;
+use super::file::{CHUNK_BYTES, Checkpoint, IndexFingerprint, encode_footer, last_batch, write_chunk};
+use crate::store::{check_free_space, finish_file, unavailable};
 use crate::table::Table;
 use crate::table::index::IndexDefinition;
 
@@ -26,24 +27,16 @@ pub(super) struct IndexFileWriter {
 }
 
 impl IndexFileWriter {
-    /// Starts to save a fully built index that takes `size` bytes of memory.
-    pub(super) fn begin(
-        table: &Table,
-        definition: Arc<IndexDefinition>,
-        identity: IndexFingerprint,
-        size: usize,
-    ) -> Result<IndexFileWriter> {
+    /// Starts to save a fully built index.
+    pub(super) fn begin(table: &Table, index: IndexToSave) -> Result<IndexFileWriter> {
         let files = table.reader.files();
-        // Leave scarce disk space to the log.
-        if files.disk.free_bytes(&files.dir).map_err(unavailable)? / 2 < size as u64 {
-            return Err(Error::Full("the disk is nearly full".to_owned()));
-        }
+        check_free_space(files, 2 * index.size as u64)?;
         Ok(IndexFileWriter {
-            definition,
-            identity,
+            definition: index.definition,
+            identity: index.identity,
             from: table.applied_offset(),
             next: Box::default(),
-            file: NewFile::begin(files, &identity.path(files)).map_err(unavailable)?,
+            file: NewFile::begin(files, &index.identity.path(files)).map_err(unavailable)?,
             len: 0,
         })
     }
@@ -51,17 +44,12 @@ impl IndexFileWriter {
     /// Writes the next chunk, and returns whether there are more.
     pub(super) fn write_chunk(&mut self, table: &Table) -> Result<bool> {
         let list = table.indexes.list.read();
-        let index = list
-            .iter()
-            .find(|index| Arc::ptr_eq(&index.definition, &self.definition));
+        let index = list.iter().find(|index| index.is(&self.definition));
         let index = index.ok_or_else(|| unavailable("the index was dropped"))?;
         let (entries, next) = index.blocks.encode_chunk(&self.next, CHUNK_BYTES);
         drop(list);
         let before = self.len;
-        for bytes in [&chunk_header(&entries)[..], &entries] {
-            self.file.write(bytes).map_err(unavailable)?;
-            self.len += bytes.len() as u64;
-        }
+        self.len += write_chunk(&mut self.file, &entries)?;
         if self.len / SYNC_BYTES > before / SYNC_BYTES {
             self.file.sync().map_err(unavailable)?;
         }
@@ -72,18 +60,14 @@ impl IndexFileWriter {
 
     /// Writes the footer and installs the file.
     pub(super) fn finish(mut self, table: &Table) -> Result<Checkpoint> {
-        // An index has only committed records.
-        let last = LastBatch::of(&table.reader);
-        let written = last
-            .ok_or_else(|| unavailable("the log's last batch was removed"))
-            .and_then(|last| {
-                let (identity, from) = (self.identity, self.from);
-                let checkpoint = Checkpoint { identity, from, last };
-                self.file
-                    .write(&encode_footer(&checkpoint, self.len))
-                    .map_err(unavailable)?;
-                Ok(checkpoint)
-            });
+        let written = last_batch(table).and_then(|last| {
+            let (identity, from) = (self.identity, self.from);
+            let checkpoint = Checkpoint { identity, from, last };
+            self.file
+                .write(&encode_footer(&checkpoint, self.len))
+                .map_err(unavailable)?;
+            Ok(checkpoint)
+        });
         finish_file(self.file, written)
     }
 

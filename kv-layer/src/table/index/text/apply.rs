@@ -26,7 +26,7 @@ impl TextIndex {
             return Ok(false);
         }
         if state.saved_to.is_none() {
-            table.apply_to(table.reader.high_watermark().offset)?;
+            table.apply_committed()?;
             (state.shelf, state.indexed_to) = table.load_text_index(&self.index).unwrap_or_default();
             state.saved_to = Some(state.indexed_to);
         }

@@ -18,7 +18,7 @@ use text::Shelf;
 use tokio::sync::watch;
 
 use super::index_dropped_error;
-use crate::store::{CachePriority, EvictableCache, IndexKind, indexes_of};
+use crate::store::{CachePriority, EvictableCache, IndexKind};
 use crate::table::Table;
 
 pub(crate) use search::TextMatches;
@@ -82,15 +82,7 @@ impl TextIndexes {
         let mut list = self.list.write();
         list.retain(|other| !Arc::ptr_eq(other, text));
         self.has_any.store(!list.is_empty(), Ordering::Release);
-        text.stop(error);
-    }
-}
-
-impl TextIndex {
-    fn stop(&self, error: Error) {
-        self.state.send_modify(|state| {
-            state.error.get_or_insert(error);
-        });
+        text.state.send_modify(|state| _ = state.error.get_or_insert(error));
     }
 }
 
@@ -152,12 +144,7 @@ impl Table {
         if let Some(text) = find(&list) {
             return Ok(text);
         }
-        let kind = IndexKind::for_index_fields(index);
-        // The index may have just been added to the metadata.
-        if self.indexes.is_dropped(&kind) && !indexes_of(&self.node.image(), &self.partition.topic).contains(index) {
-            return Err(index_dropped_error(&kind));
-        }
-        self.check_rebuild_delay(&kind)?;
+        self.check_buildable(&IndexKind::for_index_fields(index))?;
         let text = Arc::new(TextIndex {
             index: index.clone(),
             table: Arc::downgrade(self),

@@ -30,7 +30,7 @@ pub(crate) struct TextMatches {
 impl Table {
     /// Builds a text index if necessary, and waits until its lag is below [`MAX_UNINDEXED_RECORDS`].
     pub(crate) async fn await_text(self: &Arc<Self>, index: &Index) -> Result<()> {
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         let (text, end) = match self.text_index(index) {
             Err(Error::Full(_)) => return Ok(()),
             text => (text?, self.applied_offset()),
@@ -63,7 +63,7 @@ impl Table {
             text => text?.state.borrow().clone(),
         };
         // Read `end` after the snapshot, so that it includes the successor of any record that the index has skipped.
-        self.apply_to(self.reader.high_watermark().offset)?;
+        self.apply_committed()?;
         let (end, picker) = (self.applied_offset(), index.picker());
         let (mut unindexed, mut unknown) = (Vec::new(), Vec::new());
         while indexed_to < end {

@@ -10,6 +10,7 @@ use model::Error;
 use parking_lot::Mutex;
 
 use super::TextIndex;
+use crate::runtime::spawn_error;
 
 /// The indexes that wait for the worker, each at most once.
 struct Queue {
@@ -32,7 +33,7 @@ pub(super) fn try_schedule(text: &Arc<TextIndex>) -> Result<(), Error> {
     let mut queue = QUEUE.lock();
     if !queue.has_thread {
         let started = Builder::new().name("weir-text".to_owned()).spawn(run_worker);
-        started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
+        started.map_err(spawn_error)?;
         queue.has_thread = true;
     }
     if !text.is_queued.swap(true, Ordering::Relaxed) {

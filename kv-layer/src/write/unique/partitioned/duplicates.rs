@@ -227,9 +227,6 @@ async fn report_if_duplicate(
         }
     }
     let ((one, both), (other, _)) = (&rows[0], &rows[1]);
-    duplicates
-        .messages
-        .push(format!("rows '{one}' and '{other}' have the same {both}"));
-    duplicates.values.push(pair[0].value.to_vec());
+    duplicates.add(pair[0].value.to_vec(), one, other, both);
     Ok(true)
 }

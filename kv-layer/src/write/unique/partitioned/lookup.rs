@@ -106,7 +106,7 @@ impl Table {
     }
 
     /// The lock of a transaction that may take this value anywhere, or free it here. The caller must hold the gate.
-    pub(super) fn value_lock(&self, constraint: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
+    pub(crate) fn value_lock(&self, constraint: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
         let locked = constraint.claims.lock().lock_of(value).cloned();
         locked.or_else(|| {
             let owners = self.locks.any_locked().then(|| self.value_owners(constraint, value))?;
@@ -135,9 +135,9 @@ impl Table {
                 }
             }
         }
-        if !expired.is_empty() {
-            self.delete_expired(expired.into_values().collect())?;
-        }
+
+        self.delete_expired(expired.into_values().collect())?;
+
         Ok(taken)
     }
 

@@ -22,7 +22,7 @@ impl ScanSource {
             ScanSource::Local(table) => table.run_scan_step(constraint, step).await,
             ScanSource::Leader(cluster, id) => {
                 let request = Request::Survey((*id).into(), constraint.name.to_string(), step);
-                match cluster.retry(|| cluster.call_leader(*id, &request)).await? {
+                match cluster.call_with_retries(*id, &request).await? {
                     Response::Survey(reply) => Ok(reply),
                     _ => Err(unexpected_response()),
                 }
@@ -106,10 +106,7 @@ impl Table {
         let Some(row) = unchanged()? else {
             return Ok(DuplicateScanReply::Changed);
         };
-        if !constraint
-            .extract_unique_values(&row.value)
-            .is_some_and(|values| values.iter().any(|it| it == value))
-        {
+        if !constraint.has_value(&row.value, value) {
             return Ok(DuplicateScanReply::NoValue);
         }
         self.apply_acknowledged().await?;
@@ -127,6 +124,6 @@ impl Table {
     async fn apply_acknowledged(&self) -> Result<()> {
         self.read_barrier(None).await?;
         self.all_released().await?;
-        self.apply_to(self.reader.high_watermark().offset)
+        self.apply_committed()
     }
 }
