@@ -26,7 +26,10 @@ impl Tables {
             active: Mutex::default(),
             is_in_use: AtomicBool::new(false),
         });
-        assert!(self.cluster.set(cluster.clone()).is_ok(), "tables join once");
+        assert!(
+            self.cluster.set(cluster.clone()).is_ok(),
+            "the catalog joined a cluster twice"
+        );
         cluster.start_maintenance();
     }
 

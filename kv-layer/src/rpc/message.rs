@@ -215,7 +215,7 @@ impl Response {
             other => WireError::Other(other.to_json()),
         });
         serde_json::to_vec(&response)
-            .expect("all of it has a form in JSON")
+            .expect("responses are serializable")
             .into()
     }
 

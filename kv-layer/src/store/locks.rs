@@ -95,7 +95,7 @@ impl RowLocks {
                 value: write.value.clone(),
             };
             let before = writes.insert(row, held);
-            assert!(before.is_none(), "two commits hold one row");
+            assert!(before.is_none(), "two transactions locked the same row");
         }
         self.any_locked.fetch_or(!writes.is_empty(), Ordering::AcqRel);
     }
@@ -104,7 +104,7 @@ impl RowLocks {
     pub(crate) fn lock_reads(&self, rows: impl Iterator<Item = KeyHash>, has_searched: bool, lock: &Arc<Lock>) {
         let _writes = self.writes.lock();
         let mut read = self.reads.lock();
-        assert!(read.all.is_none(), "nothing is agreed to while a search is held");
+        assert!(read.all.is_none(), "a transaction was prepared despite a query lock");
         read.rows.extend(rows.map(|row| (row, lock.clone())));
         read.all = has_searched.then(|| lock.clone());
         self.any_locked.store(true, Ordering::Release);

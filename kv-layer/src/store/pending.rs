@@ -57,7 +57,7 @@ impl PendingRecords {
     /// Undoes the last insertion after a failed append.
     pub(crate) fn roll_back(&mut self, before: ReplacedEntry) {
         if let Some((_, hash, bytes)) = self.order.pop_back() {
-            assert!(hash == before.hash, "records are taken back from the last one on");
+            assert!(hash == before.hash, "pending records were rolled back out of order");
             self.bytes -= bytes;
         }
         // The replaced record may have been applied meanwhile.

@@ -45,13 +45,13 @@ impl RowBlock {
     /// A block with copies of these rows.
     pub(crate) fn from_rows(rows: &[Row]) -> Self {
         let mut buffer = Vec::new();
-        let txn_values = rows.iter().map(|row| RowSpan {
+        let spans = rows.iter().map(|row| RowSpan {
             key: append(&mut buffer, &row.key),
             value: append(&mut buffer, &row.value),
             offset: row.offset,
             expiry_ms: row.ends_ms,
         });
-        let (rows, buffer) = (txn_values.collect(), Bytes::from(buffer));
+        let (rows, buffer) = (spans.collect(), Bytes::from(buffer));
         RowBlock {
             keys: buffer.clone(),
             values: buffer,

@@ -42,7 +42,10 @@ fn begin(env: &TestEnv, key: &'static str, value: usize, only_if: OnlyIf) -> Pen
     };
     let table = env.table.clone();
     let mut writing: PendingWrite = Box::pin(async move { table.write(write).await });
-    assert!(poll(&mut writing).is_pending(), "it was answered before a flush");
+    assert!(
+        poll(&mut writing).is_pending(),
+        "a write was acknowledged before a flush"
+    );
     writing
 }
 

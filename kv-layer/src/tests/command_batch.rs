@@ -168,11 +168,11 @@ impl Bank {
             for number in 0..ACCOUNTS {
                 sum += amount(batch.get(&account(number)).unwrap());
             }
-            assert_eq!(sum, MONEY, "all money, seen with what is under way: {uncommitted}");
+            assert_eq!(sum, MONEY, "wrong total balance (uncommitted reads: {uncommitted})");
             let transfers = amount(batch.get(&Bytes::from_static(b"transfers")).unwrap());
             assert!(
                 transfers >= self.acked,
-                "transfer {} was told of, and there are {transfers}",
+                "transfer {} was acknowledged, but only {transfers} exist",
                 self.acked
             );
         }
@@ -201,10 +201,7 @@ fn detects_planted_bug_that_skips_read_validation() {
     plant(Some(Bug::TurnRestsOnNothing));
     let caught = (0..SEEDS_TO_CATCH).find(|seed| catch_unwind(|| Bank::new(*seed).run()).is_err());
     plant(None);
-    println!(
-        "found with seed {}",
-        caught.expect("money was made or lost, and nobody saw it")
-    );
+    println!("found with seed {}", caught.expect("the planted bug was not detected"));
 }
 
 /// A key that exists throughout is returned exactly once, despite concurrent writes and restarts.

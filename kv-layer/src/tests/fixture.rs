@@ -267,5 +267,5 @@ pub(crate) fn wait_while<T>(node: &Node, future: impl Future<Output = T>, mut be
         between();
         node.go_on();
     }
-    panic!("it waits for ever");
+    panic!("the future never completed");
 }

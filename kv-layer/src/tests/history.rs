@@ -21,7 +21,7 @@ pub(crate) enum Observed {
 #[derive(Debug, Clone)]
 pub(crate) struct Operation {
     /// The kind of operation, for failure messages.
-    #[expect(dead_code, reason = "it is shown")]
+    #[expect(dead_code, reason = "used only in Debug output")]
     pub(crate) kind: &'static str,
     pub(crate) started: u64,
     /// `None` if the client got no response.
@@ -43,8 +43,11 @@ pub(crate) fn check(operations: &[Operation], logs: &Logs) {
         if written == operation.writes.len() && (written > 0 || operation.ended.is_some()) {
             happened.push(operation);
         } else {
-            assert!(operation.ended.is_none(), "an answered write is gone: {operation:?}");
-            assert_eq!(written, 0, "a part of it is gone: {operation:?}");
+            assert!(
+                operation.ended.is_none(),
+                "an acknowledged write is gone: {operation:?}"
+            );
+            assert_eq!(written, 0, "part of a transaction is gone: {operation:?}");
         }
     }
     let before = dependency_graph(&happened, &versions, logs);
@@ -115,7 +118,7 @@ fn dependency_graph(happened: &[&Operation], versions: &BTreeMap<RowId, Vec<u64>
                 Observed::At(Some(offset)) => {
                     let record = logs[place.0].get(offset);
                     record
-                        .unwrap_or_else(|| panic!("{operation:?} rests on what is gone"))
+                        .unwrap_or_else(|| panic!("{operation:?} depends on a write that is gone"))
                         .1
                 }
             };
@@ -156,7 +159,8 @@ fn cycle(after: &[Vec<usize>]) -> Option<Vec<usize>> {
     let before = |node: usize| (0..after.len()).find(|other| count[*other] > 0 && after[*other].contains(&node));
     let mut path = vec![(0..after.len()).find(|node| count[*node] > 0)?];
     loop {
-        let node = before(*path.last().expect("it begins with one")).expect("each has somebody before it");
+        let node =
+            before(*path.last().expect("the path is not empty")).expect("each remaining operation has a predecessor");
         if let Some(begin) = path.iter().position(|known| *known == node) {
             let mut cycle = path.split_off(begin);
             cycle.reverse();

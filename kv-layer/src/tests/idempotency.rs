@@ -58,7 +58,7 @@ fn run(seed: u64, verbose: bool) -> u64 {
         while random.random_bool(0.5) {
             let (polls, end) = (random.random_range(0..8), random.random_range(0..6));
             if verbose {
-                println!("{number} is lost after {polls} turns; then {end}");
+                println!("attempt {number} is lost after {polls} polls; then {end}");
             }
             {
                 let mut abandoned = pin!(add(&env.table, id(age_ms)));
@@ -100,7 +100,7 @@ fn run(seed: u64, verbose: bool) -> u64 {
 #[test]
 fn retried_increment_is_applied_exactly_once() {
     let (runs, lost) = super::run_seeds(30, run);
-    assert!(lost > 5 * runs, "hardly any try was lost");
+    assert!(lost > 5 * runs, "too few attempts were lost");
 }
 
 #[test]

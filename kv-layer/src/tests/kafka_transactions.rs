@@ -238,7 +238,7 @@ impl World {
             assert_eq!(
                 env.table.reader.end_offset(),
                 end,
-                "it is appended behind an open transaction"
+                "a write was appended during an open transaction"
             );
             self.end_transaction(env, producer);
         }
@@ -355,7 +355,7 @@ fn reads_and_writes_time_out_on_open_transaction() {
     let mut write = pin!(env.table.write(put(2, None, OnlyIf::Always)));
     let mut read = pin!(env.table.released(&[1]));
     assert!(poll(write.as_mut()).is_pending() && poll(read.as_mut()).is_pending());
-    produce(&env, Some(2), &row(2)).expect("who waits keeps no producer out");
+    produce(&env, Some(2), &row(2)).expect("a waiting request blocked a producer");
     clock.advance(3_000);
     env.table.transactions.wake();
     assert!(matches!(poll(write), Poll::Ready(Err(Error::Unavailable(_)))));

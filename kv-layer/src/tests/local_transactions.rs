@@ -58,7 +58,7 @@ impl FindTable for TestTables {
         let place = self.all.iter().position(|table| table.partition.id == partition);
         match place {
             Some(place) if place == self.unavailable.load(Ordering::Relaxed) => {
-                Err(Error::Unavailable("it is shut".to_owned()))
+                Err(Error::Unavailable("the table is closed".to_owned()))
             }
             place => Ok(place.map(|place| self.all[place].clone())),
         }
@@ -176,7 +176,7 @@ impl World {
             if self.clients.is_empty() {
                 break;
             }
-            assert!(turn < MAX_POLLS, "somebody waits for ever");
+            assert!(turn < MAX_POLLS, "a client never finished");
             self.poll_client();
             env.host.node.go_on();
         }
@@ -281,7 +281,7 @@ impl World {
         if self.write_caching {
             self.truncate_lost(&env);
         }
-        self.trace(|| format!("up again ({how})"));
+        self.trace(|| format!("restarted ({how})"));
         env
     }
 
@@ -315,7 +315,7 @@ impl World {
                 let mut values: Vec<_> = rows.values().flatten().collect();
                 values.sort_unstable();
                 let is_shared = values.windows(2).any(|pair| pair[0] == pair[1]);
-                assert!(!is_shared, "rows share a value behind {offset}: {rows:?}");
+                assert!(!is_shared, "rows share a value after offset {offset}: {rows:?}");
             }
         }
     }
@@ -530,7 +530,10 @@ async fn transact(env: Rc<TestEnv>, recorder: Rc<Recorder>, plan: Plan) {
         Ok(outcomes) => outcomes,
         // Only a phantom row causes this error.
         Err(Error::Conflict { key, current }) => {
-            let place = (plan.searches.expect("it has searched"), key.as_bytes()[0]);
+            let place = (
+                plan.searches.expect("the transaction has run a query"),
+                key.as_bytes()[0],
+            );
             let at = current.map(|revision| revision.offset);
             return recorder.reject(operation, vec![(place, Observed::At(at))]);
         }

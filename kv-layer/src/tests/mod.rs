@@ -82,7 +82,7 @@ fn assert_bugs_detected(bugs: &[Bug], run: fn(u64, bool) -> u64) {
 #[test]
 fn table_matches_log_and_responses_survive_crashes() {
     let (runs, answers) = run_all(|seed, verbose| World::new(seed, verbose).run());
-    assert!(answers > 50 * runs, "hardly anything was answered");
+    assert!(answers > 50 * runs, "too few requests completed");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn detects_planted_table_bugs() {
 #[test]
 fn multi_table_transactions_are_serializable() {
     let (runs, answers) = run_all(|seed, verbose| local_transactions::World::new(seed, verbose).run());
-    assert!(answers > 5 * runs, "hardly any commit was answered");
+    assert!(answers > 5 * runs, "too few commits completed");
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn detects_planted_multi_table_transaction_bugs() {
 #[test]
 fn table_matches_read_committed_view() {
     let (runs, answers) = run_seeds(18, |seed, verbose| kafka_transactions::World::new(seed, verbose).run());
-    assert!(answers > 20 * runs, "hardly anything was answered");
+    assert!(answers > 20 * runs, "too few requests completed");
 }
 
 /// With this seed, a power cut loses unsynced markers that follow segments which were due for compaction.

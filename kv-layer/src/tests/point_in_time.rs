@@ -171,7 +171,7 @@ fn run(seed: u64, verbose: bool) -> u64 {
 #[test]
 fn point_in_time_read_is_exact_or_rejected() {
     let (runs, answers) = super::run_seeds(16, run);
-    assert!(answers > 5 * runs, "hardly anything was answered");
+    assert!(answers > 5 * runs, "too few requests completed");
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn history_is_built_on_demand_and_evicted_when_idle() {
     let used = || env.table.memory().used();
     let offset = |number| wait(&env.node, then.get(&key(number))).unwrap().unwrap().offset;
     let before = used();
-    assert_eq!((offset(0), used()), (0, before), "a row that is still there needs none");
+    assert_eq!((offset(0), used()), (0, before), "an unchanged row needs no history");
     assert!(offset(1) == 1 && used() > before);
     clock.advance(301_000);
     env.table.evict_history();

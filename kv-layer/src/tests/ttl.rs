@@ -151,7 +151,7 @@ fn run(seed: u64, verbose: bool) -> u64 {
 #[test]
 fn rows_expire_on_time_for_table_writes_and_producers() {
     let (runs, ended) = super::run_seeds(30, run);
-    assert!(ended > runs, "hardly any row has ended");
+    assert!(ended > runs, "too few rows expired");
 }
 
 #[test]

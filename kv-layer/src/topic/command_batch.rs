@@ -3,25 +3,24 @@
 //! A batch sees its own writes. Its read set is validated when the writes are appended; on a conflict nothing is written and the batch
 //! runs again. It does not wait unless it spans several partitions, so many batches can be appended before the first is committed.
 
+mod commit;
 mod written_since;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use model::{End, Error, Result, Values, time};
-use storage::planted::Bug;
+use model::{Error, Result, Values};
 
-use super::write::unique_violation;
 use super::{Snapshot, Topic};
 
 use crate::catalog::{LocalPartitions, NeededPartitions, Tables, has_leader, partitions_of};
-use crate::rpc::{PartRequest, Transaction, WriteRequest};
-use crate::store::{Batching, Blob, Decided, MAX_BYTES_TOGETHER, MAX_TXN_ROWS, OnlyIf, Outcome, Row, Write};
+use crate::store::{Batching, MAX_BYTES_TOGETHER, MAX_TXN_ROWS, OnlyIf, Row, Write};
 use crate::table::{PinnedRow, Table};
-use crate::transaction::TxnPart;
+
+pub use commit::Settling;
 
 /// Up to this many writes, a key is found among them by linear search.
 const MAX_LINEAR_SEARCH: usize = 8;
@@ -115,9 +114,6 @@ impl LedPartitions {
             .map(drop)
     }
 }
-
-/// A command batch that was accepted, but may not be committed yet.
-pub struct Settling(Option<(Arc<Table>, Decided)>);
 
 impl Topic {
     /// Starts a command batch. With `uncommitted`, its reads see uncommitted rows, and the caller must wait for their
@@ -471,108 +467,6 @@ impl CommandBatch {
         self.writes.is_empty() && self.read_set.is_empty()
     }
 
-    /// Validates the read set and appends the writes. `None` means a conflict: the batch must run again.
-    pub async fn decide(mut self) -> Result<Option<Settling>> {
-        if let Some(error) = self.unavailable {
-            return Err(error);
-        }
-        if let Some(tables) = self.tables.as_ref().filter(|tables| tables.layout.by_schema)
-            && let Some(by_schema) = self.catalog.schema_codec(&tables.name)
-        {
-            for write in &mut self.writes {
-                let Some(row) = write.value.clone() else { continue };
-                let key = tables.layout.keys.shown(write.key.clone());
-                write.value = Some(Box::pin(by_schema.encode(&key, row, None)).await?);
-                if let Ok((_, table)) = tables.table_for_key(&write.key) {
-                    table.check_size(write)?;
-                }
-            }
-        }
-        if self.multi_partition {
-            return Box::pin(self.commit_multi_partition()).await;
-        }
-        let table = self.table(self.partition.unwrap_or_default())?.clone();
-        if Bug::TurnRestsOnNothing.is_planted() {
-            self.read_set.clear();
-        }
-        let reads = self.read_set.len();
-        // The keys are needed only to report the violation of a unique index.
-        let keys: Vec<_> = match table.has_unique_index() {
-            true => self.writes.iter().map(|write| write.key.clone()).collect(),
-            false => Vec::new(),
-        };
-        let mut decided = table
-            .submit_atomic(self.read_set.into(), self.writes, self.batching)
-            .await?;
-        if decided.iter().any(|one| matches!(one.outcome, Outcome::Refused(_))) {
-            return Ok(None);
-        }
-        let taken = decided.iter().enumerate().find_map(|(place, one)| match &one.outcome {
-            Outcome::Taken(index) => Some(unique_violation(&keys[place - reads], index)),
-            _ => None,
-        });
-        let decided = decided.pop().expect("it has read or written a row");
-        if let Some(taken) = taken {
-            table.settled(decided).await?;
-            return Err(taken);
-        }
-        Ok(Some(Settling(Some((table, decided)))))
-    }
-
-    /// Like [`CommandBatch::decide`] for several partitions. Also waits for the commit.
-    async fn commit_multi_partition(self) -> Result<Option<Settling>> {
-        if self.snapshot.is_some() && self.writes.is_empty() {
-            // A read-only batch is serialized at its snapshot.
-            return Ok(Some(Settling(None)));
-        }
-        let Some(tables) = self.tables else {
-            return Ok(Some(Settling(None)));
-        };
-        let mut parts = BTreeMap::<i32, PartitionOps>::new();
-        for (key, only_if) in self.read_set {
-            let part = parts.entry(tables.layout.partition(&key)).or_default();
-            part.reads.push((key, only_if));
-        }
-        // Only the last write of each key is kept.
-        let mut written = HashSet::new();
-        for write in self.writes.into_iter().rev() {
-            if written.insert(write.key.clone()) {
-                let part = parts.entry(tables.layout.partition(&write.key)).or_default();
-                part.writes.push(write);
-            }
-        }
-        let keys = parts.values().map(|part| {
-            let reads = part.reads.iter().map(|(key, _)| key);
-            reads
-                .chain(part.writes.iter().map(|write| &write.key))
-                .cloned()
-                .collect()
-        });
-        let keys: Vec<Vec<_>> = keys.collect();
-        let outcomes = match self.snapshot {
-            Some(_) => Box::pin(commit_distributed(&self.catalog, &tables, parts)).await?,
-            None => {
-                let part = |(partition, PartitionOps { reads, writes })| {
-                    let mut part = TxnPart::of(tables.get(partition)?.clone());
-                    (part.reads, part.writes) = (reads, writes);
-                    Ok(part)
-                };
-                let parts = parts.into_iter().map(part).collect::<Result<Vec<_>>>()?;
-                let commits = self.catalog.local_coordinator().await?;
-                let work = async move { commits.commit(parts).await };
-                self.catalog.worker.run(work).await?
-            }
-        };
-        for (key, outcome) in keys.iter().flatten().zip(outcomes.iter().flatten()) {
-            match outcome {
-                Outcome::Refused(_) => return Ok(None),
-                Outcome::Taken(index) => return Err(unique_violation(key, index)),
-                Outcome::Written(_) | Outcome::Unneeded => {}
-            }
-        }
-        Ok(Some(Settling(None)))
-    }
-
     /// The row as this batch has written it. The outer `None` means that it has not written the key.
     fn read_own_write(&mut self, key: &Bytes) -> Option<Option<Row>> {
         let index = match self.writes.len() {
@@ -634,7 +528,9 @@ impl CommandBatch {
 
     fn table(&self, partition: i32) -> Result<&Arc<Table>> {
         let tables = self.tables.as_ref();
-        tables.expect("a turn with a partition has a topic").get(partition)
+        tables
+            .expect("a command batch with a partition has a topic")
+            .get(partition)
     }
 
     /// Fails if a single-partition batch has already used another partition.
@@ -645,47 +541,6 @@ impl CommandBatch {
                 Err(BatchPause::Elsewhere)
             }
             _ => Ok(()),
-        }
-    }
-}
-
-/// A batch's reads and writes in one partition.
-#[derive(Default)]
-struct PartitionOps {
-    reads: Vec<(Bytes, OnlyIf)>,
-    writes: Vec<Write>,
-}
-
-/// Commits the parts atomically with two-phase commit.
-async fn commit_distributed(
-    tables: &Tables,
-    topic: &LocalPartitions,
-    parts: BTreeMap<i32, PartitionOps>,
-) -> Result<Vec<Vec<Outcome>>> {
-    let mut transaction = Transaction::default();
-    for (partition, part) in parts {
-        let mut request = PartRequest::for_partition(topic.id(partition));
-        request
-            .reads
-            .extend(part.reads.into_iter().map(|(key, only_if)| (Blob(key), only_if)));
-        request.writes.extend(part.writes.into_iter().map(|write| WriteRequest {
-            key: Blob(write.key),
-            value: write.value.map(Blob),
-            only_if: write.only_if,
-            end: write.ends_ms.map_or(End::Never, |expiry_ms| End::At(time(expiry_ms))),
-        }));
-        transaction.shares.push(request);
-    }
-    let done = tables.cluster()?.commit(transaction).await?;
-    Ok(done.into_iter().map(|done| done.outcomes).collect())
-}
-
-impl Settling {
-    /// Waits until the batch's writes, and the rows that it has read, are committed.
-    pub async fn done(self) -> Result<()> {
-        match self.0 {
-            Some((table, decided)) => table.settled(decided).await.map(drop),
-            None => Ok(()),
         }
     }
 }

@@ -13,7 +13,6 @@ mod stats;
 mod subset;
 mod transaction;
 mod watch;
-mod watch_cursor;
 mod write;
 
 use std::collections::BTreeMap;

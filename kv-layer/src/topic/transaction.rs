@@ -20,7 +20,7 @@ impl Topic {
     /// `None` if there was nothing to delete.
     pub async fn commit(&self, commit: Commit) -> Result<Vec<Option<Revision>>> {
         let mut revisions = commit_all(vec![(self.clone(), commit)], ()).await?;
-        Ok(revisions.pop().expect("one for each topic"))
+        Ok(revisions.pop().expect("each topic has a result"))
     }
 
     /// Splits a commit by partition. Empty if the topic does not exist and need not be created.
@@ -160,7 +160,7 @@ pub async fn commit_all(
     }
     let outcomes = match parts.len() {
         0 => return Ok(revisions),
-        1 if missing_tables.is_empty() => vec![parts.pop().expect("there is one").commit_single().await?],
+        1 if missing_tables.is_empty() => vec![parts.pop().expect("there is one part").commit_single().await?],
         _ => {
             let commits = tables.local_coordinator().await?;
             parts[0].missing_tables = missing_tables.clone();
@@ -199,7 +199,7 @@ fn collect_revisions(
     let (mut refusal, mut violation, mut written) = (None, None, vec![0; revisions.len()]);
     for requested in requested {
         let outcomes = by_part.get_mut(&(requested.topic, requested.partition));
-        let outcome = outcomes.and_then(Iterator::next).expect("one for each row");
+        let outcome = outcomes.and_then(Iterator::next).expect("each row has an outcome");
         let revision = |offset| Revision {
             partition: requested.partition,
             offset,

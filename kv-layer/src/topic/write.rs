@@ -35,7 +35,7 @@ impl Topic {
     /// Like [`Topic::put`], with an expiry time.
     pub async fn put_until(&self, key: &[u8], value: Bytes, only_if: Precondition, end: End) -> Result<Revision> {
         let written = self.write(key, Some(value), only_if, end).await?;
-        Ok(written.expect("a row with a value is written or refused"))
+        Ok(written.expect("only a deletion succeeds without a revision"))
     }
 
     /// Deletes a row, and returns whether it existed.
@@ -180,7 +180,7 @@ impl Topic {
             Ok(Some(value.clone()))
         };
         let replaced = self.change(key, replace).await?;
-        Ok(replaced.expect("a row with a value is written or refused").revision)
+        Ok(replaced.expect("only a deletion succeeds without a revision").revision)
     }
 
     /// Sets or clears a row's expiry time. Returns whether the row exists.
@@ -210,7 +210,7 @@ impl Topic {
         };
         let written = self.write_each(rows.into_iter().map(write).collect()).await?;
         let revision =
-            |written: Result<Option<Revision>>| Ok(written?.expect("a row with a value is written or refused"));
+            |written: Result<Option<Revision>>| Ok(written?.expect("only a deletion succeeds without a revision"));
         written.into_iter().map(revision).collect()
     }
 }

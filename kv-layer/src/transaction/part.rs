@@ -58,7 +58,7 @@ pub(crate) struct PartResult {
 /// Assigns consecutive offsets to the written rows, starting at `first`. Returns the next offset.
 pub(crate) fn assign_offsets(outcomes: &mut [Outcome], first: Outcome) -> i64 {
     let Outcome::Written(mut next) = first else {
-        unreachable!("a batch of rows is written")
+        unreachable!("locked rows have no preconditions")
     };
     for outcome in outcomes {
         if let Outcome::Written(offset) = outcome {

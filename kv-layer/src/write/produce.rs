@@ -49,8 +49,8 @@ impl Table {
         let records =
             Records::new(&batch.bytes, self.max_decompressed).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let values = || records.iter().flatten().map(|record| record.value.as_ref());
-        let mut encoded = self.uniques.extract_unique_keys(values());
-        encoded.clearance = clearance;
+        let mut unique = self.uniques.extract_unique_keys(values());
+        unique.clearance = clearance;
         // A lower bound for the offsets of the records.
         let end = self.reader.end_offset();
         let is_row = |record: &Record| {
@@ -67,14 +67,14 @@ impl Table {
             self.catch_up.ask();
             return Err(AppendError::Backlog { bytes: bytes as u64 });
         }
-        let encoded = self.uniques.refresh_unique_keys(&encoded, values());
+        let unique = self.uniques.refresh_unique_keys(&unique, values());
         if is_new {
             self.admit_records(&records)?;
             self.admit_transactional(&batch.header)?;
             let keys = records.iter().flatten().filter_map(|record| record.key.as_ref());
             self.check_strict_locks(&batch.header, keys.map(|key| self.keydir.hash(key)))?;
             let now_ms = self.node.clock().wall_ms();
-            if let Some(duplicate) = self.check_batch_unique(batch, records.as_deref(), &encoded, now_ms)? {
+            if let Some(duplicate) = self.check_batch_unique(batch, records.as_deref(), &unique, now_ms)? {
                 return Ok(duplicate);
             }
         } else {
@@ -102,7 +102,7 @@ impl Table {
                 };
                 let hash = self.keydir.hash(key);
                 replaced.push(self.pending.lock().insert(hash, pending));
-                self.uniques.claim_row_values(&encoded, index, hash, key, offset);
+                self.uniques.claim_row_values(&unique, index, hash, key, offset);
             }
         }
         if records.is_err() {

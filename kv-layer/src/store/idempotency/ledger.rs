@@ -83,7 +83,7 @@ impl Ledger {
             number: number.and_then(|value| str::from_utf8(value).ok()?.parse().ok()),
         };
         self.update_request(write_id, written_ms, |request| {
-            // The last admitted request can add another `MAX_ROWS`. Only a Kafka producer's records can exceed that.
+            // The last admitted request can add another `MAX_ROWS_PER_ID`. Only a Kafka producer's records can exceed that.
             if request.rows.len() < 2 * MAX_ROWS_PER_ID
                 && let Err(position) = request.find_row_index(row.key, row.ordinal)
             {

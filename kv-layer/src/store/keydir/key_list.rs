@@ -73,11 +73,11 @@ impl ShardLoader<'_> {
     /// Loads the entries of segment file number `file`, in order. Ignores records below the log start offset `start`.
     pub(crate) fn load(&mut self, listed: &[u8], file: u16, start: i64, expiries: &Expiries) {
         let words =
-            |entry: &[u8]| [0, 8, 16].map(|at| u64::from_le_bytes(entry[at..at + 8].try_into().expect("eight")));
+            |entry: &[u8]| [0, 8, 16].map(|at| u64::from_le_bytes(entry[at..at + 8].try_into().expect("eight bytes")));
         let mut entries = listed.chunks_exact(KEY_ENTRY_LEN);
         while let Some(entry) = entries.next() {
             let [low, offset, bytes] = words(entry);
-            let checksum = u32::from_le_bytes(*entry.last_chunk().expect("four"));
+            let checksum = u32::from_le_bytes(*entry.last_chunk().expect("four bytes"));
             let kind = (bytes >> 48) as u16;
             let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | OCCUPIED_FLAG], checksum);
             if slot.location().bytes.is_some() {

@@ -212,19 +212,19 @@ impl Constraints {
     /// Extracts the unique values again if the constraints have changed. The caller must hold the gate.
     pub(crate) fn refresh_unique_keys<'e, 'v>(
         &self,
-        encoded: &'e UniqueKeys,
+        unique: &'e UniqueKeys,
         values: impl Iterator<Item = Option<&'v Bytes>>,
     ) -> Cow<'e, UniqueKeys> {
-        match Arc::ptr_eq(&self.0.load(), &encoded.constraints) {
-            true => Cow::Borrowed(encoded),
+        match Arc::ptr_eq(&self.0.load(), &unique.constraints) {
+            true => Cow::Borrowed(unique),
             false => Cow::Owned(self.extract_unique_keys(values)),
         }
     }
 
     /// Claims the values of a row that is about to be appended at this offset. The caller must hold the gate.
-    pub(crate) fn claim_row_values(&self, encoded: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
-        let Some(wanted) = encoded.rows.get(row) else { return };
-        for (constraint, values) in encoded.constraints.iter().zip(wanted) {
+    pub(crate) fn claim_row_values(&self, unique: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
+        let Some(wanted) = unique.rows.get(row) else { return };
+        for (constraint, values) in unique.constraints.iter().zip(wanted) {
             let mut claims = constraint.claims.lock();
             for value in values {
                 claims.insert(value, hash, key, offset);
@@ -233,9 +233,9 @@ impl Constraints {
     }
 
     /// Locks the values that a transaction is about to write. The caller must hold the gate.
-    pub(crate) fn lock_values(&self, encoded: &UniqueKeys, lock: &Arc<Lock>) {
-        for row in &encoded.rows {
-            for (constraint, values) in encoded.constraints.iter().zip(row) {
+    pub(crate) fn lock_values(&self, unique: &UniqueKeys, lock: &Arc<Lock>) {
+        for row in &unique.rows {
+            for (constraint, values) in unique.constraints.iter().zip(row) {
                 let mut claims = constraint.claims.lock();
                 values.iter().for_each(|value| claims.lock_value(value, lock));
             }

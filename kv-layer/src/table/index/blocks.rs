@@ -55,7 +55,7 @@ impl Blocks {
             .blocks
             .range_mut::<[u8], _>((Unbounded, Included(entry)))
             .next_back();
-        let (_, block) = found.expect("the first block's name is empty");
+        let (_, block) = found.expect("the first block has an empty start key");
         let before = block.size();
         if !block.put(entry, offset) {
             return false;

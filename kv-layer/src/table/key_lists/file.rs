@@ -3,7 +3,7 @@
 //! ```text
 //! blocks   each has the entries of shard 0, shard 1, …, in log order within a shard
 //! index    for each block and shard: u32 entries, u32 checksum of them
-//! footer   `Identity` │ `Coverage` │ u32 blocks │ u64 checksum of index and footer │ magic
+//! footer   `KeyListFingerprint` │ `SegmentCoverage` │ u32 blocks │ u64 checksum of index and footer │ magic
 //! ```
 //!
 //! An entry has 28 bytes ([`crate::store::encode_key_entry`]); numbers are little-endian. Invariant: a list is used only if

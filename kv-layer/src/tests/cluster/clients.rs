@@ -205,7 +205,7 @@ impl Client {
             Ok(revisions) => {
                 recorder.complete(operation);
                 let acked = writes.iter().zip(revisions.iter().flatten());
-                let acked = acked.map(|((id, value), at)| (*id, at.expect("it is written").offset, *value));
+                let acked = acked.map(|((id, value), at)| (*id, at.expect("the write has a revision").offset, *value));
                 self.observed.acked.borrow_mut().extend(acked);
             }
             Err(Error::Unavailable(why)) if why.contains("may have been done") || why.contains("has happened") => {}
@@ -238,7 +238,7 @@ impl Client {
             },
             _ => topic.has(&bytes(lease)).await?,
         };
-        assert!(!(was_gone && is_there), "lease {lease} had ended, and is back");
+        assert!(!(was_gone && is_there), "expired lease {lease} is back");
         observed.expired.borrow_mut().extend((!is_there).then_some(lease));
         Ok(())
     }

@@ -22,7 +22,7 @@ const UNIQUE_SEEDS: u64 = 3;
 #[test]
 fn distributed_transactions_are_serializable() {
     let (runs, answers) = run_seeds(SEEDS, |seed, verbose| World::new(seed, verbose).run().0);
-    assert!(answers > 5 * runs, "hardly any transaction was answered");
+    assert!(answers > 5 * runs, "too few transactions completed");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn detects_planted_two_phase_commit_bugs() {
 #[test]
 fn unique_index_holds_across_partitions() {
     let (runs, rarest) = run_seeds(UNIQUE_SEEDS, |seed, verbose| World::new(seed, verbose).run_unique());
-    assert!(rarest > 5 * runs, "hardly any value was given, or refused");
+    assert!(rarest > 5 * runs, "too few unique values were assigned or rejected");
 }
 
 #[test]

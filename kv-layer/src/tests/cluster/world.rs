@@ -109,8 +109,8 @@ impl World {
         let is_written = self.start_client(1, Client::write_all);
         self.run_until("the last transaction is answered", |_| is_written.get().is_some());
         self.check_history();
-        assert_eq!(is_written.get(), Some(true), "rows stay held");
-        self.run_until("no decision keeps the cleaner off", |world| {
+        assert_eq!(is_written.get(), Some(true), "rows are still locked");
+        self.run_until("no decision blocks compaction", |world| {
             let mut replicas = world
                 .processes()
                 .flat_map(|it| TABLES.map(|name| it.node.topics().partition(name, 0)));
@@ -240,7 +240,7 @@ impl World {
     fn run_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) {
         let last = self.step + MAX_STEPS;
         while !is_done(self) {
-            assert!(self.step < last, "it never comes about that {what}");
+            assert!(self.step < last, "timed out waiting until {what}");
             self.advance();
         }
     }
@@ -388,7 +388,11 @@ impl World {
     }
 
     fn node(&self, id: i32) -> &Arc<Node> {
-        &self.members[id as usize - 1].process.as_ref().expect("it runs").node
+        &self.members[id as usize - 1]
+            .process
+            .as_ref()
+            .expect("the node is running")
+            .node
     }
 
     fn await_controller(&mut self) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::Index;
-use node::{CleanerSettings, Clock};
+use node::Clock;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
@@ -18,6 +18,7 @@ use storage::record_batch::ProducedBatch;
 
 use super::fixture::{CACHED, SKIPS_INVALID, TOPIC, TestClock, TestEnv, wait};
 use crate::Decided;
+use crate::tests::fixture::CLEANER;
 
 /// The number of random operations per run.
 const STEPS: usize = 400;
@@ -206,21 +207,14 @@ impl World {
         let place = self.random.random_range(0..self.waiting.len());
         let PendingAck { decided, depends_on } = self.waiting.swap_remove(place);
         let outcome = wait(&env.node, env.table.settled(decided)).unwrap();
-        self.trace(|| format!("answered {outcome:?}, which rests on what is below {depends_on}"));
+        self.trace(|| format!("returned {outcome:?}, which depends on offsets below {depends_on}"));
         self.acked_end = self.acked_end.max(depends_on);
         self.acks += 1;
     }
 
     fn clean(&mut self, env: &TestEnv) {
-        let settings = CleanerSettings {
-            map_bytes: 1 << 20,
-            load_factor: 0.9,
-            io_bytes: 64 << 10,
-            max_decompressed: 1 << 20,
-            secret: (1, 2),
-        };
         let mut steps = 0;
-        while let Some(mut round) = env.node.cleaner().begin(&settings) {
+        while let Some(mut round) = env.node.cleaner().begin(&CLEANER) {
             while let Some(more) = env.node.cleaner().step(round, 500).0 {
                 round = more;
                 steps += 1;
@@ -257,7 +251,7 @@ impl World {
         }
         drop(table);
         if how == 97 {
-            self.trace(|| "stops in order".to_owned());
+            self.trace(|| "clean shutdown".to_owned());
             node.stop();
         }
         drop(node);
@@ -275,13 +269,13 @@ impl World {
         }
         self.trace(|| {
             format!(
-                "up again ({how}): the log ends at {end}, promised is {}",
+                "restarted ({how}): the log ends at {end}, acknowledged up to {}",
                 self.acked_end
             )
         });
         assert!(
             end >= self.acked_end,
-            "answers rest on what is gone: {end}, promised {}",
+            "the log ends at {end}, but was acknowledged up to {}",
             self.acked_end
         );
         let lost = self.log.split_off(&end);

@@ -28,7 +28,7 @@ impl World {
             let keys = self.read(env, rows);
             self.trace(|| format!("{condition} at {committed}: {keys:?}"));
             let distinct: BTreeSet<_> = keys.iter().collect();
-            assert_eq!(distinct.len(), keys.len(), "a row came twice");
+            assert_eq!(distinct.len(), keys.len(), "a row was returned twice");
             // Rows that are not JSON are candidates too.
             self.check_found(committed, &keys, |value| condition.holds(value).unwrap_or(true));
         }

@@ -169,7 +169,7 @@ impl World {
         wait_while(&env.node, table.maintain_unique_indexes(), || ());
         assert!(
             !was_ready || Self::is_ready(env),
-            "it was ready, and is {:?}",
+            "the index was ready, and is now {:?}",
             env.table.unique_states()
         );
     }

@@ -124,7 +124,7 @@ impl World {
             }
         }
         let depends_on = self.log.last_key_value().map_or(0, |(offset, _)| offset + 1);
-        let last = decided.into_iter().next_back().expect("one for each");
+        let last = decided.into_iter().next_back().expect("each write has an outcome");
         if !is_refused {
             self.waiting.push(PendingAck {
                 decided: last,
@@ -205,7 +205,7 @@ impl World {
         let appended = env.node.append(&env.table.partition, batch);
         assert!(
             matches!(appended, Ok(Append::Duplicate { base_offset, .. }) if base_offset == *at),
-            "{appended:?} for a repeat of what is at {at}"
+            "{appended:?} for a retry of the batch at {at}"
         );
     }
 }

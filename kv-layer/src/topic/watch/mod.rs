@@ -3,8 +3,9 @@
 //! Invariant: applying the changes in order reproduces the table. If compaction may have removed a tombstone after the
 //! watcher's position, or the log has lost records that it saw, the watcher gets [`Change::Restart`] and then all rows.
 
-pub(super) mod cursor;
+mod cursor;
 mod gathered;
+mod offsets;
 mod schema;
 
 use std::collections::VecDeque;

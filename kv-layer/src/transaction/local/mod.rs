@@ -146,7 +146,7 @@ fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
     order.sort_by_key(|table| table.partition.id);
     assert!(
         order.is_sorted_by(|one, other| one.partition.id < other.partition.id),
-        "each part is of another partition"
+        "two parts of a transaction have the same partition"
     );
     let encode = |part: &TxnPart| part.table.uniques.extract_unique_keys(Write::values(&part.writes));
     let mut unique: Vec<_> = parts.iter().map(encode).collect();

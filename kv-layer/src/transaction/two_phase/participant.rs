@@ -20,11 +20,11 @@ const MAX_RESULT_BYTES: usize = 64 << 20;
 impl Cluster {
     /// Validates a part, and locks it if all checks pass. Responds after the records that the vote depends on are
     /// durable and the leadership is confirmed.
-    pub(super) async fn vote(self: &Arc<Self>, share: &PartRequest, txn_id: TxnId) -> Result<Vote> {
-        let participant = self.participant(share.id.into())?;
+    pub(super) async fn vote(self: &Arc<Self>, part_request: &PartRequest, txn_id: TxnId) -> Result<Vote> {
+        let participant = self.participant(part_request.id.into())?;
         let mut checked_ms = self.now_ms();
         let term = participant.await_term().await?;
-        let part = to_txn_part(share, self.table(&participant.partition).await?)?;
+        let part = to_txn_part(part_request, self.table(&participant.partition).await?)?;
         let table = &part.table;
         table.load_ledger(&part.ids).await?;
         let (mut vote, end) = loop {
@@ -38,14 +38,14 @@ impl Cluster {
                 checked_ms = self.now_ms();
             }
             table.precheck_phantoms(&part.searches).await?;
-            match self.prepare(&participant, term, (&part, &share.unique), txn_id) {
+            match self.prepare(&participant, term, (&part, &part_request.unique), txn_id) {
                 Ok(checked) => break checked,
                 Err(blocked) => table.await_retry(blocked).await?,
             }
         };
         self.make_durable(table, term, end).await?;
         let mut bytes = 0;
-        for (key, _) in part.reads.iter().filter(|_| share.tells) {
+        for (key, _) in part.reads.iter().filter(|_| part_request.tells) {
             let row = table.get(key)?.map(FoundRow::of);
             add_result_size(&mut bytes, &row)?;
             vote.done.found.push(row);
@@ -143,7 +143,7 @@ impl Cluster {
             }
         };
         let (Outcome::Written(first), Some(end)) = (decided.outcome, decided.depends_on) else {
-            unreachable!("a batch of rows is written")
+            unreachable!("locked rows have no preconditions")
         };
         self.make_durable(&table, term, end).await?;
         participant.release(txn_id);

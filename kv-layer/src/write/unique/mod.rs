@@ -29,11 +29,11 @@ impl Table {
     /// that still own one of the values.
     pub(crate) fn check_unique(
         &self,
-        encoded: &UniqueKeys,
+        unique: &UniqueKeys,
         rows: impl Iterator<Item = (usize, KeyHash)>,
         now_ms: i64,
     ) -> Result<Vec<Write>, Violation> {
-        if encoded.enforced().next().is_none() {
+        if unique.enforced().next().is_none() {
             return Ok(Vec::new());
         }
         // Only the last record of each key counts.
@@ -41,15 +41,15 @@ impl Table {
         let mut in_order: Vec<_> = rows.iter().map(|(hash, row)| (*row, *hash)).collect();
         in_order.sort_unstable();
         let mut expired = BTreeMap::new();
-        for (position, constraint) in encoded.enforced() {
+        for (position, constraint) in unique.enforced() {
             let mut wanted = HashSet::new();
             for (row, _) in &in_order {
-                for value in encoded.rows[*row].get(position).into_iter().flatten() {
+                for value in unique.rows[*row].get(position).into_iter().flatten() {
                     let violation = || Violation {
                         row: *row,
                         index: constraint.name.clone(),
                     };
-                    if !wanted.insert(value) || encoded.is_taken_elsewhere(constraint, value) {
+                    if !wanted.insert(value) || unique.is_taken_elsewhere(constraint, value) {
                         return Err(violation());
                     }
                     let others = self.value_owners(constraint, value).into_iter();
@@ -64,12 +64,12 @@ impl Table {
     }
 
     /// The lock of a transaction that may take or free one of these values. The caller must hold the gate.
-    pub(crate) fn find_value_lock(&self, encoded: &UniqueKeys) -> Option<Arc<Lock>> {
+    pub(crate) fn find_value_lock(&self, unique: &UniqueKeys) -> Option<Arc<Lock>> {
         if !self.locks.any_locked() {
             return None;
         }
-        encoded.enforced().find_map(|(position, constraint)| {
-            let mut values = encoded.values_at(position);
+        unique.enforced().find_map(|(position, constraint)| {
+            let mut values = unique.values_at(position);
             values.find_map(|value| self.value_lock(constraint, value))
         })
     }
@@ -111,10 +111,10 @@ impl Table {
         &self,
         batch: &ProducedBatch,
         records: Result<&[Record], &BatchError>,
-        encoded: &UniqueKeys,
+        unique: &UniqueKeys,
         now_ms: i64,
     ) -> Result<Option<Append>, AppendError> {
-        if encoded.constraints.is_empty() {
+        if unique.constraints.is_empty() {
             return Ok(None);
         }
         if let Some(duplicate) = self.partition.repeat_of(batch, now_ms)? {
@@ -137,19 +137,19 @@ impl Table {
             let (Some(key), Some(value)) = (&record.key, &record.value) else {
                 continue;
             };
-            for constraint in encoded.constraints.iter() {
+            for constraint in unique.constraints.iter() {
                 let checked = constraint.check_value_count(key, value);
                 checked.map_err(|error| refused(position, error.to_string()))?;
             }
         }
-        if let Some(lock) = self.find_value_lock(encoded) {
+        if let Some(lock) = self.find_value_lock(unique) {
             return Err(lock.producer_error());
         }
         let hash = |(position, record): (usize, &Record)| Some((position, self.keydir.hash(record.key.as_ref()?)));
-        if !self.has_clearance(encoded, records.iter().map(|record| record.key.as_ref())) {
+        if !self.has_clearance(unique, records.iter().map(|record| record.key.as_ref())) {
             return Err(self.start_lookup(batch, records));
         }
-        let expired = self.check_unique(encoded, records.iter().enumerate().filter_map(hash), self.now_ms());
+        let expired = self.check_unique(unique, records.iter().enumerate().filter_map(hash), self.now_ms());
         let expired = expired.map_err(|Violation { row, index }| {
             let key = records[row].key.as_deref().unwrap_or_default();
             let reason = format!(

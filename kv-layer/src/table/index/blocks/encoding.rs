@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(next, None);
         let mut copy = Blocks::default();
         assert!(copy.append_chunk(&[]) && copy.append_chunk(&bytes));
-        assert!(!copy.append_chunk(&bytes), "they are there");
+        assert!(!copy.append_chunk(&bytes), "duplicate entries were accepted");
         for cut in 1..100 {
             assert_eq!(
                 Blocks::default().append_chunk(&bytes[..cut]),

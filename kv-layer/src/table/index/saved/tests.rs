@@ -138,9 +138,9 @@ fn ignores_corrupt_or_foreign_index_file() {
         let mut wrong = good.clone();
         wrong[at] ^= 0x11;
         replace(&disk, path, &wrong);
-        assert!(read(identity).is_err(), "byte {at} is another one");
+        assert!(read(identity).is_err(), "corrupt byte {at} was not detected");
         replace(&disk, path, &good[..at]);
-        assert!(read(identity).is_err(), "it ends at byte {at}");
+        assert!(read(identity).is_err(), "truncation at byte {at} was not detected");
     }
     assert_eq!(find(&env, 3).len(), 20);
     assert!(!is_saved(&env, &over));

@@ -122,10 +122,14 @@ impl World {
             self.read_users(&mut committed);
         }
         self.is_faulty = false;
-        self.run_checked_until(&mut committed, "all is calm", |world| {
-            let serve = world.outage.is_none() && world.processes().all(|it| it.tables().is_some());
-            serve && world.waiting.iter().all(|it| Rc::strong_count(it) == 1)
-        });
+        self.run_checked_until(
+            &mut committed,
+            "all nodes serve and all clients have finished",
+            |world| {
+                let serve = world.outage.is_none() && world.processes().all(|it| it.tables().is_some());
+                serve && world.waiting.iter().all(|it| Rc::strong_count(it) == 1)
+            },
+        );
         self.run_checked_client(&mut committed, Client::delete_users);
         self.run_checked_client(&mut committed, Client::assign_all_emails);
         for (key, row) in &committed.rows {
@@ -156,13 +160,13 @@ impl World {
     ) {
         let is_done = self.start_client(1, act);
         self.run_checked_until(committed, "a transaction is answered", |_| is_done.get().is_some());
-        assert_eq!(is_done.get(), Some(true), "rows or values stay held");
+        assert_eq!(is_done.get(), Some(true), "rows or values are still locked");
     }
 
     fn run_checked_until(&mut self, committed: &mut Committed, what: &str, is_done: impl Fn(&World) -> bool) {
         let last = self.step + super::MAX_STEPS;
         while !is_done(self) {
-            assert!(self.step < last, "it never comes about that {what}");
+            assert!(self.step < last, "timed out waiting until {what}");
             self.advance();
             self.read_users(committed);
         }

@@ -31,15 +31,11 @@ impl Table {
     }
 
     /// Whether the other partitions have checked all values that are new to these rows. The caller must hold the gate.
-    pub(crate) fn has_clearance<'k>(
-        &self,
-        encoded: &UniqueKeys,
-        keys: impl Iterator<Item = Option<&'k Bytes>>,
-    ) -> bool {
+    pub(crate) fn has_clearance<'k>(&self, unique: &UniqueKeys, keys: impl Iterator<Item = Option<&'k Bytes>>) -> bool {
         if !self.is_partitioned() {
             return true;
         }
-        let clearance = encoded
+        let clearance = unique
             .clearance
             .as_ref()
             .filter(|it| it.write_epoch == self.write_epoch());
@@ -51,8 +47,8 @@ impl Table {
             clearance.is_some_and(|it| it.position_of(constraint, value).is_some())
         };
         let mut has_clearance = true;
-        self.for_each_value(encoded, keys, |index, key, value| {
-            let constraint = &encoded.constraints[index];
+        self.for_each_value(unique, keys, |index, key, value| {
+            let constraint = &unique.constraints[index];
             has_clearance &= was_checked(constraint, value) || self.has_value(constraint, key, value);
         });
         has_clearance
@@ -60,9 +56,9 @@ impl Table {
 
     async fn request_clearance(&self, writes: &[Write]) -> Result<Option<Arc<UniquenessClearance>>> {
         let priority = WriterPriority(self.node.clock().wall_ms(), self.partition.id.partition);
-        let encoded = self.uniques.extract_unique_keys(Write::values(writes));
+        let unique = self.uniques.extract_unique_keys(Write::values(writes));
         loop {
-            let mut clearance = match self.register_intent(&encoded, writes, priority) {
+            let mut clearance = match self.register_intent(&unique, writes, priority) {
                 Ok(Some(clearance)) => clearance,
                 Ok(None) => return Ok(None),
                 Err(blocked) => {
@@ -84,21 +80,21 @@ impl Table {
     /// Registers the intent. `None` if the rows have no new values.
     fn register_intent(
         &self,
-        encoded: &UniqueKeys,
+        unique: &UniqueKeys,
         writes: &[Write],
         priority: WriterPriority,
     ) -> Result<Option<UniquenessClearance>, Blocked> {
         let _gate = self.gate.lock();
         self.check_leader_ready()?;
-        let encoded = self.uniques.refresh_unique_keys(encoded, Write::values(writes));
-        let mut new = vec![BTreeSet::new(); encoded.constraints.len()];
+        let unique = self.uniques.refresh_unique_keys(unique, Write::values(writes));
+        let mut new = vec![BTreeSet::new(); unique.constraints.len()];
         let keys = writes.iter().map(|write| Some(&write.key));
-        self.for_each_value(&encoded, keys, |index, key, value| {
-            if !self.has_value(&encoded.constraints[index], key, value) {
+        self.for_each_value(&unique, keys, |index, key, value| {
+            if !self.has_value(&unique.constraints[index], key, value) {
                 new[index].insert(Bytes::copy_from_slice(value));
             }
         });
-        let new = encoded
+        let new = unique
             .constraints
             .iter()
             .cloned()
@@ -130,14 +126,14 @@ impl Table {
     /// Visits each enforced value, with the position of its constraint and the key of its row.
     fn for_each_value<'k>(
         &self,
-        encoded: &UniqueKeys,
+        unique: &UniqueKeys,
         keys: impl Iterator<Item = Option<&'k Bytes>>,
         mut visit: impl FnMut(usize, &[u8], &[u8]),
     ) {
-        for (row, key) in encoded.rows.iter().zip(keys) {
+        for (row, key) in unique.rows.iter().zip(keys) {
             let Some(key) = key else { continue };
             for (index, values) in row.iter().enumerate() {
-                if encoded.constraints[index].is_enforced() {
+                if unique.constraints[index].is_enforced() {
                     values.iter().for_each(|value| visit(index, key, value));
                 }
             }
@@ -188,7 +184,7 @@ impl Table {
             match table.lookup_values(query).await? {
                 (ValueStatus::Taken(taken), _) => return Ok(Some(taken)),
                 (ValueStatus::Wanted(by), _) if by < priority => return Ok(None),
-                (ValueStatus::Wanted(_), lock) => lock.expect("who wants a value has a hold").wait().await?,
+                (ValueStatus::Wanted(_), lock) => lock.expect("a wanted value has a lock").wait().await?,
             }
         }
     }

@@ -106,7 +106,7 @@ impl Table {
     }
 
     /// The lock of a transaction that may take this value anywhere, or free it here. The caller must hold the gate.
-    pub(crate) fn value_lock(&self, constraint: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
+    pub(in crate::write::unique) fn value_lock(&self, constraint: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
         let locked = constraint.claims.lock().lock_of(value).cloned();
         locked.or_else(|| {
             let owners = self.locks.any_locked().then(|| self.value_owners(constraint, value))?;

@@ -4,8 +4,8 @@ use model::{Error, Result, WatchPlace};
 use node::Partition;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 
-use super::Topic;
-use super::watch::cursor::{cursor_at, matches_logs};
+use crate::topic::Topic;
+use crate::topic::watch::cursor::{cursor_at, matches_logs};
 
 impl Topic {
     /// Builds a cursor from each partition's next offset. A partition without an offset starts at its beginning.
