@@ -12,7 +12,7 @@ use weir_coordinator::service::planted::{PLANTED, ServiceBug};
 
 use crate::simulation::{Report, Violation};
 
-const UNPOISONED: &str = "no thread panics with it";
+const UNPOISONED: &str = "the lock is not poisoned";
 
 /// Parses an environment variable as a number.
 pub fn env_number(variable: &str) -> Option<u64> {
@@ -100,14 +100,14 @@ pub fn assert_caught<B: Plantable>(
 ) {
     B::plant(Some(bug));
     if let Some(seed) = replay_seed(prefix) {
-        run(seed, true).expect_err("the bug shows");
+        run(seed, true).expect_err("the planted bug is detected");
         return;
     }
     for seed in seeds {
         if let Err(violation) = run(seed, false) {
             B::plant(None);
             if let Err(violation) = run(seed, false) {
-                panic!("without {bug:?} it fails, too: {violation}");
+                panic!("the seed also fails without {bug:?}: {violation}");
             }
             eprintln!("{bug:?} is caught by seed {seed}: {violation}");
             return;

@@ -63,7 +63,7 @@ struct Store {
 
 /// Runs the requested benchmarks until stdin closes, then closes the store.
 pub fn run(mut args: impl Iterator<Item = String>) -> Result<()> {
-    let mut next = || args.next().ok_or("an engine, a directory and a number of keys");
+    let mut next = || args.next().ok_or("expected an engine, a directory and a key count");
     let mut store = Store {
         name: next()?,
         dir: next()?.into(),
@@ -87,7 +87,7 @@ impl Store {
         if self.engine.get().is_none() {
             let _ = self.engine.set(engines::open(&self.name, &self.dir)?);
         }
-        Ok(&**self.engine.get().ok_or("it is open")?)
+        Ok(&**self.engine.get().ok_or("the engine is not open")?)
     }
 
     fn measure(&mut self, what: &str) -> Result<f64> {
@@ -107,7 +107,7 @@ impl Store {
             "plain" => self.insert(false),
             "indexed" => self.insert(true),
             "search" => self.search(),
-            _ => Err(format!("what is {what}?").into()),
+            _ => Err(format!("unknown measurement {what}").into()),
         }
     }
 

@@ -54,6 +54,6 @@ pub fn open(name: &str, dir: &Path) -> Result<Box<dyn Engine>> {
         "weir" => Box::new(weir::Store::open(dir)?),
         "redb" => Box::new(redb::Store::open(dir)?),
         "fjall" => Box::new(fjall::Store::open(dir)?),
-        _ => return Err(format!("there is no engine {name}: weir, redb or fjall").into()),
+        _ => return Err(format!("unknown engine {name}: expected weir, redb or fjall").into()),
     })
 }

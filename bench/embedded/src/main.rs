@@ -85,7 +85,7 @@ impl Served {
     }
 
     fn measure(&mut self, what: &str) -> Result<f64> {
-        writeln!(self.ask.as_mut().ok_or("it has ended")?, "{what}")?;
+        writeln!(self.ask.as_mut().ok_or("the child process has exited")?, "{what}")?;
         let mut answer = String::new();
         self.answers.read_line(&mut answer)?;
         answer.trim().parse().map_err(|_| format!("{what} failed").into())

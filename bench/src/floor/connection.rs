@@ -30,10 +30,10 @@ pub(super) enum ConnectionError {
     #[error("{0}")]
     Malformed(#[from] Malformed),
     /// A frame's length is negative or beyond the limit.
-    #[error("a frame of {0} bytes")]
+    #[error("invalid frame size: {0} bytes")]
     FrameLength(i32),
     /// The API or version is not implemented.
-    #[error("no API {key} in version {version}")]
+    #[error("unsupported API {key} version {version}")]
     Unsupported { key: i16, version: i16 },
 }
 

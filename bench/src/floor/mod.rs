@@ -54,7 +54,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     raise_open_files()?;
     std::fs::create_dir_all(&options.data_dir)
-        .map_err(|error| format!("cannot make {}: {error}", options.data_dir.display()))?;
+        .map_err(|error| format!("cannot create {}: {error}", options.data_dir.display()))?;
     let ring = options.durable.then(|| Ring::create(&options.data_dir)).transpose();
     let ring = ring.map_err(|error| {
         format!(

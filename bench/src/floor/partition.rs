@@ -27,7 +27,7 @@ pub(super) enum AppendError {
     /// The batch is truncated, is not magic 2, or fails its CRC check.
     #[error("a batch is corrupt")]
     Corrupt,
-    #[error("the partition's file does not take a batch: {0}")]
+    #[error("cannot append to the partition file: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -172,7 +172,7 @@ impl Partition {
         } else {
             log.batches[log.batches.partition_point(|batch| batch.position <= max_end) - 1].position
         };
-        let length = usize::try_from(end - position).expect("at most the limit, or a batch, which came in a frame");
+        let length = usize::try_from(end - position).expect("bounded by the limit or by the frame size");
         LogSlice {
             position,
             length,

@@ -18,14 +18,14 @@ const MAX_NAME: usize = 249;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TopicError {
     /// The name is not a legal topic and file name.
-    #[error("a topic's name is of 1 to 249 letters, digits, '.', '_' and '-'")]
+    #[error("a topic name must have 1 to 249 letters, digits, '.', '_' or '-'")]
     InvalidName,
-    #[error("there is a topic of this name")]
+    #[error("topic already exists")]
     Exists,
     /// The topic does not exist, or the partition index is out of range.
-    #[error("there is no such topic or partition")]
+    #[error("unknown topic or partition")]
     Unknown,
-    #[error("a partition's file cannot be made: {0}")]
+    #[error("cannot create a partition file: {0}")]
     Io(#[from] io::Error),
 }
 

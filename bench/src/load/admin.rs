@@ -155,7 +155,7 @@ impl Admin {
                 .binary_search(&partition)
                 .ok()
                 .and_then(|index| ends.get_mut(index));
-            *end.ok_or(Problem::Unexpected("an offset of a partition that was not asked for"))? = offset;
+            *end.ok_or(Problem::Unexpected("received an offset for an unrequested partition"))? = offset;
         }
         Ok(ends)
     }

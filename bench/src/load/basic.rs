@@ -78,7 +78,7 @@ pub(crate) struct CreateTopicOptions {
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("there is no '=' in it")?;
+    let (key, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
@@ -182,7 +182,7 @@ fn parse_codec(name: &str) -> Result<Codec, String> {
         "snappy" => Ok(Codec::Snappy),
         "lz4" => Ok(Codec::Lz4),
         "zstd" => Ok(Codec::Zstd),
-        other => Err(format!("there is no codec {other:?}")),
+        other => Err(format!("unknown codec {other:?}")),
     }
 }
 

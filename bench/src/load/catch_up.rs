@@ -59,7 +59,7 @@ impl Options {
             let meanwhile = measure_until(connections, load.rate, &load.span, &|| copying.is_finished())?;
             let copied = copying
                 .join()
-                .map_err(|_| Problem::Unexpected("a thread of the load panicked"))?;
+                .map_err(|_| Problem::Unexpected("a load thread panicked"))?;
             Ok(Report {
                 copied_records,
                 copy_seconds: copied?,

@@ -148,7 +148,7 @@ impl Connection {
             bytes = rest;
             if self.remaining == 0 {
                 self.size_filled = 0;
-                let unexpected = Problem::Unexpected("an answer to nothing");
+                let unexpected = Problem::Unexpected("received a response without a pending request");
                 let due = self.due.pop_front().ok_or(unexpected)?;
                 on_response(self.workload.on_response(due, now, latencies.as_deref_mut())?);
             }

@@ -133,7 +133,7 @@ impl Pacer {
             self.next += self.interval;
         }
         match self.overdue.len() > MAX_OVERDUE_REQUESTS {
-            true => Err(Problem::Unexpected("the broker is far behind the rate")),
+            true => Err(Problem::Unexpected("the broker cannot sustain the target rate")),
             false => Ok(()),
         }
     }

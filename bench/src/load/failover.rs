@@ -36,7 +36,7 @@ fn parse_broker_pid(text: &str) -> Result<(i32, Pid), String> {
         let pid = pid.parse().ok().filter(|pid| *pid > 0)?;
         Some((id.parse().ok()?, Pid::from_raw(pid)?))
     });
-    read.ok_or_else(|| "it is not a broker's id, '=', and the id of a process".to_owned())
+    read.ok_or_else(|| "expected BROKER_ID=PID".to_owned())
 }
 
 /// The id of the killed broker and the length of the outage.
@@ -91,7 +91,7 @@ impl Options {
             }
             std::thread::sleep(Duration::from_millis(self.backoff_ms));
         }
-        Err(Problem::Unexpected("a partition takes no records"))
+        Err(Problem::Unexpected("a partition accepts no writes"))
     }
 
     /// Produces one record and returns the error code.

@@ -60,7 +60,7 @@ impl Layout {
 
     /// Waits until partitions `0..partitions` have leaders and all replicas are in sync.
     pub(super) fn await_in_sync(admin: &mut Admin, topic: &str, partitions: i32) -> Result<Self, Problem> {
-        Self::wait_until(admin, topic, "the topic's replicas do not come in sync", |layout| {
+        Self::wait_until(admin, topic, "the topic's replicas did not join the ISR", |layout| {
             let mut info = layout.partitions.values();
             layout.leaders(partitions).is_ok() && info.all(|it| it.in_sync.len() == it.replicas.len())
         })

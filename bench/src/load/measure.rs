@@ -170,7 +170,7 @@ pub(super) fn measure_until(
         for driver in drivers {
             let driven = driver
                 .join()
-                .map_err(|_| Problem::Unexpected("a thread of the load panicked"))?;
+                .map_err(|_| Problem::Unexpected("a load thread panicked"))?;
             all.add(&driven?);
         }
         Ok::<_, Problem>((all, watched?))

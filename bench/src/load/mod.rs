@@ -69,13 +69,13 @@ pub enum Problem {
     #[error("the broker closed a connection")]
     Closed,
     /// The broker rejected a required request with this error code.
-    #[error("{0}: the broker answers with error {1}")]
+    #[error("{0}: the broker returned error {1}")]
     Refused(String, i16),
     /// A response cannot be parsed.
     #[error("{0}")]
     Malformed(#[from] Malformed),
     /// A record batch cannot be built.
-    #[error("no batch can be made: {0}")]
+    #[error("cannot build a batch: {0}")]
     Batch(String),
     /// Any other failure.
     #[error("{0}")]

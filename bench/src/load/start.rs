@@ -87,7 +87,7 @@ impl Options {
         let (program, arguments) = self
             .command
             .split_first()
-            .ok_or(Problem::Unexpected("there is no command"))?;
+            .ok_or(Problem::Unexpected("missing command"))?;
         let began = Instant::now();
         let mut command = Command::new(program);
         let child = command
@@ -118,7 +118,7 @@ impl Options {
         while !left.is_empty() {
             left = self.produce(&mut admin, &left, &batch)?;
             if began.elapsed() > STARTUP_TIMEOUT {
-                return Err(Problem::Unexpected("the partitions do not answer"));
+                return Err(Problem::Unexpected("the partitions do not respond"));
             }
         }
         let ready_ms = began.elapsed().as_secs_f64() * 1e3;

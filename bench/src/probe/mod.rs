@@ -44,9 +44,9 @@ enum ProbeKind {
 
 /// Runs a probe and prints the result as a line of JSON.
 pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
-    let time = Duration::try_from_secs_f64(options.seconds).map_err(|_| "--seconds is no time")?;
+    let time = Duration::try_from_secs_f64(options.seconds).map_err(|_| "--seconds is not a valid duration")?;
     let file = unlinked_file(&options.dir)
-        .map_err(|error| format!("cannot make a file in {}: {error}", options.dir.display()))?;
+        .map_err(|error| format!("cannot create a file in {}: {error}", options.dir.display()))?;
     match options.what {
         ProbeKind::Loopback => print(&loopback::loopback(&file, time)?),
         ProbeKind::Write => print(&disk::measure_cached_writes(&file, time)?),

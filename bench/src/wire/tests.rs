@@ -37,7 +37,7 @@ fn rejects_invalid_lengths() {
     assert_eq!(
         Reader::new(&mut [0xff, 0xff]).string(),
         Err(Malformed),
-        "null where a string must be"
+        "null in a non-nullable string"
     );
     assert_eq!(Reader::new(&mut [0xff, 0xfe]).nullable_string(), Err(Malformed), "-2");
     assert_eq!(Reader::new(&mut [0xff, 0xff, 0xff, 0xfe]).bytes(), Err(Malformed), "-2");

@@ -121,7 +121,7 @@ async fn measure(title: &str, db: Weir, process: Process, limit: usize, options:
         let all = after.take().into_iter().fold(all, |all, after| all.after(after));
         let page = in_time("a page", all.page()).await??;
         for found in page.rows {
-            same(Some(found), listed.next().ok_or("a row came twice")?, length)?;
+            same(Some(found), listed.next().ok_or("duplicate row")?, length)?;
         }
         after = page.next;
         if after.is_none() {

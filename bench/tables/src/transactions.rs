@@ -57,7 +57,7 @@ pub async fn run(options: &Options) -> Result<()> {
         (count, sum) = (count + 1, sum + number(Some(&row?.value))?);
     }
     if (count, sum) != (options.keys, BALANCE * options.keys as i64) {
-        return Err(format!("{count} rows have {sum}, which is not what they began with").into());
+        return Err(format!("the sum of {count} rows changed to {sum}").into());
     }
     figure("transactions per second", middle(&mut a_second));
     figure("transactions per CPU second", middle(&mut a_cpu_second));
@@ -109,5 +109,5 @@ fn key(number: u64) -> String {
 fn number(value: Option<&[u8]>) -> weir::Result<i64> {
     let text = value.and_then(|value| std::str::from_utf8(value).ok());
     let number = text.and_then(|text| text.parse().ok());
-    number.ok_or_else(|| Error::invalid("a row is missing, or no number"))
+    number.ok_or_else(|| Error::invalid("a row is missing or not a number"))
 }

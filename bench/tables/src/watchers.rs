@@ -147,7 +147,7 @@ async fn watch(mut changes: KvChanges, seen: Arc<Seen>) -> Result<()> {
     while let Some(change) = changes.next().await {
         match change? {
             KvChange::Put(row) if row.revision.offset > last => last = row.revision.offset,
-            other => return Err(format!("behind {last} came {other:?}").into()),
+            other => return Err(format!("unexpected {other:?} after {last}").into()),
         }
         seen.more(1);
     }

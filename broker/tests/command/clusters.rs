@@ -168,7 +168,10 @@ fn health_watch_prints_only_changes() {
     let until = |path: &Path, text: &str| {
         let begin = Instant::now();
         while !std::fs::read_to_string(path).unwrap().contains(text) {
-            assert!(begin.elapsed() < Duration::from_secs(120), "it does not say {text}");
+            assert!(
+                begin.elapsed() < Duration::from_secs(120),
+                "the output does not contain {text}"
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     };

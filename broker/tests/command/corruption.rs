@@ -212,7 +212,7 @@ fn a_group_gets_every_record_after_a_repair() {
         let repaired = log(&["repair", "--accept-loss"], &partition);
         assert!(
             !is_root || is_owned(data.path()),
-            "the broker's user cannot open what root has made"
+            "the broker's user cannot open files created by root"
         );
         let lost = if is_all_lost {
             "offsets 0 to 9 are lost"

@@ -122,7 +122,7 @@ async fn watch_misses_no_change_across_disconnects() {
     let reads = async {
         for number in 0..200 {
             let change = tokio::time::timeout(Duration::from_secs(60), changes.next()).await;
-            match change.expect("it goes on").unwrap().unwrap() {
+            match change.expect("the watch continues").unwrap().unwrap() {
                 weir::KvChange::Put(row) => assert_eq!(row.value, number.to_string()),
                 other => panic!("{other:?}"),
             }

@@ -197,5 +197,5 @@ fn debug_bundle_contains_no_secrets_or_records() {
         assert!(text.contains(needed), "{name} lacks {needed}: {text}");
     }
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o077, 0);
-    assert_eq!(weir.cli(&words).code, Some(1), "a file that is there stays");
+    assert_eq!(weir.cli(&words).code, Some(1), "an existing file is not overwritten");
 }

@@ -54,7 +54,7 @@ fn config_and_cluster_commands_print_expected_output() {
     assert_eq!(
         caching.unwrap()["read_only"],
         false,
-        "others are told that it is, lest they copy it"
+        "the setting is read-only only for other clients"
     );
     let wrong = weir.cli(&["topic", "alter", "t", "--set", "segment.byts=1"]);
     assert_eq!(wrong.code, Some(1));

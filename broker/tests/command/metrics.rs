@@ -39,11 +39,11 @@ fn scrape_matches_expected_series() {
     let (_, text) = scrape.split_once("\r\n\r\n").unwrap();
     let lines: Vec<String> = text.lines().filter_map(strip_value).collect();
     let now: BTreeSet<&str> = lines.iter().map(String::as_str).collect();
-    assert_eq!(now.len(), lines.len(), "a series is there twice:\n{text}");
+    assert_eq!(now.len(), lines.len(), "duplicate series:\n{text}");
     let listed: BTreeSet<&str> = SERIES.lines().collect();
     let (gone, new): (Vec<_>, Vec<_>) = (listed.difference(&now).collect(), now.difference(&listed).collect());
     assert!(
         gone.is_empty() && new.is_empty(),
-        "series are a promise to whoever reads them; if this is meant, change the list: gone {gone:#?}, new {new:#?}"
+        "metric series are a public API; update the list if this is intended: removed {gone:#?}, added {new:#?}"
     );
 }

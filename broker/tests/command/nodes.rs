@@ -102,7 +102,7 @@ impl Demo {
             if let Some(id) = id.and_then(Pid::from_raw) {
                 return id;
             }
-            assert!(begun.elapsed() < TIMEOUT, "node {node} does not run: {line}");
+            assert!(begun.elapsed() < TIMEOUT, "node {node} is not running: {line}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -153,7 +153,7 @@ fn a_node_is_drained_and_another_one_replaced() {
     let drained = demo.ok(&["cluster", "drain", "2", "--output", "json"]);
     let drained: Value = serde_json::from_str(&drained).unwrap();
     assert_eq!(drained["stay"], serde_json::json!(["three-0"]));
-    let status = demo.await_status("moves end", is_healthy);
+    let status = demo.await_status("reassignments complete", is_healthy);
     assert_eq!(status["nodes"][1]["replicas"], 1, "{status}");
 
     demo.ok(&["topic", "delete", "two", "--yes"]);
@@ -170,7 +170,7 @@ fn a_node_is_drained_and_another_one_replaced() {
     assert!((0..100).any(|_| std::fs::remove_dir_all(&data).is_ok()));
     let begun = Instant::now();
     while demo.cli(&["cluster", "replace", "3", "--yes"]).code != Some(0) {
-        assert!(begun.elapsed() < TIMEOUT, "it is not given up");
+        assert!(begun.elapsed() < TIMEOUT, "`cluster replace` keeps failing");
         std::thread::sleep(Duration::from_millis(500));
     }
     // The demo restarts the node with an empty directory.

@@ -48,7 +48,7 @@ impl Nodes {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "timed out until {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(100));
     }
 }
@@ -176,7 +176,7 @@ fn rebalance_survives_controller_loss_and_recreates_its_replicas() {
         &["cluster", "rebalance", "--throttle=1000", "--output=json"],
     );
     let slow = slow.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    wait_until("it has started", || {
+    wait_until("the rebalance has started", || {
         dry_run(&brokers[4])["running"]["planned"]["replicas"] == 2
     });
     thread::sleep(Duration::from_secs(5));

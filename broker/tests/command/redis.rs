@@ -274,7 +274,7 @@ fn bad_commands_and_slow_readers_do_not_affect_other_clients() {
     let mut weir = start(&["--set", "weir.doors=kafka,http"]);
     let mut client = Client::connect(&weir);
     client.send(&["PING"]);
-    assert_eq!(client.stream.read(&mut [0]).unwrap_or(0), 0, "the door is closed");
+    assert_eq!(client.stream.read(&mut [0]).unwrap_or(0), 0, "the connection is closed");
     weir.stop();
 }
 

@@ -130,7 +130,10 @@ fn cluster_of_every_release_starts_and_finalizes_upgrade() {
             let response = Conn::plain(&address(node, 0)).call(0, &removal).unwrap();
             assert_eq!(response.error_code, ResponseError::UnsupportedVersion.code());
         }
-        assert!((1..=3).all(|node| cluster.has_format(node, 2)), "it can still go back");
+        assert!(
+            (1..=3).all(|node| cluster.has_format(node, 2)),
+            "a downgrade is still possible"
+        );
         retry_ok(&["cluster", "upgrade"]);
         retry_ok(&QUOTA);
         retry_ok(&LIST_INDEX);

@@ -98,7 +98,7 @@ async fn client_and_watch_fail_over_to_new_leader() {
     };
     let begun = Instant::now();
     while !brokers.iter().all(can_spare_any) {
-        assert!(begun.elapsed() < Duration::from_secs(120), "the cluster is not whole");
+        assert!(begun.elapsed() < Duration::from_secs(120), "the cluster is not healthy");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let described = brokers[0].json(&["topic", "describe", "users"]);

@@ -235,7 +235,7 @@ fn health_reports_misconfigured_store_and_lost_objects() {
         finding["detail"].as_str().unwrap().contains("no `owner` object"),
         "{finding}"
     );
-    eventually("the controller has looked", || {
+    eventually("the controller has checked the store", || {
         metric(&weir, "weir_remote_store_failing") == 1.0
     });
 

@@ -65,7 +65,7 @@ fn by_http(broker: &Weir, method: Method, message: &[u8], key: &str) -> Outcome 
     match answer {
         _ if response.status != 200 => Err(answer.refused(response.status, response.body.as_bytes()).code() as i32),
         Answer::Whole(reply) => Ok(reply.read(response.body.as_bytes()).unwrap().0.into_pieces().concat()),
-        Answer::Lines(_) => unreachable!("no request here is answered by a stream"),
+        Answer::Lines(_) => unreachable!("none of these requests has a streaming response"),
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn http(weir: &Weir, request: &str, headers: &[&str], body: &str) -> 
     stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer
         .split_once("\r\n\r\n")
-        .unwrap_or_else(|| panic!("no answer to {request}: {answer}"));
+        .unwrap_or_else(|| panic!("no response to {request}: {answer}"));
     HttpResponse {
         status: head.split(' ').nth(1).unwrap().parse().unwrap(),
         head: head.to_lowercase(),
@@ -484,7 +484,7 @@ impl Watcher {
             let length = self.stream.read(&mut piece).unwrap();
             assert!(
                 length > 0 && begun.elapsed() < Duration::from_secs(60),
-                "{end} was not told: {received}"
+                "{end} was not received: {received}"
             );
             self.received.extend(&piece[..length]);
         }

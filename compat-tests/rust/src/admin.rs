@@ -43,7 +43,7 @@ fn names(cluster: &Cluster) -> Result<Vec<String>, Problem> {
 
 pub fn configs(cluster: &Cluster, resource: ResourceSpecifier<'_>) -> Result<ConfigResource, Problem> {
     let mut answers = again(|| block_on(cluster.admin.describe_configs([&resource], &AdminOptions::new())))?;
-    Ok(answers.pop().ok_or("no answer")??)
+    Ok(answers.pop().ok_or("no response")??)
 }
 
 pub fn value(configs: &ConfigResource, name: &str) -> Option<String> {
@@ -228,7 +228,7 @@ fn configs_act(cluster: &Cluster) -> Outcome {
     })?;
     alter(cluster, &topic, &[("max.message.bytes", "30000")])?;
     eventually("taken", || Ok(answer()?.is_none()))?;
-    Ok("refused and taken".into())
+    Ok("rejected and accepted".into())
 }
 
 /// A group can be listed and described, and deleted only when empty.

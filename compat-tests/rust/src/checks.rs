@@ -49,7 +49,7 @@ impl Checks {
                 let (name, body) = chosen
                     .iter()
                     .find(|(name, _)| *name == asked)
-                    .expect("it is a planned one");
+                    .expect("the check is in the plan");
                 report(name, body);
                 println!("NEXT");
             }

@@ -38,7 +38,7 @@ pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
 impl Cluster {
     pub fn new(bootstrap: &str) -> Self {
-        let admin = config(bootstrap, &[]).create().expect("the settings are right");
+        let admin = config(bootstrap, &[]).create().expect("the settings are valid");
         let run = format!("{:x}-{:x}", now_ms() & 0xFF_FFFF, std::process::id());
         Self {
             bootstrap: bootstrap.to_owned(),
@@ -242,7 +242,7 @@ pub fn poll(consumer: &BaseConsumer, count: usize) -> Result<Vec<Record>, Proble
     while records.len() < count {
         holds(
             Instant::now() < end,
-            format_args!("{} of {count} records came", records.len()),
+            format_args!("received {} of {count} records", records.len()),
         )?;
         if let Some(record) = next(consumer, std::time::Duration::from_millis(200)) {
             records.push(record?);
@@ -330,7 +330,7 @@ impl Sender {
     /// Waits for all delivery reports.
     pub fn flush(&self) -> Result<Vec<Result<Answer, KafkaError>>, Problem> {
         self.raw.flush(patience())?;
-        let answers = self.answers.0.lock().map_err(|_| "the answers are lost")?;
+        let answers = self.answers.0.lock().map_err(|_| "the delivery reports are lost")?;
         equal(self.sent, answers.len(), "answers")?;
         Ok(answers.values().cloned().collect())
     }

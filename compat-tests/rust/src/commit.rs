@@ -185,6 +185,6 @@ fn lag(cluster: &Cluster) -> Outcome {
         sender.send(&topic, &Record::new(1, now_ms(), None, Some(b"more")), Some(1))?;
     }
     sender.close()?;
-    equal(vec![60, 7, 100], lags()?, "lags after more came")?;
+    equal(vec![60, 7, 100], lags()?, "lags after more writes")?;
     Ok("3 partitions, twice".into())
 }

@@ -38,7 +38,7 @@ fn assign_at(consumer: &BaseConsumer, topic: &str, partitions: &[i32], offset: O
 fn quiet(consumer: &BaseConsumer) -> Result<(), Problem> {
     holds(
         next(consumer, Duration::from_millis(500)).is_none(),
-        "more came than was produced",
+        "consumed more records than were produced",
     )
 }
 

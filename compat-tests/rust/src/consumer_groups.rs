@@ -36,7 +36,7 @@ fn members(cluster: &Cluster) -> Outcome {
     equal(
         two.get("b"),
         Some(&given_up(&scene, "a")),
-        "given up when another joined",
+        "revoked when another member joined",
     )?;
     scene.join_in_own_process("c", &[CONSUMER_PROTOCOL])?;
     round(&mut scene)?;
@@ -45,7 +45,11 @@ fn members(cluster: &Cluster) -> Outcome {
         scene.end(name);
         round(&mut scene)?;
     }
-    equal(BTreeSet::new(), given_up(&scene, "a"), "given up when others went")?;
+    equal(
+        BTreeSet::new(),
+        given_up(&scene, "a"),
+        "revoked when other members left",
+    )?;
     Ok("5 rounds: one, two, three, one left, one killed".into())
 }
 
@@ -86,7 +90,7 @@ fn statics(cluster: &Cluster) -> Outcome {
     given_up(&scene, "b");
     scene.end("a");
     scene.join("a", &named("a"))?;
-    equal(shares, round(&mut scene)?, "shares after a came back")?;
+    equal(shares, round(&mut scene)?, "assignments after a rejoined")?;
     let settings = scene.settings(&named("b"));
     let second = Member::Local(LocalMember::start(&cluster.bootstrap, &scene.topic, &settings)?);
     eventually("the second b is refused", || Ok(second.failure().is_some()))?;
@@ -96,7 +100,7 @@ fn statics(cluster: &Cluster) -> Outcome {
         format_args!("the second b failed with {failure}"),
     )?;
     round(&mut scene)?;
-    equal(BTreeSet::new(), given_up(&scene, "b"), "given up by b")?;
+    equal(BTreeSet::new(), given_up(&scene, "b"), "revoked from b")?;
     Ok("3 rounds: two, one restart, one refused".into())
 }
 

@@ -50,7 +50,7 @@ pub fn produce_code(
     let mut sender = cluster.producer(&settings)?;
     let record = Record::new(partition, timestamp.unwrap_or_else(now_ms), key, value);
     sender.send(topic, &record, Some(partition))?;
-    let answer = sender.close()?.into_iter().next().ok_or("no answer")?;
+    let answer = sender.close()?.into_iter().next().ok_or("no response")?;
     Ok(answer.err().and_then(|error| error.rdkafka_error_code()))
 }
 
@@ -149,7 +149,7 @@ fn invalid_config(cluster: &Cluster) -> Outcome {
         let found = configs(cluster, ResourceSpecifier::Topic(&topic))?;
         holds(
             crate::admin::value(&found, name).as_deref() != Some(value),
-            format_args!("{name}={value} was taken"),
+            format_args!("{name}={value} was accepted"),
         )?;
     }
     Ok(format!("{} settings, each twice", wrong.len()))
@@ -198,7 +198,7 @@ fn unknown_partition(cluster: &Cluster) -> Outcome {
     )?;
     let found = ends(&cluster.consumer(&[])?, &topic, 2);
     let code = found.err().and_then(|error| error.rdkafka_error_code());
-    equal(Some(Code::UnknownPartition), code, "asking for its ends")?;
+    equal(Some(Code::UnknownPartition), code, "fetching its watermarks")?;
     equal(Vec::new(), cluster.read(&topic, &[])?, "records")?;
     Ok("partition 2 of 2".into())
 }

@@ -27,7 +27,11 @@ fn range(cluster: &Cluster) -> Outcome {
     let shares = scene.settle()?;
     scene.expect_round(&shares)?;
     let given = scene.drain_revoked("a").into_iter().next();
-    equal(Some((0..PARTITIONS).collect()), given, "given up when another joined")?;
+    equal(
+        Some((0..PARTITIONS).collect()),
+        given,
+        "revoked when another member joined",
+    )?;
     for name in ["c", "a"] {
         scene.end(name);
         let shares = scene.settle()?;
@@ -50,7 +54,7 @@ fn cooperative(cluster: &Cluster) -> Outcome {
     let two = scene.settle()?;
     scene.expect_round(&two)?;
     let given: BTreeSet<i32> = scene.drain_revoked("a").into_iter().flatten().collect();
-    equal(two.get("b"), Some(&given), "given up when another joined")?;
+    equal(two.get("b"), Some(&given), "revoked when another member joined")?;
     scene.join_in_own_process("c", &sticky)?;
     let shares = scene.settle()?;
     scene.expect_round(&shares)?;
@@ -61,7 +65,7 @@ fn cooperative(cluster: &Cluster) -> Outcome {
     scene.end("c");
     let shares = scene.settle()?;
     scene.expect_round(&shares)?;
-    equal(Vec::new(), scene.drain_revoked("a"), "given up when another died")?;
+    equal(Vec::new(), scene.drain_revoked("a"), "revoked when another member died")?;
     Ok("5 rounds: one, two, three, one left, one killed".into())
 }
 
@@ -84,9 +88,9 @@ fn statics(cluster: &Cluster) -> Outcome {
     scene.drain_revoked("b");
     scene.end("a");
     scene.join("a", &named("a"))?;
-    equal(&shares, &scene.settle()?, "shares after a came back")?;
+    equal(&shares, &scene.settle()?, "assignments after a rejoined")?;
     scene.expect_round(&shares)?;
-    equal(Vec::new(), scene.drain_revoked("b"), "given up when a came back")?;
+    equal(Vec::new(), scene.drain_revoked("b"), "revoked when a rejoined")?;
     let old = scene.join("b", &named("b"))?.ok_or("there was no b")?;
     eventually("the old b is fenced", || Ok(old.failure().is_some()))?;
     let failure = old.failure().unwrap_or_default();

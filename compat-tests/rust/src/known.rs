@@ -25,5 +25,5 @@ pub fn partitions_known(address: &str, topic: &str) -> Result<i32> {
     let count = places.find_map(|place| place.strip_prefix(&name[..])?.try_into().ok());
     count
         .map(i32::from_be_bytes)
-        .ok_or_else(|| Error::new(ErrorKind::InvalidData, "the answer does not name the topic"))
+        .ok_or_else(|| Error::new(ErrorKind::InvalidData, "the response omits the topic"))
 }

@@ -47,7 +47,7 @@ impl Member {
     }
 
     fn with<T>(&self, look: impl FnOnce(&mut State) -> T) -> T {
-        look(&mut self.state().lock().expect("no member panics while it holds its state"))
+        look(&mut self.state().lock().expect("the lock is not poisoned"))
     }
 
     /// The currently assigned partitions.

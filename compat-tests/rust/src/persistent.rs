@@ -66,7 +66,7 @@ fn again_also<T>(explained: impl Fn(Code) -> bool, mut call: impl FnMut() -> Kaf
     loop {
         match call() {
             Err(error) if with_kills() && is_of_kill(code(&error)) && Instant::now() < end => {
-                eprintln!("again after {error}");
+                eprintln!("retrying after {error}");
                 std::thread::sleep(Duration::from_millis(100));
             }
             answer => return answer,

@@ -135,7 +135,7 @@ fn log_append_time(cluster: &Cluster) -> Outcome {
     }
     for (record, answer) in records.iter_mut().zip(sender.close()?) {
         let answer = answer?;
-        holds(answer.appended, "the answer tells the producer's time")?;
+        holds(answer.appended, "the response has the producer's timestamp")?;
         holds(
             (before..=now_ms()).contains(&answer.timestamp),
             format_args!("append time {}", answer.timestamp),

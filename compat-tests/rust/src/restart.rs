@@ -75,14 +75,14 @@ fn run(cluster: &Cluster) -> Outcome {
     same(&by_partition(sent), &log)?;
 
     // Let the standalone consumer read the remaining records.
-    eventually("all is read by assignment", || {
+    eventually("the assigned consumer has read all records", || {
         take(&reader, &work)?;
         Ok(work.seen().records.len() >= log.len())
     })?;
     // The sort is stable, so reordered or duplicate records are detected.
     same(&log, &by_partition(work.seen().records.clone()))?;
     let all: BTreeSet<Record> = log.iter().cloned().collect();
-    eventually("all is read by the group", || {
+    eventually("the group has read all records", || {
         by_group.look(&members)?;
         Ok(by_group.records.iter().cloned().collect::<BTreeSet<_>>() == all)
     })?;
@@ -93,17 +93,17 @@ fn run(cluster: &Cluster) -> Outcome {
         Ok(cluster.committed(&group, &topic, PARTITIONS)? == ends)
     })?;
     let again = by_group.records.len() - log.len();
-    Ok(format!("{} in the log, {again} came to the group again", log.len()))
+    Ok(format!("{} in the log, {again} redelivered to the group", log.len()))
 }
 
 /// Asks the runner to restart the broker gracefully (`restart`) or after SIGKILL (`kill`), and waits until it is ready.
 fn ask(command: &str) -> Result<(), Problem> {
-    let mut connection = TcpStream::connect(control().ok_or("nobody to ask")?)?;
+    let mut connection = TcpStream::connect(control().ok_or("no control address")?)?;
     connection.set_read_timeout(Some(ANSWER))?;
     writeln!(connection, "{command}")?;
     let mut answer = String::new();
     BufReader::new(connection).read_line(&mut answer)?;
-    equal("ok", answer.trim(), format_args!("answer to {command}"))
+    equal("ok", answer.trim(), format_args!("response to {command}"))
 }
 
 /// Consumed records, and the highest record number among them.
@@ -143,7 +143,7 @@ struct Work {
 
 impl Work {
     fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.read.lock().expect("nobody panics while it holds what was read")
+        self.read.lock().expect("the lock is not poisoned")
     }
 
     /// Flags a thread's failure, so that the check ends immediately.

@@ -175,7 +175,7 @@ impl<'a> Scene<'a> {
             self.produced += 1;
         }
         for (record, answer) in records.iter().zip(sender.close()?) {
-            holds(answer?.offset == record.offset, "a record has another offset")?;
+            holds(answer?.offset == record.offset, "a record has the wrong offset")?;
         }
         records.sort();
         Ok(records)

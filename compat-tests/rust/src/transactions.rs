@@ -70,7 +70,7 @@ fn open(cluster: &Cluster) -> Outcome {
     same(&before, &poll(&reader, before.len())?)?;
     expect(cluster, &topic, UNCOMMITTED, [&before[..], &held].concat())?;
     let early = next(&reader, Duration::from_millis(500));
-    holds(early.is_none(), "records came from behind an open transaction")?;
+    holds(early.is_none(), "received records beyond the last stable offset")?;
     equal(held[0].offset, ends(&reader, &topic, 0)?.1, "last stable offset")?;
     a.commit()?;
     same(&held, &poll(&reader, held.len())?)

@@ -15,15 +15,15 @@ fn find() -> Result<PathBuf, String> {
     if let Some(path) = std::env::var_os("WEIR_BIN").map(PathBuf::from) {
         return match path.is_file() {
             true => Ok(path),
-            false => Err(format!("WEIR_BIN names {}, which is not there", path.display())),
+            false => Err(format!("WEIR_BIN does not exist: {}", path.display())),
         };
     }
     // target/PROFILE/deps/TEST
-    let test = std::env::current_exe().map_err(|problem| format!("this test does not know its own path: {problem}"))?;
+    let test = std::env::current_exe().map_err(|problem| format!("cannot locate the test binary: {problem}"))?;
     let profile = test
         .ancestors()
         .nth(2)
-        .ok_or("this test does not lie in a target directory")?;
+        .ok_or("the test binary is not in a target directory")?;
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args([
         "build",

@@ -163,7 +163,7 @@ impl StartingBroker {
         .map_err(|_| format!("the broker did not become ready; its log ends:\n{}", options.log_tail()))?;
         let started_in = self.started.elapsed();
         let (address, admin, ready_in) =
-            parse_ready(&ready_line).ok_or_else(|| format!("not the line that says ready: {ready_line}"))?;
+            parse_ready(&ready_line).ok_or_else(|| format!("expected the ready line, found: {ready_line}"))?;
         Ok(Broker {
             process: self.process,
             address,
@@ -240,7 +240,7 @@ impl Broker {
     /// Returns an error message if the broker has exited on its own.
     pub fn unexpected_exit(&mut self) -> Option<String> {
         let status = self.process.0.try_wait().ok().flatten()?;
-        Some(format!("the broker ended by itself with {status}"))
+        Some(format!("the broker exited unexpectedly with {status}"))
     }
 }
 

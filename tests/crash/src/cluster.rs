@@ -120,7 +120,7 @@ impl Cluster {
     /// Opens a connection to every running broker.
     pub fn connect_all(&self) -> Brokers {
         let addresses = self.addresses.lock().clone();
-        Brokers::open(addresses.into_values()).expect("brokers that run take connections")
+        Brokers::open(addresses.into_values()).expect("running brokers accept connections")
     }
 
     /// Runs a `weir` command against broker `at` and returns its output.
@@ -140,7 +140,10 @@ impl Cluster {
         loop {
             match attempt() {
                 Ok(done) => return done,
-                Err(why) => assert!(started.elapsed() < MAX_WAIT, "{what}: not so, see {dir}: {why}"),
+                Err(why) => assert!(
+                    started.elapsed() < MAX_WAIT,
+                    "timed out waiting until {what}, see {dir}: {why}"
+                ),
             }
             sleep(Duration::from_millis(100));
         }
@@ -149,7 +152,7 @@ impl Cluster {
     /// Waits until 1,000 more records and at least one offset commit have been acknowledged.
     pub fn await_progress(&self, ledger: &Ledger) {
         let before = ledger.totals();
-        self.wait_until("clients go on", || {
+        self.wait_until("clients make progress", || {
             let now = ledger.totals();
             let progressed = now.acknowledged >= before.acknowledged + 1_000 && now.commits > 0;
             progressed
@@ -162,7 +165,7 @@ impl Cluster {
     pub fn await_healthy(&self) {
         let nodes = self.brokers.len();
         for id in 1..=nodes as i32 {
-            self.wait_until("the cluster is whole", || {
+            self.wait_until("the cluster is healthy", || {
                 let status = self.run_cli(id, &["cluster", "status", "--output", "json"])?;
                 let status: String = status.split_whitespace().collect();
                 let is_healthy =
@@ -174,13 +177,13 @@ impl Cluster {
 
     /// The client address of any running broker.
     pub fn any_addr(&self) -> SocketAddr {
-        *self.addresses.lock().values().next().expect("one runs")
+        *self.addresses.lock().values().next().expect("a broker is running")
     }
 
     /// Allocates an id for a new idempotent producer.
     pub fn new_producer(&self) -> ProducerIdentity {
         let any = Connection::open(self.any_addr());
-        any.and_then(|mut any| any.init_producer_id()).expect("an answer")
+        any.and_then(|mut any| any.init_producer_id()).expect("a response")
     }
 
     /// The directory with the brokers' data and logs.
@@ -200,19 +203,24 @@ impl Cluster {
 
     /// Opens a connection to a running broker.
     pub fn connect(&self, id: i32) -> Connection {
-        Connection::open(self.address(id)).expect("a broker that runs takes connections")
+        Connection::open(self.address(id)).expect("a running broker accepts connections")
     }
 
     pub fn kill(&mut self, id: i32) {
         self.addresses.lock().remove(&id);
-        self.brokers[id as usize - 1].take().expect("it runs").kill();
+        self.brokers[id as usize - 1]
+            .take()
+            .expect("the broker is running")
+            .kill();
     }
 
     /// Shuts a broker down gracefully.
     pub fn stop_node(&mut self, id: i32) {
         let index = id as usize - 1;
-        let broker = self.brokers[index].take().expect("it runs");
-        broker.stop(&self.options[index]).expect("it stops in order");
+        let broker = self.brokers[index].take().expect("the broker is running");
+        broker
+            .stop(&self.options[index])
+            .expect("the broker shuts down cleanly");
         self.addresses.lock().remove(&id);
     }
 
@@ -231,14 +239,14 @@ impl Cluster {
 
     /// Starts a broker without waiting until it is ready.
     pub fn launch(&self, id: i32) -> StartingBroker {
-        start(&binary::weir().expect("the binary"), &self.options[id as usize - 1]).expect("it starts")
+        start(&binary::weir().expect("the binary"), &self.options[id as usize - 1]).expect("the broker starts")
     }
 
     /// Waits until a launched broker is ready, and registers it as running.
     pub fn await_ready(&mut self, id: i32, starting: StartingBroker) {
         let index = id as usize - 1;
         let options = &self.options[index];
-        let broker = starting.await_ready(options).expect("it is ready");
+        let broker = starting.await_ready(options).expect("the broker is ready");
         self.addresses.lock().insert(id, broker.address);
         self.brokers[index] = Some(broker);
     }
@@ -247,14 +255,17 @@ impl Cluster {
     pub fn await_preferred_leaders(&self) {
         let started = Instant::now();
         let request = MetadataRequest::default().with_topics(None);
-        let mut any = Connection::open(self.any_addr()).expect("a broker that runs takes connections");
+        let mut any = Connection::open(self.any_addr()).expect("a running broker accepts connections");
         loop {
-            let response = any.call(&request).expect("an answer");
+            let response = any.call(&request).expect("a response");
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             if partitions.all(|partition| partition.replica_nodes.first() == Some(&partition.leader_id)) {
                 return;
             }
-            assert!(started.elapsed() < MAX_WAIT, "the lead does not go back: {response:?}");
+            assert!(
+                started.elapsed() < MAX_WAIT,
+                "preferred leaders were not elected: {response:?}"
+            );
             sleep(Duration::from_millis(50));
         }
     }
@@ -263,7 +274,7 @@ impl Cluster {
     pub fn pause(&self, id: i32) {
         let pid = self.signal(id, Signal::STOP);
         // On a busy machine, the broker's threads keep running briefly after the signal.
-        waitpid(Some(pid), WaitOptions::UNTRACED).expect("it is a child of this test");
+        waitpid(Some(pid), WaitOptions::UNTRACED).expect("the broker is a child process");
     }
 
     /// Resumes a paused broker.
@@ -273,13 +284,13 @@ impl Cluster {
 
     fn signal(&self, id: i32, signal: Signal) -> Pid {
         let pid = Pid::from_raw(self.broker(id).pid() as i32).expect("a process has an id");
-        kill_process(pid, signal).expect("it is a child of this test");
+        kill_process(pid, signal).expect("the broker is a child process");
         pid
     }
 
     /// Panics if the broker is not running.
     pub fn broker(&self, id: i32) -> &Broker {
-        self.brokers[id as usize - 1].as_ref().expect("it runs")
+        self.brokers[id as usize - 1].as_ref().expect("the broker is running")
     }
 
     /// Returns the topic's metadata from broker `at`.
@@ -288,12 +299,8 @@ impl Cluster {
         let request = MetadataRequest::default()
             .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(name))]))
             .with_allow_auto_topic_creation(false);
-        let response = self.connect(at).call(&request).expect("an answer");
-        response
-            .topics
-            .into_iter()
-            .next()
-            .expect("the topic that was asked for")
+        let response = self.connect(at).call(&request).expect("a response");
+        response.topics.into_iter().next().expect("the requested topic")
     }
 
     /// Waits until the topic's metadata from broker `at` satisfies `condition`.
@@ -311,7 +318,10 @@ impl Cluster {
                 return described;
             }
             let dir = self.dir().display();
-            assert!(started.elapsed() < MAX_WAIT, "{what}: not so, see {dir}: {described:?}");
+            assert!(
+                started.elapsed() < MAX_WAIT,
+                "timed out waiting until {what}, see {dir}: {described:?}"
+            );
             sleep(Duration::from_millis(50));
         }
     }
@@ -321,7 +331,7 @@ impl Cluster {
         self.dir.disable_cleanup(false);
         for (broker, options) in self.brokers.into_iter().zip(&self.options) {
             if let Some(broker) = broker {
-                broker.stop(options).expect("it stops in order");
+                broker.stop(options).expect("the broker shuts down cleanly");
             }
         }
     }
@@ -356,7 +366,7 @@ fn free_addresses(nodes: i32) -> Vec<SocketAddr> {
     let [.., high, low] = (std::process::id() % 62_500).to_be_bytes();
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     let address = |node: i32| {
-        assert!(node < 16, "there are not so many addresses");
+        assert!(node < 16, "not enough addresses");
         let host = Ipv4Addr::new(127, high + 1, low, (cluster % 15 + 1) * 16 + node as u8);
         SocketAddr::from((host, 9291 + u16::from(cluster / 15)))
     };
@@ -383,7 +393,7 @@ pub fn create_topic(address: SocketAddr, name: &str, (partitions, replicas): (i3
     loop {
         let response = Connection::open(address)
             .and_then(|mut any| any.call(&request))
-            .expect("an answer");
+            .expect("a response");
         // Kafka's admin client retries this too. On a busy machine an election takes longer than the broker waits.
         if response.topics[0].error_code != ResponseError::NotController.code() || started.elapsed() > MAX_WAIT {
             return assert_eq!(response.topics[0].error_code, 0, "{response:?}");

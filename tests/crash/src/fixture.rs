@@ -29,7 +29,7 @@ pub struct Fixture {
 impl Fixture {
     /// Prepares an empty broker. Its data goes to `data_dir`, or next to its log file.
     pub fn new(data_dir: Option<&Path>, settings: &[(&str, &str)], ledger: Ledger) -> Result<Self, String> {
-        let io = |problem: std::io::Error| format!("cannot make a directory for the test: {problem}");
+        let io = |problem: std::io::Error| format!("cannot create the test directory: {problem}");
         let dir = tempfile::Builder::new().prefix("weir-crash-").tempdir().map_err(io)?;
         let options = BrokerOptions {
             data_dir: data_dir.map_or_else(|| dir.path().join("data"), Path::to_path_buf),

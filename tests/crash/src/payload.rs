@@ -41,7 +41,7 @@ pub fn batch(
 
 /// Returns a record's writer and sequence number, or an error if it is corrupt or not from the workload.
 pub fn identify(record: &Record) -> Result<(WriterId, u64), String> {
-    let foreign = || format!("at {}: a record that is not of the load", record.offset);
+    let foreign = || format!("at {}: record was not written by this workload", record.offset);
     let bytes = record.value.as_ref().ok_or_else(foreign)?;
     let text = std::str::from_utf8(bytes).map_err(|_| foreign())?;
     let mut words = text.split(' ');
@@ -49,7 +49,7 @@ pub fn identify(record: &Record) -> Result<(WriterId, u64), String> {
     let sequence: u64 = words.next().and_then(|word| word.parse().ok()).ok_or_else(foreign)?;
     if text != value(writer, sequence) || record.key.as_deref() != key(writer, sequence).as_deref().map(str::as_bytes) {
         return Err(format!(
-            "at {}: record {sequence} of writer {writer} is damaged",
+            "at {}: record {sequence} of writer {writer} is corrupt",
             record.offset
         ));
     }

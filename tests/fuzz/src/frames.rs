@@ -39,7 +39,7 @@ pub fn run(input: &[u8]) {
     };
     let (frames, was_refused) = read_frames(&mut pieces);
     assert_eq!((frames.len(), was_refused), (expected.len(), is_refused));
-    assert!(frames == expected, "the frames are not those that were sent");
+    assert!(frames == expected, "the received frames differ from the sent frames");
     frames.into_iter().for_each(decode);
 }
 
@@ -147,8 +147,8 @@ fn read_frames(pieces: &mut ChunkedReader<'_, '_>) -> (Vec<Bytes>, bool) {
                 assert!(n <= limit, "{n} bytes were read, the limit was {limit}");
                 assert_eq!(reader.buffered(), before + n);
             }
-            Poll::Ready(Err(error)) => unreachable!("the pieces do not fail: {error}"),
-            Poll::Pending => unreachable!("the pieces are there"),
+            Poll::Ready(Err(error)) => unreachable!("reading the chunks failed: {error}"),
+            Poll::Pending => unreachable!("the chunks are available"),
         }
     }
 }

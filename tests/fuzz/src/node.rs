@@ -56,8 +56,8 @@ pub(crate) fn config() -> Arc<BrokerConfig> {
             value: value.into(),
             origin: Origin::Set,
         });
-        let settings = Settings::new(assignments).expect("the properties are sound");
-        Arc::new(BrokerConfig::new(settings, "fuzz").expect("the properties fit each other"))
+        let settings = Settings::new(assignments).expect("the properties are valid");
+        Arc::new(BrokerConfig::new(settings, "fuzz").expect("the properties are consistent"))
     });
     CONFIG.clone()
 }

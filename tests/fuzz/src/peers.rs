@@ -65,7 +65,7 @@ fn frame(choices: &mut Choices<'_>) -> Option<u8> {
     Frame::decode(spoiled.into());
     if let Frame::Raft(_, message) = Frame::decode(bytes.into())? {
         let mut written = BytesMut::new();
-        assert!(message.encode(&mut written), "it came from a peer");
+        assert!(message.encode(&mut written), "a decoded message can be encoded");
         // Skip the type and the following flag, for which any nonzero byte means true.
         assert!(head.ends_with(&written[2..]));
         assert_eq!(message.batches.concat(), batches);

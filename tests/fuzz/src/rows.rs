@@ -102,7 +102,7 @@ fn condition(choices: &mut Choices<'_>, row: &[u8]) {
     assert_eq!(Condition::parse(&written, &[]).as_ref(), Ok(&condition), "{text}");
     let index = Index::over(["a", "b"].map(FieldPath::named));
     let Ok(found) = index.picker().pick(row) else {
-        assert!(condition.holds(row).is_err(), "what is no row meets {text}");
+        assert!(condition.holds(row).is_err(), "{text} was evaluated on an invalid row");
         return;
     };
     if condition.holds(row).unwrap()

@@ -65,7 +65,7 @@ fn peers_replay() {
     replay("peers", peers::run);
     let read: Vec<u8> = (0..2_000).filter_map(|number| peers::read(&input(number))).collect();
     for kind in 1..=6 {
-        assert!(read.contains(&kind), "no frame of type {kind} is ever whole");
+        assert!(read.contains(&kind), "no valid frame of type {kind} was generated");
     }
 }
 

@@ -30,7 +30,7 @@ impl FailingCalls {
         let began = Instant::now();
         while !is_traced(pid) {
             if began.elapsed() > ATTACH_TIMEOUT {
-                return Err("strace does not get hold of the broker".to_owned());
+                return Err("strace failed to attach to the broker".to_owned());
             }
             std::thread::sleep(Duration::from_millis(5));
         }

@@ -38,7 +38,7 @@ pub fn get(admin: SocketAddr, path: &str) -> Result<String, String> {
         stream.read_to_string(&mut text)?;
         Ok(text)
     };
-    ask().map_err(|problem| format!("no answer to {path}: {problem}"))
+    ask().map_err(|problem| format!("no response to {path}: {problem}"))
 }
 
 /// The process's anonymous resident memory, in bytes.

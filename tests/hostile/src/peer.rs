@@ -40,7 +40,7 @@ impl Greeting {
         let listener = TcpListener::bind(cluster.peer_address(stopped))?;
         listener.set_nonblocking(true)?;
         let hear = || Greeting::read(&mut listener.accept()?.0);
-        Ok(cluster.wait_until("a node dials", || hear().map_err(|problem| problem.to_string())))
+        Ok(cluster.wait_until("a node connects", || hear().map_err(|problem| problem.to_string())))
     }
 
     /// Returns a copy with another purpose and node id.
@@ -86,7 +86,7 @@ pub struct Challenge {
 impl Challenge {
     /// Computes the connecting side's HMAC with `secret`.
     pub fn proof(&self, secret: &str) -> Vec<u8> {
-        let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("any length will do");
+        let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("HMAC accepts any key length");
         for said in [&b"dials"[..], &self.greetings[0].0, &self.greetings[1].0] {
             mac.update(&length_prefixed(said));
         }

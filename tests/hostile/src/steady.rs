@@ -210,7 +210,7 @@ pub fn verify(address: SocketAddr, history: &History) -> Result<u64, String> {
                     Some(record) if *record == expected => kept += 1,
                     other => {
                         return Err(format!(
-                            "{TOPIC}-{partition} at {}: {expected:?} was acknowledged, there is {other:?}",
+                            "{TOPIC}-{partition} at {}: {expected:?} was acknowledged, found {other:?}",
                             offset + place as i64
                         ));
                     }
@@ -224,6 +224,6 @@ pub fn verify(address: SocketAddr, history: &History) -> Result<u64, String> {
         .map_err(|problem| problem.to_string())?;
     match committed[0].offset >= history.committed {
         true => Ok(kept),
-        false => Err(format!("{} was committed, there is {committed:?}", history.committed)),
+        false => Err(format!("{} was committed, found {committed:?}", history.committed)),
     }
 }

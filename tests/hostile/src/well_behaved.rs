@@ -258,7 +258,12 @@ fn run_group_member(address: SocketAddr, monitor: &Monitor) -> Result<(), Client
 fn connect(address: SocketAddr, monitor: &Monitor) -> Result<(), ClientError> {
     while monitor.is_running() {
         let connect = || Connection::open(address)?.describe_topics(Some(&[TOPIC]));
-        monitor.timed("to connect and ask", Duration::ZERO, |seen| &mut seen.connects, connect)?;
+        monitor.timed(
+            "a connect and Metadata request",
+            Duration::ZERO,
+            |seen| &mut seen.connects,
+            connect,
+        )?;
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(())

@@ -179,7 +179,7 @@ impl FuseMount {
 impl Drop for FuseMount {
     fn drop(&mut self) {
         if let Some(Err(error)) = self.0.take().map(BackgroundSession::umount_and_join) {
-            eprintln!("weir-power-cut: the FUSE mount could not be taken down: {error}");
+            eprintln!("weir-power-cut: cannot unmount the FUSE filesystem: {error}");
         }
     }
 }

@@ -183,7 +183,7 @@ impl PowerCutDisk {
             }
             let data = &mut data[..part.len()];
             log.read_exact_at(data, write.log_position + part.start as u64)
-                .during("reading the log of writes")?;
+                .during("reading the write log")?;
             image
                 .write_all_at(data, write.position + part.start as u64)
                 .during("writing an image")

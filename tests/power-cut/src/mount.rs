@@ -51,7 +51,7 @@ impl LoopMount {
 impl Drop for LoopMount {
     fn drop(&mut self) {
         if let Err(error) = self.unmount() {
-            eprintln!("weir-power-cut: {error}; the mount goes when nothing uses it any more");
+            eprintln!("weir-power-cut: {error}; unmounting lazily");
             // A lazy unmount detaches the mount now, and frees the device after its last user exits.
             if let Err(error) = Tool::Umount.run(["-l"].map(AsRef::as_ref), &[&self.path]) {
                 eprintln!("weir-power-cut: {error}");

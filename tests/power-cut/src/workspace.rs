@@ -21,7 +21,7 @@ pub(crate) struct Workspace {
 
 impl Workspace {
     pub(crate) fn new(parent: &Path) -> Result<Self, PowerCutError> {
-        let during = "making a workspace";
+        let during = "creating a workspace";
         let dir = tempfile::Builder::new()
             .prefix(PREFIX)
             .tempdir_in(parent)
@@ -40,7 +40,7 @@ impl Workspace {
 
     pub(crate) fn make_dir(&self, name: &str) -> Result<PathBuf, PowerCutError> {
         let path = self.dir.path().join(name);
-        fs::create_dir(&path).during("making a mount point")?;
+        fs::create_dir(&path).during("creating a mount point")?;
         Ok(path)
     }
 }
@@ -55,7 +55,7 @@ pub(crate) fn sweep_leftovers(parent: &Path) {
         if is_workspace && lock.try_lock().is_ok() {
             let unmounted = mounts_below(&dir).iter().all(|at| Tool::Umount.run([], &[at]).is_ok());
             if unmounted && let Err(error) = fs::remove_dir_all(&dir) {
-                eprintln!("weir-power-cut: {} is left over: {error}", dir.display());
+                eprintln!("weir-power-cut: cannot remove {}: {error}", dir.display());
             }
         }
     }

@@ -44,7 +44,7 @@ pub(crate) struct LoggedWrite {
 impl WriteLog {
     pub(crate) fn create(path: &Path) -> Result<Self, PowerCutError> {
         let file = File::options().read(true).write(true).create_new(true).open(path);
-        let file = Arc::new(file.during("creating the log of writes")?);
+        let file = Arc::new(file.during("creating the write log")?);
         Ok(WriteLog {
             file,
             entries: Vec::new(),

@@ -88,7 +88,7 @@ fn rename_without_directory_sync_can_be_lost() {
 const MOUNT_LIST_ENV: &str = "POWER_CUT_HOLDER";
 
 #[test]
-#[ignore = "the half of another test that is killed"]
+#[ignore = "runs as the child process of another test"]
 fn hold_a_disk_until_killed() {
     let Some(said) = std::env::var_os(MOUNT_LIST_ENV) else {
         return;

@@ -15,23 +15,23 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const RESTORED_EVENTS: &str = "storage::log::recovery::from_ring=info";
 static RESTORED_LOGS: AtomicU64 = AtomicU64::new(0);
 
-/// Whole clusters in one thread each, with everything that can go wrong, replayed from a seed.
+/// Deterministic cluster simulation with fault injection. Each seed runs on one thread.
 #[derive(Debug, Parser)]
 #[command(name = "simulate")]
 struct Args {
-    /// How many seeds to run
+    /// Number of seeds to run
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first of them; those from 10000000000 on combine all features
+    /// First seed; seeds of 10000000000 and above combine all features
     #[arg(long, value_name = "N", default_value_t = 0)]
     from: u64,
-    /// Run this seed alone
+    /// Run only this seed
     #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "from", "threads"])]
     one: Option<u64>,
-    /// Print what happens, in order, and what the nodes log
+    /// Print the event trace and the node logs
     #[arg(long, requires = "one")]
     trace: bool,
-    /// How many seeds run side by side [default: one for each core]
+    /// Number of seeds to run in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: Option<u64>,
 }

@@ -28,7 +28,7 @@ pub(super) const EXPIRING: &str = "b";
 pub(super) const TRANSIENT: &str = "c";
 /// Maximum size of a reassignment's target.
 const MAX_REPLICAS: usize = 3;
-const STARTS_UNATTENDED: &str = "a start needs no operator";
+const STARTS_UNATTENDED: &str = "startup needs no operator";
 
 /// A pending DeleteRecords request.
 pub(super) struct Deletion {
@@ -68,14 +68,14 @@ impl World {
             }
             Err(_) if has_disk_fault => {
                 // The operator restarts the node.
-                self.report.outcome("starts that the disk refused");
+                self.report.outcome("starts failed by disk faults");
                 self.member_mut(id).kill(false);
                 self.at(self.now + 300, Event::Start(id));
                 Ok(())
             }
             Err(error) if self.lossy_node == Some(id) && error.contains("weir cluster replace") => {
                 // The operator replaces the disk, as the error message advises.
-                self.report.outcome("disks replaced for their damaged metadata");
+                self.report.outcome("disks replaced for corrupt metadata");
                 let mut random = Random::new(self.random.next());
                 self.member_mut(id).lose_disk(&mut random);
                 self.at(self.now + 300, Event::Start(id));
@@ -210,7 +210,7 @@ impl World {
                 self.trace(|| format!("{TRANSIENT} ({id}) is deleted"));
                 self.report.fault("a topic deleted");
             }
-            Some(None) => self.trace(|| format!("{TRANSIENT} is made, as {new}")),
+            Some(None) => self.trace(|| format!("{TRANSIENT} is created as {new}")),
             None => {}
         }
         self.send_all();
@@ -229,7 +229,7 @@ impl World {
                 let reader = partition.reader();
                 let (start, end) = (reader.start_offset(), reader.high_watermark().offset);
                 let offset = start + self.random.below((end - start).max(0) as u64 + 1) as i64;
-                self.trace(|| format!("node {node} is to delete the records of {partition} below {offset}"));
+                self.trace(|| format!("DeleteRecords for {partition} below {offset} on node {node}"));
                 Deletion {
                     node,
                     incarnation: self.member(node).incarnation,
@@ -297,7 +297,7 @@ impl World {
         let id = self.random.between(1, self.options.nodes as u64) as i32;
         let value = (!controller.image().is_cordoned(id)).then(|| "*".to_owned());
         self.trace(|| format!("node {id} is cordoned: {value:?}"));
-        self.report.fault("a node cordoned, or let in again");
+        self.report.fault("a node cordoned or uncordoned");
         let record = Record::Config(ConfigRecord {
             resource_type: ResourceType::Broker.code(),
             resource_name: id.to_string(),
@@ -334,7 +334,7 @@ impl World {
             }
         });
         if moved.is_ok_and(|moved| moved.response) {
-            self.trace(|| format!("{topic}-{index} is to be held by {target:?}"));
+            self.trace(|| format!("reassigning {topic}-{index} to {target:?}"));
             self.report.fault("a reassignment");
         }
         self.send_all();

@@ -48,7 +48,7 @@ pub(super) enum Call {
 }
 
 fn lock(mailbox: &Mutex<Mailbox>) -> MutexGuard<'_, Mailbox> {
-    mailbox.lock().expect("nothing panics with the lock")
+    mailbox.lock().expect("the lock is not poisoned")
 }
 
 impl SimulatedBroker {

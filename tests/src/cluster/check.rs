@@ -12,11 +12,11 @@ use storage::record_batch::{BatchHeader, verify_crc};
 
 use crate::simulation::Broken;
 
-const REPLICAS_AGREE: &str = "what one node shows at an offset, all do";
-const ACKED_STORED_ONCE: &str = "what was acknowledged stays, once";
-const DURABILITY: &str = "what was committed once is there in the end, whole";
+const REPLICAS_AGREE: &str = "all replicas expose the same batch at an offset";
+const ACKED_STORED_ONCE: &str = "acknowledged batches are stored exactly once";
+const DURABILITY: &str = "committed batches survive intact";
 const STAYS_DELETED: &str = "deleted records stay deleted";
-const ONE_LEADER: &str = "a group has one leader in a term";
+const ONE_LEADER: &str = "a Raft group has at most one leader per term";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct CommittedBatch {
@@ -73,7 +73,7 @@ impl Log {
             let nodes: BTreeSet<_> = power_cuts[before..].iter().collect();
             if nodes.len() < needed {
                 return Err(format!(
-                    "{seen:?} at {base} is lost in epoch {epoch}, and only {nodes:?} have lost their power"
+                    "{seen:?} at {base} is lost in epoch {epoch}, but only {nodes:?} lost power"
                 ));
             }
         }
@@ -238,7 +238,7 @@ impl History {
             return Err(Broken::new(
                 STAYS_DELETED,
                 format!(
-                    "{partition}: node {id} leads, and begins at {}; all below {deleted} was deleted",
+                    "{partition}: leader {id} starts at {}, but records below {deleted} were deleted",
                     now.start
                 ),
             ));
@@ -287,7 +287,7 @@ impl History {
                 let mut bytes = vec![0; header.size()];
                 let read = read_exact_at(&**segment.file(), &mut bytes, position);
                 if read.is_err() || verify_crc(&bytes, &header).is_err() {
-                    return wrong(format!("the batch at {} is damaged", header.base_offset));
+                    return wrong(format!("the batch at {} is corrupt", header.base_offset));
                 }
                 found.insert(header.base_offset, CommittedBatch::from(&header));
             }
@@ -295,7 +295,7 @@ impl History {
         for (base, seen) in log.committed.range(first.max(first_uncompacted(partition))..) {
             if found.get(base) != Some(seen) {
                 return wrong(format!(
-                    "at {base} there is {:?}, and {seen:?} was committed",
+                    "found {:?} at {base}, but {seen:?} was committed",
                     found.get(base)
                 ));
             }
@@ -314,7 +314,7 @@ impl History {
                 if seen.map_or(!log.has_unseen, |seen| seen.crc != *crc) {
                     return Err(Broken::new(
                         ACKED_STORED_ONCE,
-                        format!("{group:?}: at {base} there is {seen:?}, and {crc} was acknowledged"),
+                        format!("{group:?}: found {seen:?} at {base}, but {crc} was acknowledged"),
                     ));
                 }
             }
@@ -323,16 +323,14 @@ impl History {
                 if *base != end && !log.has_gaps {
                     return Err(Broken::new(
                         REPLICAS_AGREE,
-                        format!("{group:?}: a batch at {base}, and the one before it ends at {end}"),
+                        format!("{group:?}: a batch starts at {base}, but the previous one ends at {end}"),
                     ));
                 }
                 end = seen.end;
                 if let Some(producer) = seen.producer.filter(|it| !sent.insert(*it)) {
                     return Err(Broken::new(
                         ACKED_STORED_ONCE,
-                        format!(
-                            "{group:?}: the batch at {base}, of producer and sequence {producer:?}, is there twice"
-                        ),
+                        format!("{group:?}: duplicate batch at {base}, producer and sequence {producer:?}"),
                     ));
                 }
             }

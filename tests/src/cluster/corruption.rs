@@ -48,7 +48,7 @@ fn flip_random_bit(member: &Member, random: &mut crate::simulation::Random) -> O
         member.disk.drop_cache();
     }
     Some(format!(
-        "byte {position} of {} changes, seen at once: {is_seen}",
+        "byte {position} of {} is corrupted, cache dropped: {is_seen}",
         path.display()
     ))
 }

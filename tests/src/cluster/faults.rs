@@ -28,14 +28,14 @@ impl World {
         {
             0 => self.stop(id, "killed", |member, cut| member.kill(cut)),
             1 => self.lose_power(id),
-            2 => self.stop(id, "stopped in order", |member, _| member.stop()),
+            2 => self.stop(id, "shut down cleanly", |member, _| member.stop()),
             3 => {
                 let ms = self.random.between(50, 4_000);
                 self.pause(id, ms);
             }
             4 => {
                 self.trace(|| format!("{id} and {other} cannot connect"));
-                self.report.fault("cut off from another");
+                self.report.fault("a two-way network partition");
                 for pair in [(id, other), (other, id)] {
                     self.disconnect(pair);
                     self.link(pair).is_cut = true;
@@ -43,38 +43,38 @@ impl World {
             }
             5 => {
                 self.trace(|| format!("{id} cannot connect to {other}"));
-                self.report.fault("cut off in one direction");
+                self.report.fault("a one-way network partition");
                 self.disconnect((id, other));
                 self.link((id, other)).is_cut = true;
             }
             6 => {
-                self.trace(|| format!("what {id} sends to {other} is swallowed"));
-                self.report.fault("a silent connection");
+                self.trace(|| format!("messages from {id} to {other} are dropped"));
+                self.report.fault("a black-holed connection");
                 self.link((id, other)).drops_all = true;
             }
             7 => {
-                self.trace(|| format!("large frames from {id} to {other} are swallowed"));
-                self.report.fault("a connection that swallows large frames");
+                self.trace(|| format!("large frames from {id} to {other} are dropped"));
+                self.report.fault("a connection that drops large frames");
                 self.link((id, other)).drops_large = true;
             }
             8 => {
                 self.trace(|| format!("the connection from {id} to {other} breaks"));
-                self.report.fault("a connection broken");
+                self.report.fault("a connection reset");
                 self.disconnect((id, other));
             }
             9 => {
-                self.trace(|| "the network is well".to_owned());
+                self.trace(|| "the network heals".to_owned());
                 self.heal_network();
             }
             10 => {
-                self.report.fault("all at once lost their power");
+                self.report.fault("a cluster-wide power cut");
                 for id in 1..=count as i32 {
-                    self.stop(id, "lost its power with all others", |member, _| member.cut_power());
+                    self.stop(id, "lost power with all other nodes", |member, _| member.cut_power());
                 }
             }
             11 => self.inject_disk_fault(id),
             12 => {
-                self.trace(|| "the disks are well".to_owned());
+                self.trace(|| "the disks heal".to_owned());
                 self.members.iter_mut().for_each(Member::heal_disk);
             }
             13 => self.set_clock(id),
@@ -105,7 +105,7 @@ impl World {
         };
         for id in targets {
             match is_graceful {
-                true => self.stop(id, "stopped in order", |member, _| member.stop()),
+                true => self.stop(id, "shut down cleanly", |member, _| member.stop()),
                 false => self.lose_power(id),
             }
             let after = self.random.between(1, 100);
@@ -172,8 +172,8 @@ impl World {
     /// Sets a node's wall clock back, or corrects it.
     fn set_clock(&mut self, id: i32) {
         let back = self.random.percent(60).then(|| self.random.between(1, 7_200_000));
-        self.trace(|| format!("the clock of node {id} is set back by {back:?}, or right"));
-        self.report.fault("a clock that jumps");
+        self.trace(|| format!("the clock of node {id} lags by {back:?}"));
+        self.report.fault("a clock jump");
         match back {
             Some(ms) => self.member(id).clock.set_back(ms),
             None => self.member(id).clock.clear_skew(),
@@ -184,7 +184,7 @@ impl World {
     fn inject_disk_fault(&mut self, id: i32) {
         if self.random.percent(30) {
             let slow = self.random.between(5, 400);
-            self.trace(|| format!("node {id} has a disk that takes {slow} ms for a sync"));
+            self.trace(|| format!("syncs on node {id} take {slow} ms"));
             self.report.fault("a slow disk");
             self.member_mut(id).sync_ms = slow;
             return;
@@ -215,7 +215,7 @@ impl World {
         let fault = match what {
             0 => {
                 member.sync_ms = u64::MAX;
-                "a disk that hangs".to_owned()
+                "a stalled disk".to_owned()
             }
             1 => {
                 member.fill_disk(free_bytes);
@@ -223,11 +223,11 @@ impl World {
             }
             2 => {
                 member.disk.fail_next(io_errors[io_error], Path::new(DATA), times);
-                format!("a disk that answers {:?}", io_errors[io_error])
+                format!("a disk that returns {:?}", io_errors[io_error])
             }
             _ => {
                 member.disk.fail_next(syncs[sync], Path::new(DATA), times.min(3));
-                format!("a disk that answers {:?}", syncs[sync])
+                format!("a disk that returns {:?}", syncs[sync])
             }
         };
         self.report.fault(&fault);
@@ -236,7 +236,7 @@ impl World {
 
     /// Cuts a node's power and schedules its restart.
     pub(super) fn lose_power(&mut self, id: i32) {
-        self.stop(id, "lost its power", |member, _| member.cut_power());
+        self.stop(id, "lost power", |member, _| member.cut_power());
     }
 
     /// Ends a node's process and schedules its restart.

@@ -7,8 +7,8 @@ use node::Partition;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
-const DETECTS_FAULTS: &str = "an idle group notices a fault as soon as a busy one";
-const STABLE_LEADER: &str = "an idle leader that a majority hears stays the leader";
+const DETECTS_FAULTS: &str = "an idle group detects a fault as fast as a busy one";
+const STABLE_LEADER: &str = "an idle leader that reaches a majority stays the leader";
 /// The scenario watches partition 0 of this topic.
 const TOPIC: &str = "a";
 /// Twenty ticks of up to 120 ms, on a clock that may be slow.
@@ -70,7 +70,7 @@ impl World {
             self.link((idle.leader, other)).drops_all = true;
             self.link((other, idle.leader)).drops_all = true;
         }
-        self.expect_within(TWO_TIMEOUTS_MS, "all have given up the leader", |world| {
+        self.expect_within(TWO_TIMEOUTS_MS, "no replica follows the old leader", |world| {
             let mut replicas = world.watched_replicas().into_iter();
             replicas.all(|(_, it)| it.known_leader().is_none_or(|(leader, _)| leader != idle.leader))
         })
@@ -111,13 +111,18 @@ impl World {
 
     /// The ISR size that the leader reports to clients.
     fn in_sync_count(&self, idle: &IdlePartition) -> usize {
-        let node = self.member(idle.leader).node.as_ref().expect("it runs");
+        let node = self.member(idle.leader).node.as_ref().expect("the broker is running");
         let known = node.peers().leaders().of(idle.leader_replica.id);
         known.map_or(0, |it| it.in_sync.len())
     }
 
     fn clock_of(&self, id: i32) -> u64 {
-        self.member(id).node.as_ref().expect("it runs").clock().monotonic_ms()
+        self.member(id)
+            .node
+            .as_ref()
+            .expect("the broker is running")
+            .clock()
+            .monotonic_ms()
     }
 
     fn expect_within(&mut self, ms: u64, what: &str, condition: impl Fn(&World) -> bool) -> Result<(), Broken> {

@@ -51,7 +51,7 @@ impl World {
                 continue;
             };
             let Some(offer) = source.offer(group) else { continue };
-            let manifest = Manifest::decode(Manifest::of(&offer).encode()).expect("it is one");
+            let manifest = Manifest::decode(Manifest::of(&offer).encode()).expect("the manifest round-trips");
             let disk = self.member(id).disk.clone();
             let stops_at = match self.is_faulty && self.random.percent(20) {
                 true => disk.operations() + self.random.between(1, 80),
@@ -70,22 +70,20 @@ impl World {
             let taken = node.take_over(group, &manifest, &mut connection);
             let has_stopped = disk.operations() >= stops_at;
             disk.halt_at(u64::MAX);
-            self.trace(|| {
-                format!("{id} takes over files of {group:?} from {leader}: {taken:?}, stopped: {has_stopped}")
-            });
+            self.trace(|| format!("{id} installs files of {group:?} from {leader}: {taken:?}, stopped: {has_stopped}"));
             if has_stopped {
                 drop(node);
-                self.report.fault("stopped in the middle of an install");
+                self.report.fault("stopped during an install");
                 self.lose_power(id);
                 return Ok(());
             }
             if connection.chunks_left == 0 && taken.is_err() {
-                self.report.fault("a transfer of files broken off");
+                self.report.fault("a file transfer interrupted");
             }
             if matches!(taken, Ok(true)) {
                 self.report.outcome(match connection.resumed {
                     0 => "installs",
-                    _ => "installs that went on with what was left",
+                    _ => "installs resumed",
                 });
                 self.history.forget(id);
                 self.check_raft_invariants(id)?;

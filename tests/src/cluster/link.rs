@@ -68,8 +68,8 @@ pub(super) fn frames(mut bytes: Bytes) -> impl Iterator<Item = Frame> {
         if bytes.is_empty() {
             return None;
         }
-        assert!(bytes.len() > LENGTH, "a part of a frame");
+        assert!(bytes.len() > LENGTH, "a partial frame");
         let len = bytes.get_u32() as usize;
-        Some(Frame::decode(bytes.split_to(len)).expect("what was sent is a frame"))
+        Some(Frame::decode(bytes.split_to(len)).expect("a sent frame decodes"))
     })
 }

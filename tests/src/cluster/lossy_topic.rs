@@ -89,8 +89,8 @@ impl World {
             }
         });
         if let Some((replica, member)) = recovered.ok().and_then(|it| it.response) {
-            self.trace(|| format!("{replica} is to be founded anew at node {:?}", node_of(member)));
-            self.report.fault("a partition founded anew");
+            self.trace(|| format!("unclean recovery of {replica} on node {:?}", node_of(member)));
+            self.report.fault("an unclean recovery");
             self.history.record_unclean_recovery(&replica, member);
         }
     }

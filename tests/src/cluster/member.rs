@@ -38,8 +38,8 @@ const CLEANER: CleanerSettings = CleanerSettings {
 
 fn new_disk(random: &mut Random) -> SimulatedDisk {
     let disk = SimulatedDisk::new(random.next());
-    disk.create_dir_all(Path::new(DATA)).expect("a new disk has room");
-    disk.sync_dir(Path::new("/")).expect("a new disk is sound");
+    disk.create_dir_all(Path::new(DATA)).expect("a new disk has free space");
+    disk.sync_dir(Path::new("/")).expect("a new disk is healthy");
     disk.record_trace();
     disk
 }

@@ -26,7 +26,7 @@ impl World {
             };
             let Some(bytes) = link.drain_outbox() else { continue };
             if link.drops(bytes.len(), now) {
-                self.report.outcome("parcels that were swallowed");
+                self.report.outcome("messages dropped");
                 continue;
             }
             let delay = match self.is_faulty && self.random.percent(3) {

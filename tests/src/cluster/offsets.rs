@@ -86,7 +86,7 @@ impl World {
         if let Ok(answer) = answer {
             self.trace(|| match is_commit {
                 true => format!("{name} commits {offset} at node {node}"),
-                false => format!("{name} asks node {node}, and has seen {offset}"),
+                false => format!("{name} fetches its offset from node {node}, last seen {offset}"),
             });
             self.groups.pending.push(PendingRequest {
                 node,
@@ -131,7 +131,7 @@ impl World {
                         pending.unconfirmed = Some((response, confirmed));
                         self.groups.pending.push(pending);
                     }
-                    Err(TryRecvError::Closed) => self.report.outcome("coordinators that were none any more"),
+                    Err(TryRecvError::Closed) => self.report.outcome("requests dropped by deposed coordinators"),
                 }
             }
         }
@@ -150,21 +150,19 @@ impl World {
                 known.lower_bound = known.lower_bound.max(offset);
             }
             Response::OffsetFetch(response) if response.error_code == 0 => {
-                self.report.outcome("offsets asked for");
+                self.report.outcome("offsets fetched");
                 let fetched = response.topics[0].partitions[0].committed_offset.max(0);
                 let known = &mut self.groups.groups[group];
                 if fetched < offset || fetched > known.sent {
                     let sent = known.sent;
                     return Err(Broken::new(
                         OFFSETS_MONOTONIC,
-                        format!(
-                            "group-{group}: node {node} answers {fetched} after {offset}, and {sent} was the last sent"
-                        ),
+                        format!("group-{group}: node {node} returns {fetched} after {offset}; last sent {sent}"),
                     ));
                 }
                 known.lower_bound = known.lower_bound.max(fetched);
             }
-            _ => self.report.outcome("groups' requests refused"),
+            _ => self.report.outcome("group requests rejected"),
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl<L> Handler<'_, L> {
         let (api, version) = (request.key, header.api_version);
         header.put_response_header(&mut response);
         if is_late {
-            self.stage.count("requests between brokers that came late");
+            self.stage.count("inter-broker requests delivered late");
         }
         match api {
             ApiKey::WriteTxnMarkers => {

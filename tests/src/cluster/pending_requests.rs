@@ -51,19 +51,19 @@ impl World {
             WriteKind::Batch { base_offset, crc } => {
                 // Record the log now: the replica may be removed before the next check.
                 let member = &self.members[waiting.node as usize - 1];
-                let node = member.node.as_ref().expect("it answers");
+                let node = member.node.as_ref().expect("the node is running");
                 self.history.observe(node, member.is_corrupt)?;
                 self.check_both_racks(waiting)?;
                 let lineage = self.history.lineage_of(&waiting.partition);
                 self.history.acknowledge(lineage, base_offset, crc)
             }
             WriteKind::ProducerIds(first) if self.pending_writes.allocated_blocks.insert(first) => {
-                self.report.outcome("blocks of producer ids");
+                self.report.outcome("producer ID blocks");
                 Ok(())
             }
             WriteKind::ProducerIds(first) => Err(Broken::new(
-                "no producer id is given twice",
-                format!("node {} gives those from {first} on again", waiting.node),
+                "producer IDs are unique",
+                format!("node {} reallocates IDs from {first}", waiting.node),
             )),
         }
     }
@@ -76,7 +76,7 @@ impl World {
             match self.write_outcome(&waiting).filter(|_| !has_expired) {
                 Some(Fate::Open) => self.pending_writes.waiting.push(waiting),
                 Some(Fate::Committed) => self.acknowledge_write(&waiting)?,
-                Some(Fate::Overruled) => self.report.outcome("told that another leader has overruled it"),
+                Some(Fate::Overruled) => self.report.outcome("writes superseded by another leader"),
                 None => {}
             }
         }
@@ -96,7 +96,7 @@ impl World {
         };
         let proposal = node.propose(|image| {
             let block = allocate_producer_ids(image, id, epoch, PRODUCER_ID_BLOCK_SIZE, &BTreeSet::new());
-            let Decision { records, response } = block.expect("ids are left");
+            let Decision { records, response } = block.expect("IDs are not exhausted");
             let response = response.first;
             Decision { records, response }
         });

@@ -71,7 +71,7 @@ impl World {
         if let Some(waiting) = producer.waiting.take() {
             let fate = self.write_outcome(&waiting);
             if fate == Some(Fate::Committed) {
-                let batch = producer.batch.take().expect("one is waiting");
+                let batch = producer.batch.take().expect("a batch is in flight");
                 producer.sequence += batch.header.record_count;
                 producer.acknowledged += 1;
                 self.acknowledge_write(&waiting)?;
@@ -106,7 +106,7 @@ impl World {
             self.with_node(id, |_| ())?;
         }
         let (node, incarnation) = (
-            self.member(id).node.clone().expect("it leads"),
+            self.member(id).node.clone().expect("the broker is the leader"),
             self.member(id).incarnation,
         );
         let now_ms = node.clock().wall_ms();
@@ -123,7 +123,7 @@ impl World {
                 return match epoch < self.history.newest_epoch(&partition) {
                     true => Ok("deposed"),
                     false => Err(Broken::new(
-                        "an idempotent producer's batches follow each other",
+                        "an idempotent producer's sequences are contiguous",
                         format!("producer {} at {partition} of node {id}: {error}", producer.id),
                     )),
                 };
@@ -132,7 +132,7 @@ impl World {
         };
         let (answer, base_offset) = match &appended {
             Append::Written(written) => ("written", written.header.base_offset),
-            Append::Duplicate { base_offset, .. } => ("found there", *base_offset),
+            Append::Duplicate { base_offset, .. } => ("duplicate", *base_offset),
         };
         producer.waiting = Some(PendingWrite {
             node: id,

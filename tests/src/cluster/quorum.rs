@@ -20,7 +20,7 @@ const SESSION_MS: u64 = 2_500;
 /// Longer than any wait of the simulation.
 const PAUSE_MS: u64 = 60_000;
 const VALID_VOTERS: &str = "the metadata quorum has no broker-only voter, and keeps at least three voters";
-const STABLE: &str = "a new controller keeps the metadata quorum as it is";
+const STABLE: &str = "a new controller leaves the metadata quorum unchanged";
 
 /// The nodes' quorum configuration, and the observed state of the quorum.
 pub(super) struct Voters {
@@ -140,7 +140,7 @@ impl World {
         let (listed, substitute, has_operator) = (voters.listed, voters.substitute(), voters.has_operator);
         let (id, failure) = (voters.random.between(1, listed as u64) as i32, voters.random.below(3));
         self.revive_all_nodes();
-        self.commit("the cordons stay", |image| {
+        self.commit("the brokers stay cordoned", |image| {
             let cordoned = image.brokers().filter(|it| image.is_cordoned(it.id));
             let uncordon = |id: i32| Record::config(ResourceType::Broker, &id.to_string(), CORDONED, None);
             cordoned.map(|it| uncordon(it.id)).collect()
@@ -152,25 +152,25 @@ impl World {
             None => (1..=listed).collect(),
         };
         let is_as_listed = wanted.iter().copied().eq(1..=listed);
-        self.await_voters("the configured nodes do not vote", &wanted)?;
+        self.await_voters("the configured nodes are not voters", &wanted)?;
         match (failure, substitute.filter(|_| is_as_listed && !has_operator)) {
             (0, Some(substitute)) => {
-                self.report.fault("a voter down for long");
+                self.report.fault("a long voter outage");
                 self.pause(id, PAUSE_MS);
                 let others: Vec<i32> = (1..=substitute).filter(|other| *other != id).collect();
-                self.await_voters("no substitute votes", &others)?;
+                self.await_voters("no substitute becomes a voter", &others)?;
             }
             (0 | 1, _) => self.lose_disk(id),
             _ => self.change_controllers(&wanted)?,
         }
         self.revive_all_nodes();
-        self.await_voters("the configured nodes do not vote again", &wanted)?;
+        self.await_voters("the configured nodes do not become voters again", &wanted)?;
         if is_as_listed {
             self.report.fault("a rack lost");
             for lost in (1..=self.options.nodes).filter(|lost| lost % RACKS == id % RACKS) {
                 self.pause(lost, PAUSE_MS);
             }
-            self.commit("the loss of a rack loses the controller", |_| Vec::new())?;
+            self.commit("no controller after the loss of a rack", |_| Vec::new())?;
         }
         Ok(())
     }
@@ -194,7 +194,10 @@ impl World {
             })
         });
         waited.map_err(|Broken { invariant, detail }| {
-            Broken::new(invariant, format!("{:?} vote, not {wanted:?}: {detail}", now(self)))
+            Broken::new(
+                invariant,
+                format!("the voters are {:?}, expected {wanted:?}: {detail}", now(self)),
+            )
         })
     }
 
@@ -208,7 +211,10 @@ impl World {
             self.report.outcome("controllers deposed after the faults");
             let now = self.controller().map(|controller| controller.metadata_voters());
             if now.as_ref().is_some_and(|now| now != wanted) {
-                return Err(Broken::new(STABLE, format!("{now:?} vote in place of {wanted:?}")));
+                return Err(Broken::new(
+                    STABLE,
+                    format!("the voters are {now:?}, expected {wanted:?}"),
+                ));
             }
         }
         Ok(())

@@ -13,11 +13,10 @@ use super::admin::partitions_of;
 use super::world::World;
 use crate::simulation::Broken;
 
-const ONE_DISK: &str = "a member lives on one disk";
-const VOTE_IS_DURABLE: &str = "a vote that was told is never forgotten";
-const ONE_PENDING_CHANGE: &str = "who has two changes of the members knows that the first is committed";
-const MAJORITY_LEFT_JOINT: &str =
-    "when replicas may go, a majority of the others knows that they are no members any more";
+const ONE_DISK: &str = "a Raft member ID belongs to one disk";
+const VOTE_IS_DURABLE: &str = "a granted vote is durable";
+const ONE_PENDING_CHANGE: &str = "a replica with two membership changes knows that the first is committed";
+const MAJORITY_LEFT_JOINT: &str = "replicas are removed only after a majority has left the joint configuration";
 
 #[derive(Debug, Default)]
 pub(super) struct RaftChecker {
@@ -72,7 +71,8 @@ impl RaftChecker {
                 return Err(Broken::new(VOTE_IS_DURABLE, what));
             }
             if let Some(index) = change_not_known_to_be_committed(&known).filter(|_| has.term < TERMS_SKIPPED) {
-                let what = format!("{partition} of node {id} has a change behind that at {index}, and {known:?}");
+                let what =
+                    format!("{partition} of node {id} has a membership change after the one at {index}: {known:?}");
                 return Err(Broken::new(ONE_PENDING_CHANGE, what));
             }
         }
@@ -105,7 +105,7 @@ impl World {
             let is_joint = |id: &&i32| self.is_in_joint_consensus(**id, topic, index, known);
             let joint: Vec<_> = known.replicas.iter().filter(is_joint).collect();
             if 2 * joint.len() >= known.replicas.len() {
-                let what = format!("{topic}-{index} is {known:?}, and {joint:?} still count on the voters from before");
+                let what = format!("{topic}-{index} is {known:?}, but {joint:?} are still in the joint configuration");
                 return Err(Broken::new(MAJORITY_LEFT_JOINT, what));
             }
         }

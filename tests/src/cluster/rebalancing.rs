@@ -122,7 +122,9 @@ impl World {
     }
 
     fn rebalancing_state(&mut self) -> &mut Rebalancing {
-        self.rebalancing.as_mut().expect("only such runs schedule the event")
+        self.rebalancing
+            .as_mut()
+            .expect("only runs with this feature schedule the event")
     }
 
     /// Raises the feature level and creates the extra topics.
@@ -147,7 +149,7 @@ impl World {
                 if state.absent_until.values().all(|until| *until < now) {
                     let id = state.random.between(1, nodes as u64) as i32;
                     state.absent_until.insert(id, now + state.random.between(3_000, 7_000));
-                    self.stop(id, "down for long", |member, _| member.kill(false));
+                    self.stop(id, "a long outage", |member, _| member.kill(false));
                 }
                 return;
             }
@@ -156,7 +158,7 @@ impl World {
         };
         let proposal = controller.propose(|image| carry_out(image, &command));
         if proposal.is_ok_and(|it| it.end.is_some()) {
-            self.trace(|| format!("an operator has the controller {command:?}"));
+            self.trace(|| format!("an operator sends {command:?} to the controller"));
             self.report.fault("a rebalance started or cancelled");
         }
     }
@@ -224,7 +226,7 @@ impl World {
             if self.now - since < GRACE_MS * 9 / 10 {
                 return Err(RESPECTS_GRACE);
             }
-            self.report.outcome("replicas taken from a dead broker");
+            self.report.outcome("replicas moved off a dead broker");
         }
         Ok(())
     }
@@ -255,7 +257,7 @@ impl World {
             let before = progress(self);
             self.wait_until("not balanced", |it| is_balanced(it) || progress(it) != before)?;
         }
-        self.wait_until("rebalancing does not end", |it| is_resting(it) && is_balanced(it))
+        self.wait_until("rebalancing does not finish", |it| is_resting(it) && is_balanced(it))
     }
 
     fn is_balanced(&self, image: &Image) -> bool {

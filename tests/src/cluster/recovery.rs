@@ -22,7 +22,7 @@ const LIVENESS_TIMEOUT_MS: u64 = 20_000;
 const NODE_LOSS_WINDOW_MS: u64 = 3_000;
 /// The number of acknowledged batches per producer, and of offset commits, that counts as progress.
 const MIN_PROGRESS: u64 = 3;
-const LIVENESS: &str = "liveness: without faults all take batches, and become equal";
+const LIVENESS: &str = "liveness: without faults all partitions accept writes and converge";
 
 impl World {
     /// Ends the faults. All partitions must accept writes again, and replicas must converge after the writes stop.
@@ -42,7 +42,7 @@ impl World {
             }
         }
         self.producers.retain(|producer| producer.topic != TRANSIENT);
-        self.await_progress("not all are acknowledged")?;
+        self.await_progress("some writes are unacknowledged")?;
         if self.options.restarts {
             self.rolling_restart()?;
         }
@@ -51,7 +51,7 @@ impl World {
         }
         if self.fragile == Fragile::Cached && self.random.percent(60) {
             self.cut_power_under_load()?;
-            self.await_progress("not all are acknowledged after a power cut")?;
+            self.await_progress("some writes are unacknowledged after a power cut")?;
         }
         if self.dead_node.is_none()
             && self.random.percent(40)
@@ -64,7 +64,7 @@ impl World {
             self.member_mut(id).has_disk_fault = true;
             self.producers.retain(|producer| producer.topic != FRAGILE);
             self.run_until(self.now + 200)?;
-            self.await_progress("a full disk holds the others up")?;
+            self.await_progress("a full disk blocks other nodes")?;
             self.member_mut(id).heal_disk();
         }
         self.producers.clear();
@@ -74,7 +74,7 @@ impl World {
             self.await_balance()?;
         }
         // Time must not advance after this, because groups keep committing offsets.
-        self.wait_until("not equal", |world| {
+        self.wait_until("the replicas do not converge", |world| {
             world.has_converged() && (!world.options.has_snapshots || world.is_metadata_applied())
         })
     }
@@ -120,7 +120,7 @@ impl World {
     fn lose_a_node(&mut self) -> bool {
         self.dead_node = self.expendable_node();
         if let Some(id) = self.dead_node {
-            self.stop(id, "gone for good", |member, _| member.cut_power());
+            self.stop(id, "failed permanently", |member, _| member.cut_power());
         }
         self.dead_node.is_some()
     }
@@ -172,7 +172,7 @@ impl World {
                     || topics.partitions().any(|it| it.trouble().is_some_and(has_failed))
             };
             if self.member(id).node.as_ref().is_some_and(needs_restart) {
-                self.stop(id, "started anew, as its partitions ask", |member, _| {
+                self.stop(id, "restarted to recover its partitions", |member, _| {
                     member.kill(false)
                 });
             }
@@ -237,7 +237,7 @@ impl World {
     }
 
     pub(super) fn state(&self) -> String {
-        let mut state = vec![format!("gone: {:?}, weak: {:?}", self.dead_node, self.lossy_node)];
+        let mut state = vec![format!("dead: {:?}, lossy: {:?}", self.dead_node, self.lossy_node)];
         state.extend(self.group_workload.as_ref().map(GroupWorkload::state));
         if let Some(controller) = self.controller() {
             let image = controller.image();

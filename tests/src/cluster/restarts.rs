@@ -74,7 +74,7 @@ impl World {
         for (id, mut stop) in std::mem::take(&mut self.restarts.stops) {
             let member = self.member(id);
             let Some(node) = member.node.clone().filter(|_| member.incarnation == stop.incarnation) else {
-                self.report.outcome("stops that were interrupted");
+                self.report.outcome("shutdowns interrupted");
                 continue;
             };
             let is_paused = member.paused_until > self.now;
@@ -102,13 +102,13 @@ impl World {
             demotions: node.begin_demotions(),
             transfer: node.begin_hand_over(),
         };
-        self.trace(|| format!("node {id} begins to stop"));
+        self.trace(|| format!("node {id} begins a controlled shutdown"));
         self.restarts.stops.insert(id, stop);
     }
 
     /// Restarts the nodes one at a time. All clients must make progress while each is down.
     pub(super) fn rolling_restart(&mut self) -> Result<(), Broken> {
-        self.wait_until("reassignments or stops do not end", |world| {
+        self.wait_until("reassignments or shutdowns do not finish", |world| {
             let is_settled = |it: Arc<Node>| !partitions_of(&it.image()).any(|it| it.2.is_changing());
             world.restarts.stops.is_empty() && world.controller().is_some_and(is_settled)
         })?;

@@ -13,11 +13,11 @@ use super::admin::EXPIRING;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
-const NO_STALE_CONF_CHANGE: &str = "a leader changes no members by metadata that is older than its election";
-const NO_STALE_RETENTION: &str = "no replica deletes records by a retention that was lifted before they were written";
+const NO_STALE_CONF_CHANGE: &str = "a leader never changes membership on metadata older than its election";
+const NO_STALE_RETENTION: &str = "retention never deletes records written after it was disabled";
 const NO_STALE_COMPACTION: &str = "no replica compacts records that were written after compaction was suspended";
 const STALE_LEADER: &str = "a node with stale metadata transfers its leaderships";
-const SCENARIO_COMPLETES: &str = "without other faults a plot can be played";
+const SCENARIO_COMPLETES: &str = "a scenario completes without other faults";
 /// Long enough for the other nodes to elect a leader and make progress.
 const OUTAGE_MS: u64 = 4_000;
 const STEP_TIMEOUT_MS: u64 = 20_000;
@@ -71,7 +71,7 @@ struct MissedConfig {
 
 impl World {
     pub(super) fn run_scenario(&mut self, scenario: Scenario) -> Result<(), Broken> {
-        self.step_until("the cluster is founded", |world| {
+        self.step_until("the cluster is bootstrapped", |world| {
             world.all_know_the_voters() && world.groups.acknowledged > 0 && world.producers[0].acknowledged > 0
         })?;
         match scenario {
@@ -90,17 +90,22 @@ impl World {
         let (leader, partition) = self.await_leader(MOVED_TOPIC)?;
         let controller = self.await_controller()?;
         let stale = (1..=3).find(|id| ![leader, controller].contains(id));
-        let stale = stale.expect("one of three is neither");
+        let stale = stale.expect("one node is neither leader nor controller");
         // The new replica never catches up.
         self.blocked_groups.insert((4, partition.id));
         self.move_to(&[1, 2, 3, 4])?;
-        self.step_until("the move is heard of", |world| {
+        self.step_until("the node sees the reassignment", |world| {
             world.assignment(stale).is_some_and(|it| it.is_changing())
         })?;
-        let metadata = self.member(stale).node.as_ref().expect("it runs").metadata_partition();
+        let metadata = self
+            .member(stale)
+            .node
+            .as_ref()
+            .expect("the broker is running")
+            .metadata_partition();
         self.blocked_groups.insert((stale, metadata.id));
         self.move_to(&[1, 2, 3])?;
-        self.step_until("the move is cancelled", |world| {
+        self.step_until("the reassignment is cancelled", |world| {
             world.assignment(leader).is_some_and(|it| !it.is_changing())
         })?;
         self.run_until(self.now + 200)?;
@@ -124,7 +129,7 @@ impl World {
         self.step_until("the voters are being replaced", |_| {
             !partition.members().outgoing.is_empty()
         })?;
-        self.step_until("they are replaced", |_| partition.members().outgoing.is_empty())?;
+        self.step_until("the voters are replaced", |_| partition.members().outgoing.is_empty())?;
         let others = (1..=self.options.nodes).filter(|id| *id != leader);
         self.blocked_groups.extend(others.map(|id| (id, partition.id)));
         self.run_until(self.now + 1_000)
@@ -156,7 +161,7 @@ impl World {
         self.members.iter_mut().for_each(|member| member.sync_ms = 100);
         let votes = self.raft_checker.vote_counter();
         self.lose_power(leader);
-        self.step_until("somebody votes", |world| world.raft_checker.vote_counter() > votes)?;
+        self.step_until("a node votes", |world| world.raft_checker.vote_counter() > votes)?;
         (1..=self.options.nodes).for_each(|id| self.lose_power(id));
         Ok(())
     }
@@ -166,7 +171,7 @@ impl World {
         for (id, replica) in &replicas {
             let start = replica.reader().start_offset();
             if start > end {
-                let detail = format!("node {id} begins at {start}, but it was lifted at {end}");
+                let detail = format!("node {id} starts at {start}, but retention was disabled at {end}");
                 return Err(Broken::new(NO_STALE_RETENTION, detail));
             }
             if *id == stale && replica.leader_epoch().is_some() {
@@ -203,7 +208,7 @@ impl World {
         let delay = self.random.between(0, METADATA_LEASE_MS + 1_000);
         self.run_until(self.now + delay)?;
 
-        let node = self.member(controller).node.clone().expect("it runs");
+        let node = self.member(controller).node.clone().expect("the broker is running");
         let record = Record::Config(ConfigRecord {
             resource_type: ResourceType::Topic.code(),
             resource_name: topic.to_owned(),
@@ -264,6 +269,9 @@ impl World {
             }
             self.run_until(until)?;
         }
-        Err(Broken::new(SCENARIO_COMPLETES, format!("it is never so that {what}")))
+        Err(Broken::new(
+            SCENARIO_COMPLETES,
+            format!("timed out waiting until {what}"),
+        ))
     }
 }

@@ -78,7 +78,9 @@ impl World {
             Some(_) if listed.len() == 2 => return move_replicas(image, group, listed, None),
             _ => TieBreakerPlacer::new(image, true).reassign(group, listed),
         };
-        let after = image.after(&records, image.offset(), image.epoch()).expect("they fit");
+        let after = image
+            .after(&records, image.offset(), image.epoch())
+            .expect("the records apply");
         match after.partition(group).is_some_and(|it| it.target().count() >= 3) {
             true => records,
             false => Vec::new(),
@@ -92,7 +94,9 @@ impl World {
             let group = group_of(image, topic, index).filter(|_| topic != FRAGILE);
             let group = group.filter(|group| image.listed_change(*group).is_some());
             let records = group.and_then(|group| cancel_move(image, group)).unwrap_or_default();
-            let after = image.after(&records, image.offset(), image.epoch()).expect("they fit");
+            let after = image
+                .after(&records, image.offset(), image.epoch())
+                .expect("the records apply");
             let is_safe = group
                 .and_then(|it| after.partition(it))
                 .is_some_and(|it| it.target().count() >= 3);
@@ -112,7 +116,12 @@ impl World {
         if self.rack_of(waiting.node).is_none() || !self.is_strict(&partition.topic) {
             return Ok(());
         }
-        let image = self.member(waiting.node).node.as_ref().expect("it answers").image();
+        let image = self
+            .member(waiting.node)
+            .node
+            .as_ref()
+            .expect("the node is running")
+            .image();
         if !image.tie_breaker_shares_rack(partition.id) || !Commit::new(partition.clone(), end).is_done() {
             return Ok(());
         }
@@ -138,7 +147,7 @@ impl World {
 
     /// After the faults, checks that clients make progress while one node is down and its replicas are not reassigned.
     pub(super) fn survive_one_node(&mut self) -> Result<(), Broken> {
-        self.wait_until("the cluster does not settle", |world| {
+        self.wait_until("the cluster does not converge", |world| {
             world.controller().is_some_and(|controller| {
                 let image = controller.image();
                 let is_settled = partitions_of(&image).all(|(_, _, known)| !known.is_changing());
@@ -170,7 +179,7 @@ impl World {
         };
         let image = controller.image();
         partitions_of(&image).all(|(topic, index, _)| {
-            let group = group_of(&image, topic, index).expect("it is in the image");
+            let group = group_of(&image, topic, index).expect("present in the metadata image");
             let Some(tie_breaker) = image.tie_breaker(group).filter(|_| topic != FRAGILE) else {
                 return true;
             };

@@ -25,7 +25,7 @@ use super::transactions::Transactions;
 use super::{Clients, Options, Workload};
 use crate::simulation::{Broken, Random, Report, Trace};
 
-const NO_SPURIOUS_FAULTS: &str = "a replica fails only where its disk does";
+const NO_SPURIOUS_FAULTS: &str = "a replica fails only if its disk fails";
 
 pub(super) enum Event {
     /// Runs a node's timers.
@@ -289,7 +289,7 @@ impl World {
         *self
             .report
             .outcomes
-            .entry("batches that power cuts took from all caches")
+            .entry("cached batches lost to power cuts on all replicas")
             .or_default() += self.history.lost;
         self.exercise_quorum()
     }

@@ -228,7 +228,7 @@ impl World {
         let content = self.disk.look_at_device(&flip.path).unwrap_or_default();
         if content.get(flip.position) == Some(&flip.flipped) {
             let undone = self.disk.flip_bit(&flip.path, flip.position as u64, flip.bit);
-            self.trace(format!("the bit is right again: {undone:?}"));
+            self.trace(format!("the flipped bit is restored: {undone:?}"));
         }
         self.disk.drop_cache();
         if let Some(model) = flip.group.and_then(|id| self.partitions.get_mut(&id)) {

@@ -108,7 +108,7 @@ impl World {
             StopKind::Kill
         };
         let at = self.disk.operations() + 1 + self.random.below(within);
-        self.trace(format!("plans a {kind:?} at operation {at}"));
+        self.trace(format!("schedules a {kind:?} at operation {at}"));
         self.disk.halt_at(at);
         self.planned_stop = Some(PlannedStop { at, kind });
     }
@@ -192,7 +192,7 @@ impl World {
             true => None,
             false => Some(self.random.between(0, 6_000)),
         };
-        self.trace(format!("room on the disk: {free:?}"));
+        self.trace(format!("free disk space: {free:?}"));
         self.disk.set_capacity(None);
         self.faults.is_low_on_space = free.is_some();
         if let Some(free) = free {

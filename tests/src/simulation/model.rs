@@ -108,7 +108,7 @@ impl PartitionModel {
             }
             Ok(())
         };
-        let mut result = Err("nothing was to be removed".to_string());
+        let mut result = Err("no removal was expected".to_string());
         for retention in &self.retentions {
             result = justified(*retention);
             if result.is_ok() {
@@ -173,7 +173,7 @@ impl Compacted {
     pub(crate) fn observe(&mut self, header: &BatchHeader, records: &[Record]) -> Result<(), String> {
         let written = self.written.remove(&header.base_offset).unwrap_or_default();
         if !written.iter().any(|written| written == records) {
-            return Err(format!("{records:?} was not written there, but {written:?}"));
+            return Err(format!("found {records:?}, but {written:?} was written"));
         }
         self.known
             .extend(records.iter().map(|record| (record.offset, record.clone())));

@@ -4,7 +4,7 @@
 use super::report::{Broken, broken};
 use super::world::World;
 
-const RESERVE: &str = "with only the reserve left producers are refused, metadata and offsets are written";
+const RESERVE: &str = "the disk reserve admits metadata and offsets, but not producers";
 /// The node checks its free space at least this often.
 const SPACE_CHECK_MS: u64 = 1_100;
 
@@ -14,7 +14,7 @@ impl World {
         if self.reserve_bytes == 0 || self.had_disk_fault() || self.planned_stop.is_some() {
             return Ok(());
         }
-        self.trace("the disk is used up but for the reserve");
+        self.trace("the disk is full except for the reserve");
         self.complete_requests()?;
         let used = self.used_bytes();
         self.disk.set_capacity(Some(used + self.reserve_bytes / 2));
@@ -22,7 +22,7 @@ impl World {
         self.report.checked(RESERVE);
         let Some(node) = self.node() else { return Ok(()) };
         if !node.is_full() {
-            return broken(RESERVE, "the node does not see that the disk is full");
+            return broken(RESERVE, "the node does not detect the full disk");
         }
         let appended = self.report.count("batches appended");
         let refused = self.report.count("offset commits refused") + self.report.count("metadata operations refused");
@@ -35,20 +35,17 @@ impl World {
         // A fault injected earlier may fire here.
         if !self.had_disk_fault() {
             if self.report.count("batches appended") != appended {
-                return broken(RESERVE, "a producer's batch is taken");
+                return broken(RESERVE, "a producer's batch is accepted");
             }
             let now = self.report.count("offset commits refused") + self.report.count("metadata operations refused");
             if now != refused || !self.groups.is_idle() || !self.is_metadata_idle() {
-                return broken(
-                    RESERVE,
-                    "a commit, or an operation on the metadata, is refused or waits",
-                );
+                return broken(RESERVE, "an offset commit or metadata operation is rejected or blocked");
             }
         }
         self.disk.set_capacity(None);
         self.trigger_space_check()?;
         if node.is_full() {
-            return broken(RESERVE, "the node does not see that there is room again");
+            return broken(RESERVE, "the node does not detect the freed space");
         }
         Ok(())
     }

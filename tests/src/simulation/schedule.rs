@@ -9,7 +9,7 @@ use super::faults::StopKind;
 use super::report::{Broken, broken};
 use super::world::World;
 
-const LIVENESS: &str = "liveness: without faults everything is answered and takes batches";
+const LIVENESS: &str = "liveness: without faults all requests complete and partitions are writable";
 /// All pending requests must complete within this many flush passes.
 const MAX_DRAIN_PASSES: usize = 200;
 
@@ -22,7 +22,7 @@ const STEPS: [(&str, u64); 32] = [
     ("fetch an offset", 30),
     ("act as a member", 60),
     ("change the metadata", 25),
-    ("delete a topic and make it again", 6),
+    ("recreate a topic", 6),
     ("delete records", 6),
     ("begin a flush", 60),
     ("sync a flush", 60),
@@ -33,20 +33,20 @@ const STEPS: [(&str, u64); 32] = [
     ("scrub", 60),
     ("produce keyed records", 120),
     ("compact", 120),
-    ("look at a compacted log", 20),
+    ("check a compacted log", 20),
     ("a moment passes", 60),
     ("seconds pass", 20),
     ("the clock is set", 4),
     ("the disk fails", 8),
     ("the disk heals", 16),
-    ("room on the disk changes", 3),
-    ("use up the disk but for the reserve", 6),
-    ("plan a stop", 12),
+    ("free disk space changes", 3),
+    ("fill the disk up to the reserve", 6),
+    ("schedule a crash", 12),
     ("kill", 6),
     ("cut the power", 6),
-    ("stop in order", 5),
+    ("shut down", 5),
     ("flip a bit", 3),
-    ("flip a bit elsewhere", 4),
+    ("flip a bit in an internal file", 4),
 ];
 
 impl World {
@@ -57,7 +57,7 @@ impl World {
         let weights: Vec<u64> = STEPS
             .iter()
             .map(|&(name, weight)| match name {
-                "the disk fails" | "room on the disk changes" if has_healthy_disk => 0,
+                "the disk fails" | "free disk space changes" if has_healthy_disk => 0,
                 _ => weight,
             })
             .collect();
@@ -91,7 +91,7 @@ impl World {
             "fetch an offset" => self.fetch_offset(),
             "act as a member" => self.act_as_member(),
             "change the metadata" => self.change_metadata(),
-            "delete a topic and make it again" => self.recreate_topic(),
+            "recreate a topic" => self.recreate_topic(),
             "delete records" => self.delete_records(),
             "begin a flush" => {
                 self.begin_flush();
@@ -120,7 +120,7 @@ impl World {
             }
             "produce keyed records" => self.produce_keyed(),
             "compact" => self.compact(),
-            "look at a compacted log" => self.check_any_compacted(),
+            "check a compacted log" => self.check_any_compacted(),
             "a moment passes" => {
                 self.clock.advance(self.random.between(1, 300));
                 Ok(())
@@ -144,12 +144,12 @@ impl World {
                 self.heal_disk();
                 Ok(())
             }
-            "room on the disk changes" => {
+            "free disk space changes" => {
                 self.change_capacity();
                 Ok(())
             }
-            "use up the disk but for the reserve" => self.check_disk_reserve(),
-            "plan a stop" => {
+            "fill the disk up to the reserve" => self.check_disk_reserve(),
+            "schedule a crash" => {
                 self.plan_stop(60);
                 Ok(())
             }
@@ -161,10 +161,10 @@ impl World {
                 self.crash(StopKind::PowerCut);
                 Ok(())
             }
-            "stop in order" => self.stop_gracefully(),
+            "shut down" => self.stop_gracefully(),
             "flip a bit" => self.flip_bit(),
-            "flip a bit elsewhere" => self.corrupt_internal_file(),
-            other => unreachable!("{other} is in the list of steps"),
+            "flip a bit in an internal file" => self.corrupt_internal_file(),
+            other => unreachable!("unknown step {other}"),
         }
     }
 
@@ -172,7 +172,7 @@ impl World {
         if let Some(running) = &mut self.running
             && let Some(drain) = running.node.flusher().begin_drain()
         {
-            self.report.outcome("drains of the ring beside other steps");
+            self.report.outcome("ring drains interleaved with other steps");
             return running.passes.push_back((drain, false));
         }
         if let Some(running) = &mut self.running
@@ -276,7 +276,7 @@ impl World {
     }
 
     fn stop_gracefully(&mut self) -> Result<(), Broken> {
-        self.trace("stops in order");
+        self.trace("shuts down cleanly");
         self.finish_passes();
         if let Some(running) = &mut self.running
             && let Some(round) = running.cleaning.take()
@@ -289,7 +289,7 @@ impl World {
         }
         self.poll_responses()?;
         if !self.is_stopped() {
-            self.report.outcome("stopped in order");
+            self.report.outcome("shut down cleanly");
         }
         let then_cut = self.random.percent(50);
         self.stop_if_planned();

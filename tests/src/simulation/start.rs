@@ -33,7 +33,7 @@ impl World {
             self.trace("starts");
             let opened = self.open_disk().and_then(|disk| self.open_node(disk).run());
             if self.is_stopped() {
-                self.report.outcome("recoveries cut short");
+                self.report.outcome("recoveries interrupted");
                 drop(opened);
                 self.stop_if_planned();
                 continue;
@@ -68,14 +68,14 @@ impl World {
                     return self.check_after_start();
                 }
                 Err(error) if self.may_not_start() => {
-                    self.trace(format!("does not start: {error}"));
+                    self.trace(format!("startup failed: {error}"));
                     self.report.outcome("starts refused for a flipped bit");
                     self.crash(StopKind::Kill);
                     self.undo_flip();
                 }
                 Err(error) if self.had_disk_fault() => {
-                    self.trace(format!("does not start: {error}"));
-                    self.report.outcome("starts refused by disk faults");
+                    self.trace(format!("startup failed: {error}"));
+                    self.report.outcome("starts failed by disk faults");
                     self.faults.disk = true;
                     // Reboot the machine if the error asks for that.
                     let needs_reboot = matches!(error, StartError::Sync(_));
@@ -85,13 +85,13 @@ impl World {
                         StopKind::Kill
                     });
                     if attempt > 2 * STARTS_UNDER_FAULTS {
-                        return broken(RESTART, format!("it does not start on a healthy disk: {error}"));
+                        return broken(RESTART, format!("startup failed on a healthy disk: {error}"));
                     }
                 }
-                Err(error) => return broken(RESTART, format!("it does not start: {error}")),
+                Err(error) => return broken(RESTART, format!("startup failed: {error}")),
             }
         }
-        unreachable!("the loop ends by itself")
+        unreachable!("the loop always returns")
     }
 
     /// Whether a disk fault prevented some partition from being opened.
@@ -148,7 +148,7 @@ impl World {
     /// Checks all invariants that must hold right after a start.
     fn check_after_start(&mut self) -> Result<(), Broken> {
         let is_fault_free = !self.had_disk_fault();
-        self.trace(format!("is up, calm: {is_fault_free}"));
+        self.trace(format!("is up, fault-free: {is_fault_free}"));
         self.check_image()?;
         if let Some(node) = self.node() {
             self.metadata.start_from(&node.image());

@@ -74,7 +74,7 @@ fn the_same_seed_gives_the_same_trace() {
             has_second_dir: false,
             ..Options::of(seed)
         };
-        let traces = [(); 2].map(|()| run(seed, options).expect("a sound run").trace);
+        let traces = [(); 2].map(|()| run(seed, options).expect("the run succeeds").trace);
         assert_eq!(traces[0], traces[1], "seed {seed}");
     }
 }

@@ -37,7 +37,7 @@ fn append_assigns_consecutive_offsets() {
     assert_eq!(
         written[180 + 12..],
         [&[0; 4], &batch(1, 61)[16..]].concat(),
-        "its CRC still fits"
+        "the CRC is still valid"
     );
 }
 

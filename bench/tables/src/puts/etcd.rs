@@ -71,5 +71,5 @@ fn refusal(said: &HeaderMap) -> String {
     let reason = said
         .get("grpc-message")
         .map(|reason| String::from_utf8_lossy(reason.as_bytes()));
-    format!("etcd refuses: {}", reason.unwrap_or_default())
+    format!("etcd rejected the request: {}", reason.unwrap_or_default())
 }

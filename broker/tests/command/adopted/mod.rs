@@ -38,7 +38,10 @@ fn assert_refused(said: &CliOutput, reason: &str) {
 fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "never: {what}");
+        assert!(
+            begun.elapsed() < Duration::from_secs(120),
+            "timed out waiting until {what}"
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -122,6 +125,6 @@ fn corruption_in_a_closed_segment_is_reported_and_never_served() {
         }
         let read = weir.cli(&["consume", "t", "-e"]);
         assert_eq!((read.out.as_str(), read.code), ("a\n", Some(1)), "{}", read.err);
-        eventually("it is reported", is_reported);
+        eventually("the corruption is reported", is_reported);
     }
 }

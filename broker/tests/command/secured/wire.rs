@@ -94,7 +94,7 @@ impl Conn {
     pub(super) fn is_served(&mut self) -> bool {
         let answered = self.call(12, &MetadataRequest::default());
         let is_silent = matches!(&answered, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-        assert!(!is_silent, "it is neither answered nor closed");
+        assert!(!is_silent, "no response and no disconnect");
         answered.is_ok()
     }
 }

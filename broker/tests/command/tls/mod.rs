@@ -62,7 +62,7 @@ fn params(name: &str, hosts: &[&str]) -> CertificateParams {
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !condition() {
-        assert!(begun.elapsed() < TIMEOUT, "it does not come to pass that {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -84,7 +84,7 @@ async fn rolling_restart_enables_peer_tls() {
             let record = format!("{}\n", node.to_string().repeat(300_000));
             broker.ok(&["produce", "t"], &record);
             written.push_str(&record);
-            wait_until("all have it", || has_full_isr(broker));
+            wait_until("all replicas are in sync", || has_full_isr(broker));
         }
     }
     assert!(brokers[0].ok(&["consume", "t", "--exit"], "") == written);
@@ -134,7 +134,7 @@ async fn rolling_restart_enables_peer_tls() {
     assert!(brokers[0].ok(&["consume", "single", "--exit"], "") == written);
 
     nodes.tls(0);
-    wait_until("a new certificate is taken", || {
+    wait_until("a new certificate is loaded", || {
         nodes
             .log(0)
             .contains("reloaded certificates and keys for peer connections")
@@ -159,13 +159,13 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     brokers[0].stop();
     let data = std::mem::replace(&mut brokers[0].data, tempfile::tempdir().unwrap());
     brokers[0] = nodes.start(0, data, &settings);
-    wait_until("health names the relay", || {
+    wait_until("the health check reports the relay", || {
         let health = brokers[1].cli(&["cluster", "health"]).out;
         health.contains("broker 1: cannot connect to broker 2; broker 3 relays")
     });
     assert!(brokers[0].metrics().contains(r#"weir_peer_relayed{node="2"} 1"#));
     wait_until("all replicas are in sync", || has_full_isr(&brokers[0]));
-    wait_until("the relay cannot be spared", || {
+    wait_until("the relay is not safe to stop", || {
         let spare = brokers[2].cli(&["cluster", "status", "--spare", "3"]);
         assert_eq!(spare.code, Some(1));
         spare
@@ -302,7 +302,7 @@ fn nodes_restart_with_dynamic_keystore_and_encryption_keys() {
     let renewed = nodes.root.file("renewed.pem", &fs::read_to_string(renewed).unwrap());
     let setting = format!("listener.name.ssl.ssl.keystore.location={renewed}");
     brokers[0].ok(&["config", "set", &setting, "--broker", "1"], "");
-    wait_until("it is taken", || {
+    wait_until("the setting applies", || {
         nodes
             .log(0)
             .contains("reloaded certificates and keys for peer connections")
@@ -314,7 +314,7 @@ fn nodes_restart_with_dynamic_keystore_and_encryption_keys() {
         brokers[node].stop();
         brokers[2].ok(&["produce", "t"], &record);
         brokers[node] = nodes.start(node, data, &settings[node]);
-        wait_until("all have it", || has_full_isr(&brokers[node]));
+        wait_until("all replicas are in sync", || has_full_isr(&brokers[node]));
     }
     for (node, broker) in brokers.iter().enumerate() {
         assert!(broker.ok(&["consume", "t", "--exit"], "") == record.repeat(3));

@@ -112,7 +112,7 @@ pub fn check_brokers(
         None => false,
     };
     if is_reused {
-        report.violations.push(format!("{identity:?} is given out once more"));
+        report.violations.push(format!("{identity:?} was allocated twice"));
     }
     if matches!(guarantee, Guarantee::AllAcknowledged) {
         ledger.record_producer(identity);
@@ -185,7 +185,7 @@ fn check_topics(
     }) {
         report
             .violations
-            .push(format!("there is a topic {name} that nobody created"));
+            .push(format!("topic {name} exists but was never created"));
     }
     Ok(partitions)
 }
@@ -236,9 +236,7 @@ fn read_to_end(
             }
         }
         if found.len() as i64 == next {
-            (report.violations).push(format!(
-                "{partition}: ends at {latest}, but a fetch at {next} brings nothing"
-            ));
+            (report.violations).push(format!("{partition}: ends at {latest}, but a fetch at {next} is empty"));
             return Ok(());
         }
     }
@@ -275,7 +273,7 @@ fn check_deduplication(
         let response = brokers.call(|it| it.produce(topic, *index, batch.clone(), Acks::All))?;
         if response != at {
             report.violations.push(format!(
-                "{partition}: the batch at {at} was sent again by {:?}, and answered with {response}",
+                "{partition}: a retry of the batch at {at} by {:?} returned {response}",
                 sent.producer
             ));
         }
@@ -285,7 +283,7 @@ fn check_deduplication(
     if latest != end {
         report
             .violations
-            .push(format!("{partition}: ended at {end}, after repeats at {latest}"));
+            .push(format!("{partition}: retries moved the log end from {end} to {latest}"));
     }
     Ok(())
 }

@@ -91,12 +91,12 @@ fn missing_tail_is_reported_as_loss() {
 
 #[test]
 fn detects_duplicate_torn_and_unsent_batches() {
-    assert!(only_violation("1:0-2 2:0-0 1:3-4 1:5-5 1:5-5").contains("is at 6 too"));
-    assert!(only_violation("1:0-2 2:0-0 1:3-4 2:1-1 2:1-1").contains("is at 6 too"));
+    assert!(only_violation("1:0-2 2:0-0 1:3-4 1:5-5 1:5-5").contains("duplicates offset 6"));
+    assert!(only_violation("1:0-2 2:0-0 1:3-4 2:1-1 2:1-1").contains("duplicates offset 6"));
     let torn = verdict("1:0-2 2:0-0 1:3-3");
     assert!(torn.violations[0].contains("records 3 to 3 of batch 3..=4"), "{torn:?}");
-    assert!(only_violation("1:0-2 2:0-0 1:3-4 3:0-0").contains("which nobody sent"));
-    assert!(only_violation("1:0-2 2:0-0 1:3-4 1:7-7").contains("which nobody sent"));
+    assert!(only_violation("1:0-2 2:0-0 1:3-4 3:0-0").contains("was never sent"));
+    assert!(only_violation("1:0-2 2:0-0 1:3-4 1:7-7").contains("was never sent"));
 }
 
 #[test]
@@ -113,6 +113,6 @@ fn detects_wrong_offsets_gaps_and_reordering() {
             .any(|text| text.contains("a consumer read record 0 of writer 2")),
         "{moved:?}"
     );
-    assert!(only_violation("1:0-2 2:0-0 1:3-4 1:6-6").contains("but not what it sent before it, 5"));
-    assert!(only_violation("1:0-2 2:0-0 1:3-4 2:2-2 2:1-1").contains("comes after its 2"));
+    assert!(only_violation("1:0-2 2:0-0 1:3-4 1:6-6").contains("follows a gap at sequence 5"));
+    assert!(only_violation("1:0-2 2:0-0 1:3-4 2:2-2 2:1-1").contains("is reordered after sequence 2"));
 }

@@ -119,7 +119,7 @@ fn locate_batches(ledger: &PartitionLedger, found: &[FoundRecord], guarantee: Gu
             });
         let Some((number, sent)) = batch else {
             verdict.violations.push(format!(
-                "at {offset}: record {} of writer {}, which nobody sent",
+                "at {offset}: record {} of writer {} was never sent",
                 record.sequence, record.writer
             ));
             offset += 1;
@@ -138,9 +138,10 @@ fn locate_batches(ledger: &PartitionLedger, found: &[FoundRecord], guarantee: Gu
             ));
         }
         if let Some(earlier) = verdict.base_offsets[number] {
-            verdict
-                .violations
-                .push(format!("at {offset}: {} is at {earlier} too", describe_batch(sent)));
+            verdict.violations.push(format!(
+                "at {offset}: {} duplicates offset {earlier}",
+                describe_batch(sent)
+            ));
         } else {
             verdict.base_offsets[number] = Some(offset as i64);
             if let Some(newest) = newest
@@ -148,7 +149,7 @@ fn locate_batches(ledger: &PartitionLedger, found: &[FoundRecord], guarantee: Gu
                 .filter(|newest| *newest > sent.first_seq)
             {
                 verdict.violations.push(format!(
-                    "at {offset}: {} comes after its {newest}",
+                    "at {offset}: {} is reordered after sequence {newest}",
                     describe_batch(sent)
                 ));
             }
@@ -191,7 +192,7 @@ fn check_missing(ledger: &PartitionLedger, guarantee: Guarantee, verdict: &mut V
                 gaps.insert(sent.writer, (sent.session, sent.first_seq));
             }
             (Some(offset), Some((session, gap))) if *session == sent.session => verdict.violations.push(format!(
-                "at {offset}: {} is there, but not what it sent before it, {gap}",
+                "at {offset}: {} follows a gap at sequence {gap}",
                 describe_batch(sent)
             )),
             (Some(_), _) => {}

@@ -127,28 +127,28 @@ impl Connection {
 
     /// Waits for the response to the oldest in-flight request, which must be an `R`.
     pub fn receive<R: Request>(&mut self) -> Result<R::Response, ClientError> {
-        let (key, version, correlation) = (self.in_flight.pop_front())
-            .ok_or_else(|| ClientError::Protocol("an answer is awaited, but nothing was asked".to_owned()))?;
+        let (key, version, correlation) =
+            (self.in_flight.pop_front()).ok_or_else(|| ClientError::Protocol("no request is in flight".to_owned()))?;
         if key != R::KEY {
             return Err(ClientError::Protocol(format!(
-                "the next answer is for API {key}, not {}",
+                "the next response is for API {key}, not {}",
                 R::KEY
             )));
         }
         let mut answer = self.read_frame()?;
-        let malformed = |problem| ClientError::Protocol(format!("answer of API {key} v{version}: {problem}"));
+        let malformed = |problem| ClientError::Protocol(format!("response to API {key} v{version}: {problem}"));
         let header_version = R::Response::header_version(version);
         let header = ResponseHeader::decode(&mut answer, header_version).map_err(malformed)?;
         if header.correlation_id != correlation {
             return Err(ClientError::Protocol(format!(
-                "answer {} arrived where {correlation} was due (API {key})",
+                "correlation ID {}, expected {correlation} (API {key})",
                 header.correlation_id
             )));
         }
         let response = R::Response::decode(&mut answer, version).map_err(malformed)?;
         if !answer.is_empty() {
             return Err(ClientError::Protocol(format!(
-                "answer of API {key} v{version}: {} bytes follow it",
+                "response to API {key} v{version}: {} trailing bytes",
                 answer.len()
             )));
         }
@@ -161,7 +161,9 @@ impl Connection {
         let length = usize::try_from(i32::from_be_bytes(length))
             .ok()
             .filter(|length| *length <= MAX_RESPONSE_BYTES)
-            .ok_or_else(|| ClientError::Protocol(format!("an answer of {} bytes", i32::from_be_bytes(length))))?;
+            .ok_or_else(|| {
+                ClientError::Protocol(format!("invalid response size: {} bytes", i32::from_be_bytes(length)))
+            })?;
         let mut response = vec![0; length];
         self.stream.read_exact(&mut response)?;
         Ok(response.into())

@@ -8,7 +8,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum ClientError {
     /// The connection was lost. In-flight requests may or may not have taken effect.
-    #[error("the connection to the broker is gone: {0}")]
+    #[error("lost the connection to the broker: {0}")]
     Io(#[from] io::Error),
     /// The response is malformed or unexpected, or the request cannot be encoded.
     #[error("{0}")]
@@ -56,7 +56,7 @@ pub(super) fn check(api: &'static str, subject: &str, code: i16, message: Option
 
 /// The error for a response that omits the requested topic, partition or group.
 pub(super) fn omitted(api: &str, subject: &str) -> ClientError {
-    ClientError::Protocol(format!("the answer to {api} does not mention {subject}"))
+    ClientError::Protocol(format!("the {api} response omits {subject}"))
 }
 
 fn error_name(code: i16) -> String {

@@ -80,7 +80,7 @@ impl TopicCreator {
     }
 
     pub(super) fn run(&mut self, run: &Run) {
-        let Some(mut broker) = run.connect("the creator of topics") else {
+        let Some(mut broker) = run.connect("the topic creator") else {
             return;
         };
         while self.created < MAX_TOPICS && self.create(run, &mut broker).is_some() {
@@ -89,7 +89,7 @@ impl TopicCreator {
     }
 
     fn create(&mut self, run: &Run, broker: &mut Connection) -> Option<()> {
-        const NAME: &str = "the creator of topics";
+        const NAME: &str = "the topic creator";
         self.created += 1;
         let name: Arc<str> = format!("created-{}", self.created).into();
         let partitions = self.random.random_range(1..=3);

@@ -21,7 +21,7 @@ const EXPIRING: &str = "churned-short";
 const FIRST_WRITER: WriterId = 100_000;
 const MAX_PARTITIONS: i32 = 4;
 const EXPIRING_WRITER: WriterId = 99_999;
-const NAME: &str = "the churner of topics";
+const NAME: &str = "the topic churner";
 
 /// The client's view of the recreated topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,13 +155,13 @@ impl Churn {
         let found = described.iter().find(|topic| topic.name == RECREATED);
         match (found, self.phase) {
             (None, Phase::Present) => problems.push(format!("{RECREATED} is gone")),
-            (Some(_), Phase::Absent) => problems.push(format!("{RECREATED} is there, it was deleted")),
+            (Some(_), Phase::Absent) => problems.push(format!("{RECREATED} exists after its deletion")),
             (None, _) => self.phase = Phase::Absent,
             (Some(topic), _) => {
                 let count = topic.partitions.len();
                 if count < self.partitions.len() || count > self.requested_partitions as usize {
                     let (min, max) = (self.partitions.len(), self.requested_partitions);
-                    problems.push(format!("{RECREATED} has {count} partitions, of {min} to {max}"));
+                    problems.push(format!("{RECREATED} has {count} partitions, expected {min} to {max}"));
                     return Ok(problems);
                 }
                 self.partitions.resize(count, (0, 0));
@@ -197,7 +197,7 @@ impl Churn {
         let writer = self.writer(index);
         if let Some(foreign) = known.iter().find(|(other, _)| *other != writer) {
             problems.push(format!(
-                "{RECREATED}-{index} has record {foreign:?}, of another topic than {writer}'s"
+                "{RECREATED}-{index} has record {foreign:?}, which is not from writer {writer}'s topic"
             ));
         }
         // An unacknowledged batch may be missing, so sequence numbers may have gaps.
@@ -262,7 +262,7 @@ fn read(
         let records = fetched.batches.iter().flat_map(|batch| &batch.records);
         for record in records.filter(|record| record.offset >= from) {
             if record.offset != next {
-                problems.push(format!("{topic}-{index}: {} where {next} is due", record.offset));
+                problems.push(format!("{topic}-{index}: offset {}, expected {next}", record.offset));
                 return Ok(());
             }
             next += 1;

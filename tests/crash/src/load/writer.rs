@@ -100,7 +100,7 @@ impl Writer {
         if self.idempotent && self.identity.is_none() {
             let identity = run.check(&self.name, broker.init_producer_id())?;
             if !run.ledger.record_producer(identity) {
-                run.report_error(&self.name, &format!("{identity:?} was given out before"));
+                run.report_error(&self.name, &format!("{identity:?} was already allocated"));
             }
             self.identity = Some(identity);
         }

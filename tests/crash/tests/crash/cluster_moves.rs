@@ -35,7 +35,7 @@ fn reassign(cluster: &Cluster, replicas: &[i32]) {
     let topic = ReassignableTopic::default().with_name(topic_name(TOPIC));
     let request =
         AlterPartitionReassignmentsRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
-    cluster.wait_until("the move is taken", || {
+    cluster.wait_until("the reassignment is accepted", || {
         let answer = cluster.connect(1).call(&request).map_err(|it| it.to_string())?;
         let is_taken = answer.error_code == 0 && answer.responses[0].partitions[0].error_code == 0;
         is_taken.then_some(()).ok_or(format!("{answer:?}"))
@@ -43,7 +43,7 @@ fn reassign(cluster: &Cluster, replicas: &[i32]) {
 }
 
 fn await_replicas(cluster: &Cluster, replicas: &[i32]) {
-    cluster.await_topic(1, TOPIC, "the move ends", |topic| {
+    cluster.await_topic(1, TOPIC, "the reassignment completes", |topic| {
         let partition = &topic.partitions[0];
         partition.replica_nodes == replicas && partition.isr_nodes.len() == replicas.len()
     });
@@ -97,7 +97,7 @@ fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
         )
     };
     let write = |cluster: &Cluster, at, number| {
-        cluster.wait_until("it takes a batch", || {
+        cluster.wait_until("the partition accepts a batch", || {
             let written = cluster.connect(at).produce(TOPIC, 0, batch(number), Acks::All);
             written.map_err(|problem| problem.to_string())
         })
@@ -125,7 +125,7 @@ fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
     );
     let begun = Instant::now();
     reassign(&cluster, &[3]);
-    let has = cluster.wait_until("some has come", || {
+    let has = cluster.wait_until("the transfer has started", || {
         let has = log_size(&coming);
         (has > 2 * THROTTLE_RATE).then_some(has).ok_or(format!("{has} bytes"))
     });
@@ -137,9 +137,9 @@ fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
     cluster.kill(2);
     cluster.restart(2);
     write(&cluster, 2, BATCHES);
-    cluster.wait_until("it goes on", || {
+    cluster.wait_until("the transfer resumes", || {
         let now = log_size(&coming);
-        assert!(now >= has, "it has begun anew: {now} of {has} bytes");
+        assert!(now >= has, "the transfer restarted: {now} of {has} bytes");
         (now > has + THROTTLE_RATE).then_some(()).ok_or(format!("{now} bytes"))
     });
     let written = batches(&old);
@@ -183,7 +183,7 @@ fn compaction_waits_for_offline_replica() {
     cluster.await_healthy();
     cluster.kill(3);
     for id in [1, 2] {
-        cluster.await_topic(id, TOPIC, "it is missed", |topic| {
+        cluster.await_topic(id, TOPIC, "the killed broker leaves the ISR", |topic| {
             topic.partitions[0].isr_nodes.len() == 2
         });
     }
@@ -210,11 +210,11 @@ fn compaction_waits_for_offline_replica() {
         .call(&DescribeClusterRequest::default())
         .unwrap()
         .brokers;
-    assert_eq!(brokers.len(), 3, "its session has not ended");
+    assert_eq!(brokers.len(), 3, "the broker's session has not expired");
 
     cluster.restart(3);
     cluster.await_healthy();
-    cluster.wait_until("all are cleaned", || {
+    cluster.wait_until("all replicas are compacted", || {
         let sizes = sizes(&cluster);
         sizes
             .iter()
@@ -257,14 +257,18 @@ fn a_drained_node_loses_its_vote_and_gets_no_new_replicas() {
         ]);
     }
     cluster.start_together(&[1, 2, 3, 4]);
-    await_voters(&cluster, "the listed nodes vote", |voters| voters == [1, 2, 3]);
-    let drained = await_voters(&cluster, "three vote", |_| true)[0];
+    await_voters(&cluster, "the configured nodes are voters", |voters| {
+        voters == [1, 2, 3]
+    });
+    let drained = await_voters(&cluster, "there are three voters", |_| true)[0];
     retry_cli(&cluster, &["cluster", "drain", &drained.to_string()]);
-    await_voters(&cluster, "another votes", |voters| !voters.contains(&drained));
+    await_voters(&cluster, "another node becomes a voter", |voters| {
+        !voters.contains(&drained)
+    });
     let is_on_drained = |topic: &'static str| {
         cluster.await_healthy();
         create_topic(cluster.any_addr(), topic, (8, 3), &[]);
-        let topic = cluster.await_topic(1, topic, "it is made", |topic| topic.partitions.len() == 8);
+        let topic = cluster.await_topic(1, topic, "the topic is created", |topic| topic.partitions.len() == 8);
         topic
             .partitions
             .iter()
@@ -273,7 +277,9 @@ fn a_drained_node_loses_its_vote_and_gets_no_new_replicas() {
     assert!(!is_on_drained("without"));
 
     retry_cli(&cluster, &["cluster", "drain", &drained.to_string(), "--undo"]);
-    await_voters(&cluster, "it votes again", |voters| voters.contains(&drained));
+    await_voters(&cluster, "the node is a voter again", |voters| {
+        voters.contains(&drained)
+    });
     assert!(is_on_drained("with"));
     cluster.stop();
 }
@@ -290,7 +296,7 @@ fn offsets_topic_is_replicated_after_single_broker_grows_to_cluster() {
     cluster.restart(1);
     create_topic(cluster.any_addr(), TOPIC, (1, 1), &[]);
     let found = cluster.connect_all().call(|it| it.find_coordinator("group"));
-    found.expect("it is the coordinator");
+    found.expect("the group has a coordinator");
     let committed = Committed {
         offset: 7,
         metadata: String::new(),
@@ -298,15 +304,18 @@ fn offsets_topic_is_replicated_after_single_broker_grows_to_cluster() {
     let answer = cluster
         .connect_all()
         .call(|it| it.commit("group", TOPIC, &[0], &committed));
-    answer.expect("it takes offsets");
+    answer.expect("the offset commit succeeds");
     cluster.stop_node(1);
 
     cluster.options(1).settings = settings;
     cluster.start_together(&[1, 2, 3]);
-    cluster.await_topic(2, OFFSETS_TOPIC, "it has grown", |topic| {
-        topic.partitions.iter().all(|it| it.isr_nodes.len() == 3)
-    });
-    cluster.wait_until("no replica is on its way", || {
+    cluster.await_topic(
+        2,
+        OFFSETS_TOPIC,
+        "the offsets topic has three in-sync replicas",
+        |topic| topic.partitions.iter().all(|it| it.isr_nodes.len() == 3),
+    );
+    cluster.wait_until("no reassignment is in progress", || {
         let status = cluster.run_cli(2, &["cluster", "status", "--output", "json"])?;
         (!status.contains(OFFSETS_TOPIC) && !status.contains("__cluster_metadata"))
             .then_some(())
@@ -314,6 +323,6 @@ fn offsets_topic_is_replicated_after_single_broker_grows_to_cluster() {
     });
     cluster.kill(1);
     let found = cluster.connect_all().call(|it| it.committed("group", TOPIC, &[0]));
-    assert_eq!(found.expect("another is the coordinator"), [committed]);
+    assert_eq!(found.expect("another broker is the coordinator"), [committed]);
     cluster.stop();
 }

@@ -13,7 +13,7 @@ fn admin_get(cluster: &Cluster, id: i32, path: &str) -> String {
 
 /// Waits until the admin listener's response for `path` satisfies `condition`.
 fn await_page(cluster: &Cluster, id: i32, path: &str, condition: impl Fn(&str) -> bool) {
-    cluster.wait_until(&format!("{path} of node {id} says so"), || {
+    cluster.wait_until(&format!("{path} of node {id} meets the condition"), || {
         let page = admin_get(cluster, id, path);
         if condition(&page) { Ok(()) } else { Err(page) }
     });
@@ -44,7 +44,7 @@ fn cluster_forms_from_bootstrap_servers_and_readiness_follows_quorum() {
     cluster.await_healthy();
     (1..=3).for_each(|id| await_readiness(&cluster, id, "200"));
 
-    let topic = cluster.await_topic(1, "t", "it is led", |topic| {
+    let topic = cluster.await_topic(1, "t", "the partition has a leader", |topic| {
         topic.partitions.first().is_some_and(|it| it.leader_id.0 > 0)
     });
     let leader = topic.partitions[0].leader_id.0;
@@ -63,7 +63,7 @@ fn cluster_forms_from_bootstrap_servers_and_readiness_follows_quorum() {
         let is_listed = pages.iter().any(|page| page.contains("leaderless pair-"));
         (are_ready && is_listed).then_some(()).ok_or(pages.concat())
     });
-    cluster.wait_until("health names the node that is gone", || {
+    cluster.wait_until("the health check reports the dead node", || {
         let said = cluster.run_cli(last, &["cluster", "health"]).err().unwrap_or_default();
         let is_named = said.contains(&format!("problem  broker {leader}: "));
         is_named.then_some(()).ok_or(said)
@@ -78,7 +78,9 @@ fn cluster_forms_from_bootstrap_servers_and_readiness_follows_quorum() {
 /// Starts a node that must fail to start, and returns the end of its log.
 fn expect_start_failure(cluster: &mut Cluster, id: i32) -> String {
     let mut starting = cluster.launch(id);
-    let status = cluster.wait_until("it ends", || starting.exit_status().ok_or_else(|| "it runs".to_owned()));
+    let status = cluster.wait_until("the broker exits", || {
+        starting.exit_status().ok_or_else(|| "the broker is running".to_owned())
+    });
     assert_eq!(status.code(), Some(1));
     cluster.options(id).log_tail()
 }
@@ -103,7 +105,7 @@ fn nodes_start_in_any_order_and_reject_foreign_data_directories() {
         with_list(&mut cluster, id);
         starting.push((id, cluster.launch(id)));
         let options = cluster.options(id).clone();
-        cluster.wait_until("it waits for the next one", || {
+        cluster.wait_until("the node waits for its peers", || {
             let log = options.log_tail();
             (id == 1 || log.contains("waiting for the other nodes"))
                 .then_some(())

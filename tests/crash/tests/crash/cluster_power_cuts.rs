@@ -41,8 +41,8 @@ fn acknowledged_records_survive_cluster_power_cuts() {
         verify_recording(rig, CUTS_PER_RECORDING.min(cuts - done), &mut stats);
     }
     print_status(&format!(
-        "power cuts of three brokers: {cuts} cuts, which lack {} writes; {} records and {} commits and topics had to be there, and \
-         are; {}",
+        "power cuts of three brokers: {cuts} cuts, which lack {} writes; {} records and {} commits and topics were required and \
+         found; {}",
         stats.lost_writes, stats.records, stats.commits_and_topics, stats.ring
     ));
     assert!(stats.records > 0 && stats.commits_and_topics > 0);
@@ -150,7 +150,7 @@ fn cluster_power_cut_without_fsync_loses_records() {
         "a power cut of three brokers without syncs: {} records lost",
         report.lost_records
     ));
-    assert!(report.lost_records > 0, "a test that cannot see a loss shows nothing");
+    assert!(report.lost_records > 0, "the negative control detected no loss");
     rig.cluster.kill_all();
     rig.cluster.stop();
 }

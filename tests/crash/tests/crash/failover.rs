@@ -42,7 +42,7 @@ fn now_ms() -> i64 {
 fn await_leader(addresses: &Addresses) -> Connection {
     let begun = Instant::now();
     loop {
-        assert!(begun.elapsed() < MAX_WAIT, "nobody leads");
+        assert!(begun.elapsed() < MAX_WAIT, "no leader");
         if let Some(mut leader) = connect_to_leader(addresses, 0)
             && leader.list_offset(TOPIC, 0, -1).is_ok()
         {
@@ -87,7 +87,7 @@ fn write(
         let batch = payload::batch(partition as u32, first, count, producer, Codec::None, TIMESTAMP);
         let begun = Instant::now();
         let offset = loop {
-            assert!(begun.elapsed() < MAX_WAIT, "partition {partition} takes no batches");
+            assert!(begun.elapsed() < MAX_WAIT, "partition {partition} accepts no writes");
             let Some(leader) = connection.as_mut() else {
                 connection = connect_to_leader(addresses, partition);
                 if connection.is_none() {
@@ -124,11 +124,11 @@ fn read(connection: &mut Connection, partition: i32) -> Result<(i64, BTreeMap<u6
             .flat_map(|batch| &batch.records)
             .filter(|it| it.offset >= next)
         {
-            let (_, sequence) = payload::identify(record).expect("it is of the load");
+            let (_, sequence) = payload::identify(record).expect("the workload wrote this record");
             assert_eq!(
                 found.insert(sequence, record.offset),
                 None,
-                "record {sequence} of {partition} is there twice"
+                "record {sequence} of {partition} is duplicated"
             );
         }
         let Some(last) = fetched.batches.last() else {
@@ -145,7 +145,7 @@ fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -
     let (beginning, found) = loop {
         match connect_to_leader(addresses, partition).map(|mut leader| read(&mut leader, partition)) {
             Some(Ok(read)) => break read,
-            other => assert!(begun.elapsed() < MAX_WAIT, "{partition} is not read: {other:?}"),
+            other => assert!(begun.elapsed() < MAX_WAIT, "cannot read {partition}: {other:?}"),
         }
         sleep(Duration::from_millis(50));
     };
@@ -155,14 +155,11 @@ fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -
             assert_eq!(
                 at,
                 Some(offset + place as i64),
-                "record {sequence} of {partition}, which was answered"
+                "acknowledged record {sequence} of {partition}"
             );
         }
     }
-    assert!(
-        found.values().is_sorted(),
-        "partition {partition} is in another order than it was written in"
-    );
+    assert!(found.values().is_sorted(), "partition {partition} is out of order");
     beginning
 }
 
@@ -220,11 +217,11 @@ fn acknowledged_records_survive_leader_kills() {
             assert_eq!(check(&cluster.addresses, partition, &acknowledged), 0);
         }
         print_status(&format!(
-            "{kills} kills, {written} answered batches; until all have new leaders {failovers}, the slowest answers {slowest} \
-             (least/median/greatest)"
+            "{kills} kills, {written} acknowledged batches; failover times {failovers}, slowest responses {slowest} \
+             (min/median/max)"
         ));
     });
-    assert!(written > 100, "hardly anything was written: {written}");
+    assert!(written > 100, "too few writes: {written}");
     cluster.stop();
 }
 
@@ -253,7 +250,7 @@ fn follower_behind_log_start_catches_up_by_segment_transfer() {
             );
             let begun = Instant::now();
             let offset = loop {
-                assert!(begun.elapsed() < MAX_WAIT, "it takes no batches: see {dir}");
+                assert!(begun.elapsed() < MAX_WAIT, "the partition accepts no writes: see {dir}");
                 let written =
                     connect_to_leader(addresses, 0).map(|mut it| it.produce(TOPIC, 0, batch.clone(), Acks::All));
                 match written {
@@ -285,7 +282,10 @@ fn follower_behind_log_start_catches_up_by_segment_transfer() {
     cluster.kill(1);
     acknowledged.extend(write(&cluster.addresses, 2));
     let beginning = check(&cluster.addresses, 0, &acknowledged);
-    assert!(beginning > i64::from(BATCH_LEN), "what the third had is gone elsewhere");
+    assert!(
+        beginning > i64::from(BATCH_LEN),
+        "retention has passed the third replica's log end"
+    );
 
     // The topic must be listed even if the partition on broker 1 never reported a leader.
     let begun = Instant::now();
@@ -294,7 +294,7 @@ fn follower_behind_log_start_catches_up_by_segment_transfer() {
         topics.map_or(0, |topics| topics.iter().map(|topic| topic.partitions.len()).sum())
     };
     while partitions(cluster.any_addr()) < PARTITIONS as usize {
-        assert!(begun.elapsed() < MAX_WAIT, "a topic is hidden: see {dir}");
+        assert!(begun.elapsed() < MAX_WAIT, "a topic is not listed: see {dir}");
         sleep(Duration::from_millis(50));
     }
     cluster.stop();
@@ -338,7 +338,7 @@ fn deleted_records_stay_deleted_after_failover() {
         assert_eq!(
             start,
             offset,
-            "what was deleted comes back: see {}",
+            "deleted data reappeared: see {}",
             cluster.dir().display()
         );
         cluster.restart(id);

@@ -97,7 +97,7 @@ fn run_kill_cycles(fixture: &mut Fixture, seed: u64, kills: u64, stats: &mut Sta
         let before = std::mem::take(&mut fixture.read_back);
         let report = fixture.check(&broker, Guarantee::AllAcknowledged)?;
         if !begins_with(&fixture.read_back, &before) {
-            return Err(fixture.with_log("read from the start, records are not what they were when read one by one"));
+            return Err(fixture.with_log("a full read differs from the incremental reads"));
         }
         broker.stop(&fixture.options)?;
         stats.kept = report.kept_records;
@@ -143,8 +143,8 @@ impl std::fmt::Display for Stats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} kills under load, {} while starting; {} records acknowledged, {} without an answer, {} read back; {} commits, \
-             {} topics; {} batches repeated; {}; start to ready min/median/max {}, by its own account {}",
+            "{} kills under load, {} while starting; {} records acknowledged, {} in doubt, {} read back; {} commits, \
+             {} topics; {} batches retried; {}; start to ready min/median/max {}, self-reported {}",
             self.kills,
             self.killed_starts,
             self.load.acknowledged,

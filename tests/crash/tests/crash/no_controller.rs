@@ -54,7 +54,7 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
         .settings
         .push(("listeners".to_owned(), listener));
     cluster.restart(survivor);
-    cluster.await_topic(survivor, "t", "it leads its partition", |topic| {
+    cluster.await_topic(survivor, "t", "the broker leads its partition", |topic| {
         topic.partitions.iter().any(|it| it.leader_id.0 == survivor)
     });
 
@@ -85,6 +85,6 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     for node in 1..=4 {
         assert!(ids.insert(new_producer_id(&cluster, node)));
     }
-    cluster.wait_until("a change is made", || cluster.run_cli(survivor, &alter));
+    cluster.wait_until("a metadata change succeeds", || cluster.run_cli(survivor, &alter));
     cluster.stop();
 }

@@ -73,7 +73,7 @@ fn run_until_loss_seen(syncs: SyncMode, images: u64, shows_loss: impl Fn(&Stats)
     const RUNS: usize = 5;
     assert!(
         (0..RUNS).any(|_| shows_loss(&run(syncs, images))),
-        "a test that cannot see a loss shows nothing: none of {RUNS} runs with {syncs:?} has seen one"
+        "the negative control detected no loss in {RUNS} runs with {syncs:?}"
     );
 }
 
@@ -320,9 +320,9 @@ impl std::fmt::Display for Stats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} images, which lack {} writes and have {} torn ones, {} refused; recorded: {} records acknowledged, {} without \
-             an answer, {} commits, {} topics; in the images: {} records that had to be there, {} others; {} commits and \
-             topics that had to be there; lost: {} records, {} commits, {} topics; {} batches repeated; {}; start to ready \
+            "{} images, which lack {} writes and have {} torn ones, {} refused; recorded: {} records acknowledged, {} in \
+             doubt, {} commits, {} topics; in the images: {} required records, {} others; {} required commits and \
+             topics; lost: {} records, {} commits, {} topics; {} batches retried; {}; start to ready \
              min/median/max {}",
             self.images,
             self.lost_writes,

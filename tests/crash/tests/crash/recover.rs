@@ -87,7 +87,7 @@ fn recovers_cluster_from_one_surviving_node() {
     });
     assert!(
         weir(&cluster, "cluster recover --data-dir data-3 --accept-loss", "").is_err(),
-        "it runs"
+        "the broker is running"
     );
     cluster.kill(3);
     await_cli_output(&cluster, "cluster recover --data-dir data-3", "nothing was changed");

@@ -54,7 +54,7 @@ impl RingCoverage {
     pub(crate) fn assert_mostly_in_use(&self) {
         assert!(
             self.crashes < MIN_SAMPLE_SIZE || 2 * self.with_ring > self.crashes,
-            "{self}: a broker makes no ring on tmpfs, so TMPDIR has to be on a disk"
+            "{self}: a broker creates no ring on tmpfs, so TMPDIR must be on a disk"
         );
     }
 
@@ -149,7 +149,7 @@ fn ring_restores_records_after_power_cut_and_is_removed_on_clean_shutdown() {
     client.create_topic(&topic).unwrap();
     let begun = Instant::now();
     while format_version(&data_dir) != "format=1001" {
-        assert!(begun.elapsed() < Duration::from_secs(120), "no ring is made");
+        assert!(begun.elapsed() < Duration::from_secs(120), "no ring is created");
         produce(&mut client);
     }
     // Use several cuts, because one just after the ring was drained has nothing to restore.

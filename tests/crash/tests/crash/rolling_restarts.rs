@@ -118,7 +118,7 @@ fn exercise_all_apis(cluster: &Cluster, node: i32, round: u64) -> i64 {
 fn await_safe_to_stop(cluster: &Cluster) {
     cluster.await_healthy();
     for node in cluster.running() {
-        cluster.wait_until("all replicas vote", || {
+        cluster.wait_until("all replicas are voters", || {
             let status = cluster.run_cli(node, &["cluster", "status"])?;
             (!status.contains("no: ")).then_some(()).ok_or(status)
         });
@@ -168,8 +168,8 @@ fn two_brokers_keep_serving_during_a_rolling_restart() {
         let record = records
             .iter()
             .find(|it| it.offset == offset)
-            .expect("it was acknowledged");
-        assert_eq!(payload::identify(record).expect("it is of this test").1, round);
+            .expect("the record was acknowledged");
+        assert_eq!(payload::identify(record).expect("this test wrote the record").1, round);
     }
     cluster.stop();
 }

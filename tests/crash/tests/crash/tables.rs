@@ -133,7 +133,7 @@ fn write_until_killed(path: WritePath, address: SocketAddr, from: u64) -> (u64, 
             return (number - 1, number);
         }
     }
-    unreachable!("numbers do not end")
+    unreachable!("the range is unbounded")
 }
 
 fn read_row(address: SocketAddr, table: &str, path: WritePath) -> u64 {
@@ -181,7 +181,7 @@ fn acknowledged_table_writes_survive_kills_on_every_protocol() {
             *number = read_row(broker.address, TABLE, path);
             assert!(
                 (answered..=sent).contains(number),
-                "{path:?} has {number} after kill {kill}: {answered} was answered, {sent} sent\n{}",
+                "{path:?} has {number} after kill {kill}: {answered} acknowledged, {sent} sent\n{}",
                 fixture.keep_files()
             );
         }
@@ -189,7 +189,7 @@ fn acknowledged_table_writes_survive_kills_on_every_protocol() {
         assert_eq!(
             other,
             numbers[1],
-            "half a transaction after kill {kill}\n{}",
+            "partial transaction after kill {kill}\n{}",
             fixture.keep_files()
         );
     }

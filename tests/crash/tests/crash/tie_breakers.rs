@@ -192,7 +192,7 @@ fn commands_remove_and_add_tie_breakers() {
         .unwrap_err();
     assert!(refusal.contains("no third broker"), "{refusal}");
     cli_json(&cluster, "cluster drain 3 --undo");
-    cluster.wait_until("internal topics get theirs", || {
+    cluster.wait_until("internal topics get tie-breakers", || {
         let count = tie_breakers("__consumer_offsets");
         (count == 3).then_some(()).ok_or(count.to_string())
     });
@@ -201,7 +201,7 @@ fn commands_remove_and_add_tie_breakers() {
             .run_cli(1, &["cluster", "health"])
             .unwrap_or_else(|problems| problems)
     };
-    cluster.wait_until("health names the command", || {
+    cluster.wait_until("the health check suggests the command", || {
         let report = health();
         report.contains("--tie-breakers").then_some(()).ok_or(report)
     });

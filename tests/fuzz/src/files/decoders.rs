@@ -58,7 +58,7 @@ fn snapshot(choices: &mut Choices<'_>) {
         Err(error) => assert!(!error.to_string().is_empty()),
         Ok(states) => {
             let again = ProducerStates::decode_snapshot(&states.encode_snapshot(), MAX_PRODUCERS);
-            assert_eq!(again.expect("what was written reads").len(), states.len());
+            assert_eq!(again.expect("encoded data decodes").len(), states.len());
         }
     }
 }
@@ -109,7 +109,7 @@ fn leader_epochs(choices: &mut Choices<'_>) {
     match LeaderEpochs::decode(&bytes) {
         Err(error) => assert!(!error.to_string().is_empty()),
         Ok(mut epochs) => {
-            let again = LeaderEpochs::decode(&epochs.encode()).expect("what was written reads");
+            let again = LeaderEpochs::decode(&epochs.encode()).expect("encoded data decodes");
             assert_eq!(again.entries(), epochs.entries());
             let offset = choices.pick(&EDGES);
             epochs.end_offset_for(choices.pick(&EDGES) as i32, offset);

@@ -71,7 +71,7 @@ pub(super) fn run(choices: &mut Choices<'_>) {
     verify_all(&disk);
     drop((topics, coordinators, node));
     if let Err(error) = node::open(&disk, &clock, &config) {
-        panic!("it started, was stopped in order, and does not start again: {error}");
+        panic!("restart failed after a clean shutdown: {error}");
     }
 }
 

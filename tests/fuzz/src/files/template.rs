@@ -40,7 +40,7 @@ fn files(is_stopped: bool) -> Vec<File> {
                 .build();
             let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
             let appended = node.append(partition, &ProducedBatch::new(header, bytes));
-            assert!(appended.is_ok(), "a sound batch is appended");
+            assert!(appended.is_ok(), "a valid batch is appended");
         }
         while node.go_on() {}
     }
@@ -100,6 +100,6 @@ pub(super) fn disk_of(files: &[File], seed: u64) -> SimulatedDisk {
         // A stray file's name may already exist.
         let _ = write(path, content);
     }
-    disk.sync_filesystem(Path::new("/")).expect("no fault was asked for");
+    disk.sync_filesystem(Path::new("/")).expect("no fault was injected");
     disk
 }

@@ -69,7 +69,7 @@ pub fn outcomes(api: &ApiSpec, version: i16) -> Outcomes {
 /// Formats all counts as a table.
 pub fn table() -> String {
     let executions = COUNTS.lock().executions;
-    let mut table = format!("{executions} executions\nAPI version: answered, with an error, closed, silent\n");
+    let mut table = format!("{executions} executions\nAPI version: responses, errors, closed, no response\n");
     for api in &APIS {
         for version in api.min..=api.max {
             let Outcomes {

@@ -91,7 +91,7 @@ impl World {
             .enable_time()
             .start_paused(true)
             .build();
-        let runtime = runtime.expect("a runtime without I/O needs nothing");
+        let runtime = runtime.expect("a runtime without I/O always builds");
         let disk = SimulatedDisk::new(1);
         let clock = Arc::new(FuzzClock::default());
         let config = node::config();
@@ -134,7 +134,7 @@ impl World {
             self.call(key, version, body);
             self.await_responses(1_000).await;
         });
-        assert!(self.pending.is_empty(), "it is answered");
+        assert!(self.pending.is_empty(), "the request gets a response");
     }
 
     /// Creates the initial topics and a group coordinator.
@@ -151,7 +151,7 @@ impl World {
             self.call(ApiKey::Metadata, 12, vec![0, 0, 0, 0]);
             self.call(ApiKey::FindCoordinator, 0, text("g0"));
             self.await_responses(1_000).await;
-            assert!(self.pending.is_empty(), "the first requests are answered");
+            assert!(self.pending.is_empty(), "the setup requests get responses");
         });
     }
 
@@ -185,7 +185,7 @@ impl World {
         let api = &APIS[choices.below(APIS.len())];
         let version = api.min + choices.below((api.max - api.min) as usize + 1) as i16;
         let Some(message) = MESSAGES.request(api.key) else {
-            unreachable!("the test of the tables has found every API")
+            unreachable!("the schema tests cover every API")
         };
         let now_ms = self.clock.wall_ms();
         let mut values = PlausibleValues::new(choices, &mut self.known, now_ms);
@@ -218,7 +218,7 @@ impl World {
     }
 
     fn call(&mut self, key: ApiKey, version: i16, body: Vec<u8>) {
-        let api = broker::wire::versions::by_key(key as i16).expect("an API of the first requests");
+        let api = broker::wire::versions::by_key(key as i16).expect("an API of the setup requests");
         let sent = SentRequest {
             api,
             version,
@@ -242,7 +242,7 @@ impl World {
         }
         frame.extend_from_slice(body);
         let mut frame = Bytes::from(frame);
-        let header = RequestHeader::decode(&mut frame).expect("the header is sound, the version served");
+        let header = RequestHeader::decode(&mut frame).expect("the header is valid and the version supported");
         let request = Request {
             header,
             body: frame,
@@ -271,7 +271,7 @@ impl World {
             }
             Outcome::Large(build) => self.handle_outcome(sent, build()),
             Outcome::Silent => {
-                assert!(api.is(ApiKey::Produce), "only a produce may go unanswered");
+                assert!(api.is(ApiKey::Produce), "only Produce may have no response");
                 count(api, version, |counts| &mut counts.silent);
             }
             Outcome::Close(reason) => {
@@ -301,22 +301,22 @@ impl World {
         let (api, version) = (sent.api, sent.version);
         let bytes = bytes_of(response);
         let size = (bytes.len() - 4) as i32;
-        assert_eq!(bytes[..4], size.to_be_bytes(), "{} {version}: its size", api.name);
+        assert_eq!(bytes[..4], size.to_be_bytes(), "{} {version}: response size", api.name);
         assert_eq!(
             bytes[4..8],
             sent.correlation_id.to_be_bytes(),
-            "{} {version}: its id",
+            "{} {version}: correlation ID",
             api.name
         );
         let mut body = &bytes[8..];
         if api.is_flexible(version) && !api.is(ApiKey::ApiVersions) {
-            assert_eq!(body[0], 0, "{} {version}: tags of the header", api.name);
+            assert_eq!(body[0], 0, "{} {version}: header tags", api.name);
             body = &body[1..];
         }
         // An unsupported version of ApiVersions gets a version 0 response.
         let version = if api.serves(version) { version } else { 0 };
         let Some(message) = MESSAGES.response(api.key) else {
-            unreachable!("the test of the tables has found every API")
+            unreachable!("the schema tests cover every API")
         };
         let known = &mut self.known;
         let mut membership = Membership {
@@ -336,7 +336,7 @@ impl World {
             known.learn(field, value);
         };
         if let Err(problem) = read(message, version, body, learn) {
-            panic!("the answer to {} {version}: {problem}\n{body:02x?}", api.name);
+            panic!("response to {} {version}: {problem}\n{body:02x?}", api.name);
         }
         if api.is(ApiKey::JoinGroup) && !membership.member.is_empty() {
             known.add_member(membership);
@@ -396,7 +396,7 @@ impl World {
         let began = Instant::now();
         while !self.pending.is_empty() {
             let waiting: Vec<_> = self.pending.iter().map(|pending| &pending.sent).collect();
-            assert!(began.elapsed() < WALL_TIMEOUT, "never answered: {waiting:?}");
+            assert!(began.elapsed() < WALL_TIMEOUT, "no response to {waiting:?}");
             std::thread::sleep(Duration::from_micros(100));
             self.advance_time(60_000).await;
         }
@@ -430,7 +430,7 @@ impl World {
         drop((context, node));
         let again = match node::open(&disk, &clock, &config) {
             Ok(again) => again,
-            Err(error) => panic!("the node does not start again: {error}"),
+            Err(error) => panic!("the node failed to restart: {error}"),
         };
         assert!(
             again.out_of_service().is_empty(),
@@ -449,7 +449,7 @@ fn bytes_of(response: Response) -> Vec<u8> {
                 let begin = bytes.len();
                 bytes.resize(begin + len as usize, 0);
                 storage::disk::read_exact_at(&*file, &mut bytes[begin..], position)
-                    .expect("an answer's range is there");
+                    .expect("the response's range is readable");
             }
         }
     }

@@ -104,7 +104,7 @@ fn kind_of(name: &str) -> Kind {
         "bytes" => Kind::Bytes,
         "records" => Kind::Records,
         "{}" => Kind::Struct,
-        other => panic!("messages.txt: there is no type {other}"),
+        other => panic!("messages.txt: unknown type {other}"),
     }
 }
 

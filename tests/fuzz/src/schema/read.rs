@@ -40,12 +40,12 @@ impl<'a> Reader<'a> {
         for _ in 0..self.varint()? {
             let tag = self.varint()?;
             if last.replace(tag).is_some_and(|last| last >= tag) {
-                return Err(format!("tag {tag} is not larger than the one before"));
+                return Err(format!("tag {tag} is out of order"));
             }
             let len = self.varint()? as usize;
             let content = self.take(len)?;
             let Some((_, field)) = tagged.iter().find(|(known, _)| *known == tag) else {
-                return Err(format!("there is no tagged field {tag}"));
+                return Err(format!("unknown tagged field {tag}"));
             };
             let mut inner = Reader {
                 bytes: content,
@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
                 .field(field)
                 .map_err(|problem| format!("{}: {problem}", field.name))?;
             if !inner.bytes.is_empty() {
-                return Err(format!("{}: {} bytes follow it", field.name, inner.bytes.len()));
+                return Err(format!("{}: {} trailing bytes", field.name, inner.bytes.len()));
             }
         }
         Ok(())

@@ -78,7 +78,7 @@ pub const ATTACKS: &[Attack] = &[
     attack("names", 4, state::many_names, &[]),
     attack("empty names", 4, state::empty_names, &["fixed.request.fields"]),
     attack("group names", 4, state::group_names, &[]),
-    attack("names at partitions", 4, state::long_name_many_partitions, &[]),
+    attack("long topic names", 4, state::long_name_many_partitions, &[]),
     attack(
         "subscriptions",
         2,
@@ -98,7 +98,7 @@ pub const UNAUTHENTICATED_ATTACKS: &[(Attack, bool)] = &[
         attack("silence", 4, unauthenticated::silent, &["weir.max.handshakes"]),
         true,
     ),
-    (attack("hellos of TLS", 4, unauthenticated::hellos, &[]), true),
+    (attack("TLS hellos", 4, unauthenticated::hellos, &[]), true),
     (
         attack(
             "endless hellos",
@@ -125,7 +125,7 @@ pub const UNAUTHENTICATED_ATTACKS: &[(Attack, bool)] = &[
     ),
     (attack("guessing", 4, unauthenticated::wrong_sasl_passwords, &[]), false),
     (
-        attack("guessing at doors", 4, unauthenticated::wrong_gateway_passwords, &[]),
+        attack("guessing at gateways", 4, unauthenticated::wrong_gateway_passwords, &[]),
         false,
     ),
 ];

@@ -17,14 +17,16 @@ const CONNECTIONS_PER_THREAD: usize = 200;
 /// A TLS ClientHello, which costs the broker a signature.
 static CLIENT_HELLO: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().expect("they are its own");
+    let builder = builder
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports the default versions");
     let config = builder
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();
-    let name = "localhost".try_into().expect("it is a name");
-    let mut client = ClientConnection::new(Arc::new(config), name).expect("nothing is special");
+    let name = "localhost".try_into().expect("the server name is valid");
+    let mut client = ClientConnection::new(Arc::new(config), name).expect("the client configuration is valid");
     let mut hello = Vec::new();
-    client.write_tls(&mut hello).expect("there is room");
+    client.write_tls(&mut hello).expect("writing to a Vec succeeds");
     hello
 });
 

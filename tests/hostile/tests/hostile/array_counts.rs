@@ -36,7 +36,7 @@ fn rejects_huge_array_counts_without_overcommit() {
             }
         }
     }
-    print_status(&format!("{count} claims refused"));
+    print_status(&format!("{count} oversized array counts rejected"));
     assert!(send_request(broker.address, ApiKey::ApiVersions as i16, 0, &[]).is_some());
     broker.stop(&fixture.options).unwrap();
 }
@@ -47,6 +47,6 @@ fn send_request(address: SocketAddr, key: i16, version: i16, body: &[u8]) -> Opt
     client.request_by_number(key, version, body).unwrap();
     let began = Instant::now();
     let answer = client.await_response(|| began.elapsed() < TIMEOUT);
-    assert!(began.elapsed() < TIMEOUT, "neither answered nor refused");
+    assert!(began.elapsed() < TIMEOUT, "no response and no disconnect");
     answer.ok()
 }

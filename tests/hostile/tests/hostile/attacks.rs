@@ -232,7 +232,7 @@ fn report(name: &str, times: u64, seen: &ClientStats, memory: u64, reached: &str
     }
     for (what, latencies) in [("produce", produces), ("group", group), ("connect", connects)] {
         if latencies.len() < MIN_RESPONSES {
-            problems.push(format!("{name}: only {} answers to {what}", latencies.len()));
+            problems.push(format!("{name}: only {} responses to {what}", latencies.len()));
         }
     }
 }

@@ -43,7 +43,7 @@ impl Test {
             load,
             name,
         };
-        test.await_counts("all goes well", |produced, commits, read, _| {
+        test.await_counts("all clients make progress", |produced, commits, read, _| {
             produced > 20 && commits > 5 && read > 100
         });
         test
@@ -65,7 +65,7 @@ impl Test {
             }
             assert!(
                 began.elapsed() < TIMEOUT,
-                "{}: not so that {what}: {produced} produced, {commits} commits, {read} read, {refused} refused\n{}",
+                "{}: timed out waiting until {what}: {produced} produced, {commits} commits, {read} read, {refused} refused\n{}",
                 self.name,
                 self.fixture.options.log_tail()
             );
@@ -74,13 +74,13 @@ impl Test {
 
     fn await_read_only(&self) {
         self.await_counts(
-            "produces are refused, and readers go on",
+            "writes are rejected and reads continue",
             |produced, _, read, refused| produced == 0 && refused > 0 && read > 0,
         );
     }
 
     fn await_writes_resume(&self) {
-        self.await_counts("writes go on", |produced, commits, _, refused| {
+        self.await_counts("writes make progress", |produced, commits, _, refused| {
             produced > 5 && commits > 1 && refused == 0
         });
     }
@@ -99,7 +99,7 @@ impl Test {
         for word in words {
             assert!(
                 log.contains(word),
-                "{}: the log does not say {word:?}:\n{log}",
+                "{}: the log does not contain {word:?}:\n{log}",
                 self.name
             );
         }
@@ -118,9 +118,7 @@ fn check_after_restart(name: &str, fixture: &mut Fixture, history: &History) {
     let broker = fixture.start().unwrap();
     let kept =
         verify(broker.address, history).unwrap_or_else(|problem| panic!("{name}: {problem}\n{}", fixture.with_log("")));
-    print_status(&format!(
-        "{name}: {kept} acknowledged records are there after the restart"
-    ));
+    print_status(&format!("{name}: {kept} acknowledged records survived the restart"));
     assert!(kept > 0);
     let mut client = crash_tests::client::Connection::open(broker.address).unwrap();
     let batch = crash_tests::payload::batch(9, 0, 1, None, storage::compression::Codec::None, 1_700_000_000_000);
@@ -206,7 +204,7 @@ fn data_synced_during_filesystem_failure_survives() {
             let kept = kept.unwrap().len();
             assert!(
                 kept >= synced,
-                "round {round}: {synced} bytes were synced, {kept} are there"
+                "round {round}: {synced} bytes were synced, {kept} survived"
             );
         }
     }

@@ -51,7 +51,7 @@ fn rejects_peers_without_cluster_secret() {
                 .count();
             assert!(
                 (1..=MAX_LOG_LINES).contains(&lines),
-                "{lines} lines of the log tell of one address"
+                "{lines} log lines for one address"
             );
         }
     });
@@ -110,7 +110,7 @@ fn idle_connections_do_not_lock_out_real_nodes() {
             for to in ports.repeat(3) {
                 assert!(
                     call.is_answered_at(to),
-                    "who comes from the nodes' address is turned away"
+                    "a connection from the nodes' address was rejected"
                 );
             }
             fixture.cluster.kill(3);
@@ -118,7 +118,10 @@ fn idle_connections_do_not_lock_out_real_nodes() {
             fixture.cluster.restart(3);
             fixture.cluster.await_healthy();
         });
-        assert!(crowd.iter().all(FakePeer::is_rejected), "who says nothing stays");
+        assert!(
+            crowd.iter().all(FakePeer::is_rejected),
+            "a silent connection stayed open"
+        );
     });
 }
 
@@ -181,7 +184,7 @@ fn assert_bad_proofs_rejected(fixture: &mut Fixture, to: SocketAddr, purpose: Pu
     );
 
     let refused = |what: &str, prove: &dyn Fn(&Challenge) -> Vec<u8>| {
-        assert!(attempt(prove).0.is_rejected(), "{purpose:?} is let in with {what}");
+        assert!(attempt(prove).0.is_rejected(), "{purpose:?} was accepted with {what}");
     };
     refused("a replayed hello", &|_| recorded.clone());
     refused("another secret", &|it| it.proof("the secret of other brokers"));

@@ -69,7 +69,7 @@ fn recovers_after_connections_exhaust_file_descriptors() {
         let offset = retry("a further batch", &fixture, || {
             produce(&mut client, "many", partition, 3, 1)
         });
-        assert!(offset >= 3, "partition {partition} has lost something: {offset}");
+        assert!(offset >= 3, "partition {partition} lost records: {offset}");
         let start = client.list_offset("many", partition, EARLIEST).unwrap();
         assert_eq!(start, 0, "partition {partition}");
     }
@@ -171,7 +171,7 @@ fn file_size_limit_rejects_writes_until_raised() {
     assert!(
         refused.is_some_and(|it| it.contains("56")),
         "{}",
-        fixture.with_log("it is not refused as on a full disk")
+        fixture.with_log("expected the same error as on a full disk")
     );
     let told = get(broker.admin, "/readyz").unwrap();
     assert!(
@@ -180,7 +180,7 @@ fn file_size_limit_rejects_writes_until_raised() {
     );
     limit("unlimited");
     // The partition recovers without a client request.
-    retry("no trouble", &fixture, || match get(broker.admin, "/readyz")? {
+    retry("recovery", &fixture, || match get(broker.admin, "/readyz")? {
         told if told.contains("long-0") => Err(told),
         _ => Ok(()),
     });
@@ -232,7 +232,7 @@ fn rebuilds_index_with_unreadable_sector() {
     let mut client = Connection::open(broker.address).unwrap();
     for at in (0..BATCHES).step_by(23) {
         let timestamp = TIME_MS + at as i64 * 10;
-        let found = retry("a look-up by time", &fixture, || {
+        let found = retry("a lookup by timestamp", &fixture, || {
             let found = client.list_offset("indexed", 0, timestamp);
             found.map_err(|problem| problem.to_string())
         });
@@ -246,7 +246,7 @@ fn rebuilds_index_with_unreadable_sector() {
     assert!(
         log.contains("rebuilt the indexes of a segment"),
         "{}",
-        fixture.with_log("not so")
+        fixture.with_log("the indexes were not rebuilt")
     );
     assert!(!log.contains("quarantined"), "{}", fixture.with_log("quarantined"));
 }

@@ -40,7 +40,7 @@ fn main() -> io::Result<()> {
         }
         writeln!(io::stdout(), "{number}")?;
         if io::stdin().read_line(&mut String::new())? == 0 {
-            return Err(io::Error::other("the reader of the numbers is gone"));
+            return Err(io::Error::other("stdout is closed"));
         }
     }
     Ok(())

@@ -19,7 +19,7 @@ use crate::cluster::offsets;
 use crate::simulation::Broken;
 
 const REJECTS_STALE_EPOCH: &str = "a commit with a stale epoch is refused";
-const DURABLE: &str = "a member's offset that was acknowledged stays until a later one";
+const DURABLE: &str = "a member's acknowledged offset persists until the next commit";
 /// The first OffsetCommit version with member epochs.
 const VERSION: i16 = 9;
 
@@ -105,7 +105,7 @@ async fn fetch(stage: &Rc<Stage>, key: Key) -> bool {
     let Ok(found) = stage.request(coordinator, OnTimeout::Drop, serve).await else {
         return false;
     };
-    stage.count("offsets of members asked for");
+    stage.count("member offsets fetched");
     stage.check(|ledger| ledger.commits.check_fetched(key, (found >= 0).then_some(found), floor));
     true
 }
@@ -148,16 +148,16 @@ impl Handler<'_> {
             shard.offset_commit(token, VERSION, &request, now)
         });
         let Response::OffsetCommit(response) = self.await_response(answer?).await? else {
-            unreachable!("a commit is answered as one");
+            unreachable!("expected an offset commit response");
         };
         let result = result_of(response.topics[0].partitions[0].error_code);
         stage.trace(format!(
             "{member} of epoch {epoch} commits {offset} for {key:?}: {result:?}"
         ));
         match result {
-            Ok(()) => stage.count("offsets that members committed"),
-            Err(ResponseError::StaleMemberEpoch) => stage.count("commits refused for their epoch"),
-            Err(ResponseError::UnknownMemberId) => stage.count("commits refused for their member"),
+            Ok(()) => stage.count("member offsets committed"),
+            Err(ResponseError::StaleMemberEpoch) => stage.count("commits rejected for their epoch"),
+            Err(ResponseError::UnknownMemberId) => stage.count("commits rejected for their member ID"),
             Err(_) => {}
         }
         result?;
@@ -182,7 +182,7 @@ impl Handler<'_> {
         }
         let answer = coordinator.call(|shard, token, now| shard.offset_fetch(token, &request, false, now));
         let Response::OffsetFetch(response) = self.await_response(answer?).await? else {
-            unreachable!("a question is answered as one");
+            unreachable!("expected an offset fetch response");
         };
         result_of(response.error_code)?;
         self.confirm(&coordinator).await?;

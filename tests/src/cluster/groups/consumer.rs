@@ -46,7 +46,8 @@ impl Protocol for Consumer {
 
     fn submit(&self, coordinator: &Coordinator, beat: &Heartbeat) -> Result<Answer, ResponseError> {
         let request = request(beat);
-        let checked = CheckedHeartbeat::new(&request, CLIENT, &ConsumerConfig::default()).expect("it makes sense");
+        let checked =
+            CheckedHeartbeat::new(&request, CLIENT, &ConsumerConfig::default()).expect("the heartbeat is valid");
         let mut lookup = None;
         let answer = coordinator.call_for(GROUP, |shard, token, now| {
             shard.consumer_group_heartbeat(token, &checked, now);
@@ -60,7 +61,7 @@ impl Protocol for Consumer {
 
     fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError> {
         let Response::ConsumerGroupHeartbeat(response) = response else {
-            unreachable!("a heartbeat is answered as one");
+            unreachable!("expected a heartbeat response");
         };
         result_of(response.error_code)?;
         let assigned = response.assignment.map(|assignment| {

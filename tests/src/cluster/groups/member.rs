@@ -106,7 +106,7 @@ impl Member {
                 | ResponseError::FencedInstanceId
                 | ResponseError::GroupIdNotFound,
             ) => {
-                stage.count("members that were told that they are out");
+                stage.count("members fenced");
                 self.reset_membership();
             }
             // The session of the previous member with this instance id has not expired yet.
@@ -124,7 +124,7 @@ impl Member {
         self.epoch = reply.epoch;
         if let Some(assigned) = reply.assigned {
             for unit in assigned.difference(&self.owned()) {
-                stage.count("partitions that members took");
+                stage.count("partitions assigned to members");
                 stage.check(|ledger| ledger.roster(self.protocol).take_ownership(&self.id, *unit, &view));
             }
             self.assigned = assigned;
@@ -183,7 +183,7 @@ impl Member {
         }
         stage.ledger.borrow_mut().roster(self.protocol).members.remove(&self.id);
         if stage.is_closing.get() || stage.percent(40) {
-            return stage.count("members that went without a word");
+            return stage.count("members that crashed");
         }
         let is_away = self.is_static() && stage.percent(70);
         if self
@@ -192,7 +192,7 @@ impl Member {
             .is_ok()
         {
             stage.count(match is_away {
-                true => "static members that left their place open",
+                true => "static members that left temporarily",
                 false => "members that left",
             });
         }
@@ -217,7 +217,7 @@ impl Member {
         let answer = stage.request(self.coordinator, OnTimeout::Drop, serve).await;
         if self.coordinator.is_some() {
             let reply = answer.as_ref().map(|(reply, view)| (reply, view.moment));
-            stage.trace(format!("{request} is answered {reply:?}"));
+            stage.trace(format!("{request} returns {reply:?}"));
         }
         answer
     }

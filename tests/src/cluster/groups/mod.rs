@@ -80,7 +80,7 @@ pub(super) fn config() -> GroupConfig {
 /// The id of a permanent topic.
 fn topic_id(name: &str) -> Uuid {
     let index = TOPICS.iter().position(|(topic, _)| *topic == name);
-    Uuid::from_u128(FIRST_TOPIC_ID + index.expect("it stays") as u128)
+    Uuid::from_u128(FIRST_TOPIC_ID + index.expect("a permanent topic") as u128)
 }
 
 /// The history of the clients' requests and responses.
@@ -176,7 +176,7 @@ impl World {
         let Some(stage) = self.group_workload.as_ref().map(|it| it.stage.clone()) else {
             return Ok(());
         };
-        self.wait_until("not all is assigned", |world| {
+        self.wait_until("the assignment is incomplete", |world| {
             let ledger = stage.ledger.borrow();
             let image = world.controller().map(|controller| controller.image());
             let is_served =
@@ -192,7 +192,7 @@ impl World {
         })?;
         self.drain_queues(&stage)?;
         stage.is_closing.set(true);
-        self.wait_until("a member that is gone stays in its group", |world| {
+        self.wait_until("a dead member stays in its group", |world| {
             world.group_workload.as_ref().is_some_and(|it| it.tasks.is_empty()) && world.are_groups_empty()
         })
     }

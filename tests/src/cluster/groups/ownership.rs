@@ -13,8 +13,8 @@ use node::metadata::image::Image;
 use super::protocol::Unit;
 use crate::simulation::Broken;
 
-const ONE_OWNER: &str = "nothing is given to a member while another that is not fenced holds it";
-const NO_EARLY_EVICTION: &str = "a member that is in time stays in its group";
+const ONE_OWNER: &str = "an assignment has at most one unfenced owner";
+const NO_EARLY_EVICTION: &str = "a member is not evicted before its timeout";
 
 /// Leader epoch and sequence number. Orders coordinator actions as the log does.
 pub(super) type LogicalTime = (i32, u64);
@@ -81,7 +81,7 @@ impl Roster {
         match safe.find(|(id, _)| !view.is_deposed && !view.members.contains_key(&***id)) {
             Some((id, state)) => Err(Broken::new(
                 NO_EARLY_EVICTION,
-                format!("{id} has time until {}, and is not in {view:?}", state.safe_until),
+                format!("{id} is missing from {view:?} before its deadline {}", state.safe_until),
             )),
             None => Ok(()),
         }
@@ -122,7 +122,7 @@ impl fmt::Display for Roster {
             let (topics, holds) = (&state.topics, state.owned.keys());
             write!(
                 f,
-                "{id} wants {topics:?}, holds {holds:?}, settled: {}; ",
+                "{id} subscribes to {topics:?}, owns {holds:?}, stable: {}; ",
                 state.is_reconciled
             )
         })

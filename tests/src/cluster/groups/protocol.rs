@@ -95,7 +95,7 @@ impl Handler<'_> {
         let view = self.observe_group(protocol, &coordinator)?;
         let reply = protocol.parse_response(self.await_response(answer).await?)?;
         if view.is_deposed {
-            self.stage.count("heartbeats that a deposed coordinator answered");
+            self.stage.count("heartbeats served by a deposed coordinator");
         } else if reply.assigned.is_some() && self.stage.fault_chance(1) && self.stage.percent(30) {
             self.stage.to_depose.set(Some((self.id, coordinator.partition().id)));
         }

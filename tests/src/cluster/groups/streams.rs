@@ -30,7 +30,7 @@ impl Protocol for Streams {
 
     fn submit(&self, coordinator: &Coordinator, beat: &Heartbeat) -> Result<Answer, ResponseError> {
         let request = request(beat);
-        let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).expect("it makes sense");
+        let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).expect("the heartbeat is valid");
         coordinator.call_for(GROUP, |shard, token, now| {
             shard.streams_group_heartbeat(token, &checked, now)
         })
@@ -38,7 +38,7 @@ impl Protocol for Streams {
 
     fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError> {
         let Response::StreamsGroupHeartbeat(response) = response else {
-            unreachable!("a heartbeat is answered as one");
+            unreachable!("expected a heartbeat response");
         };
         result_of(response.error_code)?;
         let units = |lists: &[TaskIds], is_standby| -> Vec<Unit> {

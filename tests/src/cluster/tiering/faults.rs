@@ -91,7 +91,7 @@ impl World {
         self.member(id).clock.clear_skew();
         self.member(id).clock.set_ahead(30 * 86_400_000);
         match self.random.percent(50) {
-            true => self.stop(id, "stopped in order", |member, _| member.stop()),
+            true => self.stop(id, "shut down cleanly", |member, _| member.stop()),
             false => self.transfer_leadership(id),
         }
     }
@@ -106,11 +106,11 @@ impl World {
         let kind = match self.random.below(5) {
             0 => {
                 faults = Faults { late_ms, ..OUTAGE };
-                "a store that is down"
+                "an object store outage"
             }
             1 | 2 => {
                 (faults.failure_percent, faults.late_ms) = (self.random.between(3, 30), 1_500);
-                "a store that fails some requests, and carries out writes later"
+                "a store with failed requests and delayed writes"
             }
             3 => {
                 faults.jitter_ms = self.random.between(50, 1_200);
@@ -118,7 +118,7 @@ impl World {
             }
             _ => {
                 faults.corruption_percent = self.random.between(3, 30);
-                "a store that corrupts what it returns"
+                "a store with corrupt reads"
             }
         };
         self.record_fault(&format!("the store has {faults:?}"), kind);
@@ -127,7 +127,7 @@ impl World {
 
     /// Clears all store, network and disk faults, and starts the nodes that are down.
     pub(super) fn heal_all(&mut self) {
-        self.trace(|| "all is well".to_owned());
+        self.trace(|| "all faults heal".to_owned());
         self.tiering().store.set_faults(HEALTHY);
         self.heal_network();
         self.members.iter_mut().for_each(Member::heal_disk);
@@ -153,9 +153,12 @@ impl World {
         let Some((id, partition)) = self.main_leader().filter(|(id, _)| *id != to) else {
             return;
         };
-        let node = self.member(id).node.clone().expect("it leads");
+        let node = self.member(id).node.clone().expect("the broker is the leader");
         node.receive_all(to, [Frame::HandOver(partition.id, to)].into_iter());
-        self.record_fault(&format!("node {id} hands over to {to}"), "a leadership transferred");
+        self.record_fault(
+            &format!("node {id} transfers leadership to {to}"),
+            "a leadership transferred",
+        );
         self.send_all();
     }
 
@@ -235,7 +238,7 @@ impl World {
     }
 
     pub(super) fn delete_below(&mut self, node: i32, partition: Arc<Partition>, offset: i64) {
-        self.trace(|| format!("node {node} is to delete the records below {offset}"));
+        self.trace(|| format!("DeleteRecords below {offset} on node {node}"));
         let log = self.tiering().log_of(partition.id, &partition.topic);
         log.max_start = log.max_start.max(offset);
         self.tiering().deletion = Some(Deletion {

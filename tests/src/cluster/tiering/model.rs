@@ -69,8 +69,8 @@ impl Model {
 
     /// Records a batch that a leader has appended.
     pub(super) fn append(&mut self, base_offset: i64, leader_epoch: i32, bytes: &Bytes) {
-        let header = BatchHeader::parse(bytes).expect("it was built here");
-        let mut records = records_of(bytes).expect("it was built here");
+        let header = BatchHeader::parse(bytes).expect("the test built this batch");
+        let mut records = records_of(bytes).expect("the test built this batch");
         records.iter_mut().for_each(|it| it.offset += base_offset);
         let batch = Batch {
             marker: Marker::read(&header, bytes),
@@ -94,7 +94,7 @@ impl Model {
                 break;
             }
             let batch = self.appended.remove(&(base, epoch));
-            self.commit(batch.ok_or_else(|| format!("nobody has appended a batch at {base} in epoch {epoch}"))?);
+            self.commit(batch.ok_or_else(|| format!("no batch was appended at {base} in epoch {epoch}"))?);
         }
         Ok(())
     }
@@ -223,7 +223,7 @@ impl Model {
             } else {
                 let records = records_of(&bytes).filter(|it| it.iter().all(|record| known.records.contains(record)));
                 let records = records.filter(|_| self.policy.is_compacted);
-                let records = records.ok_or_else(|| format!("the batch at {base} has other records"))?;
+                let records = records.ok_or_else(|| format!("the batch at {base} has different records"))?;
                 present.extend(records.iter().map(|it| it.offset));
             }
             end = header.next_offset();
@@ -238,7 +238,9 @@ impl Model {
                 Some(marker) if !marker.commits => _ = aborting.remove(&header.producer_id),
                 None if header.record_count > 0 && known.is_aborted != Some(is_aborted) => {
                     let outcome = known.is_aborted;
-                    return Err(format!("the batch at {base} is aborted: {outcome:?}; told {aborted:?}"));
+                    return Err(format!(
+                        "the batch at {base} is aborted: {outcome:?}; reported {aborted:?}"
+                    ));
                 }
                 _ => {}
             }
@@ -260,7 +262,7 @@ impl Model {
                 && record.value.is_some()
                 && let Some(later) = self.successor(record).filter(|later| *later < end)
             {
-                return Err(format!("{record:?} is back: the record at {later} is gone"));
+                return Err(format!("{record:?} reappeared: the record at {later} is gone"));
             }
         }
         Ok(())
@@ -272,7 +274,7 @@ impl Model {
         for (batch, record) in clean.flat_map(|at| self.records(*at..at + 1)) {
             if batch.is_aborted == Some(false) && self.successor(record).is_some_and(|later| later < clean_end) {
                 return Err(format!(
-                    "{record:?} is left, although the log is clean up to {clean_end}"
+                    "{record:?} remains, although the log is clean up to {clean_end}"
                 ));
             }
         }

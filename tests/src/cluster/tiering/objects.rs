@@ -19,7 +19,7 @@ use crate::simulation::Broken;
 
 pub(super) const VALID_MANIFESTS: &str =
     "the committed and the newest manifest name objects that exist, with the stable records";
-const IMMUTABLE: &str = "no name is used for other bytes";
+const IMMUTABLE: &str = "an object name is never reused for different content";
 const FOREIGN: &str = "objects of unknown topics are never deleted";
 const ONLY_LEADER_WRITES: &str = "only an established leader writes";
 const NO_UNREQUESTED_DELETE: &str = "a remote log is deleted only if the topic's configuration says so";
@@ -62,7 +62,10 @@ impl Objects {
         let manifest = ready(bucket.get_manifest(group, id)).map_err(text)?;
         let (start, end) = (manifest.log_start, manifest.end);
         if end > model.stable().max(start.min(model.end())) {
-            return Err(format!("it ends at {end}, and the log is stable to {}", model.stable()));
+            return Err(format!(
+                "the remote log ends at {end}, but the last stable offset is {}",
+                model.stable()
+            ));
         }
         let (mut referenced, mut segments) = (BTreeSet::from([id]), Vec::<Segment>::new());
         for page in &manifest.pages {
@@ -82,7 +85,7 @@ impl Objects {
         let (mut present, mut next) = (Vec::new(), segments.first().map_or(end, |it| it.extent.start));
         for segment in &segments {
             if std::mem::replace(&mut next, segment.extent.end) != segment.extent.start {
-                return Err(format!("{segment:?} does not follow the one before it"));
+                return Err(format!("{segment:?} is not contiguous with the previous segment"));
             }
             if let Entry::Vacant(entry) = self.segments.entry(segment.id) {
                 let offsets = check_segment(bucket, group, segment, model);
@@ -110,7 +113,7 @@ fn check_segment(bucket: &Bucket, group: GroupId, segment: &Segment, model: &Mod
     let (offsets, mut present) = ((segment.extent.start, segment.extent.end), Vec::new());
     match model.check_copy(offsets, &blocks, Some(&footer.aborted), &mut present)? {
         end if end == segment.extent.end => Ok(present),
-        end => Err(format!("it has batches up to {end}")),
+        end => Err(format!("its batches end at {end}")),
     }
 }
 

@@ -73,7 +73,7 @@ impl World {
         }
         let is_table = self.plan().is_table;
         let member = self.member_mut(id);
-        let node = member.node.as_ref().expect("it has started");
+        let node = member.node.as_ref().expect("the node has started");
         node.start_tiering(storage);
         let process = Process {
             tables: is_table.then(|| super::table::start(node, &runtime)),
@@ -97,7 +97,7 @@ impl World {
 pub(super) fn keys() -> (Arc<dyn Keys>, Arc<dyn Cipher>) {
     let keys = MasterKeys::new(MasterKey::new(&[1; KEY_LEN]), Vec::new(), Entropy::of_a_seed(1));
     let cipher = keys.new_data_key().and_then(|sealed| keys.cipher(&sealed));
-    let cipher = cipher.expect("a new key opens");
+    let cipher = cipher.expect("a new data key can be unsealed");
     (Arc::new(FixedKey(cipher.clone())), cipher)
 }
 

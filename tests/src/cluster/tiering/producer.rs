@@ -35,7 +35,7 @@ impl World {
             return Ok(());
         }
         self.observe_tiers(id)?;
-        let node = self.member(id).node.clone().expect("it leads");
+        let node = self.member(id).node.clone().expect("the broker is the leader");
         let base_offset = reader.end_offset();
         // A batch may be in the log even if its append failed.
         if let Some(epoch) = partition.leader_epoch()

@@ -22,8 +22,8 @@ const READS_MATCH_MODEL: &str =
     "either tier has the committed records and their transactions' outcomes, and none is skipped";
 const IN_RANGE: &str = "an offset is out of range exactly if it is below the log start offset";
 const BY_TIME: &str = "a lookup by time finds the first such record from the log start offset on";
-const NO_RESURRECTION: &str = "both tiers together have no value without the tombstone that followed it";
-const STORE_MATCHES_LOG: &str = "a leader finds that the right store matches its log";
+const NO_RESURRECTION: &str = "across both tiers, no value outlives its tombstone";
+const STORE_MATCHES_LOG: &str = "a leader reports no divergence from the correct store";
 /// Maximum fetches per consumer and tick.
 const FETCHES_PER_TICK: usize = 4;
 
@@ -182,7 +182,7 @@ impl Consumer {
             }
             Ok(TieredRead::Local(Some(fetched))) => (fetched.slice.read().unwrap_or_default(), fetched.aborted),
             Err(ReadError::Remote(_)) => {
-                report.outcome("turns in which a remote read failed");
+                report.outcome("polls with a failed remote read");
                 return Ok(());
             }
             Ok(TieredRead::Local(None) | TieredRead::Pending) | Err(_) => return Ok(()),
@@ -241,7 +241,7 @@ impl Lookup {
             return Ok(());
         }
         let Lookup { timestamp, offsets, .. } = self;
-        let what = format!("{timestamp:?} in {offsets:?} gives {found:?}; better is {better:?}");
+        let what = format!("{timestamp:?} in {offsets:?} returns {found:?}, but {better:?} is a better match");
         Err(Broken::new(BY_TIME, what))
     }
 }

@@ -51,7 +51,7 @@ impl World {
         // Check the settings again, because the first check may have read a deposed controller.
         self.poll_until(|world| {
             world.restore_settings(is_enabled)?;
-            require(!is_enabled || world.main_pointer() != before, "no round ends")
+            require(!is_enabled || world.main_pointer() != before, "no round completes")
         })?;
         self.await_writes("writes do not resume")?;
         self.tiering().is_producing = false;
@@ -139,7 +139,12 @@ impl World {
             }
             rows = world.check_rows();
             require(!matches!(rows, Ok(false)), "the table is not readable")?;
-            let readers = &mut world.member_mut(id).tiering.as_mut().expect("the node runs").readers;
+            let readers = &mut world
+                .member_mut(id)
+                .tiering
+                .as_mut()
+                .expect("the node is running")
+                .readers;
             match readers.has_read_all {
                 Some(true) => {
                     let mut present = std::mem::take(&mut readers.present);
@@ -254,7 +259,7 @@ impl World {
                 names
                     .into_iter()
                     .find(is_garbage)
-                    .map_or(Ok(()), |it| Err(format!("{it} is left")))?;
+                    .map_or(Ok(()), |it| Err(format!("{it} was not deleted")))?;
             }
         }
         tiering.is_reported_by(&controller)

@@ -9,11 +9,11 @@ use crate::cluster::world::World;
 use crate::simulation::Broken;
 
 const COMMITTED: &str = "only appended batches are committed";
-const UPLOAD_DURABLE: &str = "a power cut takes nothing that was uploaded";
+const UPLOAD_DURABLE: &str = "a power cut loses no uploaded record";
 const LOG_START_JUSTIFIED: &str =
     "the log start offset moves only by retention, DeleteRecords, or disabling up to the first record on any disk";
 const MONOTONIC: &str = "the log start offset never goes back";
-const POINTER_IS_DURABLE: &str = "a new leader has every pointer that a replica has shown";
+const POINTER_IS_DURABLE: &str = "a new leader has every pointer that a replica has exposed";
 const SAME_EPOCH: &str = "a pointer is committed before a later leader is established, or never";
 const ONE_ROUND: &str = "a leader begins no round while its last pointer may still be committed";
 
@@ -53,7 +53,10 @@ impl Tiering {
             && log.model.end() < log.objects.uploaded_end
         {
             let (end, uploaded) = (log.model.end(), log.objects.uploaded_end);
-            return Err(Broken::new(UPLOAD_DURABLE, format!("it ends at {end} < {uploaded}")));
+            return Err(Broken::new(
+                UPLOAD_DURABLE,
+                format!("the log ends at {end} < {uploaded}"),
+            ));
         }
         log.model
             .commit_up_to(reader)

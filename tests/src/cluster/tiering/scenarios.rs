@@ -69,7 +69,7 @@ impl World {
             return Ok(false);
         };
         self.is_faulty = false;
-        self.step_until("the cluster is founded", World::all_know_the_voters)?;
+        self.step_until("the cluster is bootstrapped", World::all_know_the_voters)?;
         if scenario == Scenario::CleanedLocally {
             self.change_settings(|it| it.compaction_map_bytes = 24 * 3);
         }
@@ -109,8 +109,15 @@ impl World {
         // Otherwise the leader would also wait for the other replicas' reports.
         self.delete_below(stale, partition.clone(), partition.reader().committed());
         self.set_tiered(false);
-        self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;
-        let metadata = self.member(stale).node.as_ref().expect("it runs").metadata_partition();
+        self.step_until("the leader sees that tiering is disabled", |_| {
+            !partition.remote_rules().is_enabled
+        })?;
+        let metadata = self
+            .member(stale)
+            .node
+            .as_ref()
+            .expect("the broker is running")
+            .metadata_partition();
         self.blocked_groups.insert((stale, metadata.id));
         self.set_tiered(true);
         self.run_until(self.now + 200)?;
@@ -120,25 +127,25 @@ impl World {
     }
 
     fn fill_a_follower(&mut self) -> Result<(), Broken> {
-        let (leader, _) = self.main_leader().expect("it was just seen");
+        let (leader, _) = self.main_leader().expect("checked above");
         self.tiering().store.set_faults(OUTAGE);
         self.run_until(self.now + 2_500)?;
         let (id, topic) = (leader % 3 + 1, self.plan().topic);
         let member = self.member_mut(id);
         member.fill_disk(member.reserve_bytes() / 2);
         let replica = member.node.as_ref().and_then(|it| it.topics().partition(topic, 0));
-        let replica = replica.expect("every node has one");
+        let replica = replica.expect("every node has a replica");
         self.run_until(self.now + 1_200)?;
         let uploaded_end = replica.remote_pointer().map_or(0, |it| it.end());
         self.tiering().store.set_faults(HEALTHY);
-        self.step_until("a full follower removes what is uploaded", |_| {
+        self.step_until("a follower with a full disk evicts uploaded segments", |_| {
             replica.start_offset() > uploaded_end
         })
     }
 
     /// Leaves the followers so little space that they remove uploaded segments. Returns the leader.
     fn evict_on_followers(&mut self) -> Result<(i32, Arc<Partition>), Broken> {
-        let (leader, partition) = self.main_leader().expect("it was just seen");
+        let (leader, partition) = self.main_leader().expect("checked above");
         self.configure(LOCAL_BYTES, None);
         for member in self.members.iter_mut().filter(|it| it.id != leader) {
             member.fill_disk(member.reserve_bytes() * 2);
@@ -168,9 +175,11 @@ impl World {
         let (leader, partition) = self.evict_on_followers()?;
         self.heal_all();
         self.set_tiered(false);
-        self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;
+        self.step_until("the leader sees that tiering is disabled", |_| {
+            !partition.remote_rules().is_enabled
+        })?;
         let start = partition.start_offset();
-        self.stop(leader, "stopped in order", |member, _| member.stop());
+        self.stop(leader, "shut down cleanly", |member, _| member.stop());
         self.poll_until(|world| {
             let replicas = world.replicas_of(world.plan().topic).into_iter();
             let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() == start);
@@ -179,9 +188,9 @@ impl World {
     }
 
     fn write_as_another_copy(&mut self) -> Result<(), Broken> {
-        let (leader, partition) = self.main_leader().expect("it was just seen");
+        let (leader, partition) = self.main_leader().expect("checked above");
         let (group, tiering) = (partition.id, self.tiering());
-        let mut id = partition.remote_pointer().expect("it has uploaded").manifest;
+        let mut id = partition.remote_pointer().expect("the leader has uploaded").manifest;
         id.round = Round {
             epoch: id.round.epoch + 100,
             counter: 1,
@@ -191,7 +200,7 @@ impl World {
                 .bucket
                 .put_manifest(group, &Manifest::empty(id, &partition.topic, 0)),
         );
-        written.expect("it has no faults");
+        written.expect("no faults are injected");
         tiering.store.take_changes();
         tiering.may_diverge = true;
         let successor = leader % 3 + 1;
@@ -199,7 +208,7 @@ impl World {
         self.run_until(self.now + 100)?;
         let before = self.tiering().store.names("");
         self.run_until(self.now + 1_000)?;
-        let node = self.member(successor).node.as_ref().expect("it runs");
+        let node = self.member(successor).node.as_ref().expect("the broker is running");
         let error = node.remote_status(&partition).and_then(|it| it.upload_error);
         if error.is_none() || self.tiering().store.names("") != before {
             return Err(Broken::new(AHEAD, format!("node {successor} reports {error:?}")));
@@ -209,7 +218,7 @@ impl World {
     }
 
     fn reelect_within_rounds(&mut self) -> Result<(), Broken> {
-        let (leader, _) = self.main_leader().expect("it was just seen");
+        let (leader, _) = self.main_leader().expect("checked above");
         self.tiering().store.set_faults(Faults {
             latency_ms: 250,
             ..HEALTHY
@@ -230,7 +239,7 @@ impl World {
     }
 
     fn slow_down_commits(&mut self) -> Result<(), Broken> {
-        let (leader, _) = self.main_leader().expect("it was just seen");
+        let (leader, _) = self.main_leader().expect("checked above");
         self.members.iter_mut().for_each(|it| it.sync_ms = 900);
         self.run_until(self.now + 4_000)?;
         self.members.iter_mut().for_each(|it| it.sync_ms = 250);
@@ -243,7 +252,7 @@ impl World {
     }
 
     fn interrupt_the_first_upload(&mut self) -> Result<(), Broken> {
-        let (leader, partition) = self.main_leader().expect("it was just seen");
+        let (leader, partition) = self.main_leader().expect("checked above");
         self.member_mut(leader).is_cleaner_paused = true;
         self.change_settings(|it| it.round_bytes = 1);
         self.run_until(self.now + 5_000)?;

@@ -92,7 +92,7 @@ fn writes_in(batch: &Bytes) -> BTreeMap<i64, usize> {
         let (number, _) = std::str::from_utf8(record.value.as_ref()?).ok()?.split_once(' ')?;
         Some((record.offset, number.parse().ok()?))
     });
-    writes.collect::<Option<_>>().expect("a producer has written it")
+    writes.collect::<Option<_>>().expect("a producer wrote this record")
 }
 
 /// Keeps fetching the committed offsets of recently active groups.
@@ -123,7 +123,7 @@ pub(super) async fn fetch_committed_offset(stage: &Rc<Stage>, group: Rc<str>, is
     let Ok(Reply::Offset(fetched)) = stage.call(&request, 200).await else {
         return false;
     };
-    stage.count("offsets of transactions asked for");
+    stage.count("transactional offsets fetched");
     stage.check(|ledger| ledger.check_offset(&group, fetched, lower_bound));
     true
 }

@@ -61,7 +61,7 @@ impl Handler<'_, Ledger> {
             false => submit.as_mut().poll(context),
         });
         let Response::OffsetCommit(response) = self.await_response(answer.await?).await? else {
-            unreachable!("a commit is answered as one");
+            unreachable!("expected an offset commit response");
         };
         result_of(response.topics[0].partitions[0].error_code).map(|()| Reply::Done)
     }
@@ -71,7 +71,7 @@ impl Handler<'_, Ledger> {
         let answer =
             coordinator.call(|shard, token, now| shard.offset_fetch(token, &fetch_request(group), is_stable, now));
         let Response::OffsetFetch(response) = self.await_response(answer?).await? else {
-            unreachable!("a question is answered as one");
+            unreachable!("expected an offset fetch response");
         };
         result_of(response.error_code)?;
         self.confirm(&coordinator).await?;

@@ -13,9 +13,9 @@ use crate::cluster::executor::TopicPartition;
 use crate::simulation::Broken;
 
 const ONE_OUTCOME: &str = "a transaction is committed or aborted, and never both";
-const NO_UNREQUESTED_COMMIT: &str = "nothing is shown of a transaction that its producer has not asked to commit";
-const EXACTLY_ONCE: &str = "a reader gets all of a committed transaction, once";
-const OFFSETS: &str = "offsets move with their transaction";
+const NO_UNREQUESTED_COMMIT: &str = "a transaction is invisible until its producer requests the commit";
+const EXACTLY_ONCE: &str = "a committed transaction is read completely and exactly once";
+const OFFSETS: &str = "offsets commit atomically with their transaction";
 
 /// A transaction's sequence number. It is also the offset that the transaction commits for its group.
 pub(super) type TxnNumber = usize;
@@ -132,7 +132,9 @@ impl Ledger {
     pub(super) fn acknowledge_end(&mut self, number: TxnNumber, commits: bool) -> Result<(), Broken> {
         let id = self.transactions[number].id.clone();
         self.application(&id).commits += u64::from(commits);
-        self.record_outcome(number, commits, || "its producer was told so".to_owned())
+        self.record_outcome(number, commits, || {
+            "the outcome was acknowledged to its producer".to_owned()
+        })
     }
 
     /// Records and checks a record that a consumer passes to its application.
@@ -149,7 +151,7 @@ impl Ledger {
             true => Ok(()),
             false => Err(Broken::new(
                 EXACTLY_ONCE,
-                format!("{}, and was put at {acknowledged:?}", what()),
+                format!("{}, but was acknowledged at {acknowledged:?}", what()),
             )),
         }
     }
@@ -177,7 +179,7 @@ impl Ledger {
         }
         let application = self.application(id);
         application.fetched_offset = application.fetched_offset.max(Some(found));
-        self.record_outcome(number, true, || "its offset is shown".to_owned())
+        self.record_outcome(number, true, || "its offset is visible".to_owned())
     }
 
     pub(super) fn ids(&self) -> Vec<Rc<str>> {
@@ -221,12 +223,12 @@ impl Ledger {
                 let offset = write.offset.filter(|offset| (scan.from..scan.until).contains(offset));
                 if offset.is_some_and(|offset| scan.delivered.get(&offset) != Some(&number)) {
                     let (isolation, transaction) = (scan.isolation, &self.transactions[write.transaction]);
-                    let what = format!("who reads {isolation:?} misses {write:?} of {transaction:?}");
+                    let what = format!("a {isolation:?} reader misses {write:?} of {transaction:?}");
                     return Err(Broken::new(EXACTLY_ONCE, what));
                 }
             }
             if scan.delivered.values().collect::<BTreeSet<_>>().len() < scan.delivered.len() {
-                return Err(Broken::new(EXACTLY_ONCE, format!("a record is there twice: {scan:?}")));
+                return Err(Broken::new(EXACTLY_ONCE, format!("duplicate record: {scan:?}")));
             }
         }
         Ok(())
@@ -242,7 +244,7 @@ impl Ledger {
         let (known, first) = transaction.outcome.get_or_insert_with(|| (commits, why()));
         if *known != commits {
             let what = format!(
-                "transaction {number} of {id}: {known}, as {first}; {commits}, as {}",
+                "transaction {number} of {id}: committed={known} because {first}; committed={commits} because {}",
                 why()
             );
             return Err(Broken::new(ONE_OUTCOME, what));

@@ -105,8 +105,8 @@ impl Client {
         let before = std::mem::replace(&mut self.me.producer, producer);
         if before.id >= 0 && before.id != producer.id {
             self.stage.count(match before.epoch >= Producer::LAST_EPOCH - 1 {
-                true => "producer ids whose epochs were used up",
-                false => "transactional ids that had expired",
+                true => "producer IDs with exhausted epochs",
+                false => "transactional IDs expired",
             });
         }
         self.epoch_since = self.stage.now.get();
@@ -146,7 +146,7 @@ impl Client {
         let stage = self.stage.clone();
         let mut added = Partitions::new();
         for _ in 0..stage.between(1, 3) {
-            let tp = stage.pick(&data_partitions()).expect("there are some");
+            let tp = stage.pick(&data_partitions()).expect("the list is not empty");
             self.add_partition(&mut added, &tp).await?;
             self.write(number, tp).await?;
             self.inject_client_fault().await?;
@@ -217,7 +217,7 @@ impl Client {
             return Err(Interruption::Crashed);
         }
         if stage.fault_chance(3) {
-            stage.count("producers that went on beside their successors");
+            stage.count("zombie producers");
             self.start_successor(0);
             stage.sleep(stage.between(0, 100)).await;
         }
@@ -261,13 +261,13 @@ impl Client {
             .stage
             .call_with_retries(&Request::Coordinate(self.me.id.clone(), ask))
             .await;
-        self.stage.trace(format!("{asked} is answered {answer:?}"));
+        self.stage.trace(format!("{asked} returns {answer:?}"));
         if matches!(answer, Err(ResponseError::ProducerFenced)) {
-            self.stage.count("producers that were told that they are fenced");
+            self.stage.count("producers fenced");
         }
         match answer? {
             Reply::TransactionResponse(granted) => Ok(granted.producer),
-            other => unreachable!("a coordinator does not answer {other:?}"),
+            other => unreachable!("unexpected coordinator response {other:?}"),
         }
     }
 }

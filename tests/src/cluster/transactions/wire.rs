@@ -121,7 +121,7 @@ impl Stage {
                 if !request.may_arrive_late() {
                     return;
                 }
-                stage.count("requests that came when their senders had gone on");
+                stage.count("requests delivered after their senders gave up");
             }
             let answer = Handler { stage: &stage, id }.serve(request, &caller).await;
             if stage.transmit(None).await

@@ -17,7 +17,7 @@ use super::super::world::World;
 const KEYS: u64 = 9;
 const MAX_DECOMPRESSED: usize = 1 << 20;
 pub(crate) const DELETE_RETENTION_MS: i64 = 400;
-const RESPECTS_RESERVE: &str = "6 the cleaner leaves the reserve of the disk alone";
+const RESPECTS_RESERVE: &str = "6 the cleaner does not use the disk reserve";
 /// How far a cleaner step may run into the disk reserve: one batch over its budget, plus journal writes.
 const RESERVE_SLACK_BYTES: u64 = 2_500;
 /// Compaction must finish within this many steps.
@@ -79,13 +79,13 @@ impl World {
         let rules = partition.settings().rules.clone();
         let valid = match validate_produced(&batch, &rules, self.clock.wall_ms()) {
             Ok(valid) => valid,
-            Err(error) => return broken("a sound batch is accepted", error.to_string()),
+            Err(error) => return broken("a valid batch is accepted", error.to_string()),
         };
         let end = partition.reader().end_offset();
         let result = node.append(partition, &valid);
         let (base, is_certain) = match &result {
             Ok(Append::Written(appended)) => (appended.start.offset, !self.is_stopped()),
-            Ok(Append::Duplicate { .. }) => return broken("a new batch is no repeat", format!("{partition}")),
+            Ok(Append::Duplicate { .. }) => return broken("a new batch is not a duplicate", format!("{partition}")),
             Err(_) => (end, false),
         };
         let records: Vec<_> = Records::new(&batch, MAX_DECOMPRESSED)
@@ -97,7 +97,7 @@ impl World {
         model.record_write(base, &records, producer.map(|(id, _)| id), is_certain);
         match is_certain {
             true => self.report.outcome("keyed batches appended"),
-            false => self.report.outcome("keyed batches refused, or unheard"),
+            false => self.report.outcome("keyed batches rejected or unacknowledged"),
         }
         Ok(())
     }
@@ -136,12 +136,12 @@ impl World {
                     let reserve = self.reserve_bytes;
                     return broken(
                         RESPECTS_RESERVE,
-                        format!("{before} bytes were free, {after} are, with a reserve of {reserve}"),
+                        format!("free bytes went from {before} to {after}, with a reserve of {reserve}"),
                     );
                 }
             }
             if is_over {
-                self.report.outcome("rounds of the cleaner ended");
+                self.report.outcome("cleaner rounds finished");
                 // The topic may have been deleted in the meantime.
                 let open = node
                     .topics()
@@ -159,7 +159,7 @@ impl World {
         let now_ms = self.clock.wall_ms();
         let round = node.cleaner().begin(&SETTINGS);
         if let Some(round) = &round {
-            self.report.outcome("rounds of the cleaner begun");
+            self.report.outcome("cleaner rounds started");
             let id = round.partition().id;
             self.trace(format!("cleans {}", round.partition()));
             if let Some(model) = self.compacted.get_mut(&id) {
@@ -175,10 +175,10 @@ impl World {
     /// Cleans until there is nothing to clean.
     pub(crate) fn compact_all(&mut self) -> Result<(), Broken> {
         for _ in 0..MAX_STEPS {
-            let before = self.report.count("rounds of the cleaner begun");
+            let before = self.report.count("cleaner rounds started");
             let is_idle = self.running.as_ref().is_none_or(|running| running.cleaning.is_none());
             self.compact()?;
-            if is_idle && self.report.count("rounds of the cleaner begun") == before {
+            if is_idle && self.report.count("cleaner rounds started") == before {
                 self.flush();
                 self.flush();
                 self.compact()?;
@@ -187,6 +187,6 @@ impl World {
                 }
             }
         }
-        broken("the cleaner comes to an end", format!("not within {MAX_STEPS} steps"))
+        broken("the cleaner terminates", format!("not within {MAX_STEPS} steps"))
     }
 }

@@ -125,7 +125,7 @@ impl World {
             match answer.try_recv() {
                 Ok(Response::OffsetCommit(response)) => {
                     let error = response.topics[0].partitions[0].error_code;
-                    self.trace(format!("group-{} is answered {error} to {offset}", key.0));
+                    self.trace(format!("group-{} gets {error} for commit {offset}", key.0));
                     if error == 0 {
                         self.report.outcome("offset commits acknowledged");
                         let offsets = self.groups.offsets.entry(key).or_default();
@@ -134,9 +134,9 @@ impl World {
                         self.report.outcome("offset commits refused");
                     }
                 }
-                Ok(other) => return broken(OFFSETS_MONOTONIC, format!("a commit is answered with {other:?}")),
+                Ok(other) => return broken(OFFSETS_MONOTONIC, format!("unexpected commit response {other:?}")),
                 Err(TryRecvError::Empty) => self.groups.commits.push((key, offset, answer)),
-                Err(TryRecvError::Closed) => self.report.outcome("offset commits left open"),
+                Err(TryRecvError::Closed) => self.report.outcome("offset commits in doubt"),
             }
         }
         for (key, lower_bound, mut answer) in std::mem::take(&mut self.groups.fetches) {
@@ -146,7 +146,7 @@ impl World {
                     self.check_fetched_offset(key, lower_bound, fetched)?;
                 }
                 Ok(Response::OffsetFetch(_)) | Err(TryRecvError::Closed) => {}
-                Ok(other) => return broken(OFFSETS_MONOTONIC, format!("a fetch is answered with {other:?}")),
+                Ok(other) => return broken(OFFSETS_MONOTONIC, format!("unexpected fetch response {other:?}")),
                 Err(TryRecvError::Empty) => self.groups.fetches.push((key, lower_bound, answer)),
             }
         }

@@ -29,7 +29,7 @@ use super::super::report::{Broken, broken};
 use super::super::world::World;
 use super::groups::{TOPIC, group_id, topic};
 
-const DURABLE: &str = "a generation whose SyncGroup was answered is there after a restart";
+const DURABLE: &str = "a generation with an acknowledged SyncGroup survives a restart";
 const MONOTONIC: &str = "a group's generation never goes back";
 const IN_USE: &str = "offsets of a group with members do not expire";
 const EXPIRY: &str = "offsets expire when they are due, and not before";
@@ -369,7 +369,7 @@ impl World {
         let fetched = response.topics[0].partitions[0].committed_offset;
         self.report.checked(EXPIRY);
         if is_due && fetched >= 0 {
-            return broken(EXPIRY, format!("{fetched} is shown long after it was due"));
+            return broken(EXPIRY, format!("{fetched} is visible long after its expiry"));
         }
         let now = self.clock.true_wall_ms();
         if let Some((offset, until)) = self.members.unused.kept {

@@ -32,7 +32,7 @@ use super::super::settings::{SimulatedSchema, controller_settings};
 use super::super::world::World;
 use super::compacted::is_compacted;
 
-const WRITABLE: &str = "a topic answered as created takes batches at once";
+const WRITABLE: &str = "a topic is writable once its creation is acknowledged";
 const MAX_PARTITIONS: i32 = 4;
 
 /// The client-visible part of the metadata.
@@ -229,7 +229,7 @@ impl World {
                 self.trace(format!("metadata operation up to {end}: {created:?}"));
                 let actual = proposal.end.map(|end| end.offset);
                 if actual != Some(end) {
-                    return broken(METADATA, format!("it ends at {actual:?}, not at {end}"));
+                    return broken(METADATA, format!("the operation ends at {actual:?}, expected {end}"));
                 }
                 self.metadata.candidates.push(candidate);
                 self.metadata.tip = after;
@@ -248,7 +248,7 @@ impl World {
                     error,
                     MetadataError::Image(_) | MetadataError::Record(_) | MetadataError::Content { .. }
                 ) {
-                    return broken(METADATA, format!("a decision does not fit: {error}"));
+                    return broken(METADATA, format!("invalid metadata change: {error}"));
                 }
                 self.metadata.candidates.push(candidate);
             }
@@ -294,7 +294,7 @@ impl World {
                             .topics()
                             .partition_by_id(partition.id.topic_id, partition.id.partition);
                         if is_open.is_some() && !partition.is_writable() && !self.had_disk_fault() {
-                            return broken(WRITABLE, format!("{partition} does not"));
+                            return broken(WRITABLE, format!("{partition} is not writable"));
                         }
                     }
                     Err(TryRecvError::Empty) => open.push((partition, receiver)),
@@ -305,7 +305,7 @@ impl World {
                 waiting.writable = Some(open);
                 self.metadata.waiting.push(waiting);
             } else {
-                self.report.outcome("metadata operations answered");
+                self.report.outcome("metadata operations acknowledged");
             }
         }
         Ok(())
@@ -329,7 +329,10 @@ impl World {
         if end < self.metadata.acked_end {
             return broken(
                 METADATA,
-                format!("answered up to {}, the image ends at {end}", self.metadata.acked_end),
+                format!(
+                    "acknowledged up to {}, but the image ends at {end}",
+                    self.metadata.acked_end
+                ),
             );
         }
         if end == 0 {

@@ -163,7 +163,7 @@ impl World {
             }
             Append::Duplicate { base_offset, .. } => broken(
                 EXACTLY_ONCE,
-                format!("{partition}: a plain batch is taken for the one at {base_offset}"),
+                format!("{partition}: a non-idempotent batch is treated as a duplicate of {base_offset}"),
             ),
         }
     }
@@ -207,7 +207,7 @@ impl World {
         let base = match &append {
             Append::Written(appended) => appended.start.offset,
             Append::Duplicate { base_offset, .. } => {
-                self.report.outcome("retries answered with the original's offset");
+                self.report.outcome("retries deduplicated");
                 *base_offset
             }
         };
@@ -246,7 +246,7 @@ impl World {
         match self.append(partition, &batch)? {
             Some(Append::Duplicate { base_offset, .. }) if base.is_none_or(|base| base == base_offset) => {
                 self.report.checked(EXACTLY_ONCE);
-                self.report.outcome("repeats answered with the original's offset");
+                self.report.outcome("resent batches deduplicated");
                 Ok(())
             }
             Some(other) => broken(
@@ -263,7 +263,7 @@ impl World {
         let rules = partition.settings().rules.clone();
         let valid: ProducedBatch = match validate_produced(&batch.bytes, &rules, self.clock.wall_ms()) {
             Ok(valid) => valid,
-            Err(error) => return broken("a sound batch is accepted", error.to_string()),
+            Err(error) => return broken("a valid batch is accepted", error.to_string()),
         };
         let result = node.append(partition, &valid);
         let has_stopped = self.is_stopped();
@@ -320,7 +320,7 @@ impl World {
                 Ok(Committed::Yes) => self.handle_ack(waiting)?,
                 Err(TryRecvError::Empty) => self.waiting.push(waiting),
                 Ok(Committed::Never | Committed::Overruled | Committed::Unknown) | Err(TryRecvError::Closed) => {
-                    self.report.outcome("produces left open");
+                    self.report.outcome("produces in doubt");
                     let id = waiting.partition.id;
                     for producer in self
                         .producers

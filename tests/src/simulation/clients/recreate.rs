@@ -36,7 +36,7 @@ impl World {
         if self.is_stopped() {
             return Ok(());
         }
-        self.trace(format!("{name} is deleted and made again"));
+        self.trace(format!("{name} is deleted and recreated"));
         self.propose_change(Change::Delete(name.clone()))?;
         if self.random.percent(40) {
             self.flush();
@@ -63,7 +63,7 @@ impl World {
             self.poll_responses()?;
             self.write_to(&name)?;
         }
-        self.report.outcome("topics deleted and made again");
+        self.report.outcome("topics recreated");
         self.check_directories()
     }
 

@@ -12,16 +12,16 @@ use super::super::model::Compacted;
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-const KEEPS_LATEST: &str = "6 the latest record of a key stays";
-const KEEPS_TOMBSTONE: &str = "6 a tombstone stays until its time";
-const NO_RESURRECTION: &str = "6 what was deleted does not come back";
-const UNCHANGED: &str = "6 what compaction leaves is what was written";
-const DIRTY_LOG_INTACT: &str = "6 what no round has reached is whole";
-const KEEPS_LAST_BATCH: &str = "6 the last batch of a producer stays";
+const KEEPS_LATEST: &str = "6 the latest record of a key is retained";
+const KEEPS_TOMBSTONE: &str = "6 a tombstone is retained until its delete horizon";
+const NO_RESURRECTION: &str = "6 deleted keys do not reappear";
+const UNCHANGED: &str = "6 compaction does not alter records";
+const DIRTY_LOG_INTACT: &str = "6 the uncleaned part of the log is complete";
+const KEEPS_LAST_BATCH: &str = "6 the last batch of a producer is retained";
 const UNIQUE_KEYS: &str = "6 a clean log has each key once";
-const VISIBLE: &str = "2 what was visible stays, compacted or not";
-const INDEX: &str = "7 in a compacted log, too, an index answers what a scan finds";
-const EPOCH: &str = "7 in a compacted log, too, an epoch is that of its batches";
+const VISIBLE: &str = "2 visible offsets survive in a compacted log";
+const INDEX: &str = "7 index lookups match a scan in a compacted log";
+const EPOCH: &str = "7 leader epochs match the batches in a compacted log";
 
 /// Maximum bytes per read.
 const READ_BYTES: u64 = 700;
@@ -261,7 +261,7 @@ impl World {
                     let offset = record.offset;
                     return broken(
                         UNIQUE_KEYS,
-                        format!("{partition}: a key stands at {other} and {offset}, below {dirty_from}"),
+                        format!("{partition}: duplicate key at {other} and {offset}, below {dirty_from}"),
                     );
                 }
             }
@@ -326,7 +326,7 @@ fn check_records(
             let offset = record.offset;
             return broken(
                 KEEPS_TOMBSTONE,
-                format!("{partition}: that of {key:?} at {offset} is gone at {now_ms}, {horizon:?}"),
+                format!("{partition}: the tombstone of {key:?} at {offset} is gone at {now_ms}, {horizon:?}"),
             );
         }
         report.checked(NO_RESURRECTION);
@@ -342,7 +342,7 @@ fn check_records(
         if !is_there {
             return broken(
                 KEEPS_LAST_BATCH,
-                format!("{partition}: that of {producer}, up to {last}, is gone"),
+                format!("{partition}: the last batch of {producer}, up to {last}, is gone"),
             );
         }
     }
@@ -352,7 +352,7 @@ fn check_records(
 fn parse(bytes: &mut Bytes) -> Result<(BatchHeader, Vec<Record>), String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     if header.size() > bytes.len() {
-        return Err("half a batch".to_string());
+        return Err("a truncated batch".to_string());
     }
     let batch = bytes.split_to(header.size());
     verify_crc(&batch, &header).map_err(|error| error.to_string())?;

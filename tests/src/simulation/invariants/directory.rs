@@ -8,7 +8,7 @@ use storage::log::{CLEANED, DELETED, LOG, PARTITION_METADATA, SNAPSHOT, is_own_n
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-const OWN_FILES: &str = "a topic's directory has no files of another";
+const OWN_FILES: &str = "a topic's directory has no files of another topic";
 
 impl World {
     /// Checks the directory of every online partition. Skipped after a disk fault, which may leave stray files.

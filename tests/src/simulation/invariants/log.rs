@@ -12,17 +12,17 @@ use super::super::model::{ObservedBatch, PartitionModel};
 use super::super::report::{Broken, Report, broken};
 use super::super::world::World;
 
-pub(crate) const ACKED_SURVIVES: &str = "1 what was acknowledged with acks=all survives";
-const SURVIVES_KILL: &str = "1 a kill alone loses nothing that was written";
-const VISIBLE: &str = "2 what was visible stays, the same bytes";
+pub(crate) const ACKED_SURVIVES: &str = "1 batches acknowledged with acks=all survive";
+const SURVIVES_KILL: &str = "1 a process kill loses no written batch";
+const VISIBLE: &str = "2 visible batches survive unchanged";
 const NO_GAPS: &str = "3 offsets are assigned once, without gaps";
 pub(crate) const EXACTLY_ONCE: &str = "4 a batch is in the log once";
-const SEQUENCE: &str = "4 an idempotent producer's batches stand in order";
-const REJECTED: &str = "what was refused is not in the log";
-const NOT_TRUNCATED: &str = "10 damage below the synced mark is not cut";
-const DELETED: &str = "records that were answered as deleted stay deleted";
-const RETENTION: &str = "retention removes what has expired, and nothing else";
-const READABLE: &str = "what is below the high watermark can be read";
+const SEQUENCE: &str = "4 an idempotent producer's batches are in order";
+const REJECTED: &str = "rejected batches are not in the log";
+const NOT_TRUNCATED: &str = "10 corruption below the synced mark is not truncated";
+const DELETED: &str = "acknowledged record deletions are durable";
+const RETENTION: &str = "retention removes only expired records";
+const READABLE: &str = "records below the high watermark are readable";
 
 /// Maximum bytes per read.
 const READ_BYTES: u64 = 700;
@@ -195,7 +195,7 @@ impl World {
             if is_first && !(header.base_offset <= from && from < observed.next_offset) && !is_flipped {
                 let (base, end) = (header.base_offset, observed.next_offset);
                 return broken(
-                    "7 what the index answers is what a scan finds",
+                    "7 index lookups match a scan",
                     format!("{partition}: a read from {from} begins with the batch {base}..{end}"),
                 );
             }
@@ -242,7 +242,7 @@ impl World {
         check_new(model, report, header, &batch, &at)?;
         report.checked(REJECTED);
         match sent {
-            None => return broken(REJECTED, format!("{at}: nobody sent batch {}", batch.token)),
+            None => return broken(REJECTED, format!("{at}: batch {} was never sent", batch.token)),
             Some(sent) if sent.partition != partition.id => {
                 return broken(
                     REJECTED,
@@ -284,7 +284,7 @@ impl World {
             let answered = model.acked_start;
             return broken(
                 DELETED,
-                format!("{partition} begins at {start}, and {answered} was answered"),
+                format!("{partition} starts at {start}, but {answered} was acknowledged"),
             );
         }
         // Corruption below the deleted offset puts the high watermark below the log start offset.
@@ -321,7 +321,7 @@ fn check_new(
     report.checked(NO_GAPS);
     let end = model.end();
     if header.base_offset != end && !(model.log.is_empty() || header.base_offset == model.start) {
-        return broken(NO_GAPS, format!("{at}: the batch before ends at {end}"));
+        return broken(NO_GAPS, format!("{at}: the previous batch ends at {end}"));
     }
     if header.base_offset < end {
         return broken(NO_GAPS, format!("{at}: offsets up to {end} were assigned before"));
@@ -334,7 +334,7 @@ fn check_new(
     if let Some(other) = model.offsets.get(&placed.token) {
         return broken(
             EXACTLY_ONCE,
-            format!("{at}: batch {} stands at {other} already", placed.token),
+            format!("{at}: batch {} is already at {other}", placed.token),
         );
     }
     if header.has_producer() {
@@ -354,7 +354,7 @@ fn check_new(
 
 fn parse(bytes: &Bytes) -> Result<(BatchHeader, ObservedBatch, usize), String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
-    let batch = bytes.get(..header.size()).ok_or("half a batch")?;
+    let batch = bytes.get(..header.size()).ok_or("a truncated batch")?;
     verify_crc(batch, &header).map_err(|error| error.to_string())?;
     let batch = bytes.slice(..header.size());
     let mut token = None;

@@ -9,10 +9,10 @@ use super::super::model::PartitionModel;
 use super::super::report::{Broken, broken};
 use super::super::world::World;
 
-const NEWEST: &str = "7 the newest record is what a scan finds";
-const EPOCH: &str = "7 a leader epoch ends where a scan finds it";
+const NEWEST: &str = "7 the max-timestamp lookup matches a scan";
+const EPOCH: &str = "7 leader epoch end offsets match a scan";
 const UNDEFINED_EPOCH: (i32, i64) = storage::leader_epochs::UNDEFINED;
-const INDEX: &str = "7 what the index answers is what a scan finds";
+const INDEX: &str = "7 index lookups match a scan";
 
 impl World {
     /// Checks random lookups by offset, timestamp and leader epoch.
@@ -153,7 +153,7 @@ impl World {
             return broken(
                 EPOCH,
                 format!(
-                    "{partition}: epoch {requested} of {latest} is answered {found:?}, a scan finds {floor:?} up to {expected_end}"
+                    "{partition}: epoch {requested} of {latest} returns {found:?}, a scan finds {floor:?} up to {expected_end}"
                 ),
             );
         }

@@ -8,4 +8,4 @@ mod service;
 
 pub(crate) use log::{ACKED_SURVIVES, EXACTLY_ONCE};
 
-pub(crate) const METADATA: &str = "metadata: whole or absent, answered means done";
+pub(crate) const METADATA: &str = "metadata changes are atomic, and durable once acknowledged";

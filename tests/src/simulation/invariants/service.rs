@@ -6,7 +6,7 @@ use super::super::report::{Broken, broken};
 use super::super::start::RESTART;
 use super::super::world::World;
 
-const NO_FALSE_CORRUPTION: &str = "only what was read and is wrong is damage";
+const NO_FALSE_CORRUPTION: &str = "only corrupt data is reported as corrupt";
 const NO_PANIC: &str = "a replica never breaks its own invariants";
 
 impl World {
@@ -47,7 +47,7 @@ impl World {
                     }
                     Some(reason) => self.trace(format!("{partition} is out of service: {reason}")),
                     None if is_fault_free && !partition.is_writable() => {
-                        return broken(RESTART, format!("{partition} takes no batches"));
+                        return broken(RESTART, format!("{partition} is not writable"));
                     }
                     None => {}
                 }

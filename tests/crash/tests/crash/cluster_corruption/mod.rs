@@ -93,7 +93,7 @@ fn run_cases(files: &[File], faults: &[Fault]) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::start(3, short_intervals);
     print_status(&format!(
-        "damage to {files:?}: WEIR_CRASH_SEED={seed}, logs in {}",
+        "corruption of {files:?}: WEIR_CRASH_SEED={seed}, logs in {}",
         cluster.dir().display()
     ));
     let first = random.random_range(0..2);
@@ -133,7 +133,9 @@ impl<'a> Case<'a> {
         let partitions = cluster.describe(victim, &topic).partitions;
         let own = partitions.iter().find(|it| it.replica_nodes[0] == victim);
         let records = Records {
-            index: own.expect("each node is the first of one").partition_index,
+            index: own
+                .expect("each node is the preferred leader of a partition")
+                .partition_index,
             identity: cluster.connect_all().call(|it| it.init_producer_id()).unwrap(),
             topic,
         };
@@ -161,7 +163,7 @@ impl<'a> Case<'a> {
                 matches!(file, File::Journal | File::MetadataLog),
                 "{file:?} keeps a broker from starting"
             );
-            print_status(&format!("{file:?}: it is refused, and the node replaced"));
+            print_status(&format!("{file:?}: startup failed; replacing the node"));
             self.replace_victim();
         }
         self.await_repaired(&pristine);
@@ -203,7 +205,7 @@ impl<'a> Case<'a> {
             }
             for id in self.cluster.running() {
                 let answers = self.records.corrupt_responses(&mut self.cluster.connect(id));
-                assert!(answers.is_empty(), "node {id} has served damage: {answers:?}");
+                assert!(answers.is_empty(), "node {id} served corrupt data: {answers:?}");
             }
             sleep(Duration::from_millis(100));
         }
@@ -212,7 +214,7 @@ impl<'a> Case<'a> {
         let taken = files::batches(&laggards_dir, &self.records.name());
         assert!(
             pristine.starts_with(&taken),
-            "the damage has spread to node {}",
+            "the corruption spread to node {}",
             self.laggard
         );
         self.cluster.start_together(&[self.healthy, self.laggard]);
@@ -228,7 +230,7 @@ impl<'a> Case<'a> {
         options.settings.push((SCRUB_INTERVAL.to_owned(), "300".to_owned()));
         let mut starting = self.cluster.launch(self.victim);
         self.cluster.options(self.victim).settings.pop();
-        let goes_on = self.cluster.wait_until("it starts, or refuses to", || {
+        let goes_on = self.cluster.wait_until("the broker starts or exits", || {
             if let Some(status) = starting.exit_status() {
                 assert!(status.code().is_some_and(|code| code != 0), "{status}");
                 return Ok(false);
@@ -250,15 +252,16 @@ impl<'a> Case<'a> {
 
     fn replace_victim(&mut self) {
         let replace = ["cluster", "replace", &self.victim.to_string()];
-        self.cluster
-            .wait_until("it is given up", || self.cluster.run_cli(self.healthy, &replace));
+        self.cluster.wait_until("`cluster replace` succeeds", || {
+            self.cluster.run_cli(self.healthy, &replace)
+        });
         std::fs::remove_dir_all(&self.cluster.options(self.victim).data_dir).unwrap();
         self.cluster.restart(self.victim);
     }
 
     fn await_repaired(&mut self, pristine: &[u8]) {
         let dirs = [self.healthy, self.laggard, self.victim].map(|id| self.cluster.options(id).data_dir.clone());
-        self.cluster.wait_until("all have the bytes that were written", || {
+        self.cluster.wait_until("all replicas have the original bytes", || {
             let metadata = files::batches(&dirs[0], METADATA);
             for (partition, right) in [(&self.records.name()[..], pristine), (METADATA, &metadata)] {
                 if let Some(dir) = dirs.iter().find(|dir| files::batches(dir, partition) != right) {
@@ -272,16 +275,13 @@ impl<'a> Case<'a> {
             self.victim,
             &["topic", "describe", &self.records.topic, "--output", "json"],
         );
-        assert!(
-            described.unwrap().contains("123456"),
-            "a change of the metadata is lost"
-        );
+        assert!(described.unwrap().contains("123456"), "a metadata change was lost");
     }
 
     /// Waits until the victim is the leader and serves all data correctly.
     fn await_victim_leads(&self) {
         let mut victim = self.cluster.connect(self.victim);
-        self.cluster.wait_until("it leads", || {
+        self.cluster.wait_until("the broker is the leader", || {
             self.records.verify(&mut victim).map_err(|problem| {
                 assert!(problem.is_retriable(), "{problem}");
                 problem.to_string()

@@ -58,7 +58,7 @@ impl Records {
         for (record, due) in fetched.batches.iter().flat_map(|batch| &batch.records).zip(from..) {
             let found = (record.offset, payload::identify(record));
             if found != (due, Ok((0, due as u64))) {
-                return Err(ClientError::Protocol(format!("{found:?} where {due} is due")));
+                return Err(ClientError::Protocol(format!("found {found:?}, expected {due}")));
             }
         }
         Ok(fetched.batches.len())

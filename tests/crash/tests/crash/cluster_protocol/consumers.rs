@@ -27,7 +27,7 @@ fn rack_settings(id: i32) -> Vec<Setting> {
 fn replica_placement_and_fetching_are_rack_aware() {
     let cluster = Cluster::start(4, rack_settings);
     create(&cluster, TOPIC, 8, 2, &[]);
-    let topic = cluster.await_topic(1, TOPIC, "all are led", |topic| {
+    let topic = cluster.await_topic(1, TOPIC, "all partitions have leaders", |topic| {
         let partitions = &topic.partitions;
         partitions.len() == 8 && partitions.iter().all(|it| it.isr_nodes.len() == 2)
     });
@@ -38,10 +38,14 @@ fn replica_placement_and_fetching_are_rack_aware() {
 
     let leader = topic.partitions[0].leader_id.0;
     let replicas = &topic.partitions[0].replica_nodes;
-    let follower = replicas.iter().find(|id| id.0 != leader).expect("there are two").0;
+    let follower = replicas
+        .iter()
+        .find(|id| id.0 != leader)
+        .expect("there are two replicas")
+        .0;
     let rack = |id: i32| if id <= 2 { "a" } else { "b" };
     let mut connection = cluster.connect(leader);
-    cluster.wait_until("it takes batches", || {
+    cluster.wait_until("the leader accepts writes", || {
         let produced = connection.produce(TOPIC, 0, batch(0), Acks::All);
         produced.map_err(|error| error.to_string())
     });
@@ -52,7 +56,7 @@ fn replica_placement_and_fetching_are_rack_aware() {
         assert!(data.records.is_some_and(|records| !records.is_empty()));
     }
     // Retry, because a new topic's replicas are in the ISR before they have contacted the leader.
-    let data = cluster.wait_until("the leader names its follower", || {
+    let data = cluster.wait_until("the leader returns a preferred read replica", || {
         let (data, answer) = fetch(&cluster, leader, 0, rack(follower));
         assert_eq!(data.error_code, 0, "{answer:?}");
         let is_named = data.preferred_read_replica.0 == follower;
@@ -66,7 +70,10 @@ fn replica_placement_and_fetching_are_rack_aware() {
         if data.records.is_some_and(|records| !records.is_empty()) {
             break;
         }
-        assert!(begun.elapsed() < Duration::from_secs(10), "the follower has nothing");
+        assert!(
+            begun.elapsed() < Duration::from_secs(10),
+            "the follower returned no records"
+        );
     }
     // A follower waits at its log end and returns OFFSET_NOT_AVAILABLE beyond it. Only the leader returns
     // OFFSET_OUT_OF_RANGE.
@@ -81,7 +88,7 @@ fn replica_placement_and_fetching_are_rack_aware() {
     let request = DescribeQuorumRequest::default().with_topics(vec![asked]);
     let begun = Instant::now();
     loop {
-        let answer = cluster.connect(2).call(&request).expect("an answer");
+        let answer = cluster.connect(2).call(&request).expect("a response");
         let quorum = &answer.topics[0].partitions[0];
         let members = quorum.current_voters.iter().chain(&quorum.observers);
         let has_all = members
@@ -122,12 +129,14 @@ fn isolated_leader_serves_no_stale_reads() {
         }
         assert!(
             begun.elapsed() < Duration::from_secs(60),
-            "nobody coordinates the group"
+            "the group has no coordinator"
         );
     };
     let mut connection = cluster.connect(coordinator);
     assert_eq!(
-        connection.committed(group, TOPIC, &[0]).expect("it coordinates"),
+        connection
+            .committed(group, TOPIC, &[0])
+            .expect("the broker is the coordinator"),
         std::slice::from_ref(&committed)
     );
     let others = |id: i32| (1..=3).filter(move |other| *other != id);

@@ -21,7 +21,7 @@ fn not_leader_error_includes_leader_hint() {
         let partition = await_in_sync(&cluster, 1, replicas as usize);
         let (leader, id) = (partition.leader_id.0, cluster.describe(1, TOPIC).topic_id);
         for other in (1..=3).filter(|id| *id != leader) {
-            cluster.await_topic(other, TOPIC, "all know the leader", |topic| {
+            cluster.await_topic(other, TOPIC, "all brokers know the leader", |topic| {
                 let first = topic.partitions.first();
                 topic.topic_id == id && first.is_some_and(|known| known.leader_id.0 == leader)
             });
@@ -45,8 +45,8 @@ fn not_leader_error_includes_leader_hint() {
             let missing = produce(&mut cluster.connect(other), 9, 1_000);
             assert_eq!(error_code(&missing), 3, "there is no such partition: {missing:?}");
         }
-        cluster.connect(1).delete_topic(TOPIC).expect("it is there");
-        cluster.await_topic(1, TOPIC, "it is gone", |topic| topic.error_code == 3);
+        cluster.connect(1).delete_topic(TOPIC).expect("the topic exists");
+        cluster.await_topic(1, TOPIC, "the topic is deleted", |topic| topic.error_code == 3);
     }
     cluster.stop();
 }
@@ -64,10 +64,10 @@ fn client_stuck_on_wrong_broker_sees_no_leader_once() {
     for ask in [&producing as &dyn Fn(&mut Connection) -> i16, &fetching] {
         let mut connection = cluster.connect(leader % 3 + 1);
         for named in [leader, -1, leader] {
-            cluster.wait_until("the answer changes", || {
+            cluster.wait_until("the response changes", || {
                 assert_ne!(ask(&mut connection), 0);
                 let all = MetadataRequest::default().with_topics(None);
-                let topics = connection.call(&all).expect("an answer").topics;
+                let topics = connection.call(&all).expect("a response").topics;
                 let mut partitions = topics.iter().flat_map(|it| &it.partitions);
                 let is_named = partitions.any(|it| (it.leader_id.0, it.leader_epoch) == (named, epoch));
                 is_named.then_some(()).ok_or(format!("{topics:?}"))
@@ -90,7 +90,7 @@ fn leaderless_partition_reports_last_leader_epoch() {
     }
     cluster.kill(led.leader_id.0);
     for at in others {
-        cluster.await_topic(at, TOPIC, "nobody leads since the last epoch", |topic| {
+        cluster.await_topic(at, TOPIC, "the partition is leaderless at its last epoch", |topic| {
             let told = &topic.partitions[0];
             told.leader_id.0 == -1 && told.leader_epoch >= led.leader_epoch
         });
@@ -109,11 +109,15 @@ fn elect_leaders_moves_leadership_to_preferred_replica() {
     let first = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;
     let others: Vec<i32> = (1..=3).filter(|id| *id != first).collect();
     cluster.kill(first);
-    cluster.await_topic(others[0], TOPIC, "another leads", |topic| {
+    cluster.await_topic(others[0], TOPIC, "another broker is the leader", |topic| {
         others.contains(&topic.partitions[0].leader_id.0)
     });
     await_in_sync(&cluster, others[0], 2);
-    assert_eq!(elect_leader(&cluster, others[0], PREFERRED), 80, "it is away");
+    assert_eq!(
+        elect_leader(&cluster, others[0], PREFERRED),
+        80,
+        "the preferred replica is down"
+    );
     assert_eq!(elect_leader(&cluster, others[0], UNCLEAN), 84, "there is a leader");
     cluster.restart(first);
     for at in 1..=3 {
@@ -142,7 +146,7 @@ fn isolated_broker_reports_other_brokers_as_leaders() {
     while String::from_utf8_lossy(&status.output().unwrap().stdout).contains("apart-") {
         assert!(
             begun.elapsed() < crash_tests::cluster::MAX_WAIT,
-            "the leaders tell nothing"
+            "the leaders sent no reports"
         );
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -150,7 +154,7 @@ fn isolated_broker_reports_other_brokers_as_leaders() {
     cluster.pause(3);
     // Wait until every replica on broker 1 has lost its leader.
     std::thread::sleep(Duration::from_secs(3));
-    cluster.await_topic(1, "apart", "others may lead", |topic| {
+    cluster.await_topic(1, "apart", "all partitions still list a leader", |topic| {
         topic.partitions.iter().all(|it| it.leader_id.0 > 1)
     });
     cluster.resume(2);
@@ -167,13 +171,13 @@ fn isolated_broker_rotates_through_possible_leaders() {
         let found = cluster.connect(at).find_coordinator("readers");
         let (_, port) = found.map_err(|error| error.to_string())?;
         let is_there = |id: &i32| i32::from(cluster.address(*id).port()) == port;
-        Ok((1..=3).find(is_there).expect("it is one of them"))
+        Ok((1..=3).find(is_there).expect("the port belongs to a broker"))
     };
     cluster.wait_until("there is a coordinator", || coordinator(1));
     cluster.await_healthy();
     let busy = [
         await_leader(&cluster),
-        cluster.wait_until("it stays", || coordinator(1)),
+        cluster.wait_until("the coordinator is still available", || coordinator(1)),
     ];
     let (alone, others): (Vec<i32>, Vec<i32>) = {
         let idle = (1..=3).find(|id| !busy.contains(id));
@@ -195,7 +199,7 @@ fn unreachable_leader_is_learned_through_gossip() {
     let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 3, 1, &[]);
     let metadata = cluster.connect(1).call(&MetadataRequest::default());
-    let witness = metadata.expect("an answer").controller_id.0;
+    let witness = metadata.expect("a response").controller_id.0;
     let (leader, deaf) = (witness % 3 + 1, (witness + 1) % 3 + 1);
     // Restart the leader in a new epoch, with a wrong address for one peer.
     cluster.kill(leader);
@@ -210,7 +214,7 @@ fn unreachable_leader_is_learned_through_gossip() {
         let led = partitions.iter().find(|it| it.leader_id.0 == leader);
         led.map(|it| it.leader_epoch).ok_or(format!("{partitions:?}"))
     };
-    cluster.wait_until("both say the same", || {
+    cluster.wait_until("both brokers report the same epoch", || {
         let epochs = (epoch_at(leader)?, epoch_at(deaf)?);
         (epochs.0 == epochs.1).then_some(()).ok_or(format!("{epochs:?}"))
     });
@@ -220,7 +224,7 @@ fn unreachable_leader_is_learned_through_gossip() {
 fn a_stopped_broker_leaves_the_metadata_before_its_session_expires() {
     let mut cluster = Cluster::start(3, |_| vec![("broker.session.timeout.ms", "600000".to_owned())]);
     let await_brokers = |cluster: &Cluster, expected: &[i32]| {
-        cluster.wait_until("Metadata lists the brokers that run", || {
+        cluster.wait_until("Metadata lists the running brokers", || {
             let request = MetadataRequest::default().with_topics(None);
             let brokers = cluster.connect(1).call(&request).unwrap().brokers;
             let ids: BTreeSet<_> = brokers.iter().map(|broker| broker.node_id.0).collect();

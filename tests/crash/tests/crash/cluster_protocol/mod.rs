@@ -79,7 +79,7 @@ fn produce(connection: &mut Connection, partition: i32, timeout_ms: i32) -> prod
         .with_acks(-1)
         .with_timeout_ms(timeout_ms)
         .with_topic_data(vec![topic]);
-    connection.call(&request).expect("an answer")
+    connection.call(&request).expect("a response")
 }
 
 fn error_code(answer: &produce_response::ProduceResponse) -> i16 {
@@ -94,7 +94,7 @@ fn fetch(
     rack: &str,
 ) -> (fetch_response::PartitionData, fetch_response::FetchResponse) {
     // A broker serves a new topic's first partitions before it has opened the others, and lists the topic only after that.
-    let topic = cluster.await_topic(at, TOPIC, "it is listed", |topic| !topic.topic_id.is_nil());
+    let topic = cluster.await_topic(at, TOPIC, "the topic is listed", |topic| !topic.topic_id.is_nil());
     fetch_by_topic_id(&mut cluster.connect(at), topic.topic_id, offset, rack)
 }
 
@@ -120,7 +120,7 @@ fn fetch_by_topic_id(
         .with_rack_id(str_bytes(rack))
         .with_topics(vec![topic]);
     connection.use_version(ApiKey::Fetch, 17);
-    let answer = connection.call(&request).expect("an answer");
+    let answer = connection.call(&request).expect("a response");
     (answer.responses[0].partitions[0].clone(), answer)
 }
 
@@ -132,6 +132,6 @@ fn elect_leader(cluster: &Cluster, at: i32, election_type: i8) -> i16 {
         .with_election_type(election_type)
         .with_topic_partitions(Some(vec![topic]))
         .with_timeout_ms(30_000);
-    let answer = cluster.connect(at).call(&request).expect("an answer");
+    let answer = cluster.connect(at).call(&request).expect("a response");
     answer.replica_election_results[0].partition_result[0].error_code
 }

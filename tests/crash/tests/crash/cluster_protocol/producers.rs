@@ -27,7 +27,7 @@ fn set_topic_config(cluster: &Cluster, at: i32, setting: &str, value: &str) {
         .with_resource_name(str_bytes(TOPIC))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]);
-    let answer = cluster.connect(at).call(&request).expect("an answer");
+    let answer = cluster.connect(at).call(&request).expect("a response");
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
@@ -45,7 +45,12 @@ fn acks_all_enforces_min_insync_replicas() {
     cluster.pause(away);
     let answer = produce(&mut connection, 0, 30_000);
     assert_eq!(error_code(&answer), 20, "{answer:?}");
-    assert_eq!(connection.list_offset(TOPIC, 0, LATEST).expect("it is led"), 2);
+    assert_eq!(
+        connection
+            .list_offset(TOPIC, 0, LATEST)
+            .expect("the partition has a leader"),
+        2
+    );
     cluster.resume(away);
     await_in_sync(&cluster, leader, 3);
     assert_eq!(error_code(&produce(&mut connection, 0, 10_000)), 0);
@@ -54,15 +59,21 @@ fn acks_all_enforces_min_insync_replicas() {
     await_in_sync(&cluster, leader, 2);
     assert_eq!(error_code(&produce(&mut connection, 0, 10_000)), 19);
     assert_eq!(
-        connection.list_offset(TOPIC, 0, LATEST).expect("it is led"),
+        connection
+            .list_offset(TOPIC, 0, LATEST)
+            .expect("the partition has a leader"),
         3,
         "nothing was appended"
     );
     connection
         .produce(TOPIC, 0, batch(1), Acks::Leader)
-        .expect("who asks for less is served");
+        .expect("acks=1 still succeeds");
     set_topic_config(&cluster, leader, "min.insync.replicas", "2");
-    assert_eq!(error_code(&produce(&mut connection, 0, 10_000)), 0, "it acts at once");
+    assert_eq!(
+        error_code(&produce(&mut connection, 0, 10_000)),
+        0,
+        "the setting applies immediately"
+    );
     cluster.restart(away);
     await_in_sync(&cluster, leader, 3);
     cluster.stop();
@@ -83,7 +94,7 @@ fn new_leader_detects_duplicate_older_than_last_five_batches() {
             Codec::None,
             TIMESTAMP,
         );
-        cluster.wait_until("a leader answers", || {
+        cluster.wait_until("a leader responds", || {
             let mut told = cluster.running().into_iter().map(|id| {
                 match cluster.connect(id).produce(TOPIC, 0, batch.clone(), Acks::All) {
                     Ok(offset) => Some(Ok(offset)),
@@ -93,7 +104,7 @@ fn new_leader_detects_duplicate_older_than_last_five_batches() {
                     Err(_) => None,
                 }
             });
-            told.find_map(|told| told).ok_or_else(|| "none leads".to_owned())
+            told.find_map(|told| told).ok_or_else(|| "no leader".to_owned())
         })
     };
     // Start at sequence 1, as if the producer's first batch had been lost in transit.
@@ -130,7 +141,7 @@ fn sequence_gap_caused_by_failover_gets_retriable_error() {
             Err(other) => panic!("{other}"),
         }
     };
-    cluster.wait_until("it takes batches", || send(0).map_err(|code| code.to_string()));
+    cluster.wait_until("the leader accepts writes", || send(0).map_err(|code| code.to_string()));
 
     // Only the leader receives the next batch. The other brokers then elect a leader without it.
     let others: Vec<i32> = (1..=3).filter(|id| *id != leader).collect();
@@ -139,15 +150,15 @@ fn sequence_gap_caused_by_failover_gets_retriable_error() {
     others.iter().for_each(|id| cluster.kill(*id));
     cluster.pause(leader);
     cluster.start_together(&others);
-    cluster.wait_until("another takes batches", || {
+    cluster.wait_until("a new leader accepts writes", || {
         let take = |id: &i32| cluster.connect(*id).produce(TOPIC, 0, batch(9), Acks::All).ok();
-        others.iter().find_map(take).ok_or("none leads".to_owned())
+        others.iter().find_map(take).ok_or("no leader".to_owned())
     });
     cluster.resume(leader);
     give_lead(&cluster);
 
     assert!(matches!(send(2), Err(6 | 19)));
-    let mut offset = |it| cluster.wait_until("it is taken", || send(it).map_err(|code| code.to_string()));
+    let mut offset = |it| cluster.wait_until("the batch is accepted", || send(it).map_err(|code| code.to_string()));
     assert_eq!(offset(1) + 1, offset(2));
     cluster.stop();
 }

@@ -146,7 +146,7 @@ impl Client {
             .and_then(|text| text.strip_suffix('}'));
         number
             .and_then(|number| number.parse().ok())
-            .ok_or_else(|| io::Error::other(format!("no number: {text}")))
+            .ok_or_else(|| io::Error::other(format!("not a number: {text}")))
     }
 
     /// Increments a counter and returns its new value.
@@ -213,7 +213,7 @@ fn read(addresses: &Addresses, rows: &[(Protocol, String, Row)], stop: &AtomicBo
         let sent = row.sent.load(Ordering::SeqCst);
         assert!(
             (before..=sent).contains(&found),
-            "{key} is {found} over {protocol:?}: {before} was answered before, {sent} sent by now"
+            "{key} is {found} over {protocol:?}: {before} acknowledged before the read, {sent} sent"
         );
         reads += 1;
     }
@@ -294,7 +294,7 @@ fn table_reads_and_writes_stay_consistent_across_leader_kills() {
         });
         for _ in 0..kills {
             sleep(Duration::from_millis(1_000));
-            let leader = wait_for("nobody leads", || leader(addresses, TABLE));
+            let leader = wait_for("no leader", || leader(addresses, TABLE));
             cluster.kill(leader);
             sleep(Duration::from_millis(1_000));
             cluster.restart(leader);
@@ -316,7 +316,7 @@ fn table_reads_and_writes_stay_consistent_across_leader_kills() {
                 let found = Client::open(address).unwrap().get(protocol, key).unwrap();
                 assert!(
                     (answered..=sent).contains(&found),
-                    "{key} is {found} at node {place}: {answered} was answered, {sent} sent"
+                    "{key} is {found} at node {place}: {answered} acknowledged, {sent} sent"
                 );
             }
         }
@@ -329,14 +329,14 @@ fn table_reads_and_writes_stay_consistent_across_leader_kills() {
                 .unwrap();
             assert!(
                 (*answered..=answered + in_doubt).contains(&sum),
-                "{protocol:?} has counted {sum} at node {place}: {answered} were answered, {in_doubt} are in doubt"
+                "{protocol:?} counted {sum} at node {place}: {answered} acknowledged, {in_doubt} in doubt"
             );
         }
     }
     print_status(&format!(
-        "{kills} kills, {reads} reads, counts and those in doubt {counts:?}; the longest times without an answer {slowest}"
+        "{kills} kills, {reads} reads, acknowledged and in-doubt counts {counts:?}; longest stalls {slowest}"
     ));
-    assert!(reads > 20, "hardly anything was read: {reads}");
+    assert!(reads > 20, "too few reads: {reads}");
     cluster.stop();
 }
 
@@ -474,7 +474,7 @@ fn redis_works_on_nodes_without_replica_or_leadership() {
         // A stuck command would take the 30 s timeout.
         assert!(
             begun.elapsed() < Duration::from_secs(25),
-            "node {node} waits for what never comes"
+            "node {node} blocked until the timeout"
         );
     }
     cluster.stop();
@@ -485,13 +485,13 @@ fn a_read_forwarded_to_a_frozen_leader_is_retried_at_its_successor() {
     let cluster = Cluster::start(4, without_rebalancing);
     let configs = [("cleanup.policy", "compact"), ("kv.enable", "true")];
     create_topic(cluster.any_addr(), TABLE, (1, 3), &configs);
-    let topic = cluster.await_topic(1, TABLE, "it is created", |topic| !topic.partitions.is_empty());
+    let topic = cluster.await_topic(1, TABLE, "the table is created", |topic| !topic.partitions.is_empty());
     let replicas = &topic.partitions[0].replica_nodes;
     let outsider = (1..=4).find(|id| !replicas.iter().any(|it| it.0 == *id)).unwrap();
     let mut client = Client::open(cluster.address(outsider)).unwrap();
     client.put(Protocol::Http, "a", 1).unwrap();
 
-    let topic = cluster.await_topic(outsider, TABLE, "it has a leader", |topic| {
+    let topic = cluster.await_topic(outsider, TABLE, "the partition has a leader", |topic| {
         topic.partitions.first().is_some_and(|it| it.leader_id.0 > 0)
     });
     let frozen = topic.partitions[0].leader_id.0;

@@ -16,7 +16,7 @@ const BYTES_TABLE: [(&str, &str); 3] = [
 fn redis_commands_do_not_block_on_frozen_node() {
     let cluster = Cluster::start(3, without_rebalancing);
     create_topic(cluster.any_addr(), "redis", (1, 3), &BYTES_TABLE);
-    cluster.await_topic(1, "redis", "it is created", |topic| !topic.partitions.is_empty());
+    cluster.await_topic(1, "redis", "the table is created", |topic| !topic.partitions.is_empty());
     Client::open(cluster.any_addr())
         .unwrap()
         .redis(&["SET", "a", "1"])

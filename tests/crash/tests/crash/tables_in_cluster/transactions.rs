@@ -111,7 +111,7 @@ fn audit(addresses: &Addresses) -> io::Result<()> {
         let count = Client::open_any(addresses)?.get_counter(bank, "days")?;
         assert!(
             count >= before,
-            "{bank} has counted {count} days, after another had {before}"
+            "the day counter of {bank} went back from {before} to {count}"
         );
         before = count;
     }
@@ -131,7 +131,7 @@ fn transfers_stay_atomic_across_leader_and_coordinator_kills() {
     let go_on = || {
         for count in answered.iter().chain([audits]) {
             let enough = count.load(Ordering::Relaxed) + 5;
-            wait_for("transactions do not go on", || {
+            wait_for("transactions make no progress", || {
                 (count.load(Ordering::Relaxed) >= enough).then_some(())
             });
         }
@@ -157,7 +157,7 @@ fn transfers_stay_atomic_across_leader_and_coordinator_kills() {
             go_on();
             sleep(Duration::from_millis(rand::rng().random_range(0..1_000)));
             let topic = if kill % 2 == 0 { COMMIT_LOG } else { BANKS[kill % 3] };
-            let leader = wait_for("nobody leads", || leader(addresses, topic));
+            let leader = wait_for("no leader", || leader(addresses, topic));
             cluster.kill(leader);
             go_on();
             cluster.restart(leader);

@@ -14,11 +14,11 @@ use weir_coordinator::share::queue::{AcknowledgeType, Acknowledgement, Acquired}
 use super::{DELIVERY_LIMIT, LOCK_MS};
 use crate::simulation::Broken;
 
-const ONE_HOLDER: &str = "a record has one holder within its lock";
-const NO_REDELIVERY: &str = "a record that was settled without an error does not come again";
-const DELIVERY_COUNT: &str = "a record's deliveries are counted, up to their limit";
-const READ_COMMITTED: &str = "who reads what is committed gets no record that is aborted or open";
-const NONE_LOST: &str = "each record is accepted, rejected, or has used up its deliveries";
+const ONE_HOLDER: &str = "a locked record has one owner";
+const NO_REDELIVERY: &str = "a successfully settled record is not redelivered";
+const DELIVERY_COUNT: &str = "delivery counts increase up to the limit";
+const READ_COMMITTED: &str = "read_committed delivers no aborted or uncommitted record";
+const NONE_LOST: &str = "each record is accepted, rejected, or reaches the delivery limit";
 
 /// Partition index and leader epoch.
 pub(super) type Leadership = (i32, i32);
@@ -144,7 +144,7 @@ impl Deliveries {
             std::str::from_utf8(header.value.as_ref()?).ok()?.parse().ok()
         };
         let record = number("__dlq.errors.partition").zip(number("__dlq.errors.offset"));
-        let (index, offset) = record.expect("a letter names its record");
+        let (index, offset) = record.expect("a dead letter identifies its record");
         self.states.entry((index as i32, offset)).or_default().has_dead_letter = true;
     }
 

@@ -87,10 +87,10 @@ impl Handler<'_> {
         ) = (self.stage, self.broker(), request);
         let applied = manager::acknowledge(&*broker, &key(*index), member, acks, &broker.share_rules(GROUP));
         let save = applied
-            .inspect_err(|_| stage.count("verdicts that were refused"))
+            .inspect_err(|_| stage.count("share acknowledgements rejected"))
             .ok()??;
         let lead = (*index, save.0.leader_epoch);
-        stage.trace(format!("{lead:?} takes {acks:?} of {member}"));
+        stage.trace(format!("{lead:?} accepts {acks:?} from {member}"));
         if stage.fault_chance(1) && stage.percent(50) {
             stage
                 .to_depose
@@ -109,9 +109,9 @@ impl Handler<'_> {
             Poll::Pending => None,
         };
         if self.stage.within(SAVE_TIMEOUT_MS, poll).await != Some(Ok(())) {
-            return self.stage.count("verdicts that were not saved in time");
+            return self.stage.count("share acknowledgements not persisted in time");
         }
-        self.stage.count("verdicts that were saved");
+        self.stage.count("share acknowledgements persisted");
         let lead = (request.index, partition.leader_epoch);
         for ack in &request.acks {
             self.stage

@@ -49,7 +49,7 @@ pub(super) struct Queues {
 
 impl Queues {
     pub(super) fn state(&self) -> String {
-        format!("{} writers are at work", self.active_writers)
+        format!("{} writers are active", self.active_writers)
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) fn start(stage: &Rc<Stage>) {
 /// Records the dead letters that were committed since the last call.
 pub(super) fn collect_dead_letters(stage: &Stage) {
     for batch in stage.dead_letters.take() {
-        for letter in records_in(batch).expect("it was just made") {
+        for letter in records_in(batch).expect("just created") {
             stage.count("dead letters");
             stage.ledger.borrow_mut().queues.deliveries.add_dead_letter(&letter);
         }
@@ -123,7 +123,7 @@ impl Protocol for Share {
             .with_member_id(beat.member.to_string().into())
             .with_member_epoch(beat.epoch)
             .with_subscribed_topic_names(beat.subscription.as_ref().map(names));
-        let checked = CheckedShareHeartbeat::new(&request, CLIENT).expect("it makes sense");
+        let checked = CheckedShareHeartbeat::new(&request, CLIENT).expect("the heartbeat is valid");
         coordinator.call_for(GROUP, |shard, token, now| {
             shard.share_group_heartbeat(token, &checked, now)
         })
@@ -131,7 +131,7 @@ impl Protocol for Share {
 
     fn parse_response(&self, response: Response) -> Result<HeartbeatReply, ResponseError> {
         let Response::ShareGroupHeartbeat(response) = response else {
-            unreachable!("a heartbeat is answered as one");
+            unreachable!("expected a heartbeat response");
         };
         result_of(response.error_code)?;
         let assigned = response.assignment.map(|assignment| {
@@ -158,7 +158,7 @@ impl World {
     /// Stops the writers, then checks that every record was accepted or rejected, or reached the delivery limit.
     pub(super) fn drain_queues(&mut self, stage: &Rc<Stage>) -> Result<(), Broken> {
         stage.ledger.borrow_mut().queues.is_draining = true;
-        self.wait_until("a queue hangs", |world| {
+        self.wait_until("a share group is stuck", |world| {
             stage.ledger.borrow().queues.active_writers == 0 && (0..QUEUE.1).all(|index| world.is_drained(index))
         })?;
         for (_, partition) in self.healthy_replicas() {
@@ -189,11 +189,13 @@ impl World {
         let start = starts.fold(replica.start_offset(), i64::max);
         let (reader, mut next, mut records) = (replica.reader(), start, Vec::new());
         while next < reader.high_watermark().offset
-            && let Some(slice) = reader.read(next, reader.high_watermark(), 1).expect("its disk is well")
+            && let Some(slice) = reader
+                .read(next, reader.high_watermark(), 1)
+                .expect("the disk is healthy")
         {
-            let batch = Bytes::from(slice.read().expect("its disk is well"));
+            let batch = Bytes::from(slice.read().expect("the disk is healthy"));
             next = BatchHeader::parse(&batch).expect("a batch").next_offset();
-            records.extend(records_in(batch).expect("it is sound"));
+            records.extend(records_in(batch).expect("the data is valid"));
         }
         records.retain(|record| record.offset >= start);
         records

@@ -119,7 +119,7 @@ impl Worker {
         for offset in fetched.acquired.into_iter().flat_map(|lot| lot.offsets) {
             let record = records.iter().find(|record| record.offset == offset);
             if let Some(record) = record {
-                stage.count("records that were delivered to a share group");
+                stage.count("records delivered to a share group");
                 stage.check(|ledger| ledger.queues.deliveries.check_isolation(record));
             }
             let verdict = match record {

@@ -43,7 +43,7 @@ impl World {
                     let found = response.topics[0].partitions[0].committed_offset;
                     self.report.checked(IN_USE);
                     if which == 0 && found.max(0) < floor {
-                        return broken(IN_USE, format!("{} shows {found} after {floor}", name(which)));
+                        return broken(IN_USE, format!("{} returns {found} after {floor}", name(which)));
                     }
                 }
                 Err(TryRecvError::Empty) => group.fetches.push((floor, answer)),
@@ -90,7 +90,7 @@ impl World {
                 Ok(Response::SyncGroup(response)) => match ResponseError::try_from_code(response.error_code) {
                     None => {
                         member.phase = MemberPhase::Stable;
-                        self.report.outcome("SyncGroups answered");
+                        self.report.outcome("SyncGroups acknowledged");
                         group.generation = group.generation.max(member.generation);
                         let (id, generation) = (member.id.clone(), member.generation);
                         // The group is not stable if another member has joined or left in the meantime.
@@ -165,7 +165,7 @@ impl World {
                 match self.heartbeat_result(which, index, &id, generation) {
                     Some(0) | None => {}
                     Some(error) => {
-                        return broken(DURABLE, format!("{id} of generation {generation} is answered {error}"));
+                        return broken(DURABLE, format!("{id} of generation {generation} gets {error}"));
                     }
                 }
             }
