@@ -8,9 +8,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::assignor::{AssignorMember, SubtopologySpec, assign};
-use super::member::{CurrentAssignment, Role, Task, Tasks};
+use super::member::{CurrentAssignment, Profile, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsRecordKey, Value};
 use super::topology::Topology;
+use super::{StreamsGroup, reconcile};
 use crate::group::assigned::epochs::MemberState;
 
 fn run_assignor(members: &[(String, Tasks)], work: &[SubtopologySpec], replicas: usize) -> Vec<Tasks> {
@@ -104,6 +105,30 @@ fn tasks_of_departed_process_move_to_their_standbys() {
         targets.iter().map(partitions).collect::<Vec<_>>(),
         [[0, 1, 5], [2, 3, 4]]
     );
+}
+
+#[test]
+fn standby_waits_while_another_thread_of_its_process_owns_the_task() {
+    for (process, expected) in [("one", MemberState::Waiting), ("two", MemberState::Stable)] {
+        let mut group = StreamsGroup::new("g".into(), &Default::default());
+        for (member, process) in [("a", "one"), ("b", process)] {
+            group.store_profile(
+                &member.into(),
+                Profile {
+                    process_id: process.into(),
+                    ..Profile::default()
+                },
+            );
+        }
+        let active = CurrentAssignment {
+            assigned: [(task(Role::Active, 0, 0), 1)].into(),
+            ..CurrentAssignment::default()
+        };
+        group.set_current("a", active);
+        group.set_target("b", [task(Role::Standby, 0, 0)].into());
+        let next = reconcile::next_assignment(&group, group.member("b").unwrap(), None).unwrap();
+        assert_eq!((next.state, next.assigned.is_empty()), (expected, process == "one"));
+    }
 }
 
 #[test]

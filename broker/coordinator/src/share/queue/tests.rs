@@ -159,6 +159,16 @@ fn renewed_lock_expires_later() {
 }
 
 #[test]
+fn new_leader_redelivers_acquired_records_but_not_accepted_ones() {
+    let (rules, log) = (Rules::default(), &batches_of_ten()[..1]);
+    let mut queue = queue(&rules);
+    fetch(&mut queue, log, &request("a", 10, false), &rules, 0);
+    ack(&mut queue, "a", &[(4..10, AcknowledgeType::Accept)], &rules).unwrap();
+    let mut next = Queue::new(&queue.unsaved().unwrap().1, 2, 0, &rules);
+    assert_eq!(fetch(&mut next, log, &request("b", 10, false), &rules, 0), [(0, 4, 1)]);
+}
+
+#[test]
 fn no_delivery_before_start_offset_is_saved() {
     let rules = Rules::default();
     let mut queue = Queue::new(&Stored::initialized(1, -1), 1, 40, &rules);

@@ -11,10 +11,12 @@ use kafka_protocol::messages::{
     ApiKey, IncrementalAlterConfigsRequest, ReadShareGroupStateSummaryRequest, ShareFetchRequest, ShareFetchResponse,
 };
 use node::{Commit, Committed};
+use storage::compression::Codec;
 use storage::disk::simulated::{CrashOptions, Keep};
-use storage::record_batch::{ProducedBatch, Record, Records, skipping};
+use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, ProducedBatch, Record, Records, skipping};
 use weir_coordinator::service::share::{manager, persister};
 use weir_coordinator::share::Key;
+use weir_coordinator::share::queue::{AcknowledgeType, Acknowledgement};
 use weir_coordinator::share::state::{StateRequest, Stored};
 use weir_network::connection::{ConnectionInfo, Outcome};
 
@@ -221,6 +223,47 @@ async fn offsets_skipped_by_a_table_are_not_delivered() {
     node.append(&partition, &ProducedBatch::new(header, bytes)).unwrap();
     env.produce("first").await;
     assert_eq!(env.acquire(&mut consumer("one"), 10).await, [(5_000_000, 1)]);
+}
+
+#[tokio::test]
+async fn read_committed_stops_at_an_open_transaction() {
+    let env = Fixture::new(1, 0).await;
+    assert_eq!(env.configure("share.isolation.level", "read_committed").await, 0);
+    let node = &env.node.context.node;
+    let mut builder = BatchBuilder::new(Codec::None).producer(7, 0, 0).transactional();
+    let bytes = builder.push(node.clock().wall_ms(), None, Some(b"open"), &[]).build();
+    let mut open = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+    open.admitted = Admitted::Unchecked;
+    node.append(&node.topics().partition("jobs", 0).unwrap(), &open)
+        .unwrap();
+    env.produce("later").await;
+    assert_eq!(env.acquire(&mut consumer("one"), 9).await, [(0, 1)]);
+}
+
+#[tokio::test]
+async fn acknowledgement_is_not_confirmed_while_saves_fail() {
+    let (env, mut one) = (Fixture::new(1, 0).await, consumer("one"));
+    env.acquire(&mut one, 9).await;
+    let context = &*env.node.context;
+    context.coordinators.stop();
+    let accept = Acknowledgement {
+        offsets: 0..1,
+        verdict: AcknowledgeType::Accept,
+    };
+    let pending = manager::acknowledge(context, &env.key, one.id, &[accept], &Default::default());
+    let (share, version) = pending.unwrap().unwrap();
+    let saved = tokio::time::timeout(Duration::from_millis(50), share.until_saved(version)).await;
+    assert!(saved.is_err(), "{saved:?}");
+}
+
+#[tokio::test]
+async fn record_is_not_archived_while_its_dead_letter_fails() {
+    let (env, mut one) = (Fixture::new(1, 0).await, consumer("one"));
+    assert_eq!(env.configure("errors.deadletterqueue.topic.name", "missing").await, 0);
+    env.acquire(&mut one, 9).await;
+    assert_eq!(env.ack(&mut one, &[REJECT]).await, 0);
+    let archived = tokio::time::timeout(Duration::from_millis(100), env.await_start_offset(1)).await;
+    assert!(archived.is_err());
 }
 
 #[tokio::test]

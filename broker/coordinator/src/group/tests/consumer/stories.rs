@@ -134,6 +134,51 @@ fn revocation_timeout_applies_after_restart() {
 }
 
 #[test]
+fn partition_moves_only_after_its_owner_reports_the_revocation() {
+    let mut rig = Rig::new();
+    rig.send(&join_request("a", &["t"]));
+    assert_eq!(assignment(&rig.send(&join_request("b", &["t"]))), Some(Vec::new()));
+    for request in [
+        heartbeat("a", 2),
+        heartbeat("a", 2),
+        heartbeat_owning("a", 2, &rig.partitions(0..4)),
+    ] {
+        assert_eq!(rig.send(&request).member_epoch, 2);
+        assert_eq!(assignment(&rig.send(&heartbeat("b", 3))), None);
+    }
+    rig.send(&heartbeat_owning("a", 2, &rig.partitions(0..2)));
+    assert_eq!(assignment(&rig.send(&heartbeat("b", 3))), Some(rig.partitions(2..4)));
+}
+
+#[test]
+fn old_epoch_commits_only_partitions_owned_since_then() {
+    let mut rig = Rig::new();
+    rig.send(&join_request("a", &["t"]));
+    rig.topics.grow("t", 1);
+    assert_eq!(rig.send(&heartbeat("a", 2)).member_epoch, 3);
+    for (partition, error) in [(0, 0), (4, code(ResponseError::StaleMemberEpoch))] {
+        let mut request = Harness::commit_request("a", 2, &[("t", partition, 1)]);
+        request.topics[0].topic_id = rig.topic;
+        let token = rig.harness.send_commit(&request);
+        assert_eq!(rig.harness.commit_error(token), error);
+    }
+}
+
+#[test]
+fn member_is_restored_from_checkpoint_and_expires() {
+    let mut rig = Rig::new();
+    rig.send(&join_request("a", &["t"]));
+    let Harness { shard, now, .. } = &mut rig.harness;
+    let (before, checkpoint) = (describe(shard), shard.checkpoint());
+    shard.unload(*now);
+    shard.restore(&checkpoint).unwrap();
+    shard.load_finished(*now);
+    assert_eq!(describe(shard), before);
+    rig.harness.advance(45_000);
+    assert_eq!(rig.members(), [""; 0]);
+}
+
+#[test]
 fn regex_subscription_refreshes_at_most_every_ten_seconds() {
     let mut rig = Rig::new();
     let joined = rig.send(&join_request("a", &[]).with_subscribed_topic_regex(Some(text("t.*"))));

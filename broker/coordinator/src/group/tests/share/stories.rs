@@ -173,6 +173,24 @@ fn interrupted_deletion_finishes_before_reinitialization() {
 }
 
 #[test]
+fn interrupted_deletion_resumes_without_any_request() {
+    let mut rig = Rig::stable();
+    rig.send(&heartbeat("a", -1));
+    rig.call(|shard, token, now| shard.delete_share_group_offsets(token, &delete_request("t"), now));
+    rig.restart();
+    rig.harness.advance(250);
+    assert_eq!(rig.execute_order(&[]), [0, 1].map(|index| (index, StateChange::Delete)));
+}
+
+#[test]
+fn partition_is_not_assigned_while_its_state_is_initializing() {
+    let mut rig = Rig::with(|_| {});
+    rig.send(&subscribe("a", 0, &["t"]));
+    rig.harness.advance(1_000);
+    assert_eq!(assignment(&rig.send(&subscribe("b", 0, &["t"]))), Some(vec![]));
+}
+
+#[test]
 fn group_is_deleted_only_after_its_share_state() {
     let mut rig = Rig::stable();
     rig.send(&heartbeat("a", -1));

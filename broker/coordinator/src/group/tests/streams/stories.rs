@@ -138,6 +138,31 @@ fn revocation_timeout_applies_after_restart() {
 }
 
 #[test]
+fn task_moves_only_after_its_owner_reports_the_revocation() {
+    let mut rig = Rig::ready();
+    rig.send(&join_request("a", "one"));
+    assert_eq!(counts(&rig.send(&join_request("b", "two"))), Some([0, 0]));
+    // A heartbeat that omits the owned tasks acknowledges nothing.
+    rig.send(&heartbeat("a", 2));
+    let revoking = rig.send(&heartbeat("a", 2));
+    assert_eq!(counts(&rig.send(&heartbeat("b", 3))), None);
+    rig.confirm(&revoking);
+    assert_eq!(counts(&rig.send(&heartbeat("b", 3))), Some([2, 0]));
+}
+
+#[test]
+fn old_epoch_commits_only_tasks_owned_since_then() {
+    let mut rig = Rig::ready();
+    rig.send(&join_request("a", "one"));
+    rig.set("streams.num.standby.replicas", "1");
+    assert_eq!(rig.send(&heartbeat("a", 2)).member_epoch, 3);
+    for (epoch, error) in [(2, 0), (1, code(ResponseError::StaleMemberEpoch))] {
+        let token = rig.harness.commit_offset("a", epoch, "lines", 1);
+        assert_eq!(rig.harness.commit_error(token), error);
+    }
+}
+
+#[test]
 fn members_receive_endpoint_to_partition_mapping() {
     let mut rig = Rig::ready();
     let with_endpoint = |member: &str, port| StreamsGroupHeartbeatRequest {
