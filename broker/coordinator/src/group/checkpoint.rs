@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use storage::planted::Bug;
-
 use super::shard::Shard;
 use super::{records, txn_offsets};
 use crate::machine::checkpoint::{self, CheckpointError};
@@ -17,11 +15,7 @@ impl Shard {
             if let Some(value) = &group.stored_metadata {
                 checkpoint.put(-1, &records::metadata_key(&group.id), value);
             }
-            for (part, value) in group
-                .stored
-                .iter()
-                .filter(|_| !Bug::MembersNotInCheckpoint.is_planted())
-            {
+            for (part, value) in &group.stored {
                 checkpoint.put(-1, &part.encode_key(&group.id), value);
             }
             for (topic, partition, offset) in group.offsets.iter() {

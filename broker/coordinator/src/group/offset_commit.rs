@@ -15,7 +15,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::appends::{Change, Completion, TransactionalAppend, Waiter};
@@ -49,12 +48,7 @@ impl Shard {
             return self.runtime.respond(token, Response::OffsetCommit(response));
         }
         self.runtime.counters.offset_commits += changes.len() as u64;
-        let waiters = if Bug::OffsetCommitAnsweredEarly.is_planted() {
-            self.runtime.respond(token, Response::OffsetCommit(response));
-            Vec::new()
-        } else {
-            vec![Waiter::OffsetCommit { token, response }]
-        };
+        let waiters = vec![Waiter::OffsetCommit { token, response }];
         let append = self.runtime.append(changes, Completion::Nothing, waiters);
         self.get_or_create_group(&request.group_id).offsets_append = Some(append);
     }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
-use storage::planted::Bug;
 
 use super::appends::{AppendId, Change, Completion, Waiter};
 use super::classic::{ClassicGroup, rebalance};
@@ -57,7 +56,6 @@ impl Group {
     pub(crate) fn respond_after_commit(&self, token: Token, response: Response, runtime: &mut Runtime) {
         match self.records_append.and_then(|id| runtime.appends.get_mut(id)) {
             None => runtime.respond(token, response),
-            Some(_) if Bug::MemberToldEarly.is_planted() => runtime.respond(token, response),
             Some(append) if append.timer.is_some() => append.waiters.push(Waiter::Stored { token, response }),
             Some(_) => runtime.respond(token, failure_response(response, ResponseError::RequestTimedOut)),
         }

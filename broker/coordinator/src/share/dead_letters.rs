@@ -56,7 +56,7 @@ pub fn write(
         if batch.size() > options.max_bytes {
             break;
         }
-        let is_deleted = offset < read::log_start(partition);
+        let is_deleted = offset < partition.log_start_offset();
         if offset >= read_to && !is_deleted {
             let Some((read, next)) = read_batch((node, partition), offset, options, waker)? else {
                 if end == i64::MIN {

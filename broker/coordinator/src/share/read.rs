@@ -8,7 +8,6 @@ use std::task::Waker;
 
 use storage::disk::read_exact_at;
 use storage::log::{Fetched, LogError, LogPosition};
-use storage::planted::{Bug, Defect};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use storage::txn_index::Aborted;
 use weir_wire::Part;
@@ -77,14 +76,6 @@ impl Found {
     }
 }
 
-/// The first offset that a queue can deliver, from either tier.
-pub(crate) fn log_start(partition: &Partition) -> i64 {
-    match Defect::RemoteRecordsSkippedByQueue.is_planted() {
-        true => partition.start_offset(),
-        false => partition.log_start_offset(),
-    }
-}
-
 /// Wraps [`Node::fetch_tiered`]. While a failed download is retried, keeps returning its error, so that the result does
 /// not flap.
 pub(super) fn fetch(
@@ -132,12 +123,7 @@ pub fn find(
     max_bytes: u64,
     waker: &Waker,
 ) -> Result<Found, ReadError> {
-    let visible = Visible::of(partition.reader());
-    let limit = if Bug::OpenRecordShared.is_planted() {
-        visible.committed
-    } else {
-        visible.end(isolation)
-    };
+    let limit = Visible::of(partition.reader()).end(isolation);
     let mut search = BatchCollector {
         found: Found::default(),
         wanted: wanted.start..wanted.end.min(limit.offset),
@@ -234,9 +220,7 @@ impl BatchCollector {
         let (producer, base) = (header.producer_id, header.base_offset);
         let next_abort = aborted.range((producer, base)..=(producer, i64::MAX)).next();
         let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
-        let is_aborted = is_data
-            && !Bug::AbortedRecordShared.is_planted()
-            && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
+        let is_aborted = is_data && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
         self.found.batches.push(Batch {
             offsets: base..header.next_offset(),
             // A batch that only skips offsets counts as aborted; otherwise millions of empty offsets could be delivered

@@ -2,7 +2,6 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
-use storage::planted::Bug;
 
 use super::group::ConsumerGroup;
 
@@ -18,6 +17,6 @@ pub(crate) fn check_commit(
         let partition = (topic.topic_id, partition);
         let since = current.assigned.assigned_epoch(partition);
         let since = since.or_else(|| current.revoking.assigned_epoch(partition));
-        since.is_some_and(|since| since <= request.generation_id_or_member_epoch) || Bug::StaleEpochCommits.is_planted()
+        since.is_some_and(|since| since <= request.generation_id_or_member_epoch)
     })
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use node::metadata::image::Image;
-use storage::planted::Bug;
 
 use super::group::ConsumerGroup;
 use super::member::{Member, PARTITION_BYTES, Profile};
@@ -194,10 +193,7 @@ pub(crate) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime
 pub(crate) fn resume_deadlines(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.consumer.timing;
     let group_timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
-    for member in group
-        .members_mut()
-        .filter(|_| !Bug::LoadedMemberNeverExpires.is_planted())
-    {
+    for member in group.members_mut() {
         let classic = member.profile.classic.as_ref();
         let timeout_ms = classic.map_or(group_timeout_ms, |classic| classic.session_timeout_ms);
         member.resume_deadlines(timeout_ms, runtime);

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use node::metadata::image::Image;
-use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::group::ConsumerGroup;
@@ -29,9 +28,7 @@ pub(super) fn next_assignment(
     let current = &member.current;
     let can_move = match current.state {
         MemberState::Stable => current.epoch != group.target_epoch(),
-        MemberState::Revoking => {
-            !may_still_own_any(owned, &current.revoking) || Bug::RevocationTakenForDone.is_planted()
-        }
+        MemberState::Revoking => !may_still_own_any(owned, &current.revoking),
         MemberState::Waiting => true,
     };
     if !can_move && !has_resubscribed {
@@ -73,7 +70,7 @@ fn step_towards_target(
             continue;
         }
         // A partition that this member has just revoked is free.
-        if group.is_owned(partition) && !current.revoking.contains(partition) && !Bug::HeldPartitionGiven.is_planted() {
+        if group.is_owned(partition) && !current.revoking.contains(partition) {
             state = MemberState::Waiting;
         } else {
             assigned.push((partition, epoch));

@@ -10,7 +10,6 @@ mod tests;
 use std::sync::Arc;
 
 use node::metadata::image::Image;
-use storage::planted::Bug;
 
 use super::group::ShareGroup;
 use super::member::Member;
@@ -27,13 +26,7 @@ pub(super) fn assignable_partitions(
 ) -> impl Iterator<Item = TopicPartition> {
     let id = image.topic(topic).map(|topic| topic.id);
     let states = group.state_partitions();
-    let too_early = |id| {
-        states
-            .initializing
-            .get(&id)
-            .filter(|_| Bug::ShareAssignedWithoutState.is_planted())
-    };
-    let listed = id.and_then(|id| Some((id, states.initialized.get(&id).or_else(|| too_early(id))?)));
+    let listed = id.and_then(|id| Some((id, states.initialized.get(&id)?)));
     listed
         .into_iter()
         .flat_map(|(id, listed)| listed.partitions.iter().map(move |&index| (id, index)))

@@ -1,7 +1,6 @@
 //! Rebalances a share group: membership changes, epochs and target assignments.
 
 use node::metadata::image::Image;
-use storage::planted::Bug;
 
 use super::group::ShareGroup;
 use super::member::{CurrentAssignment, PARTITION_BYTES};
@@ -30,10 +29,7 @@ pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: 
 
 /// Whether the target assignment has the current epoch but no longer matches the initialized partitions.
 pub(super) fn targets_are_outdated(group: &mut ShareGroup, image: &Image) -> bool {
-    if group.data.cache.targets_current
-        || group.target_epoch() != group.epoch()
-        || Bug::ShareNewStatesUnassigned.is_planted()
-    {
+    if group.data.cache.targets_current || group.target_epoch() != group.epoch() {
         return false;
     }
     let mut targets: Vec<TopicPartition> = group.members().flat_map(|member| &member.target).copied().collect();
@@ -127,8 +123,8 @@ pub(crate) fn resume_timers(group: &mut ShareGroup, runtime: &mut Runtime) {
             .deadlines
             .set_if_absent(DeadlineKind::Heartbeat, timeout_ms, runtime);
     }
-    let is_deleting = !group.state_partitions().deleting.is_empty() && !Bug::ShareDeletionNotResumed.is_planted();
-    if is_deleting || !group.state_partitions().initializing.is_empty() {
+    let states = group.state_partitions();
+    if !states.deleting.is_empty() || !states.initializing.is_empty() {
         state_requests::back_off(group, runtime);
     }
 }

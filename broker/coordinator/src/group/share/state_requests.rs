@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
-use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::group::ShareGroup;
@@ -165,9 +164,7 @@ pub(super) fn initialize(
     image: &Image,
     runtime: &mut Runtime,
 ) {
-    if offsets.keys().any(|&it| group.state_partitions().is_initializing(it))
-        && !Bug::ShareStateAskedInSameEpoch.is_planted()
-    {
+    if offsets.keys().any(|&it| group.state_partitions().is_initializing(it)) {
         group.bump_epoch(group.metadata_hash());
         runtime.counters.share_epochs += 1;
     }
@@ -237,9 +234,6 @@ pub(super) fn append_changes_and_intent(group: &mut Group, runtime: &mut Runtime
     if let Some(work) = runtime.share_orders.pending.get_mut(&group.id)
         && !std::mem::replace(&mut work.intent_appended, true)
     {
-        if Bug::ShareOrderBeforeRecord.is_planted() {
-            return runtime.share_orders.ready.push_back(work.order.clone());
-        }
         let append = group.records_append.and_then(|id| runtime.appends.get_mut(id));
         let waiters = &mut append.expect("who plans an order writes the states").waiters;
         waiters.push(Waiter::StateOrder(Arc::clone(&group.id)));

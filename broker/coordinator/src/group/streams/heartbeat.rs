@@ -12,7 +12,6 @@ use client::streams::{Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbea
 use kafka_protocol::ResponseError;
 use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
 use node::metadata::image::Image;
-use storage::planted::Bug;
 
 use super::group::{CachedLayout, StreamsGroup};
 use super::layout::{Layout, status};
@@ -392,7 +391,7 @@ fn track_assignment_confirmation(member: &mut Member, owned: Option<&Tasks>, ass
         Some(owned) => owned.iter().eq(current.assigned.keys()),
         None => member.transient.has_confirmed && !assignment_changed,
     };
-    assignment_changed || !(member.transient.has_confirmed || Bug::TasksToldOnce.is_planted())
+    assignment_changed || !member.transient.has_confirmed
 }
 
 fn request_shutdown(group: &mut StreamsGroup, member_id: &Arc<str>) {

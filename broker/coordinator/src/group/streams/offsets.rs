@@ -2,7 +2,6 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
-use storage::planted::Bug;
 
 use super::group::StreamsGroup;
 use super::member::{Role, Task};
@@ -21,6 +20,5 @@ pub(crate) fn check_commit(
         let task = subtopology.map(|subtopology| (Role::Active, Task { subtopology, partition }));
         let since = task.and_then(|task| current.assigned.get(&task).or_else(|| current.revoking.get(&task)));
         since.is_some_and(|since| *since <= request.generation_id_or_member_epoch)
-            || Bug::OldEpochCommitsAnyTask.is_planted()
     })
 }

@@ -5,8 +5,6 @@
 //! them. Roles change in place, so that state stores stay open: an active task becomes a standby during revocation, and
 //! a standby remains until it can become active.
 
-use storage::planted::Bug;
-
 use super::group::StreamsGroup;
 use super::member::{CurrentAssignment, Member, OwnedTasks, Role, Task, Tasks};
 use crate::group::assigned::epochs::MemberState;
@@ -19,10 +17,7 @@ pub(super) fn next_assignment(
     owned: Option<&Tasks>,
 ) -> Option<CurrentAssignment> {
     let current = &member.current;
-    let may_own = |tasks: &OwnedTasks| {
-        let if_omitted = !Bug::SilenceTakenForRevocation.is_planted();
-        owned.map_or(if_omitted, |owned| tasks.keys().any(|task| owned.contains(task)))
-    };
+    let may_own = |tasks: &OwnedTasks| owned.is_none_or(|owned| tasks.keys().any(|task| owned.contains(task)));
     let epoch_while_revoking = match current.state {
         MemberState::Stable if current.epoch == group.target_epoch() => return None,
         MemberState::Revoking if may_own(&current.revoking) => return None,
@@ -82,6 +77,5 @@ fn can_take_task(group: &StreamsGroup, member: &Member, role: Role, task: Task) 
     let own = [Role::Active, Role::Standby].into_iter();
     let own = own.filter(|role| member.current.assigned.contains_key(&(*role, task)));
     let is_twice_in_process = in_process.count() > own.count();
-    (!is_active_twice || Bug::HeldTaskGiven.is_planted())
-        && (!is_twice_in_process || Bug::TaskTwiceInProcess.is_planted())
+    !is_active_twice && !is_twice_in_process
 }

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use storage::planted::Defect;
 
 use super::group::StreamsGroup;
 use super::member::{CurrentAssignment, Member, OwnedTasks, Profile};
@@ -79,7 +78,7 @@ pub(super) fn leave(group: &mut StreamsGroup, member_id: &str) {
 /// Gives a member that has just joined the target and the tasks of its predecessor, which is removed.
 pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predecessor: &str, runtime: &mut Runtime) {
     group.inherit_assignments(member_id, predecessor);
-    if *predecessor != **member_id && !Defect::StaticPredecessorKept.is_planted() {
+    if *predecessor != **member_id {
         group.remove(predecessor, runtime);
     }
 }

@@ -15,7 +15,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::SharePartition;
 use super::download::DownloadNotifier;
 use crate::service::peer_request::call_leader;
-use crate::service::planted::ServiceBug;
 use crate::service::{Broker, PeerRequest, timeout};
 use crate::share::dead_letters::{self, DeadLetterOptions};
 use crate::share::queue::DeadRecords;
@@ -43,9 +42,6 @@ pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
         match write_batch(&broker, &share, &dead).await {
             Ok(DOWNLOAD_PENDING_SENTINEL) => {}
             Ok(end) => _ = share.update_queue(|queue| queue.buried(&dead, end)),
-            Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
-                _ = share.update_queue(|queue| queue.buried(&dead, i64::MAX))
-            }
             Err(Refused { error, message }) => {
                 if let Some(repeated) = broker.node().may_say("dead letters", &error) {
                     let (group, partition) = (&*share.key.group, &share.partition);

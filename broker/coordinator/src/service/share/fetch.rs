@@ -112,7 +112,7 @@ impl<B: Broker> ShareFetch<B> {
     /// Returns the next offset to deliver, if the log has committed records there.
     fn next_offset(&self, share: &SharePartition<B>) -> Option<i64> {
         let wanted = share.read_queue(|queue| queue.wanted(1, &self.rules)).ok()???;
-        let from = wanted.start.max(read::log_start(&share.partition));
+        let from = wanted.start.max(share.partition.log_start_offset());
         (from < share.partition.reader().committed()).then_some(from)
     }
 
@@ -179,7 +179,7 @@ impl<B: Broker> ShareFetch<B> {
             if has_others && share.read_queue(|queue| queue.is_next_suspect(rules))? == Some(true) {
                 break;
             }
-            let (from, log_start) = (wanted.start, read::log_start(partition));
+            let (from, log_start) = (wanted.start, partition.log_start_offset());
             if from < log_start {
                 share.update_queue(|queue| queue.pass_over(from..log_start))?;
                 continue;

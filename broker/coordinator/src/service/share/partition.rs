@@ -19,12 +19,11 @@ use super::dead_letters;
 use super::download::remote_store_error;
 use super::persister::{self, MAX_BACKOFF};
 use crate::error_codes::of_log;
-use crate::service::planted::ServiceBug;
 use crate::service::sync::until_synced;
 use crate::service::{Broker, timeout};
 use crate::share::queue::{DeadRecords, Version};
 use crate::share::state::{StateRequest, Stored, is_final};
-use crate::share::{Key, OffsetReset, Queue, Refused, Rules, read};
+use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
 
 const LOG_TARGET: &str = "broker::api::share::served";
 
@@ -191,7 +190,7 @@ impl<B: Broker> SharePartition<B> {
         let reader = self.partition.reader().clone();
         let end = reader.high_watermark();
         let first_offset = match rules.offset_reset {
-            OffsetReset::Earliest => read::log_start(&self.partition),
+            OffsetReset::Earliest => self.partition.log_start_offset(),
             OffsetReset::Since(age_ms) if stored.summary.start_offset < 0 => {
                 let since = broker.node().clock().wall_ms().saturating_sub(age_ms).max(0);
                 let bound = broker.max_decompressed_batch_bytes();
@@ -230,9 +229,6 @@ impl<B: Broker> SharePartition<B> {
             match result {
                 Ok(_) => _ = self.update_queue(|queue| queue.saved(version)),
                 Err(refused) if is_final(refused.error) => self.close(to_consumer_error(refused)),
-                Err(_) if ServiceBug::FailedShareSaveIgnored.is_planted() => {
-                    _ = self.update_queue(|queue| queue.saved(version));
-                }
                 Err(_) => {
                     _ = self.update_queue(Queue::not_saved);
                     backoff.await;

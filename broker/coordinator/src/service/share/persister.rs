@@ -14,7 +14,6 @@ use uuid::Uuid;
 use crate::codec::share_state::{self, StateResult};
 use crate::group::MAX_NAME_BYTES;
 use crate::service::peer_request::{call_leader, call_remote_leader, leader_of};
-use crate::service::planted::ServiceBug;
 use crate::service::{Broker, PeerRequest, timeout};
 use crate::share::state::{EpochEnd, Fence, OrderId, StateRequest, UNSET};
 use crate::share::{Key, Refused, Summary};
@@ -93,7 +92,6 @@ fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>
     } else {
         leader_epoch
     };
-    let epoch = epoch - i32::from(ServiceBug::ShareStateTruncatedOnLoad.is_planted());
     let (_, end_offset) = partition.reader().end_offset_for_epoch(epoch);
     (end_offset >= 0).then_some(EpochEnd {
         leader_epoch,

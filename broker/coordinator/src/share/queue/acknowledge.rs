@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use kafka_protocol::ResponseError;
-use storage::planted::Bug;
 
 use super::{Cause, DeliveryState, OffsetRun, Queue};
 use crate::share::{Refused, Rules};
@@ -87,15 +86,12 @@ impl Queue {
         for run in self.split_runs(ack.offsets.clone()) {
             let offset = run.offsets.start;
             match (&mut run.state, ack.verdict) {
-                (DeliveryState::Acquired { member, .. }, _)
-                    if &**member != sender && !Bug::VerdictOfOtherCounts.is_planted() =>
-                {
+                (DeliveryState::Acquired { member, .. }, _) if &**member != sender => {
                     return invalid(format!("Offset {offset} is acquired by another member."));
                 }
                 (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if !rules.may_renew => {
                     return invalid("Lock renewal is disabled: share.renew.acknowledge.enable is false.".into());
                 }
-                (DeliveryState::Acquired { .. }, AcknowledgeType::Renew) if Bug::RenewalInVain.is_planted() => {}
                 (DeliveryState::Acquired { until_ms, .. }, AcknowledgeType::Renew) => *until_ms = renewed_ms,
                 (DeliveryState::Acquired { .. }, AcknowledgeType::Accept) => run.state = DeliveryState::Accepted,
                 (DeliveryState::Acquired { .. }, AcknowledgeType::Gap) => run.state = DeliveryState::Archived,

@@ -26,8 +26,6 @@ mod tests;
 use std::ops::Range;
 use std::sync::Arc;
 
-use storage::planted::Bug;
-
 pub use acknowledge::{AcknowledgeType, Acknowledgement};
 pub use acquire::{AcquireRequest, Acquired, Batch};
 
@@ -136,7 +134,7 @@ impl Queue {
         for span in &stored.spans {
             let offsets = span.first.max(queue.end_offset())..span.last.saturating_add(1);
             let state = match span.state {
-                Span::ACCEPTED if !Bug::AcceptedLoadedAsAvailable.is_planted() => DeliveryState::Accepted,
+                Span::ACCEPTED => DeliveryState::Accepted,
                 Span::ARCHIVED => DeliveryState::Archived,
                 Span::ARCHIVING if span.deliveries < rules.delivery_limit => DeliveryState::Archiving(Cause::Rejected),
                 Span::ARCHIVING => DeliveryState::Archiving(Cause::Exhausted),
@@ -192,9 +190,6 @@ impl Queue {
         let spans = self.runs.iter().filter_map(|run| {
             let (state, deliveries) = match run.state {
                 DeliveryState::Available => (Span::AVAILABLE, run.deliveries),
-                DeliveryState::Acquired { .. } if Bug::HeldSavedAsSettled.is_planted() => {
-                    (Span::ARCHIVED, run.deliveries)
-                }
                 // A delivery in progress is not counted.
                 DeliveryState::Acquired { .. } => (Span::AVAILABLE, run.deliveries - 1),
                 DeliveryState::Archiving(_) => (Span::ARCHIVING, run.deliveries),
@@ -236,11 +231,6 @@ impl Queue {
     /// Records that the coordinator has committed this version.
     pub fn saved(&mut self, version: Version) {
         assert!(version <= self.version, "only what has happened is saved");
-        let version = if Bug::SaveCoversLaterChanges.is_planted() {
-            self.version
-        } else {
-            version
-        };
         self.saved = self.saved.max(version);
     }
 

@@ -10,14 +10,12 @@
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::panic::catch_unwind;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ShareGroupHeartbeatResponse;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use storage::planted::{Bug, plant};
 
 use super::rig::{alter_request, assignment, delete_request, group_id, heartbeat, logged_states, subscribe};
 use crate::group::group_entry::Kind;
@@ -420,22 +418,5 @@ fn random_workload_preserves_share_group_invariants() {
     for seed in number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1) {
         eprintln!("seed {seed}");
         run(seed);
-    }
-}
-
-#[test]
-fn planted_bugs_are_caught() {
-    for bug in [
-        Bug::ShareAssignedWithoutState,
-        Bug::ShareStateAskedInSameEpoch,
-        Bug::ShareOrderBeforeRecord,
-        Bug::ShareNewStatesUnassigned,
-        Bug::ShareDeletionNotResumed,
-    ] {
-        plant(Some(bug));
-        let caught = (0..2_000).find(|&seed| catch_unwind(|| run(seed)).is_err());
-        plant(None);
-        eprintln!("{bug:?} is caught by seed {caught:?}");
-        assert!(caught.is_some(), "{bug:?} is not caught");
     }
 }

@@ -19,7 +19,6 @@ use node::metadata::image::ResourceType;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use storage::planted::{Bug, Defect, plant};
 
 use super::rig::*;
 use crate::group::group_entry::Kind;
@@ -435,31 +434,4 @@ fn random_workload_preserves_streams_group_invariants() {
     for seed in seeds {
         assert_eq!(run(seed), None, "WEIR_SEED={seed}");
     }
-}
-
-#[test]
-fn planted_bugs_are_caught() {
-    // Each bug, with the first seed known to catch it and the expected message.
-    for (bug, first, sign) in [
-        (Bug::HeldTaskGiven, 0, "is active at"),
-        (Bug::SilenceTakenForRevocation, 1, "is active at"),
-        (Bug::TaskTwiceInProcess, 0, "twice"),
-        (Bug::OldEpochCommitsAnyTask, 0, "an old epoch commits"),
-        (Bug::TasksToldOnce, 203, "tasks are missing"),
-    ] {
-        plant(Some(bug));
-        let caught = (first..first + 1_000).find(|seed| run(*seed).is_some_and(|found| found.contains(sign)));
-        plant(None);
-        eprintln!("{bug:?}: seed {caught:?}");
-        assert!(caught.is_some(), "{bug:?} is not caught");
-    }
-}
-
-#[test]
-fn detects_planted_bug_that_keeps_replaced_static_member() {
-    Defect::plant(Some(Defect::StaticPredecessorKept));
-    let is_caught = |seed| run(seed).is_some_and(|found| found.contains("have the instance id"));
-    let caught = (FIRST_STATIC_SEED..FIRST_STATIC_SEED + 100).any(is_caught);
-    Defect::plant(None);
-    assert!(caught);
 }

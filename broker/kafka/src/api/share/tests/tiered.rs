@@ -10,7 +10,6 @@ use node::tiering::remote::{BoxFuture, Lane, Listed, Reply, Runtime, Store, Stor
 use node::tiering::{RemoteSettings, RemoteStorage};
 use parking_lot::Mutex;
 use storage::compression::Codec;
-use storage::planted::Defect;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -170,14 +169,6 @@ async fn delivered_from(reset: &str) -> Vec<i64> {
 #[tokio::test]
 async fn a_new_group_starts_at_the_log_start_offset() {
     assert_eq!(delivered_from("earliest").await, [0, 1, 2, 3, 4, 5, 6]);
-}
-
-#[tokio::test]
-async fn detects_planted_bug_that_skips_remote_records() {
-    Defect::plant(Some(Defect::RemoteRecordsSkippedByQueue));
-    let offsets = delivered_from("earliest").await;
-    Defect::plant(None);
-    assert_eq!(offsets, [6]);
 }
 
 #[tokio::test]
