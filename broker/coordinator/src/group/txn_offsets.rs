@@ -52,7 +52,10 @@ impl PendingOffsets {
     }
 
     pub(super) fn write_checkpoint(&self, group_id: &str, checkpoint: &mut checkpoint::Writer) {
-        for (producer_id, offsets) in self.0.iter().filter(|_| !Bug::PendingNotInCheckpoint.is_planted()) {
+        if Bug::PendingNotInCheckpoint.is_planted() {
+            return;
+        }
+        for (producer_id, offsets) in &self.0 {
             for (topic, partition, offset) in offsets.iter() {
                 let key = records::offset_key(group_id, topic, partition);
                 let key = [&PENDING_KEY_PREFIX[..], &producer_id.to_be_bytes(), &key].concat();

@@ -105,15 +105,12 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, 
         ) => check_producer(stored, *producer)
             .map_or_else(reject, |()| add_partitions(stored, partitions, *bumps_epoch, input)),
         (Some(stored), TransactionRequest::Verify { producer, partitions }) => {
-            Decision::Respond(check_producer(stored, *producer).map(|()| {
-                TransactionResponse {
-                    producer: *producer,
-                    unlisted: (partitions.difference(&stored.partitions))
-                        .filter(|_| !Bug::UnlistedVouchedFor.is_planted())
-                        .cloned()
-                        .collect(),
-                }
-            }))
+            let mut unlisted = partitions - &stored.partitions;
+            if Bug::UnlistedVouchedFor.is_planted() {
+                unlisted.clear();
+            }
+            let producer = *producer;
+            Decision::Respond(check_producer(stored, producer).map(|()| TransactionResponse { producer, unlisted }))
         }
         (
             Some(stored),
@@ -183,9 +180,10 @@ fn add_partitions(stored: &Transaction, partitions: &Partitions, bumps_epoch: bo
         // Adding partitions proves that the producer has received its current epoch.
         previous: None,
         status: Status::Ongoing,
-        partitions: match Bug::AddForgetsPartitions.is_planted() {
-            true => partitions.clone(),
-            false => stored.partitions.union(partitions).cloned().collect(),
+        partitions: if !Bug::AddForgetsPartitions.is_planted() {
+            &stored.partitions | partitions
+        } else {
+            partitions.clone()
         },
         started_ms: if is_open { stored.started_ms } else { input.now_ms },
         updated_ms: input.now_ms,
@@ -205,7 +203,7 @@ fn end_txn_v1(stored: &Transaction, commits: bool, input: DecisionInput) -> Deci
     }
 }
 
-fn end_txn_v2(stored: &Transaction, producer: Producer, commits: bool, input: DecisionInput) -> Decision {
+fn end_txn_v2(stored: &Transaction, mut producer: Producer, commits: bool, input: DecisionInput) -> Decision {
     let is_complete = matches!(stored.status, Status::CompleteCommit | Status::CompleteAbort);
     if is_complete
         && (stored.previous == Some(producer) || (stored.bumps_epoch && is_previous_epoch(producer, stored.producer)))
@@ -215,8 +213,10 @@ fn end_txn_v2(stored: &Transaction, producer: Producer, commits: bool, input: De
             false => reject(ResponseError::InvalidTxnState),
         };
     }
-    let is_accepted = Bug::LateEndHitsNext.is_planted() && is_previous_epoch(producer, stored.producer);
-    match check_producer(stored, if is_accepted { stored.producer } else { producer }) {
+    if is_previous_epoch(producer, stored.producer) && Bug::LateEndHitsNext.is_planted() {
+        producer = stored.producer;
+    }
+    match check_producer(stored, producer) {
         Err(error) => reject(error),
         // An abort bumps the epoch even without an open transaction, because a batch may be in flight.
         Ok(()) if commits && stored.status != Status::Ongoing => reject(ResponseError::InvalidTxnState),

@@ -83,7 +83,7 @@ impl Entry {
         if Bug::MarkersNotResumed.is_planted() {
             self.pending_markers.clear();
         }
-        if Bug::LoadedNeverTimesOut.is_planted() && self.status() == Some(Status::Ongoing) {
+        if self.status() == Some(Status::Ongoing) && Bug::LoadedNeverTimesOut.is_planted() {
             self.due_ms = u64::MAX;
         }
     }

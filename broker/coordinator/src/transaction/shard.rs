@@ -278,9 +278,10 @@ impl Runtime {
         }
         self.orders.push_back(Order::Markers {
             id: id.clone(),
-            producer: match Bug::MarkersNameNextId.is_planted() {
-                true => decided.next_producer(),
-                false => decided.producer,
+            producer: if !Bug::MarkersNameNextId.is_planted() {
+                decided.producer
+            } else {
+                decided.next_producer()
             },
             commits: decided.status == Status::PrepareCommit,
             bumps_epoch: decided.bumps_epoch,
