@@ -54,6 +54,13 @@ impl Group {
 
     /// Sends the response after all of the group's pending records are committed.
     pub(crate) fn respond_after_commit(&self, token: Token, response: Response, runtime: &mut Runtime) {
+        let has_changes = match &self.kind {
+            Kind::Classic(_) => false,
+            Kind::Share(share) => share.has_changes(),
+            Kind::Consumer(consumer) => consumer.has_changes(),
+            Kind::Streams(streams) => streams.has_changes(),
+        };
+        debug_assert!(!has_changes, "a member would learn of a change that is not appended");
         match self.records_append.and_then(|id| runtime.appends.get_mut(id)) {
             None => runtime.respond(token, response),
             Some(append) if append.timer.is_some() => append.waiters.push(Waiter::Stored { token, response }),

@@ -292,6 +292,17 @@ impl Runtime {
     }
 
     fn begin_state_write(&mut self, id: &Arc<str>, entry: &mut Entry, next: Option<Transaction>, token: Option<Token>) {
+        assert!(
+            !entry.status().is_some_and(Status::is_prepared),
+            "transaction {id} would change its outcome or its markers' timestamp after the decision"
+        );
+        if let Some(open) = entry.stored.as_ref().filter(|it| it.status == Status::Ongoing) {
+            debug_assert!(
+                next.as_ref()
+                    .is_some_and(|it| it.partitions.is_superset(&open.partitions)),
+                "transaction {id} would forget a partition that has no marker"
+            );
+        }
         // The record may use the allocated producer id, which must never be reused.
         entry.new_id = None;
         self.append(id, next.as_ref(), Some(id.clone()));

@@ -235,6 +235,10 @@ impl<T: GroupType> AssignedGroup<T> {
         self.changed.insert(key);
     }
 
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
     /// Marks all records as written, after the group was rebuilt from them.
     pub(crate) fn clear_changes(&mut self) {
         self.changed.clear();

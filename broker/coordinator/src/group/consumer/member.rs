@@ -71,6 +71,11 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
+    /// Whether the partition is assigned or pending revocation.
+    pub(super) fn owns(&self, partition: TopicPartition) -> bool {
+        self.assigned.contains(partition) || self.revoking.contains(partition)
+    }
+
     /// Returns the partitions that are assigned or pending revocation, sorted.
     pub(crate) fn owned(&self) -> Vec<TopicPartition> {
         let mut owned: Vec<_> = self.assigned.partitions().chain(self.revoking.partitions()).collect();

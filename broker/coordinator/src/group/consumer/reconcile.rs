@@ -41,6 +41,12 @@ pub(super) fn next_assignment(
     } else {
         revoke_unsubscribed(current, owned, is_subscribed)?
     };
+    debug_assert!(
+        next.assigned
+            .partitions()
+            .all(|it| current.owns(it) || !group.is_owned(it)),
+        "a member would get a partition that another member owns"
+    );
     (next != *current).then_some(next)
 }
 

@@ -63,6 +63,11 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
         return;
     }
     group.set_targets(assignor::changed_targets(group, image), runtime.now.wall_ms);
+    let is_initialized = |it: &TopicPartition| group.state_partitions().is_initialized(*it);
+    debug_assert!(
+        group.members().flat_map(|member| &member.target).all(is_initialized),
+        "a partition would be assigned before its share state is initialized"
+    );
     (group.data.cache.targets_current, group.data.cache.has_new_states) = (true, false);
     tracing::debug!(
         target: LOG_TARGET,

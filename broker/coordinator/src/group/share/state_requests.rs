@@ -21,6 +21,8 @@ use crate::group::errors::append_error;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
 use crate::group::persistence::failure_response;
+use crate::group::records::GroupRecordKey;
+use crate::group::records::share_group::{ShareRecordKey, ShareValue};
 use crate::group::runtime::{Now, Response, Runtime, Token};
 use crate::group::shard::Shard;
 use crate::group::timers::Timer;
@@ -290,7 +292,13 @@ impl Shard {
         };
         let error = match result {
             Ok(()) if work.order.changes.is_empty() => return self.states_changed(group_id, &Failures::new(), now),
-            Ok(()) => return runtime.share_orders.ready.push_back(work.order.clone()),
+            Ok(()) => {
+                debug_assert!(
+                    is_intent_committed(&self.groups[group_id], &work.order),
+                    "share state would be initialized before the group's record of it is committed"
+                );
+                return runtime.share_orders.ready.push_back(work.order.clone());
+            }
             Err(error) => append_error(error),
         };
         let work = runtime.share_orders.pending.remove(group_id);
@@ -334,6 +342,16 @@ impl Shard {
             }
         }
     }
+}
+
+/// Whether the group's committed record lists every partition that `order` initializes.
+fn is_intent_committed(group: &Group, order: &StateOrder) -> bool {
+    let value = group.stored.get(&GroupRecordKey::Share(ShareRecordKey::States));
+    let Some(Ok(ShareValue::States(states))) = value.map(|it| ShareValue::decode(&ShareRecordKey::States, it)) else {
+        return false;
+    };
+    let mut initialized = order.changes.iter().filter(|it| *it.1 != StateChange::Delete);
+    initialized.all(|(&it, _)| states.is_initializing(it) || states.is_initialized(it))
 }
 
 fn apply_outcome(group: &mut ShareGroup, order: &StateOrder, failures: &Failures) {

@@ -369,9 +369,7 @@ fn check_tasks(
     layout: &Layout,
 ) -> Result<(), GroupError> {
     let exists = |task: Task| (0..*layout.tasks.get(task.subtopology).unwrap_or(&0)).contains(&task.partition);
-    let was_assigned = |task: (Role, Task)| {
-        member.is_some_and(|it| it.current.assigned.contains_key(&task) || it.current.revoking.contains_key(&task))
-    };
+    let was_assigned = |task: (Role, Task)| member.is_some_and(|it| it.current.owns(&task));
     let error = || {
         GroupError::new(
             ResponseError::InvalidRequest,

@@ -109,6 +109,11 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
+    /// Whether the task is assigned or pending revocation in this role.
+    pub(super) fn owns(&self, task: &(Role, Task)) -> bool {
+        self.assigned.contains_key(task) || self.revoking.contains_key(task)
+    }
+
     /// Returns the tasks that are assigned or pending revocation.
     pub(super) fn owned(&self) -> impl Iterator<Item = (Role, Task)> {
         self.assigned.keys().chain(self.revoking.keys()).copied()

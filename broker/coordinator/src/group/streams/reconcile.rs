@@ -57,6 +57,13 @@ pub(super) fn next_assignment(
             state = MemberState::Waiting;
         }
     }
+    let is_free = |task| group.owners(task).iter().all(|(role, _)| *role != Role::Active);
+    debug_assert!(
+        assigned
+            .keys()
+            .all(|it| it.0 == Role::Standby || current.owns(it) || is_free(it.1)),
+        "a task would be active on two members"
+    );
     let next = CurrentAssignment {
         epoch,
         previous_epoch: current.epoch,

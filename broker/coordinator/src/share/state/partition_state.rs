@@ -90,6 +90,15 @@ impl Stored {
         Stored { summary, spans }
     }
 
+    /// The number of offsets from `start` on that the spans exclude from redelivery.
+    pub(super) fn undeliverable_from(&self, start: i64) -> i64 {
+        let spans = self
+            .spans
+            .iter()
+            .filter(|it| it.state >= Span::ACCEPTED && it.last >= start);
+        spans.map(|it| it.last - it.first.max(start) + 1).sum()
+    }
+
     /// Returns this state without the offsets from `end` on.
     #[must_use]
     pub fn truncated(&self, end: i64) -> Self {

@@ -287,11 +287,16 @@ fn decide(stored: Option<&Stored>, request: &StateRequest) -> Result<Decision, R
                 ResponseError::FencedStateEpoch,
             )?;
             let next = (write.spans.len() <= MAX_SPANS).then(|| stored.overlaid(write));
-            let next = next.filter(|next| next.spans.len() <= MAX_SPANS);
-            next.map(Decision::Write).ok_or_else(|| {
+            let Some(next) = next.filter(|next| next.spans.len() <= MAX_SPANS) else {
                 let message = format!("A state can have at most {MAX_SPANS} batches.");
-                Refused::new(ResponseError::InvalidRequest, message)
-            })
+                return Err(Refused::new(ResponseError::InvalidRequest, message));
+            };
+            let start = next.summary.start_offset;
+            debug_assert!(
+                start >= current.start_offset && next.undeliverable_from(start) >= stored.undeliverable_from(start),
+                "a write would undo a completed delivery"
+            );
+            Ok(Decision::Write(next))
         }
     }
 }
