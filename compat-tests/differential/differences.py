@@ -187,8 +187,6 @@ ACCEPTED: list[Accepted] = [
              "delivered range", weir=ABSENT, name="records beyond the limit"),
     Accepted("Share groups", "share_session.without_state", "ShareAcknowledge", "Responses[].Partitions[].ErrorCode",
              "the partition exists, but the group has acquired no records in it", kafka=3, weir=121),
-    Accepted("Share groups", "share_state.*", "ReadShareGroupStateSummary", "Results[].Partitions[].DeliveryCompleteCount",
-             "Weir stores the last count written, Kafka the highest for the same start offset", name="completed deliveries"),
     Accepted("Share groups", "*", "ReadShareGroupStateSummary", "Results[].Partitions[].LeaderEpoch",
              "no leader has read the state yet", kafka=0, weir=-1),
     Accepted("Share groups", "share_state.*epochs", "*", "Results[].Partitions[].*",

@@ -81,9 +81,19 @@ impl Stored {
     #[must_use]
     pub fn overlaid(&self, write: &Stored) -> Self {
         let start_offset = self.summary.start_offset.max(write.summary.start_offset);
+        let (stored, written) = (
+            self.summary.delivery_complete_count,
+            write.summary.delivery_complete_count,
+        );
+        // A count is relative to its start offset, and only grows while that stays. The write may be a late one.
+        let delivery_complete_count = match write.summary.start_offset {
+            start if start > self.summary.start_offset => written,
+            start if start == start_offset || start == i64::from(UNSET) => stored.max(written),
+            _ => stored,
+        };
         let summary = Summary {
             start_offset,
-            delivery_complete_count: write.summary.delivery_complete_count,
+            delivery_complete_count,
             ..self.summary
         };
         let spans = merged_spans(self.spans.iter().chain(&write.spans), start_offset);

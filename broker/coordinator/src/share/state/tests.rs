@@ -215,6 +215,18 @@ fn kafka_update_record_is_merged_into_snapshot() {
 }
 
 #[test]
+fn late_write_does_not_change_delivery_complete_count() {
+    let mut stored = Stored::initialized(1, 0);
+    // Version 0 of the request has no count.
+    for (start_offset, count, expected) in [(5, 3, 3), (5, 2, 3), (0, 7, 3), (5, UNSET, 3), (-1, 4, 4), (9, 1, 1)] {
+        let mut write = Stored::initialized(1, start_offset);
+        write.summary.delivery_complete_count = count;
+        stored = stored.overlaid(&write);
+        assert_eq!(stored.summary.delivery_complete_count, expected, "{write:?}");
+    }
+}
+
+#[test]
 fn state_of_deleted_topic_is_removed() {
     let mut rig = Rig::default();
     rig.ask([initialize(1)]);
