@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::group::records::share_group::ShareValue;
-use crate::group::records::{ConsumerValue, GroupMetadata, GroupRecordKey, Key, read_key, read_offset_value};
+use crate::group::records::{GroupMetadata, GroupRecordKey, Key, RecordKind, read_key, read_offset_value};
 use crate::machine::RecordError;
 use crate::share::state::{self, Span};
 use crate::transaction::record;
@@ -65,14 +64,8 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             let kind = key.get(..2).map_or(-1, |kind| i16::from_be_bytes([kind[0], kind[1]]));
             format!("record of unknown type {kind}")
         }
-        (
-            Ok(Some(Key::Offset {
-                group,
-                topic,
-                partition,
-            })),
-            value,
-        ) => {
+        (Ok(Some(Key::Offset(key))), value) => {
+            let (group, topic, partition) = (key.group, key.topic, key.partition);
             let what = describe(value.map(|value| read_offset_value(value, offset)), |it| {
                 format!(
                     "{}, leader epoch {}, metadata {:?}, committed {}",
@@ -81,42 +74,16 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             });
             format!("offset of group {group:?} for {topic}-{partition}: {what}")
         }
-        (
-            Ok(Some(Key::Part {
-                group,
-                part: GroupRecordKey::Share(part),
-            })),
-            value,
-        ) => {
-            let what = describe(value.map(|value| ShareValue::decode(&part, value)), |it| it.to_string());
-            format!("share group {group:?}{part}: {what}")
-        }
-        (
-            Ok(Some(Key::Part {
-                group,
-                part: GroupRecordKey::Streams(part),
-            })),
-            value,
-        ) => {
-            let what = describe(value.map(|value| part.decode_for_display(value)), |it| it.to_string());
-            format!("streams group {group:?}, {part}: {what}")
-        }
         (Ok(Some(Key::Part { group, part })), value) => {
-            let decoded = value.map(|value| ConsumerValue::decode(&part, value));
-            let what = describe(decoded, |it| it.map_or("not decoded".to_owned(), |it| it.to_string()));
-            let of = match part {
-                GroupRecordKey::Epoch
-                | GroupRecordKey::Classic
-                | GroupRecordKey::Share(_)
-                | GroupRecordKey::Streams(_) => String::new(),
-                GroupRecordKey::TargetEpoch => ", targets".to_owned(),
-                GroupRecordKey::Topics => ", topics".to_owned(),
-                GroupRecordKey::Member(id) => format!(", member {id:?}"),
-                GroupRecordKey::Target(id) => format!(", target of {id:?}"),
-                GroupRecordKey::Current(id) => format!(", assignment of {id:?}"),
-                GroupRecordKey::Regex(regex) => format!(", regular expression {regex:?}"),
-            };
-            format!("consumer group {group:?}{of}: {what}")
+            let what = describe(value.map(|value| part.decode_value(value)), |it| it.to_string());
+            match part {
+                GroupRecordKey::Consumer(RecordKind::Epoch) => format!("consumer group {group:?}: {what}"),
+                GroupRecordKey::Consumer(kind) => format!("consumer group {group:?}, {kind}: {what}"),
+                GroupRecordKey::Share(RecordKind::Epoch) => format!("share group {group:?}: {what}"),
+                GroupRecordKey::Share(kind) => format!("share group {group:?}, {kind}: {what}"),
+                GroupRecordKey::Streams(kind) => format!("streams group {group:?}, {kind}: {what}"),
+                GroupRecordKey::Classic => format!("group {group:?}: {what}"),
+            }
         }
         (Ok(Some(Key::Metadata { group })), value) => {
             let what = describe(value.map(|value| GroupMetadata::decode(value)), |it| {

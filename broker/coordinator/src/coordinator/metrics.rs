@@ -19,7 +19,6 @@ const MAX_SERIES: usize = 10_000;
 pub(super) struct Snapshot {
     sum: GroupMetrics,
     offsets: Vec<CommittedOffsetSample>,
-    omitted: usize,
     transactions: transactions::Stats,
     shares: share_lag::Stats,
 }
@@ -34,32 +33,8 @@ struct CommittedOffsetSample {
 
 impl Snapshot {
     fn add(&mut self, shard: &Shard) {
-        let metrics = shard.metrics();
-        let sum = &mut self.sum;
-        sum.groups.empty += metrics.groups.empty;
-        sum.groups.preparing_rebalance += metrics.groups.preparing_rebalance;
-        sum.groups.completing_rebalance += metrics.groups.completing_rebalance;
-        sum.groups.stable += metrics.groups.stable;
-        sum.groups.assigning += metrics.groups.assigning;
-        sum.groups.reconciling += metrics.groups.reconciling;
-        sum.consumer_groups += metrics.consumer_groups;
-        sum.consumer_epochs_total += metrics.consumer_epochs_total;
-        sum.share_groups.empty += metrics.share_groups.empty;
-        sum.share_groups.stable += metrics.share_groups.stable;
-        sum.share_epochs_total += metrics.share_epochs_total;
-        sum.groups.not_ready += metrics.groups.not_ready;
-        sum.streams_groups += metrics.streams_groups;
-        sum.streams_epochs_total += metrics.streams_epochs_total;
-        sum.members += metrics.members;
-        sum.offsets += metrics.offsets;
-        sum.pending_appends += metrics.pending_appends;
-        sum.completed_rebalances_total += metrics.completed_rebalances_total;
-        sum.offset_commits_total += metrics.offset_commits_total;
-        sum.offset_expirations_total += metrics.offset_expirations_total;
-        sum.offset_deletions_total += metrics.offset_deletions_total;
-        sum.failed_appends_total += metrics.failed_appends_total;
+        shard.add_metrics_to(&mut self.sum);
         let remaining = MAX_SERIES - self.offsets.len();
-        self.omitted += metrics.offsets.saturating_sub(remaining);
         let committed = |(group, topic, partition, offset): (&str, &str, i32, i64)| CommittedOffsetSample {
             group: group.into(),
             topic: topic.into(),
@@ -85,43 +60,23 @@ impl Coordinators {
     fn collect_offsets(&self, snapshot: &Snapshot, out: &mut TextWriter) {
         let Some(node) = self.node.upgrade() else { return };
         snapshot.shares.write(&node, out);
-        let labels = |committed: &CommittedOffsetSample| {
-            (
-                committed.group.clone(),
-                committed.topic.clone(),
-                committed.partition.to_string(),
-            )
+        let mut family = |name, help, value: &dyn Fn(&CommittedOffsetSample) -> Option<i64>| {
+            out.family(name, Kind::Gauge, help);
+            for (it, value) in snapshot.offsets.iter().filter_map(|it| Some((it, value(it)?))) {
+                let index = it.partition.to_string();
+                out.sample(
+                    &[("group", &it.group), ("topic", &it.topic), ("partition", &index)],
+                    value,
+                );
+            }
         };
-        out.family(
-            "weir_group_committed_offset",
-            Kind::Gauge,
-            "Offset that a group has committed for a partition.",
-        );
-        for committed in &snapshot.offsets {
-            let (group, topic, partition) = labels(committed);
-            out.sample(
-                &[("group", &group), ("topic", &topic), ("partition", &partition)],
-                committed.offset,
-            );
-        }
-        out.family(
-            "weir_group_lag",
-            Kind::Gauge,
-            "Records between a group's committed offset and the high watermark.",
-        );
-        for committed in &snapshot.offsets {
-            let Some(local) = node.topics().partition(&committed.topic, committed.partition) else {
-                continue;
-            };
-            let lag = local
-                .reader()
-                .high_watermark()
-                .offset
-                .saturating_sub(committed.offset)
-                .max(0);
-            let (group, topic, partition) = labels(committed);
-            out.sample(&[("group", &group), ("topic", &topic), ("partition", &partition)], lag);
-        }
+        let help = "Offset that a group has committed for a partition.";
+        family("weir_group_committed_offset", help, &|it| Some(it.offset));
+        let help = "Records between a group's committed offset and the high watermark.";
+        family("weir_group_lag", help, &|it| {
+            let local = node.topics().partition(&it.topic, it.partition)?;
+            Some(local.reader().high_watermark().offset.saturating_sub(it.offset).max(0))
+        });
     }
 }
 
@@ -185,7 +140,7 @@ impl Collector for Coordinators {
             (
                 "weir_group_series_left_out",
                 "Committed offsets without their own series, because of the series limit.",
-                snapshot.omitted,
+                sum.offsets.saturating_sub(MAX_SERIES),
             ),
         ];
         for (name, help, value) in gauges {

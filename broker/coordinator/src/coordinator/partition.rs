@@ -156,13 +156,11 @@ impl<M: Machine> Coordinator<M> {
     /// Loads the committed records. If the log has an uncommitted tail, serving starts only after that is committed and
     /// loaded.
     pub(super) fn load(&self) {
-        let mut loading = match &mut self.state.lock().phase {
-            Phase::Loading(loading) => match loading.take() {
-                Some(loading) => loading,
-                None => return,
-            },
-            _ => return,
+        let loading = match &mut self.state.lock().phase {
+            Phase::Loading(loading) => loading.take(),
+            _ => None,
         };
+        let Some(mut loading) = loading else { return };
         if let Some(reason) = self.partition.out_of_service() {
             tracing::error!(target: LOG_TARGET, partition = %self.partition, reason, "the partition is offline, so its {} are unavailable", M::KEEPS);
             return self.close(&reason);
@@ -294,10 +292,7 @@ impl<M: Machine> Coordinator<M> {
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        match &self.state.lock().phase {
-            Phase::Serving(shard) => shard.next_deadline(),
-            _ => None,
-        }
+        self.with_shard(M::next_deadline)?
     }
 
     pub(super) fn tick(&self) {
@@ -438,9 +433,7 @@ impl<M: Machine> Coordinator<M> {
             state.waiting.clear();
         }
         self.update_resource_usage(&mut state);
-        if let Phase::Serving(shard) = &state.phase
-            && let Some(deadline_ms) = shard.next_deadline()
-        {
+        if let Some(deadline_ms) = state.shard().and_then(M::next_deadline) {
             self.context.shared.wake_at(deadline_ms);
         }
     }
@@ -509,7 +502,7 @@ impl<M: Machine> Coordinator<M> {
                 let last = last.map_or(0, |last| last.end.offset);
                 assert!(
                     last <= base_offset,
-                    "a coordinator's records at offset {base_offset} would act after those up to {last}"
+                    "a coordinator's records at offset {base_offset} would be applied after those up to {last}"
                 );
                 state.uncommitted.push_back(UncommittedAppend { id, base_offset, end });
             }

@@ -7,13 +7,11 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::LeaveGroupResponse;
 
 use super::appends::{AppendId, Change, Completion, TransactionalAppend, Waiter};
 use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
-use super::errors::{append_error, to_offset_fetch_error};
 use super::group_entry::Group;
-use super::offset_commit::error_response;
+use super::group_error::{append_error, to_offset_fetch_error};
 use super::runtime::Response;
 use super::shard::Shard;
 use super::{deletion, offset_fetch, persistence};
@@ -72,7 +70,11 @@ impl Shard {
         match completion {
             // The new member id may or may not be stored. The join gets a retriable error, and the retry stores another
             // id.
-            Completion::StaticMember(stored) => self.fail_static_member_join(&stored, append_error(error)),
+            Completion::StaticMember(stored) => {
+                if let Some(classic) = self.groups.get_mut(&stored.group).and_then(Group::classic_mut) {
+                    static_member::store_timed_out(classic, &mut self.runtime, &stored, append_error(error));
+                }
+            }
             completion => self.run_completion(completion, Err(append_error(error))),
         }
         for waiter in waiters {
@@ -83,27 +85,17 @@ impl Shard {
     /// Applies a committed change to the state; also used to replay the log.
     pub(super) fn apply(&mut self, change: Change, record_offset: i64) {
         match change {
-            Change::Offset {
-                group,
-                topic,
-                partition,
-                offset: Some(mut offset),
-            } => {
+            Change::Offset(key, Some(mut offset)) => {
                 offset.record_offset = record_offset;
                 let memory = self.runtime.config.offset_memory.clone();
-                let group = self.get_or_create_group(&group);
-                let is_new = group.offsets.put(&topic, partition, offset, &memory);
+                let group = self.get_or_create_group(&key.group);
+                let is_new = group.offsets.put(&key.topic, key.partition, offset, &memory);
                 self.runtime.counters.offsets += usize::from(is_new);
             }
-            Change::Offset {
-                group,
-                topic,
-                partition,
-                offset: None,
-            } => {
-                if let Some(group) = self.groups.get_mut(&group) {
-                    self.runtime.counters.offsets -= usize::from(group.offsets.remove(&topic, partition));
-                    group.pending.remove(&topic, partition);
+            Change::Offset(key, None) => {
+                if let Some(group) = self.groups.get_mut(&key.group) {
+                    self.runtime.counters.offsets -= usize::from(group.offsets.remove(&key.topic, key.partition));
+                    group.pending.remove(&key.topic, key.partition);
                 }
             }
             Change::Metadata {
@@ -160,21 +152,8 @@ impl Shard {
         }
     }
 
-    fn fail_static_member_join(&mut self, stored: &super::appends::StaticMemberStored, error: ResponseError) {
-        if let Some(classic) = self.groups.get_mut(&stored.group).and_then(Group::classic_mut) {
-            static_member::store_timed_out(classic, &mut self.runtime, stored, error);
-        }
-    }
-
     pub(super) fn complete_waiter(&mut self, waiter: Waiter, result: Result<(), ResponseError>) {
         match waiter {
-            Waiter::OffsetCommit { token, response } => {
-                let response = match result {
-                    Ok(()) => response,
-                    Err(error) => error_response(response, append_error(error)),
-                };
-                self.runtime.respond(token, Response::OffsetCommit(response));
-            }
             Waiter::OffsetFetch { token, request } => {
                 let response = match result.map_err(to_offset_fetch_error) {
                     Err(error) if error.is_retriable() => offset_fetch::error_response(&request, error),
@@ -190,13 +169,6 @@ impl Shard {
                 };
                 self.runtime.respond(token, response);
             }
-            Waiter::LeaveGroup { token, response } => {
-                let response = match result {
-                    Ok(()) => response,
-                    Err(error) => LeaveGroupResponse::default().with_error_code(append_error(error).code()),
-                };
-                self.runtime.respond(token, Response::LeaveGroup(response));
-            }
             Waiter::StateOrder(group) => self.on_intent_stored(&group, result),
             Waiter::Marker(token) => self.runtime.respond(token, Response::Marker(result)),
             Waiter::Deletion(number) => {
@@ -211,13 +183,10 @@ fn touched_groups(changes: &[Change]) -> Vec<Arc<str>> {
     let mut groups: Vec<Arc<str>> = Vec::new();
     for change in changes {
         // As in Kafka, a group that loses its last offset remains until the next expiry check.
-        let (Change::Offset {
-            group, offset: Some(_), ..
-        }
-        | Change::Metadata { group, .. }
-        | Change::Part { group, .. }) = change
-        else {
-            continue;
+        let group = match change {
+            Change::Offset(_, None) => continue,
+            Change::Offset(key, Some(_)) => &key.group,
+            Change::Metadata { group, .. } | Change::Part { group, .. } => group,
         };
         if groups.last() != Some(group) {
             groups.push(Arc::clone(group));

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{LeaveGroupResponse, OffsetCommitResponse};
 use storage::record_batch::Marker;
 
 use super::offsets::CommittedOffset;
-use super::records::{self, GroupRecordKey};
+use super::records::{self, GroupRecordKey, OffsetKey};
 use super::runtime::{Response, Token};
 use super::timers::TimerKey;
 
@@ -23,12 +22,7 @@ pub use crate::machine::AppendId;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Change {
     /// Sets a committed offset, or removes it.
-    Offset {
-        group: Arc<str>,
-        topic: Arc<str>,
-        partition: i32,
-        offset: Option<CommittedOffset>,
-    },
+    Offset(OffsetKey, Option<CommittedOffset>),
     /// Sets a group's stored metadata, or removes it.
     Metadata { group: Arc<str>, value: Option<Bytes> },
     /// Sets or removes one record of a group whose in-memory state already has the change.
@@ -43,13 +37,8 @@ impl Change {
     /// Encodes the change as a record key and value.
     pub(crate) fn encode_record(&self) -> (Bytes, Option<Bytes>) {
         match self {
-            Change::Offset {
-                group,
-                topic,
-                partition,
-                offset,
-            } => (
-                records::offset_key(group, topic, *partition),
+            Change::Offset(key, offset) => (
+                records::offset_key(&key.group, &key.topic, key.partition),
                 offset.as_ref().map(records::offset_value),
             ),
             Change::Metadata { group, value } => (records::metadata_key(group), value.clone()),
@@ -98,20 +87,13 @@ pub(crate) struct StaticMemberStored {
 /// A request that gets its response when an append completes.
 #[derive(Debug)]
 pub(crate) enum Waiter {
-    /// An offset commit, with the response to send on success.
-    OffsetCommit {
-        token: Token,
-        response: OffsetCommitResponse,
-    },
     /// A fetch that must see the commits before it.
     OffsetFetch {
         token: Token,
         request: OffsetFetchRequestGroup,
     },
-    /// A response to a member that depends on the group's pending records.
+    /// A request whose records, or whose group's records, are pending; with the response to send on success.
     Stored { token: Token, response: Response },
-    /// Members that left; the group became empty.
-    LeaveGroup { token: Token, response: LeaveGroupResponse },
     /// One of the tombstone appends of the deletion with this id.
     Deletion(u64),
     /// This share group's pending share state operation, rather than a client request.
@@ -139,7 +121,7 @@ pub(crate) struct PendingAppend {
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) timer: Option<TimerKey>,
     /// A result that came before those of earlier appends.
-    result: Option<Result<i64, ResponseError>>,
+    pub(crate) result: Option<Result<i64, ResponseError>>,
 }
 
 /// The pending appends, in log order.
@@ -156,22 +138,7 @@ impl Appends {
         AppendId(self.last_id)
     }
 
-    pub(crate) fn push(
-        &mut self,
-        id: AppendId,
-        changes: Vec<Change>,
-        completion: Completion,
-        waiters: Vec<Waiter>,
-        timer: TimerKey,
-    ) {
-        let append = PendingAppend {
-            changes,
-            transaction: None,
-            completion,
-            waiters,
-            timer: Some(timer),
-            result: None,
-        };
+    pub(crate) fn push(&mut self, id: AppendId, append: PendingAppend) {
         self.pending.insert(id, append);
     }
 
@@ -228,15 +195,13 @@ impl Appends {
     /// Registers a response that waits for `appends` appends, and returns the deletion's id.
     pub(crate) fn new_deletion(&mut self, token: Token, response: Response, appends: usize) -> u64 {
         let number = self.next_id().0;
-        self.deletions.insert(
-            number,
-            PendingDeletion {
-                token,
-                response,
-                remaining: appends,
-                error: None,
-            },
-        );
+        let deletion = PendingDeletion {
+            token,
+            response,
+            remaining: appends,
+            error: None,
+        };
+        self.deletions.insert(number, deletion);
         number
     }
 }

@@ -33,31 +33,22 @@ impl Shard {
     /// # Errors
     /// The checkpoint is corrupt or has the wrong format. The shard is left empty, and the whole log must be loaded.
     pub fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError> {
+        self.clear_committed_state();
+        let restored = checkpoint::read(checkpoint, |offset, key, value| {
+            match txn_offsets::split_pending_key(key) {
+                Some((producer_id, key)) => self.replay(key, Some(value), offset, Some(producer_id)),
+                None => self.replay(key, Some(value), offset, None),
+            }
+        });
+        self.applied = restored.inspect_err(|_| self.clear_committed_state())?;
+        restored
+    }
+
+    pub(super) fn clear_committed_state(&mut self) {
         self.groups.clear();
         self.pending_groups.clear();
         self.runtime.counters.offsets = 0;
-        match self.read_checkpoint(checkpoint) {
-            Ok(applied) => {
-                self.applied = applied;
-                Ok(applied)
-            }
-            Err(error) => {
-                self.groups.clear();
-                self.pending_groups.clear();
-                self.runtime.counters.offsets = 0;
-                self.applied = 0;
-                Err(error)
-            }
-        }
-    }
-
-    fn read_checkpoint(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError> {
-        checkpoint::read(checkpoint, |offset, key, value| {
-            match txn_offsets::split_pending_key(key) {
-                Some((producer_id, key)) => self.replay_transactional_record(producer_id, key, Some(value), offset),
-                None => self.replay(key, Some(value), offset),
-            }
-        })
+        self.applied = 0;
     }
 
     /// Returns the topics that have committed offsets. Used to call [`Shard::topic_deleted`] for topics whose offsets

@@ -9,11 +9,11 @@
 
 use std::collections::BTreeSet;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
+use weir_wire::Writer;
 
 use super::classic::member::Protocol;
-use super::records::put_string;
 use crate::machine::Reader;
 
 /// Later versions only append fields.
@@ -91,17 +91,15 @@ pub(crate) fn encode_assignment<'a>(
         .first()
         .and_then(|first| read_version(&mut Reader::new(&first.metadata)));
     let topics: Vec<_> = topics.collect();
-    let count = |count: usize| i32::try_from(count).expect("partitions are numbered by an i32, and bounded");
-    let mut buffer = BytesMut::new();
-    buffer.put_i16(version.unwrap_or(0).min(NEWEST_VERSION));
-    buffer.put_i32(count(topics.len()));
-    for (_, name, partitions) in topics {
-        put_string(&mut buffer, name);
-        buffer.put_i32(count(partitions.len()));
-        partitions.into_iter().for_each(|partition| buffer.put_i32(partition));
-    }
-    buffer.put_i32(-1);
-    buffer.freeze()
+    let mut out = Writer::new(BytesMut::new(), false);
+    out.i16(version.unwrap_or(0).min(NEWEST_VERSION));
+    out.array(topics, |out, (_, name, partitions)| {
+        out.string(name);
+        out.array(partitions, Writer::i32);
+    });
+    // No user data.
+    out.i32(-1);
+    out.bytes.freeze()
 }
 
 fn read_version(reader: &mut Reader<'_>) -> Option<i16> {

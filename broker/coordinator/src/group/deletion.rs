@@ -1,5 +1,6 @@
 //! Appends tombstones in batches of bounded size. The response waits for all batches.
 
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use super::appends::{AppendId, Change, Completion, Waiter};
@@ -73,7 +74,7 @@ fn split_into_batches(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
     for change in tombstones {
         size += RECORD_OVERHEAD_BYTES
             + match &change {
-                Change::Offset { group, topic, .. } => group.len() + topic.len(),
+                Change::Offset(key, _) => key.group.len() + key.topic.len(),
                 Change::Metadata { group, .. } | Change::Part { group, .. } => group.len(),
             };
         batch.push(change);
@@ -90,17 +91,16 @@ fn split_into_batches(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
 
 /// Records the result of one of a deletion's appends, and responds after the last.
 pub(crate) fn on_batch_done(runtime: &mut Runtime, id: u64, result: Result<(), ResponseError>) {
-    let Some(deletion) = runtime.appends.deletions.get_mut(&id) else {
+    let Entry::Occupied(mut entry) = runtime.appends.deletions.entry(id) else {
         return;
     };
+    let deletion = entry.get_mut();
     deletion.remaining -= 1;
     deletion.error = deletion.error.or(result.err());
     if deletion.remaining > 0 {
         return;
     }
-    let Some(deletion) = runtime.appends.deletions.remove(&id) else {
-        return;
-    };
+    let deletion = entry.remove();
     let response = match deletion.error {
         None => deletion.response,
         Some(error) => error_response(deletion.response, error),

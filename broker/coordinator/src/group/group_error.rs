@@ -1,4 +1,4 @@
-//! The error of a group request, and the messages that several group types share.
+//! The error of a group request, the messages that several group types share, and the mapping of append errors.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
@@ -40,10 +40,10 @@ impl GroupError {
         Self::new(ResponseError::GroupMaxSizeReached, message)
     }
 
-    /// Adds the message for a member that exceeds a memory limit.
-    pub(super) fn member_too_large(error: ResponseError) -> Self {
+    /// The error for a member that exceeds a memory limit.
+    pub(super) fn member_too_large() -> Self {
         let message = "The member exceeds weir.max.member.metadata.bytes, or all members together exceed weir.max.group.memory.bytes.";
-        Self::new(error, message)
+        Self::new(ResponseError::PolicyViolation, message)
     }
 
     /// The error for state that outlives members and would exceed `weir.max.offsets.bytes`.
@@ -75,5 +75,30 @@ impl From<ResponseError> for GroupError {
 impl From<GroupError> for ResponseError {
     fn from(error: GroupError) -> Self {
         error.error
+    }
+}
+
+/// Maps a failed or timed-out append to the client's error, usually one that makes it rediscover the coordinator and
+/// retry. Kafka: `CoordinatorOperationExceptionHelper`, `GroupMetadataManager.appendGroupMetadataErrorToResponseError`.
+pub fn append_error(error: ResponseError) -> ResponseError {
+    match error {
+        ResponseError::UnknownTopicOrPartition
+        | ResponseError::NotEnoughReplicas
+        | ResponseError::NotEnoughReplicasAfterAppend
+        | ResponseError::RequestTimedOut => ResponseError::CoordinatorNotAvailable,
+        ResponseError::NotLeaderOrFollower | ResponseError::KafkaStorageError => ResponseError::NotCoordinator,
+        ResponseError::NetworkException => ResponseError::CoordinatorLoadInProgress,
+        ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge | ResponseError::InvalidFetchSize => {
+            ResponseError::UnknownServerError
+        }
+        other => other,
+    }
+}
+
+/// Like [`append_error`], for OffsetFetch, where clients before Kafka 3.9 do not handle COORDINATOR_NOT_AVAILABLE.
+pub(crate) fn to_offset_fetch_error(error: ResponseError) -> ResponseError {
+    match append_error(error) {
+        ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,
+        other => other,
     }
 }

@@ -7,13 +7,12 @@ use kafka_protocol::ResponseError;
 
 use super::appends::{Change, Waiter};
 use super::classic::{ClassicGroup, rebalance};
-use super::group_entry::Kind;
-use super::records::share_group::ShareValue;
-use super::records::{self, ConsumerValue, GroupMetadata, GroupRecordKey, Key};
+use super::group_entry::{Group, Kind};
+use super::records::{self, GroupMetadata, Key};
 use super::runtime::Now;
 use super::shard::Shard;
 use super::{expiry, share};
-use crate::machine::{RecordError, replay_unless_applied};
+use crate::machine::{Machine, RecordError};
 
 impl Shard {
     /// Replays one committed record. Skips records below [`Shard::applied_offset`] and record types of newer Kafka
@@ -22,43 +21,34 @@ impl Shard {
     /// # Errors
     /// The record has a known type but is corrupt. The state is unchanged.
     pub fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
-        self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value, offset))?;
-        Ok(())
+        Machine::load_record(self, key, value, offset, None)
     }
 
-    pub(super) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
+    /// `producer_id` is set if the record is transactional.
+    pub(super) fn replay(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        offset: i64,
+        producer_id: Option<i64>,
+    ) -> Result<(), RecordError> {
         match records::read_key(key)? {
             None => {}
-            Some(Key::Offset {
-                group,
-                topic,
-                partition,
-            }) => {
-                let committed = value
-                    .map(|value| records::read_offset_value(value, offset))
-                    .transpose()?;
-                let change = Change::Offset {
-                    group: group.into(),
-                    topic: topic.into(),
-                    partition,
-                    offset: committed,
-                };
-                self.apply(change, offset);
+            Some(Key::Offset(key)) => {
+                let committed = value.map(|value| records::read_offset_value(value, offset));
+                let change = Change::Offset(key, committed.transpose()?);
+                match producer_id {
+                    Some(producer_id) => self.apply_pending_offset(producer_id, change, offset),
+                    None => self.apply(change, offset),
+                }
             }
             // The group is built only after all its records are loaded, because compaction can leave them in any order.
             Some(Key::Part { group, part }) => {
-                value.map(|value| ConsumerValue::decode(&part, value)).transpose()?;
-                if let (GroupRecordKey::Share(part), Some(value)) = (&part, value) {
-                    ShareValue::decode(part, value)?;
-                }
-                if let (GroupRecordKey::Streams(part), Some(value)) = (&part, value) {
-                    part.decode_for_display(value)?;
-                }
-                let (group, value) = (group.into(), value.map(Bytes::copy_from_slice));
+                value.map(|value| part.decode_value(value)).transpose()?;
+                let value = value.map(Bytes::copy_from_slice);
                 self.apply(Change::Part { group, part, value }, offset);
             }
-            Some(Key::Metadata { group }) => {
-                let id: Arc<str> = group.into();
+            Some(Key::Metadata { group: id }) => {
                 let stored = value.map(GroupMetadata::decode).transpose()?;
                 let value = value.map(Bytes::copy_from_slice);
                 let group = Arc::clone(&id);
@@ -107,14 +97,10 @@ impl Shard {
         }
         share::state_requests::fail_all(&mut self.runtime, error);
         super::deletion::fail_all(&mut self.runtime, error);
-        for mut group in std::mem::take(&mut self.groups).into_values() {
-            if let Kind::Classic(classic) = &mut group.kind {
-                rebalance::shut_down(classic, &mut self.runtime, error);
-            }
+        for classic in self.groups.values_mut().filter_map(Group::classic_mut) {
+            rebalance::shut_down(classic, &mut self.runtime, error);
         }
-        self.pending_groups.clear();
         self.runtime.timers.clear();
-        self.runtime.counters.offsets = 0;
-        self.applied = 0;
+        self.clear_committed_state();
     }
 }

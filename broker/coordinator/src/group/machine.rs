@@ -6,7 +6,7 @@ use storage::record_batch::Marker;
 use super::appends::Change;
 use super::{AppendId, Effect, Now, Response, Shard, StateOrder};
 use crate::machine::checkpoint::CheckpointError;
-use crate::machine::{Machine, RecordError};
+use crate::machine::{Machine, RecordError, replay_unless_applied};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 
 impl Machine for Shard {
@@ -58,10 +58,8 @@ impl Machine for Shard {
         offset: i64,
         producer_id: Option<i64>,
     ) -> Result<(), RecordError> {
-        match producer_id {
-            Some(producer_id) => self.load_transactional_record(producer_id, key, value, offset),
-            None => Shard::load_record(self, key, value, offset),
-        }
+        self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value, offset, producer_id))?;
+        Ok(())
     }
 
     fn load_marker(&mut self, marker: Marker, offset: i64) {

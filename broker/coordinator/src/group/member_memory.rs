@@ -5,8 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kafka_protocol::ResponseError;
-
+use super::group_error::GroupError;
 use weir_metrics::{Limit, LimitCounters};
 
 /// Limits and usage of member memory. Clones share the usage counter.
@@ -51,24 +50,24 @@ impl MemberMemory {
     ///
     /// # Errors
     /// POLICY_VIOLATION. A member that does not grow is always accepted.
-    pub(crate) fn check_growth(&self, bytes: usize, before: usize) -> Result<(), ResponseError> {
+    pub(crate) fn check_growth(&self, bytes: usize, before: usize) -> Result<(), GroupError> {
         if bytes <= before {
             return Ok(());
         }
         self.check_size(bytes)?;
         self.fits(bytes - before)
             .then_some(())
-            .ok_or(ResponseError::PolicyViolation)
+            .ok_or_else(GroupError::member_too_large)
     }
 
     /// Checks the per-member size limit.
     ///
     /// # Errors
     /// POLICY_VIOLATION.
-    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ResponseError> {
+    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), GroupError> {
         if bytes > self.max_per_member {
             self.limits.reached(Limit::MaxMemberMetadataBytes);
-            return Err(ResponseError::PolicyViolation);
+            return Err(GroupError::member_too_large());
         }
         Ok(())
     }

@@ -98,20 +98,23 @@ pub struct GroupMetrics {
 impl Shard {
     /// Returns the current metrics. Linear in groups and members, so do not call it per request.
     pub fn metrics(&self) -> GroupMetrics {
+        let mut metrics = GroupMetrics::default();
+        self.add_metrics_to(&mut metrics);
+        metrics
+    }
+
+    pub(crate) fn add_metrics_to(&self, metrics: &mut GroupMetrics) {
         let counters = &self.runtime.counters;
-        let mut metrics = GroupMetrics {
-            offsets: counters.offsets,
-            pending_appends: self.runtime.appends.len(),
-            completed_rebalances_total: counters.completed_rebalances,
-            consumer_epochs_total: counters.consumer_epochs,
-            share_epochs_total: counters.share_epochs,
-            streams_epochs_total: counters.streams_epochs,
-            offset_commits_total: counters.offset_commits,
-            offset_expirations_total: counters.offset_expirations,
-            offset_deletions_total: counters.offset_deletions,
-            failed_appends_total: counters.failed_appends,
-            ..GroupMetrics::default()
-        };
+        metrics.offsets += counters.offsets;
+        metrics.pending_appends += self.runtime.appends.len();
+        metrics.completed_rebalances_total += counters.completed_rebalances;
+        metrics.consumer_epochs_total += counters.consumer_epochs;
+        metrics.share_epochs_total += counters.share_epochs;
+        metrics.streams_epochs_total += counters.streams_epochs;
+        metrics.offset_commits_total += counters.offset_commits;
+        metrics.offset_expirations_total += counters.offset_expirations;
+        metrics.offset_deletions_total += counters.offset_deletions;
+        metrics.failed_appends_total += counters.failed_appends;
         for group in self.groups.values() {
             let states = &mut metrics.groups;
             let (members, count) = match &group.kind {
@@ -140,7 +143,6 @@ impl Shard {
             *count += 1;
             metrics.members += members;
         }
-        metrics
     }
 
     /// Returns every committed offset as (group, topic, partition, offset), for the lag metrics.

@@ -22,9 +22,9 @@ use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
 use super::group_entry::{Kind, names_memory_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
+use super::records::OffsetKey;
 use super::runtime::{Effect, Now, Response, Runtime, Token};
 use super::shard::{Shard, names_fit_in_record};
-use super::{consumer, streams};
 use crate::machine::VerifiedProducer;
 
 /// The first version that returns GROUP_ID_NOT_FOUND for a missing group.
@@ -40,17 +40,8 @@ impl Shard {
     /// Handles an OffsetCommit.
     pub fn offset_commit(&mut self, token: Token, api_version: i16, request: &OffsetCommitRequest, now: Now) {
         self.runtime.now = now;
-        let (changes, response) = match self.check_commit(api_version, request, false) {
-            Ok(()) => self.plan_commit(request, false),
-            Err(error) => (Vec::new(), error_response(success_response(request), error)),
-        };
-        if changes.is_empty() {
-            return self.runtime.respond(token, Response::OffsetCommit(response));
-        }
-        self.runtime.counters.offset_commits += changes.len() as u64;
-        let waiters = vec![Waiter::OffsetCommit { token, response }];
-        let append = self.runtime.append(changes, Completion::Nothing, waiters);
-        self.get_or_create_group(&request.group_id).offsets_append = Some(append);
+        let checked = self.check_commit(api_version, request, false);
+        self.append_commit(token, request, checked, None);
     }
 
     /// Handles a TxnOffsetCommit of `api_version`. The request and response use the OffsetCommit types.
@@ -63,27 +54,43 @@ impl Shard {
         now: Now,
     ) {
         self.runtime.now = now;
-        let (changes, response) = match self.check_commit(NEWEST_VERSION, request, true) {
-            Ok(()) => self.plan_commit(request, true),
+        let checked = match self.check_commit(NEWEST_VERSION, request, true) {
             // Older producers recognize only ILLEGAL_GENERATION for a stale member.
             Err(ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch)
                 if api_version < TXN_MEMBER_ERRORS_VERSION && !self.is_share_group(&request.group_id) =>
             {
-                let error = ResponseError::IllegalGeneration;
-                (Vec::new(), error_response(success_response(request), error))
+                Err(ResponseError::IllegalGeneration)
             }
+            checked => checked,
+        };
+        self.append_commit(token, request, checked, Some(producer));
+    }
+
+    /// Appends the offsets if `checked` is not an error; in the transaction of `producer`, if set.
+    fn append_commit(
+        &mut self,
+        token: Token,
+        request: &OffsetCommitRequest,
+        checked: Result<(), ResponseError>,
+        producer: Option<VerifiedProducer>,
+    ) {
+        let (changes, response) = match checked {
+            Ok(()) => self.plan_commit(request, producer.is_some()),
             Err(error) => (Vec::new(), error_response(success_response(request), error)),
         };
+        let response = Response::OffsetCommit(response);
         if changes.is_empty() {
-            return self.runtime.respond(token, Response::OffsetCommit(response));
+            return self.runtime.respond(token, response);
         }
         self.runtime.counters.offset_commits += changes.len() as u64;
         let records = changes.iter().map(Change::encode_record).collect();
-        let part = TransactionalAppend::Offsets(producer.id);
-        let waiter = Waiter::OffsetCommit { token, response };
-        let id = self.runtime.track_txn_append(changes, part, waiter);
-        let append = Effect::AppendInTransaction { id, records, producer };
-        self.runtime.effects.push_back(append);
+        let role = producer.map(|producer| TransactionalAppend::Offsets(producer.id));
+        let waiters = vec![Waiter::Stored { token, response }];
+        let id = self.runtime.track_append(changes, role, Completion::Nothing, waiters);
+        self.runtime.effects.push_back(match producer {
+            Some(producer) => Effect::AppendInTransaction { id, records, producer },
+            None => Effect::Append { id, records },
+        });
         self.get_or_create_group(&request.group_id).offsets_append = Some(id);
     }
 
@@ -114,12 +121,8 @@ impl Shard {
         let classic = match &mut group.kind {
             Kind::Classic(classic) => classic,
             Kind::Share(_) => return Err(ResponseError::GroupIdNotFound),
-            Kind::Streams(streams) => {
-                return streams::offsets::check_commit(streams, api_version, request, is_transactional);
-            }
-            Kind::Consumer(consumer) => {
-                return consumer::offsets::check_commit(consumer, api_version, request, is_transactional);
-            }
+            Kind::Streams(streams) => return streams.check_commit(api_version, request, is_transactional),
+            Kind::Consumer(consumer) => return consumer.check_commit(api_version, request, is_transactional),
         };
         check_member(classic, request, is_transactional)?;
         if !is_transactional && matches!(classic.state(), State::Stable | State::PreparingRebalance) {
@@ -185,12 +188,8 @@ impl Shard {
                     continue;
                 }
                 added += additional;
-                changes.push(Change::Offset {
-                    group: Arc::clone(&group),
-                    topic: Arc::clone(&name),
-                    partition: partition.partition_index,
-                    offset: Some(offset),
-                });
+                let key = OffsetKey::new(&group, &name, partition.partition_index);
+                changes.push(Change::Offset(key, Some(offset)));
             }
         }
         (changes, response)

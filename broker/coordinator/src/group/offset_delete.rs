@@ -12,6 +12,7 @@ use super::appends::{Appends, Change};
 use super::consumer_protocol::CONSUMER_PROTOCOL_TYPE;
 use super::deletion::append_tombstones;
 use super::group_entry::{Group, Kind};
+use super::records::OffsetKey;
 use super::runtime::{Now, Response, Token};
 use super::shard::Shard;
 use super::streams::STREAMS_GROUP_TYPE;
@@ -123,16 +124,11 @@ pub(crate) fn live_offsets(
         .collect();
     if appends.is_pending(group.offsets_append) {
         for change in appends.changes() {
-            if let Change::Offset {
-                group: changed,
-                topic,
-                partition,
-                offset: Some(_),
-            } = change
-                && *changed == group.id
-                && is_wanted(topic)
+            if let Change::Offset(key, Some(_)) = change
+                && key.group == group.id
+                && is_wanted(&key.topic)
             {
-                live.insert((Arc::clone(topic), *partition));
+                live.insert((Arc::clone(&key.topic), key.partition));
             }
         }
     }
@@ -141,10 +137,5 @@ pub(crate) fn live_offsets(
 
 /// Removes a committed offset.
 pub(crate) fn tombstone(group: &Arc<str>, topic: &Arc<str>, partition: i32) -> Change {
-    Change::Offset {
-        group: Arc::clone(group),
-        topic: Arc::clone(topic),
-        partition,
-        offset: None,
-    }
+    Change::Offset(OffsetKey::new(group, topic, partition), None)
 }

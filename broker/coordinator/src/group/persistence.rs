@@ -1,4 +1,4 @@
-//! Persists groups that are stored in many records, a [`Part`] each, and whose state in memory is ahead of the log.
+//! Persists groups that are stored in many records, and whose state in memory is ahead of the log.
 //!
 //! Such a group changes in memory first, and its records follow in one batch. Invariants:
 //! - No member sees a change until it and all of the group's earlier changes are committed.
@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
+use kafka_protocol::messages::{JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
 
 use super::appends::{AppendId, Change, Completion, Waiter};
 use super::classic::{ClassicGroup, rebalance};
 use super::config::GroupConfig;
 use super::consumer::{self, ConsumerGroup};
-use super::errors::append_error;
 use super::group_entry::{Group, Kind};
-use super::group_error::GroupError;
+use super::group_error::{GroupError, append_error};
+use super::offset_commit;
 use super::records::{GroupMetadata, GroupRecordKey};
 use super::runtime::{Effect, Response, Runtime, Token};
 use super::shard::Shard;
@@ -37,7 +37,7 @@ impl Group {
             Kind::Consumer(consumer) => consumer.take_changes(ConsumerGroup::record_value),
             Kind::Streams(streams) => streams.take_changes(StreamsGroup::record_value),
         };
-        // Kafka's replay expects tombstones in `Part` order, and values in reverse order.
+        // Kafka's replay expects tombstones in key order, and values in reverse order.
         let (tombstones, values): (Vec<_>, Vec<_>) = changes.into_iter().partition(|(_, value)| value.is_none());
         records.extend(tombstones.into_iter().chain(values.into_iter().rev()));
         if records.is_empty() {
@@ -192,7 +192,7 @@ pub(crate) fn failure_response(response: Response, error: ResponseError) -> Resp
     match response {
         Response::JoinGroup(_) => Response::JoinGroup(JoinGroupResponse::default().with_error_code(code)),
         Response::SyncGroup(_) => Response::SyncGroup(SyncGroupResponse::default().with_error_code(code)),
-        Response::Heartbeat(_) => Response::Heartbeat(HeartbeatResponse::default().with_error_code(code)),
+        Response::OffsetCommit(it) => Response::OffsetCommit(offset_commit::error_response(it, error)),
         Response::LeaveGroup(_) => Response::LeaveGroup(LeaveGroupResponse::default().with_error_code(code)),
         Response::ShareGroupHeartbeat(_) => Response::ShareGroupHeartbeat(GroupError::from(error).into()),
         Response::AlterShareGroupOffsets(_) => Response::AlterShareGroupOffsets(GroupError::from(error).into()),

@@ -11,16 +11,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
-    AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, ShareGroupHeartbeatResponse,
-};
-use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse,
-    OffsetDeleteResponse, SyncGroupResponse,
+    AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatResponse, DeleteShareGroupOffsetsResponse, HeartbeatResponse,
+    JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse, ShareGroupHeartbeatResponse,
+    SyncGroupResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::appends::{AppendId, Appends, Change, Completion, TransactionalAppend, Waiter};
+use super::appends::{AppendId, Appends, Change, Completion, PendingAppend, TransactionalAppend, Waiter};
 use super::config::GroupConfig;
 use super::metrics::Counters;
 use super::share::state_requests::StateChangeQueue;
@@ -115,25 +113,31 @@ impl Runtime {
 
     /// Queues an append. `completion` and `waiters` receive its result.
     pub(crate) fn append(&mut self, changes: Vec<Change>, completion: Completion, waiters: Vec<Waiter>) -> AppendId {
-        let id = self.appends.next_id();
-        let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
         let records = changes.iter().map(Change::encode_record).collect();
-        self.appends.push(id, changes, completion, waiters, timer);
+        let id = self.track_append(changes, None, completion, waiters);
         self.effects.push_back(Effect::Append { id, records });
         id
     }
 
-    /// Registers a pending transactional append. The caller queues the effect.
-    pub(crate) fn track_txn_append(
+    /// Registers a pending append and starts its timeout. The caller queues the effect.
+    pub(crate) fn track_append(
         &mut self,
         changes: Vec<Change>,
-        role: TransactionalAppend,
-        waiter: Waiter,
+        transaction: Option<TransactionalAppend>,
+        completion: Completion,
+        waiters: Vec<Waiter>,
     ) -> AppendId {
         let id = self.appends.next_id();
-        let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
-        self.appends.push(id, changes, Completion::Nothing, vec![waiter], timer);
-        self.appends.get_mut(id).expect("just pushed").transaction = Some(role);
+        let timer = Some(self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id)));
+        let append = PendingAppend {
+            changes,
+            transaction,
+            completion,
+            waiters,
+            timer,
+            result: None,
+        };
+        self.appends.push(id, append);
         id
     }
 

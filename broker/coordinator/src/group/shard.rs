@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::appends::AppendId;
-use super::classic::{heartbeat, rebalance};
+use super::classic::rebalance;
 use super::config::{GroupConfig, MAX_NAME_BYTES};
 use super::group_entry::{Group, Kind};
 use super::runtime::{Effect, MetadataSource, Now, Runtime, UuidSource};
@@ -69,46 +69,26 @@ impl Shard {
     }
 
     fn fire_timer(&mut self, timer: Timer) {
-        let group_id = match &timer {
-            Timer::Session { group, .. }
-            | Timer::InitialDelay { group, .. }
-            | Timer::JoinPhase { group }
-            | Timer::ShareStates { group }
-            | Timer::Member { group, .. }
-            | Timer::SyncPhase { group, .. } => Arc::clone(group),
-            Timer::AppendTimeout(id) => return self.append_timed_out(*id),
-            Timer::OffsetExpiry => return expiry::expire(self),
-        };
-        let Some(group) = self.groups.get_mut(&group_id) else {
-            return;
-        };
         match timer {
-            Timer::Member { member, .. } => return on_member_timer(group, member, &mut self.runtime),
-            Timer::ShareStates { .. } if matches!(group.kind, Kind::Share(_)) => {
-                return share::state_requests::on_backoff_elapsed(group, &mut self.runtime);
+            Timer::Classic { group, timer } => {
+                if let Some(classic) = self.groups.get_mut(&group).and_then(Group::classic_mut) {
+                    rebalance::on_timer(classic, &mut self.runtime, timer);
+                    self.drop_if_unused(&group);
+                }
             }
-            _ => {}
+            Timer::Member { group, member } => {
+                if let Some(group) = self.groups.get_mut(&group) {
+                    on_member_timer(group, member, &mut self.runtime);
+                }
+            }
+            Timer::ShareStates { group } => {
+                if let Some(group) = self.groups.get_mut(&group) {
+                    share::state_requests::on_backoff_elapsed(group, &mut self.runtime);
+                }
+            }
+            Timer::AppendTimeout(id) => self.append_timed_out(id),
+            Timer::OffsetExpiry => expiry::expire(self),
         }
-        let Kind::Classic(classic) = &mut group.kind else {
-            return;
-        };
-        match timer {
-            Timer::Session { member, .. } => heartbeat::session_expired(classic, &mut self.runtime, &member),
-            Timer::InitialDelay {
-                delay_ms, remaining_ms, ..
-            } => {
-                rebalance::initial_delay_passed(classic, &mut self.runtime, delay_ms, remaining_ms);
-            }
-            Timer::JoinPhase { .. } => {
-                classic.join_timer = None;
-                rebalance::complete_join(classic, &mut self.runtime);
-            }
-            Timer::SyncPhase { generation, .. } => {
-                rebalance::sync_phase_expired(classic, &mut self.runtime, generation);
-            }
-            Timer::Member { .. } | Timer::ShareStates { .. } | Timer::AppendTimeout(_) | Timer::OffsetExpiry => {}
-        }
-        self.drop_if_unused(&group_id);
     }
 
     /// Reports an append's result: its base offset after it is committed, or an error if none of it is or will be in

@@ -18,26 +18,43 @@ pub(crate) struct TimerKey {
 /// What to do at a deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// The session of a classic member, or of a pending member id, has timed out.
-    Session { group: Arc<str>, member: Arc<str> },
-    /// The initial rebalance delay has elapsed; it can be extended by up to `remaining_ms`.
-    InitialDelay {
+    Classic {
         group: Arc<str>,
-        delay_ms: u64,
-        remaining_ms: u64,
+        timer: ClassicTimer,
     },
-    /// The rebalance timeout has passed in the join phase.
-    JoinPhase { group: Arc<str> },
-    /// The rebalance timeout has passed in the sync phase of this generation.
-    SyncPhase { group: Arc<str>, generation: i32 },
     /// A member of a consumer, share or streams group may have missed a deadline.
-    Member { group: Arc<str>, member: Arc<str> },
+    Member {
+        group: Arc<str>,
+        member: Arc<str>,
+    },
     /// The backoff for a share group's state requests has elapsed.
-    ShareStates { group: Arc<str> },
+    ShareStates {
+        group: Arc<str>,
+    },
     /// The append was not committed within `offsets.commit.timeout.ms`.
     AppendTimeout(AppendId),
     /// Time to look for expired offsets and groups.
     OffsetExpiry,
+}
+
+/// A deadline of a classic group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ClassicTimer {
+    /// The session of this member, or of this pending member id, has timed out.
+    Session(Arc<str>),
+    /// The initial rebalance delay has elapsed; it can be extended by up to `remaining_ms`.
+    InitialDelay { delay_ms: u64, remaining_ms: u64 },
+    /// The rebalance timeout has passed in the join phase.
+    JoinPhase,
+    /// The rebalance timeout has passed in the sync phase of this generation.
+    SyncPhase(i32),
+}
+
+impl ClassicTimer {
+    pub(crate) fn of(self, group: &Arc<str>) -> Timer {
+        let group = Arc::clone(group);
+        Timer::Classic { group, timer: self }
+    }
 }
 
 /// The ordered set of timers.

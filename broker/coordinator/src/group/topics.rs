@@ -10,9 +10,9 @@ use uuid::Uuid;
 /// A topic's id and the index of a partition.
 pub(crate) type TopicPartition = (Uuid, i32);
 
-/// Groups sorted partitions by topic id.
-pub(crate) fn group_by_topic(partitions: impl IntoIterator<Item = TopicPartition>) -> Vec<(Uuid, Vec<i32>)> {
-    let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
+/// Groups sorted partitions by topic.
+pub(crate) fn group_by_topic<T: PartialEq>(partitions: impl IntoIterator<Item = (T, i32)>) -> Vec<(T, Vec<i32>)> {
+    let mut topics: Vec<(T, Vec<i32>)> = Vec::new();
     for (topic, partition) in partitions {
         match topics.last_mut() {
             Some((last, partitions)) if *last == topic => partitions.push(partition),

@@ -11,13 +11,13 @@ use kafka_protocol::ResponseError;
 use storage::planted::Bug;
 use storage::record_batch::Marker;
 
-use super::appends::{Change, TransactionalAppend, Waiter};
+use super::appends::{Change, Completion, TransactionalAppend, Waiter};
 use super::config::MAX_PENDING_APPENDS;
 use super::offsets::Offsets;
-use super::records::{self, Key};
+use super::records;
 use super::runtime::{Effect, Now, Response, Token};
 use super::shard::Shard;
-use crate::machine::{RecordError, checkpoint, replay_unless_applied};
+use crate::machine::checkpoint;
 
 /// In a checkpoint, a pending offset's key is prefixed with this record type, which no log record uses, and the
 /// producer id.
@@ -79,8 +79,10 @@ impl Shard {
             let response = Response::Marker(Err(ResponseError::CoordinatorLoadInProgress));
             return self.runtime.respond(token, response);
         }
-        let (role, waiter) = (TransactionalAppend::End(marker), Waiter::Marker(token));
-        let id = self.runtime.track_txn_append(Vec::new(), role, waiter);
+        let (role, waiters) = (Some(TransactionalAppend::End(marker)), vec![Waiter::Marker(token)]);
+        let id = self
+            .runtime
+            .track_append(Vec::new(), role, Completion::Nothing, waiters);
         self.runtime.effects.push_back(Effect::AppendMarker {
             id,
             marker,
@@ -97,25 +99,15 @@ impl Shard {
 
     /// Applies a committed log record of an open transaction as a pending offset.
     pub(super) fn apply_pending_offset(&mut self, producer_id: i64, change: Change, record_offset: i64) {
-        let Change::Offset {
-            group,
-            topic,
-            partition,
-            offset: Some(mut offset),
-        } = change
-        else {
+        let Change::Offset(key, Some(mut offset)) = change else {
             return self.apply(change, record_offset);
         };
         offset.record_offset = record_offset;
         let memory = self.runtime.config.offset_memory.clone();
-        let pending = self
-            .get_or_create_group(&group)
-            .pending
-            .0
-            .entry(producer_id)
-            .or_default();
-        pending.put(&topic, partition, offset, &memory);
-        self.pending_groups.entry(producer_id).or_default().insert(group);
+        let group = self.get_or_create_group(&key.group);
+        let pending = group.pending.0.entry(producer_id).or_default();
+        pending.put(&key.topic, key.partition, offset, &memory);
+        self.pending_groups.entry(producer_id).or_default().insert(key.group);
     }
 
     /// Commits or discards the producer's pending offsets.
@@ -138,47 +130,5 @@ impl Shard {
                 }
             }
         }
-    }
-
-    /// As [`Shard::load_record`], for a record of this producer's transaction.
-    pub(super) fn load_transactional_record(
-        &mut self,
-        producer_id: i64,
-        key: &[u8],
-        value: Option<&[u8]>,
-        offset: i64,
-    ) -> Result<(), RecordError> {
-        self.applied = replay_unless_applied(self.applied, offset, || {
-            self.replay_transactional_record(producer_id, key, value, offset)
-        })?;
-        Ok(())
-    }
-
-    pub(super) fn replay_transactional_record(
-        &mut self,
-        producer_id: i64,
-        key: &[u8],
-        value: Option<&[u8]>,
-        offset: i64,
-    ) -> Result<(), RecordError> {
-        let (
-            Some(Key::Offset {
-                group,
-                topic,
-                partition,
-            }),
-            Some(value),
-        ) = (records::read_key(key)?, value)
-        else {
-            return self.replay(key, value, offset);
-        };
-        let change = Change::Offset {
-            group: group.into(),
-            topic: topic.into(),
-            partition,
-            offset: Some(records::read_offset_value(value, offset)?),
-        };
-        self.apply_pending_offset(producer_id, change, offset);
-        Ok(())
     }
 }

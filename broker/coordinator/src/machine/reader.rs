@@ -40,9 +40,20 @@ impl<'a> Reader<'a> {
         Self { bytes, flexible: false }
     }
 
-    /// Selects the encoding of the remaining fields, once a value's version is known.
-    pub(crate) fn set_flexible(&mut self, flexible: bool) {
-        self.flexible = flexible;
+    /// Reads a value's version, from 0 to `newest`, and selects its encoding. In every schema, only the newest version
+    /// is flexible.
+    pub(crate) fn version(
+        &mut self,
+        field: &'static str,
+        record: &'static str,
+        newest: i16,
+    ) -> Result<i16, RecordError> {
+        let version = self.int16(field)?;
+        if !(0..=newest).contains(&version) {
+            return Err(RecordError::Version { record, version });
+        }
+        self.flexible = version == newest;
+        Ok(version)
     }
 
     /// The next `needed` bytes.

@@ -91,12 +91,8 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<&str>, RecordError> {
 /// Returns `None` if the record marks the id as expired.
 pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordError> {
     let mut reader = Reader::new(bytes);
-    let version = reader.int16("value version")?;
+    reader.version("value version", "transaction", VALUE_VERSION)?;
     let unknown = |record, version| RecordError::Version { record, version };
-    if !(0..=VALUE_VERSION).contains(&version) {
-        return Err(unknown("transaction", version));
-    }
-    reader.set_flexible(version > 0);
     let producer = Producer {
         id: reader.int64("producer id")?,
         epoch: reader.int16("producer epoch")?,

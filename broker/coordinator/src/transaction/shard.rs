@@ -70,7 +70,7 @@ pub struct Shard {
 }
 
 /// A shard's state other than its entries: settings, the time, pending appends and effects.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Runtime {
     pub(super) config: TransactionConfig,
     pub(super) now: Now,
@@ -91,12 +91,8 @@ impl Shard {
             applied: 0,
             runtime: Runtime {
                 config,
-                now: Now::default(),
                 is_time_agreed: true,
-                appends: BTreeMap::new(),
-                last_append: 0,
-                effects: VecDeque::new(),
-                orders: VecDeque::new(),
+                ..Runtime::default()
             },
         }
     }

@@ -3,19 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::group::topics::group_by_topic;
+
 /// A set of (topic name, partition index) pairs.
 pub type Partitions = BTreeSet<(Arc<str>, i32)>;
 
 /// Groups partitions by topic.
 pub fn by_topic(partitions: &Partitions) -> Vec<(&Arc<str>, Vec<i32>)> {
-    let mut topics: Vec<(&Arc<str>, Vec<i32>)> = Vec::new();
-    for (topic, index) in partitions {
-        match topics.last_mut() {
-            Some((last, indexes)) if *last == topic => indexes.push(*index),
-            _ => topics.push((topic, vec![*index])),
-        }
-    }
-    topics
+    group_by_topic(partitions.iter().map(|(topic, index)| (topic, *index)))
 }
 
 /// A producer id and epoch.

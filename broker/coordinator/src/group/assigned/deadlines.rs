@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::group::runtime::Runtime;
+use crate::group::runtime::{Runtime, non_negative_ms};
 use crate::group::timers::{Timer, TimerKey};
 
 const LOG_TARGET: &str = "broker::group::assigned::deadlines";
@@ -50,14 +50,14 @@ impl Deadlines {
     }
 
     /// Sets a deadline `within_ms` from now.
-    pub(crate) fn set(&mut self, kind: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
-        let due_ms = runtime.now.monotonic_ms.saturating_add(within_ms);
+    pub(crate) fn set(&mut self, kind: DeadlineKind, within_ms: i32, runtime: &mut Runtime) {
+        let due_ms = runtime.now.monotonic_ms.saturating_add(non_negative_ms(within_ms));
         self.due_ms[kind as usize] = Some(due_ms);
         self.arm_timer(due_ms, runtime);
     }
 
     /// Like `set`, but keeps an existing deadline.
-    pub(crate) fn set_if_absent(&mut self, kind: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
+    pub(crate) fn set_if_absent(&mut self, kind: DeadlineKind, within_ms: i32, runtime: &mut Runtime) {
         if self.due_ms[kind as usize].is_none() {
             self.set(kind, within_ms, runtime);
         }

@@ -61,27 +61,9 @@ pub(crate) fn check_member_epoch(
 }
 
 impl TargetEpoch {
-    /// The target epoch of a new group.
-    pub(crate) const FIRST: Self = Self {
-        number: FIRST_EPOCH,
-        computed_ms: 0,
-    };
-
     pub(crate) fn new(number: i32, wall_ms: i64) -> Self {
         let computed_ms = wall_ms.max(0);
         Self { number, computed_ms }
-    }
-
-    /// For a group that has become empty. Has no timestamp, so that the next member does not wait for the assignment
-    /// interval.
-    pub(crate) fn for_empty_group(number: i32) -> Self {
-        Self { number, computed_ms: 0 }
-    }
-
-    /// Whether it is too early for a new target assignment. A future timestamp means that the clock was set back, and
-    /// causes no delay.
-    pub(crate) fn is_younger_than(self, interval_ms: i32, wall_ms: i64) -> bool {
-        self.computed_ms != 0 && (0..interval_ms.into()).contains(&wall_ms.saturating_sub(self.computed_ms))
     }
 }
 

@@ -1,11 +1,13 @@
 //! Reconciliation steps of consumer and streams groups, in which a member must revoke a partition or task before
 //! another member gets it.
 
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+
 use super::State;
 use super::deadlines::DeadlineKind;
 use super::epochs::{JOINING_EPOCH, MemberState};
 use super::group::{AssignedGroup, GroupMember, GroupType};
-use crate::group::runtime::{Runtime, non_negative_ms};
+use crate::group::runtime::Runtime;
 
 /// A group type that assigns partitions or tasks exclusively.
 pub(crate) trait ExclusiveGroupType:
@@ -13,6 +15,9 @@ pub(crate) trait ExclusiveGroupType:
 {
     /// Partitions or tasks, each with the member epoch in which it was assigned.
     type Owned: Clone + PartialEq;
+
+    /// The member epoch in which a partition, or the active task that reads it, was assigned, if `owned` has it.
+    fn assigned_epoch(&self, owned: &Self::Owned, topic: &OffsetCommitRequestTopic, partition: i32) -> Option<i32>;
 
     /// The time that the member has to acknowledge a revocation; `None` if no acknowledgement is due.
     fn revoke_timeout_ms(member: &GroupMember<Self>) -> Option<i32>;
@@ -85,14 +90,17 @@ impl<T: ExclusiveGroupType> AssignedGroup<T> {
         assignment_changed
     }
 
-    /// Gives a static member that has just joined the assignments of its predecessor. The caller removes the
+    /// Gives a static member that has just joined the assignments of its predecessor, and removes the
     /// predecessor if it has another id.
-    pub(crate) fn inherit_assignments(&mut self, member_id: &str, predecessor: &str) {
+    pub(crate) fn take_over(&mut self, member_id: &str, predecessor: &str, runtime: &mut Runtime) {
         if let Some(before) = self.member(predecessor) {
             let (target, mut current) = (before.target.clone(), before.current.clone());
             (current.epoch, current.previous_epoch) = (JOINING_EPOCH, JOINING_EPOCH);
             self.set_target(member_id, target);
             self.set_current(member_id, current);
+        }
+        if predecessor != member_id {
+            self.remove(predecessor, runtime);
         }
     }
 }
@@ -110,12 +118,12 @@ impl<T: ExclusiveGroupType> GroupMember<T> {
     /// Starts the member's missing deadlines after its group was rebuilt from its records.
     pub(crate) fn resume_deadlines(&mut self, session_timeout_ms: i32, runtime: &mut Runtime) {
         self.deadlines
-            .set_if_absent(DeadlineKind::Heartbeat, non_negative_ms(session_timeout_ms), runtime);
+            .set_if_absent(DeadlineKind::Heartbeat, session_timeout_ms, runtime);
         self.update_revoke_deadline(runtime);
     }
 
     fn update_revoke_deadline(&mut self, runtime: &mut Runtime) {
-        match T::revoke_timeout_ms(self).map(non_negative_ms) {
+        match T::revoke_timeout_ms(self) {
             Some(timeout_ms) => self.deadlines.set_if_absent(DeadlineKind::Revoke, timeout_ms, runtime),
             None => self.deadlines.clear(DeadlineKind::Revoke),
         }

@@ -8,12 +8,14 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node::metadata::image::Image;
 
 use super::deadlines::Deadlines;
 use super::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
+use super::timing::Timing;
 use crate::group::group_error::GroupError;
 use crate::group::member_memory::{MemberMemory, MemoryCharge};
-use crate::group::records::GroupRecordKey;
+use crate::group::records::{GroupRecordKey, RecordKind};
 use crate::group::runtime::Runtime;
 
 /// What differs between the group types. The implementing type holds the state that only its groups have.
@@ -26,10 +28,9 @@ pub(crate) trait GroupType: Sized {
     type Current: Debug + Default;
     /// Member state that is not persisted.
     type Transient: Debug + Default;
-    /// Identifies one of the group's records.
-    type Key: Debug + Clone + Ord;
 
-    const KEYS: RecordKeys<Self::Key>;
+    /// Qualifies a kind of record with this group type.
+    const KEY: fn(RecordKind) -> GroupRecordKey;
 
     /// Approximate memory of a member, excluding its record keys.
     fn member_bytes(member: &GroupMember<Self>) -> usize;
@@ -39,16 +40,6 @@ pub(crate) trait GroupType: Sized {
 
     /// Drops a removed member from the group's indexes.
     fn on_removed(group: &mut AssignedGroup<Self>, member: &GroupMember<Self>);
-}
-
-/// The keys of the records that every group type has.
-pub(crate) struct RecordKeys<K> {
-    pub(crate) epoch: K,
-    pub(crate) target_epoch: K,
-    pub(crate) profile: fn(Arc<str>) -> K,
-    pub(crate) target: fn(Arc<str>) -> K,
-    pub(crate) current: fn(Arc<str>) -> K,
-    pub(crate) into_part: fn(K) -> GroupRecordKey,
 }
 
 /// A group with server-side assignment. Each type's `group.rs` adds its own methods.
@@ -62,7 +53,7 @@ pub(crate) struct AssignedGroup<T: GroupType> {
     metadata_hash: i64,
     targets: TargetEpoch,
     members: BTreeMap<Arc<str>, GroupMember<T>>,
-    changed: BTreeSet<T::Key>,
+    changed: BTreeSet<RecordKind>,
 }
 
 #[derive(Debug)]
@@ -85,7 +76,7 @@ impl<T: GroupType> AssignedGroup<T> {
             memory: memory.clone(),
             epoch: FIRST_EPOCH,
             metadata_hash: 0,
-            targets: TargetEpoch::FIRST,
+            targets: TargetEpoch::new(FIRST_EPOCH, 0),
             members: BTreeMap::new(),
             changed: BTreeSet::new(),
         }
@@ -105,6 +96,13 @@ impl<T: GroupType> AssignedGroup<T> {
 
     pub(crate) fn target_epoch_with_time(&self) -> TargetEpoch {
         self.targets
+    }
+
+    /// Whether the assignment interval forbids a new target assignment yet. A timestamp in the future means that the
+    /// clock was set back, and causes no delay.
+    pub(crate) fn is_assignment_delayed(&self, timing: &Timing, image: &Image, wall_ms: i64) -> bool {
+        let (computed_ms, interval_ms) = (self.targets.computed_ms, timing.assignment_interval_ms(&self.id, image));
+        computed_ms != 0 && (0..interval_ms.into()).contains(&wall_ms.saturating_sub(computed_ms))
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -137,7 +135,7 @@ impl<T: GroupType> AssignedGroup<T> {
 
     pub(crate) fn set_epoch(&mut self, epoch: i32, metadata_hash: i64) {
         (self.epoch, self.metadata_hash) = (epoch, metadata_hash);
-        self.changed.insert(T::KEYS.epoch);
+        self.changed.insert(RecordKind::Epoch);
     }
 
     /// Increments the group epoch and records the subscribed topics' hash.
@@ -147,7 +145,15 @@ impl<T: GroupType> AssignedGroup<T> {
 
     pub(crate) fn set_target_epoch(&mut self, targets: TargetEpoch) {
         self.targets = targets;
-        self.changed.insert(T::KEYS.target_epoch);
+        self.changed.insert(RecordKind::TargetEpoch);
+    }
+
+    /// Marks the target assignment of an empty group as current. It gets no timestamp, so that the next member does not
+    /// wait for the assignment interval.
+    pub(crate) fn skip_assignment_if_empty(&mut self) {
+        if self.members.is_empty() {
+            self.set_target_epoch(TargetEpoch::new(self.epoch, 0));
+        }
     }
 
     /// Sets a member's profile and returns the previous one, or adds the member. Consumer and share groups index
@@ -157,7 +163,7 @@ impl<T: GroupType> AssignedGroup<T> {
             self.data.update_owners(member, &profile, &member.current);
             let before = mem::replace(&mut member.profile, profile);
             member.update_memory_charge(&self.id);
-            self.changed.insert((T::KEYS.profile)(Arc::clone(&member.id)));
+            self.changed.insert(RecordKind::Member(Arc::clone(&member.id)));
             return Some(before);
         }
         let mut member = GroupMember {
@@ -179,7 +185,7 @@ impl<T: GroupType> AssignedGroup<T> {
         if let Some(member) = self.members.get_mut(member_id) {
             member.target = target;
             member.update_memory_charge(&self.id);
-            self.changed.insert((T::KEYS.target)(Arc::clone(&member.id)));
+            self.changed.insert(RecordKind::Target(Arc::clone(&member.id)));
         }
     }
 
@@ -196,7 +202,7 @@ impl<T: GroupType> AssignedGroup<T> {
             self.data.update_owners(member, &member.profile, &current);
             member.current = current;
             member.update_memory_charge(&self.id);
-            self.changed.insert((T::KEYS.current)(Arc::clone(&member.id)));
+            self.changed.insert(RecordKind::Current(Arc::clone(&member.id)));
         }
     }
 
@@ -231,7 +237,7 @@ impl<T: GroupType> AssignedGroup<T> {
         }
     }
 
-    pub(crate) fn mark_changed(&mut self, key: T::Key) {
+    pub(crate) fn mark_changed(&mut self, key: RecordKind) {
         self.changed.insert(key);
     }
 
@@ -244,25 +250,23 @@ impl<T: GroupType> AssignedGroup<T> {
         self.changed.clear();
     }
 
-    /// Returns the records changed since the last call, in `Part` order. `encode` returns `None` for a tombstone.
+    /// Returns the records changed since the last call, in key order. `encode` returns `None` for a tombstone.
     pub(crate) fn take_changes(
         &mut self,
-        encode: fn(&Self, &T::Key) -> Option<Bytes>,
+        encode: fn(&Self, &RecordKind) -> Option<Bytes>,
     ) -> Vec<(GroupRecordKey, Option<Bytes>)> {
         let changed = mem::take(&mut self.changed).into_iter();
-        changed
-            .map(|key| ((T::KEYS.into_part)(key.clone()), encode(self, &key)))
-            .collect()
+        changed.map(|key| (T::KEY(key.clone()), encode(self, &key))).collect()
     }
 
     /// Returns `extra`, the keys of the epochs and members, and those whose tombstones are not written yet.
     pub(crate) fn record_keys_with(
         &self,
-        extra: impl IntoIterator<Item = T::Key>,
+        extra: impl IntoIterator<Item = RecordKind>,
     ) -> impl Iterator<Item = GroupRecordKey> {
         let members = self.members().flat_map(GroupMember::record_keys);
-        let all = members.chain(extra).chain([T::KEYS.target_epoch, T::KEYS.epoch]);
-        all.chain(self.changed.iter().cloned()).map(T::KEYS.into_part)
+        let all = members.chain(extra).chain([RecordKind::TargetEpoch, RecordKind::Epoch]);
+        all.chain(self.changed.iter().cloned()).map(T::KEY)
     }
 }
 
@@ -273,7 +277,7 @@ impl<T: GroupType> GroupMember<T> {
         self.charge.set(T::member_bytes(self) + 3 * group_id.len());
     }
 
-    fn record_keys(&self) -> [T::Key; 3] {
-        [T::KEYS.current, T::KEYS.target, T::KEYS.profile].map(|key| key(Arc::clone(&self.id)))
+    fn record_keys(&self) -> [RecordKind; 3] {
+        [RecordKind::Current, RecordKind::Target, RecordKind::Member].map(|key| key(Arc::clone(&self.id)))
     }
 }

@@ -20,7 +20,6 @@ impl<T: ExclusiveGroupType> AssignedGroup<T> {
         api_version: i16,
         request: &OffsetCommitRequest,
         is_transactional: bool,
-        has_owned: impl Fn(&T::Current, &OffsetCommitRequestTopic, i32) -> bool,
     ) -> Result<(), ResponseError> {
         let epoch = request.generation_id_or_member_epoch;
         let is_anonymous = epoch == -1 && request.member_id.is_empty() && request.group_instance_id.is_none();
@@ -32,8 +31,12 @@ impl<T: ExclusiveGroupType> AssignedGroup<T> {
             return Err(ResponseError::UnsupportedVersion);
         }
         let has_owned_all = |topic: &OffsetCommitRequestTopic| {
-            let mut partitions = topic.partitions.iter();
-            partitions.all(|partition| has_owned(&member.current, topic, partition.partition_index))
+            topic.partitions.iter().all(|partition| {
+                let assigned_epoch = |owned| self.data.assigned_epoch(owned, topic, partition.partition_index);
+                let since =
+                    assigned_epoch(&member.current.assigned).or_else(|| assigned_epoch(&member.current.revoking));
+                since.is_some_and(|since| since <= epoch)
+            })
         };
         if epoch == member.current.epoch || (epoch < member.current.epoch && request.topics.iter().all(has_owned_all)) {
             Ok(())

@@ -26,8 +26,9 @@ use crate::group::runtime::Token;
 use crate::group::timers::TimerKey;
 
 /// The states of an existing classic group. Kafka's Dead state is only reported, for groups that do not exist.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum State {
+    #[default]
     Empty,
     PreparingRebalance,
     CompletingRebalance,
@@ -46,7 +47,7 @@ impl State {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
     pub(crate) id: Arc<str>,
     state: State,
@@ -102,26 +103,8 @@ impl ClassicGroup {
     pub(crate) fn new(id: Arc<str>, wall_ms: i64) -> Self {
         Self {
             id,
-            state: State::Empty,
-            previous_state: State::Empty,
             state_timestamp_ms: Some(wall_ms),
-            generation: 0,
-            protocol_type: None,
-            protocol_name: None,
-            leader: None,
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
-            pending_joins: BTreeMap::new(),
-            pending_syncs: BTreeSet::new(),
-            awaiting_join: 0,
-            protocol_support: BTreeMap::new(),
-            subscribed_topics: None,
-            new_member_added: false,
-            join_timer: None,
-            sync_timer: None,
-            assignment_append: None,
-            store_failed: false,
-            stored_mid_rebalance: false,
+            ..Self::default()
         }
     }
 
@@ -171,6 +154,12 @@ impl ClassicGroup {
         group.protocol_name = Some(group.select_protocol()?);
         group.subscribed_topics = group.compute_subscribed_topics();
         Some(group)
+    }
+
+    /// The current assignment, by member id.
+    pub(crate) fn assignment(&self) -> BTreeMap<Arc<str>, Bytes> {
+        let entry = |member: &Member| (Arc::clone(&member.id), member.assignment.clone());
+        self.members().map(entry).collect()
     }
 
     /// Builds the group's metadata record with this assignment.
@@ -309,7 +298,9 @@ impl ClassicGroup {
                 .insert(Arc::clone(instance_id), Arc::clone(&member.id));
         }
         self.leader.get_or_insert_with(|| Arc::clone(&member.id));
-        self.add_protocol_support(&member.protocols);
+        for protocol in &member.protocols {
+            increment(&mut self.protocol_support, &protocol.name);
+        }
         self.awaiting_join += usize::from(member.awaiting_join.is_some());
         self.members.insert(Arc::clone(&member.id), member);
     }
@@ -362,11 +353,10 @@ impl ClassicGroup {
 
     /// Replaces a member's protocols; returns the previous ones.
     pub(crate) fn set_protocols(&mut self, member_id: &str, protocols: Vec<Protocol>) -> Option<Vec<Protocol>> {
-        self.add_protocol_support(&protocols);
-        let Some(member) = self.members.get_mut(member_id) else {
-            self.remove_protocol_support(&protocols);
-            return None;
-        };
+        let member = self.members.get_mut(member_id)?;
+        for protocol in &protocols {
+            increment(&mut self.protocol_support, &protocol.name);
+        }
         let before = std::mem::replace(&mut member.protocols, protocols);
         member.update_memory_charge();
         self.remove_protocol_support(&before);
@@ -403,12 +393,6 @@ impl ClassicGroup {
 
     fn is_supported_by_all(&self, protocol: &str) -> bool {
         self.protocol_support.get(protocol).copied().unwrap_or(0) == self.members.len()
-    }
-
-    fn add_protocol_support(&mut self, protocols: &[Protocol]) {
-        for protocol in protocols {
-            increment(&mut self.protocol_support, &protocol.name);
-        }
     }
 
     fn remove_protocol_support(&mut self, protocols: &[Protocol]) {

@@ -22,7 +22,7 @@ use crate::group::consumer::{classic_members, migration};
 use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::runtime::{Client, Now, Response, Runtime, Token, non_negative_ms, str_bytes};
 use crate::group::shard::{Shard, names_fit_in_record};
-use crate::group::timers::Timer;
+use crate::group::timers::ClassicTimer;
 
 /// The first version in which a dynamic member must join with a member id (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
@@ -46,19 +46,8 @@ impl Shard {
     /// Handles a JoinGroup. Responds immediately, or when the group's next generation begins.
     pub fn join_group(&mut self, token: Token, client: Client<'_>, request: &JoinGroupRequest, now: Now) {
         self.runtime.now = now;
-        if let Some(error) = validate(&self.runtime, client, request) {
-            return reject(&mut self.runtime, token, &request.member_id, error);
-        }
         let group_id: &str = &request.group_id;
-        if !request.member_id.is_empty() && !self.groups.contains_key(group_id) {
-            return reject(
-                &mut self.runtime,
-                token,
-                &request.member_id,
-                ResponseError::UnknownMemberId,
-            );
-        }
-        if let Err(error) = self.check_join_memory(request) {
+        if let Err(error) = self.check_join(client, request) {
             return reject(&mut self.runtime, token, &request.member_id, error);
         }
         let join = Join {
@@ -77,15 +66,10 @@ impl Shard {
         };
         self.get_or_create_group(group_id);
         let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
-        if group.is_being_deleted(&self.runtime.appends) {
-            return reject(
-                &mut self.runtime,
-                token,
-                join.member_id,
-                ResponseError::CoordinatorLoadInProgress,
-            );
-        }
         let runtime = &mut self.runtime;
+        if group.is_being_deleted(&runtime.appends) {
+            return reject(runtime, token, join.member_id, ResponseError::CoordinatorLoadInProgress);
+        }
         if matches!(&group.kind, Kind::Streams(streams) if streams.size() > 0) || matches!(group.kind, Kind::Share(_)) {
             return reject(runtime, token, "", ResponseError::InconsistentGroupProtocol);
         }
@@ -111,11 +95,13 @@ impl Shard {
         }
         self.drop_if_unused(group_id);
     }
-}
 
-impl Shard {
-    /// Checks that the joining member fits within the memory limits.
-    fn check_join_memory(&self, request: &JoinGroupRequest) -> Result<(), ResponseError> {
+    /// Checks that the request is valid, and that the member fits within the memory limits.
+    fn check_join(&self, client: Client<'_>, request: &JoinGroupRequest) -> Result<(), ResponseError> {
+        validate(&self.runtime, client, request).map_or(Ok(()), Err)?;
+        if !request.member_id.is_empty() && !self.has_group(&request.group_id) {
+            return Err(ResponseError::UnknownMemberId);
+        }
         let protocols = request.protocols.iter();
         let bytes: usize = protocols
             .map(|protocol| protocol.name.len() + protocol.metadata.len())
@@ -137,7 +123,7 @@ impl Shard {
         if !self.groups.contains_key(&*request.group_id.0) && !config.offset_memory.fits(names) {
             return Err(ResponseError::PolicyViolation);
         }
-        config.member_memory.check_growth(bytes, before)
+        Ok(config.member_memory.check_growth(bytes, before)?)
     }
 }
 
@@ -203,10 +189,7 @@ fn join_new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'
     } else {
         reject(runtime, join.token, &member_id, ResponseError::MemberIdRequired);
         let member: Arc<str> = member_id.into();
-        let timer = Timer::Session {
-            group: Arc::clone(&group.id),
-            member: Arc::clone(&member),
-        };
+        let timer = ClassicTimer::Session(Arc::clone(&member)).of(&group.id);
         let key = runtime.schedule(non_negative_ms(join.session_timeout_ms), timer);
         let pending = PendingJoin::new(key, member.len(), &runtime.config.member_memory);
         group.pending_joins.insert(member, pending);
@@ -272,35 +255,18 @@ fn add_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, m
 
 /// Updates an existing member, whose join waits for the next generation.
 fn rejoin(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, reason: &str) {
-    let member_id = join.member_id;
-    update_member(
-        group,
-        runtime,
-        member_id,
-        join.token,
-        join.protocols,
-        join.rebalance_timeout_ms,
-        join.session_timeout_ms,
-    );
+    update_member(group, runtime, join.member_id, join);
     rebalance::prepare_or_complete(group, runtime, reason);
 }
 
 /// Updates a member from its JoinGroup request.
-pub(crate) fn update_member(
-    group: &mut ClassicGroup,
-    runtime: &mut Runtime,
-    member_id: &str,
-    token: Token,
-    protocols: Vec<Protocol>,
-    rebalance_timeout_ms: i32,
-    session_timeout_ms: i32,
-) {
-    group.set_protocols(member_id, protocols);
+pub(crate) fn update_member(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str, join: Join<'_>) {
+    group.set_protocols(member_id, join.protocols);
     if let Some(member) = group.member_mut(member_id) {
-        member.rebalance_timeout_ms = rebalance_timeout_ms;
-        member.session_timeout_ms = session_timeout_ms;
+        member.rebalance_timeout_ms = join.rebalance_timeout_ms;
+        member.session_timeout_ms = join.session_timeout_ms;
     }
-    if let Some(replaced) = group.set_awaiting_join(member_id, Some(token)) {
+    if let Some(replaced) = group.set_awaiting_join(member_id, Some(join.token)) {
         reject(runtime, replaced, member_id, ResponseError::RebalanceInProgress);
     }
 }

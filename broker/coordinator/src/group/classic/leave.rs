@@ -65,9 +65,10 @@ impl Shard {
         } else {
             LeaveGroupResponse::default().with_members(members)
         };
+        let response = Response::LeaveGroup(response);
         match append.and_then(|id| runtime.appends.get_mut(id)) {
-            Some(append) => append.waiters.push(Waiter::LeaveGroup { token, response }),
-            None => runtime.respond(token, Response::LeaveGroup(response)),
+            Some(append) => append.waiters.push(Waiter::Stored { token, response }),
+            None => runtime.respond(token, response),
         }
         self.drop_if_unused(group_id);
     }

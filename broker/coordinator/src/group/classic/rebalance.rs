@@ -13,8 +13,8 @@ use super::member::Member;
 use super::{ClassicGroup, State, heartbeat, sync};
 use crate::group::appends::{AppendId, Change, Completion};
 use crate::group::config::MIN_REBALANCE_RETRY_MS;
-use crate::group::runtime::{Response, Runtime, non_negative_ms};
-use crate::group::timers::Timer;
+use crate::group::runtime::{Response, Runtime};
+use crate::group::timers::ClassicTimer;
 
 const LOG_TARGET: &str = "broker::group::classic::rebalance";
 
@@ -121,15 +121,11 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
         }
         if let Some(member) = group.member_mut(&member_id) {
             member.is_new = false;
-            let timeout_ms = non_negative_ms(member.session_timeout_ms);
-            restart_session(group, runtime, &member_id, timeout_ms);
         }
+        heartbeat::renew_session(group, runtime, &member_id);
         group.pending_syncs.insert(member_id);
     }
-    let timer = Timer::SyncPhase {
-        group: Arc::clone(&group.id),
-        generation: group.generation,
-    };
+    let timer = ClassicTimer::SyncPhase(group.generation).of(&group.id);
     group.sync_timer = Some(runtime.schedule(group.rebalance_timeout_ms(), timer));
     None
 }
@@ -142,19 +138,24 @@ pub(crate) fn store_group_metadata(
     completion: Completion,
 ) -> AppendId {
     let value = Some(group.to_metadata(assignment).encode());
-    runtime.append(
-        vec![Change::Metadata {
-            group: Arc::clone(&group.id),
-            value,
-        }],
-        completion,
-        Vec::new(),
-    )
+    let group = Arc::clone(&group.id);
+    runtime.append(vec![Change::Metadata { group, value }], completion, Vec::new())
+}
+
+pub(crate) fn on_timer(group: &mut ClassicGroup, runtime: &mut Runtime, timer: ClassicTimer) {
+    match timer {
+        ClassicTimer::Session(member_id) => heartbeat::session_expired(group, runtime, &member_id),
+        ClassicTimer::InitialDelay { delay_ms, remaining_ms } => {
+            initial_delay_passed(group, runtime, delay_ms, remaining_ms)
+        }
+        ClassicTimer::JoinPhase => _ = complete_join(group, runtime),
+        ClassicTimer::SyncPhase(generation) => sync_phase_expired(group, runtime, generation),
+    }
 }
 
 /// Extends the initial rebalance delay while new members keep joining, up to the rebalance timeout; then completes the
 /// join phase.
-pub(crate) fn initial_delay_passed(group: &mut ClassicGroup, runtime: &mut Runtime, delay_ms: u64, remaining_ms: u64) {
+fn initial_delay_passed(group: &mut ClassicGroup, runtime: &mut Runtime, delay_ms: u64, remaining_ms: u64) {
     group.join_timer = None;
     if group.new_member_added && remaining_ms > 0 {
         group.new_member_added = false;
@@ -167,7 +168,7 @@ pub(crate) fn initial_delay_passed(group: &mut ClassicGroup, runtime: &mut Runti
 }
 
 /// Removes the members that did not send SyncGroup in time, and starts a rebalance.
-pub(crate) fn sync_phase_expired(group: &mut ClassicGroup, runtime: &mut Runtime, generation: i32) {
+fn sync_phase_expired(group: &mut ClassicGroup, runtime: &mut Runtime, generation: i32) {
     group.sync_timer = None;
     let is_running = matches!(group.state(), State::CompletingRebalance | State::Stable);
     if !is_running || generation != group.generation || group.pending_syncs.is_empty() {
@@ -233,27 +234,18 @@ pub(crate) fn restart_session(group: &mut ClassicGroup, runtime: &mut Runtime, m
         return;
     };
     runtime.timers.cancel(member.session_timer.take());
-    let timer = Timer::Session {
-        group: group_id,
-        member: Arc::clone(&member.id),
-    };
+    let timer = ClassicTimer::Session(Arc::clone(&member.id)).of(&group_id);
     member.session_timer = Some(runtime.schedule(timeout_ms, timer));
 }
 
 fn schedule_initial_delay(group: &mut ClassicGroup, runtime: &mut Runtime, delay_ms: u64, remaining_ms: u64) {
-    let timer = Timer::InitialDelay {
-        group: Arc::clone(&group.id),
-        delay_ms,
-        remaining_ms,
-    };
+    let timer = ClassicTimer::InitialDelay { delay_ms, remaining_ms }.of(&group.id);
     runtime.timers.cancel(group.join_timer.take());
     group.join_timer = Some(runtime.schedule(delay_ms, timer));
 }
 
 fn schedule_join_phase(group: &mut ClassicGroup, runtime: &mut Runtime, timeout_ms: u64) {
-    let timer = Timer::JoinPhase {
-        group: Arc::clone(&group.id),
-    };
+    let timer = ClassicTimer::JoinPhase.of(&group.id);
     runtime.timers.cancel(group.join_timer.take());
     group.join_timer = Some(runtime.schedule(timeout_ms, timer));
 }

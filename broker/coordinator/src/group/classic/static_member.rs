@@ -10,9 +10,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::join::{self, Join, join_response};
-use super::{ClassicGroup, State, rebalance, sync};
+use super::{ClassicGroup, State, heartbeat, rebalance, sync};
 use crate::group::appends::{Completion, StaticMemberStored};
-use crate::group::runtime::{Response, Runtime, non_negative_ms, str_bytes};
+use crate::group::runtime::{Response, Runtime, str_bytes};
 
 /// The first JoinGroup version with `SkipAssignment` (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
@@ -32,32 +32,21 @@ pub(crate) fn replace(
     };
     group.rename_member(old_id, new_id);
     let can_skip_assignment = join.client.api_version >= SKIP_ASSIGNMENT_VERSION;
-    join::update_member(
-        group,
-        runtime,
-        new_id,
-        join.token,
-        join.protocols,
-        join.rebalance_timeout_ms,
-        join.session_timeout_ms,
-    );
-    rebalance::restart_session(group, runtime, new_id, non_negative_ms(join.session_timeout_ms));
+    let token = join.token;
+    join::update_member(group, runtime, new_id, join);
+    heartbeat::renew_session(group, runtime, new_id);
     match group.state() {
         State::Stable if group.protocol_name == group.select_protocol() => {
-            let assignment = group
-                .members()
-                .map(|member| (Arc::clone(&member.id), member.assignment.clone()))
-                .collect();
             let completion = Completion::StaticMember(Box::new(StaticMemberStored {
                 group: Arc::clone(&group.id),
                 generation: group.generation,
-                token: join.token,
+                token,
                 new_member_id: Arc::clone(new_id),
                 previous_leader,
                 can_skip_assignment,
                 previous,
             }));
-            rebalance::store_group_metadata(group, runtime, &assignment, completion);
+            rebalance::store_group_metadata(group, runtime, &group.assignment(), completion);
         }
         // CompletingRebalance too: the leader may have received the old id, and partitions assigned to that id would be
         // lost.
@@ -92,11 +81,7 @@ pub(crate) fn on_id_stored(
     result: Result<(), ResponseError>,
 ) {
     let member_id = &*stored.new_member_id;
-    let is_waiting = group
-        .member(member_id)
-        .is_some_and(|member| member.awaiting_join == Some(stored.token));
-    let is_current = group.state() == State::Stable && group.generation == stored.generation;
-    if !is_waiting || !is_current {
+    if !is_join_pending(group, &stored) {
         // Either the member was fenced or removed and already has its response, or a new rebalance will respond to the
         // join.
         return;
@@ -133,7 +118,7 @@ pub(crate) fn on_id_stored(
     } else {
         previous_id
     };
-    super::heartbeat::renew_session(group, runtime, &current_id);
+    heartbeat::renew_session(group, runtime, &current_id);
 }
 
 /// Fails the join when it is unknown whether the new id was stored. The member keeps that id until the client's retry
@@ -145,12 +130,15 @@ pub(crate) fn store_timed_out(
     error: ResponseError,
 ) {
     let member_id = &*stored.new_member_id;
-    let is_waiting = group
-        .member(member_id)
-        .is_some_and(|member| member.awaiting_join == Some(stored.token));
-    if is_waiting && group.state() == State::Stable && group.generation == stored.generation {
+    if is_join_pending(group, stored) {
         group.set_awaiting_join(member_id, None);
         join::reject(runtime, stored.token, "", error);
-        super::heartbeat::renew_session(group, runtime, member_id);
+        heartbeat::renew_session(group, runtime, member_id);
     }
+}
+
+/// Whether the join that stored a new member id still waits for that append.
+fn is_join_pending(group: &ClassicGroup, stored: &StaticMemberStored) -> bool {
+    let token = group.member(&stored.new_member_id).and_then(|it| it.awaiting_join);
+    token == Some(stored.token) && group.state() == State::Stable && group.generation == stored.generation
 }

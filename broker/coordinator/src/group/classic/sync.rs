@@ -14,11 +14,11 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::{ClassicGroup, State, rebalance};
+use super::{ClassicGroup, State, heartbeat, rebalance};
 use crate::group::appends::Completion;
 use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
-use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms, str_bytes};
+use crate::group::runtime::{Now, Response, Runtime, Token, str_bytes};
 use crate::group::shard::Shard;
 
 impl Shard {
@@ -64,9 +64,7 @@ impl Shard {
             }
             State::Stable => {
                 mark_synced(classic, runtime, member_id);
-                let assignment = classic.member(member_id).map(|member| member.assignment.clone());
-                let response = sync_response(classic, assignment.unwrap_or_default());
-                runtime.respond(token, Response::SyncGroup(response));
+                runtime.respond(token, Response::SyncGroup(sync_response(classic, member_id)));
             }
         }
     }
@@ -147,9 +145,7 @@ pub(crate) fn assignment_stored(
                     member.assignment = assignment.remove(&member_id).unwrap_or_default();
                     member.update_memory_charge();
                 }
-                let assigned = group.member(&member_id).map(|member| member.assignment.clone());
-                let response = sync_response(group, assigned.unwrap_or_default());
-                complete_sync(group, runtime, &member_id, response);
+                complete_sync(group, runtime, &member_id, sync_response(group, &member_id));
             }
             group.transition(State::Stable, runtime.now.wall_ms);
             runtime.counters.completed_rebalances += 1;
@@ -171,22 +167,18 @@ pub(crate) fn reset_assignment(group: &mut ClassicGroup, runtime: &mut Runtime, 
 /// Responds to the member's pending SyncGroup, if any. Restarts its session, because expiry was suppressed while it
 /// waited.
 fn complete_sync(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str, response: SyncGroupResponse) {
-    let Some(member) = group.member_mut(member_id) else {
-        return;
-    };
-    let Some(token) = member.awaiting_sync.take() else {
-        return;
-    };
-    let timeout_ms = non_negative_ms(member.session_timeout_ms);
-    runtime.respond(token, Response::SyncGroup(response));
-    rebalance::restart_session(group, runtime, member_id, timeout_ms);
+    if let Some(token) = group.member_mut(member_id).and_then(|it| it.awaiting_sync.take()) {
+        runtime.respond(token, Response::SyncGroup(response));
+        heartbeat::renew_session(group, runtime, member_id);
+    }
 }
 
-fn sync_response(group: &ClassicGroup, assignment: Bytes) -> SyncGroupResponse {
+fn sync_response(group: &ClassicGroup, member_id: &str) -> SyncGroupResponse {
+    let assignment = group.member(member_id).map(|member| member.assignment.clone());
     SyncGroupResponse::default()
         .with_protocol_type(group.protocol_type.as_deref().map(str_bytes))
         .with_protocol_name(group.protocol_name.as_deref().map(str_bytes))
-        .with_assignment(assignment)
+        .with_assignment(assignment.unwrap_or_default())
 }
 
 fn error_response(error: ResponseError) -> SyncGroupResponse {

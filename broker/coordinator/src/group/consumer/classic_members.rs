@@ -21,7 +21,7 @@ use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, reject};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::consumer_protocol::{CONSUMER_PROTOCOL_TYPE, encode_assignment, read_subscription};
 use crate::group::group_entry::{Group, Kind};
-use crate::group::runtime::{Response, Runtime, non_negative_ms, str_bytes};
+use crate::group::runtime::{Response, Runtime, str_bytes};
 use crate::group::topics::{group_by_topic_with_names, resolve_topic_ids};
 
 /// Handles a JoinGroup.
@@ -84,18 +84,16 @@ fn try_join(
     }
     if !is_last || consumer.epoch() == consumer.target_epoch() {
         let owned = resolve_topic_ids(&subscription.owned, &image);
-        rebalance::reconcile_member(consumer, member_id, Some(&owned), change, &image, runtime);
+        consumer.reconcile(member_id, runtime, |group, member| {
+            reconcile::next_assignment(group, member, Some(&owned), change.has_resubscribed, &image)
+        });
     }
     let member = consumer.member_mut(member_id).expect("it was there, or has entered");
     let deadlines = &mut member.deadlines;
     deadlines.clear(DeadlineKind::Join);
     deadlines.clear(DeadlineKind::Revoke);
-    deadlines.set(
-        DeadlineKind::Heartbeat,
-        non_negative_ms(join.session_timeout_ms),
-        runtime,
-    );
-    deadlines.set(DeadlineKind::Sync, non_negative_ms(join.rebalance_timeout_ms), runtime);
+    deadlines.set(DeadlineKind::Heartbeat, join.session_timeout_ms, runtime);
+    deadlines.set(DeadlineKind::Sync, join.rebalance_timeout_ms, runtime);
     let response = JoinGroupResponse::default()
         .with_member_id(str_bytes(member_id))
         .with_generation_id(member.current.epoch)
@@ -154,7 +152,7 @@ pub(crate) fn sync(
         &classic.protocols,
         group_by_topic_with_names(member.current.assigned.partitions(), &image),
     );
-    let session_ms = non_negative_ms(classic.session_timeout_ms);
+    let session_ms = classic.session_timeout_ms;
     if let Some(member) = group.member_mut(&request.member_id) {
         member.deadlines.clear(DeadlineKind::Sync);
         member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
@@ -180,7 +178,7 @@ pub(crate) fn heartbeat(
     };
     let (member_id, instance_id) = (request.member_id.as_str(), request.group_instance_id.as_deref());
     let (_, classic) = find_classic_member(consumer, member_id, instance_id, request.generation_id)?;
-    let session_ms = non_negative_ms(classic.session_timeout_ms);
+    let session_ms = classic.session_timeout_ms;
     if consumer.classic_member_count() == consumer.size() {
         let image = runtime.image();
         rebalance::maybe_bump_epoch(consumer, false, &image, runtime);
@@ -247,7 +245,7 @@ fn find_classic_member<'a>(
 /// Returns REBALANCE_IN_PROGRESS. The first call starts the member's rebalance timeout.
 fn request_rejoin(group: &mut ConsumerGroup, member_id: &str, runtime: &mut Runtime) -> ResponseError {
     if let Some(member) = group.member_mut(member_id) {
-        let timeout_ms = non_negative_ms(member.profile.rebalance_timeout_ms);
+        let timeout_ms = member.profile.rebalance_timeout_ms;
         member.deadlines.set_if_absent(DeadlineKind::Join, timeout_ms, runtime);
     }
     ResponseError::RebalanceInProgress

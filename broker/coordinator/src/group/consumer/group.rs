@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 use super::member::{CurrentAssignment, Member, OwnedPartitions, PARTITION_BYTES, Profile, TransientMemberState};
 use super::regex::RegexLookupState;
@@ -15,12 +16,12 @@ use super::subscriptions::{ResolvedRegex, Subscriptions};
 use crate::group::assigned::State;
 use crate::group::assigned::epochs::MemberState;
 use crate::group::assigned::exclusive::ExclusiveGroupType;
-use crate::group::assigned::group::{AssignedGroup, GroupType, RecordKeys};
+use crate::group::assigned::group::{AssignedGroup, GroupType};
 use crate::group::classic::member::Protocol;
 use crate::group::group_error::GroupError;
 use crate::group::member_memory::MemberMemory;
 use crate::group::persistence::StoredRecords;
-use crate::group::records::{self, ConsumerValue, GroupRecordKey};
+use crate::group::records::{self, ConsumerValue, GroupRecordKey, RecordKind};
 use crate::group::ref_counts::{decrement, increment};
 use crate::group::topics::TopicPartition;
 
@@ -45,16 +46,8 @@ impl GroupType for ConsumerData {
     type Target = Vec<TopicPartition>;
     type Current = CurrentAssignment;
     type Transient = TransientMemberState;
-    type Key = GroupRecordKey;
 
-    const KEYS: RecordKeys<GroupRecordKey> = RecordKeys {
-        epoch: GroupRecordKey::Epoch,
-        target_epoch: GroupRecordKey::TargetEpoch,
-        profile: GroupRecordKey::Member,
-        target: GroupRecordKey::Target,
-        current: GroupRecordKey::Current,
-        into_part: |part| part,
-    };
+    const KEY: fn(RecordKind) -> GroupRecordKey = GroupRecordKey::Consumer;
 
     fn member_bytes(member: &Member) -> usize {
         let owned = member.current.assigned.entries().len() + member.current.revoking.entries().len();
@@ -83,6 +76,11 @@ impl GroupType for ConsumerData {
 impl ExclusiveGroupType for ConsumerData {
     type Owned = OwnedPartitions;
 
+    /// The request must include topic ids.
+    fn assigned_epoch(&self, owned: &OwnedPartitions, topic: &OffsetCommitRequestTopic, partition: i32) -> Option<i32> {
+        owned.assigned_epoch((topic.topic_id, partition))
+    }
+
     /// A classic member revokes by rejoining, which has its own deadline.
     fn revoke_timeout_ms(member: &Member) -> Option<i32> {
         let is_revoking = member.current.state == MemberState::Revoking && !member.current.revoking.is_empty();
@@ -103,26 +101,23 @@ impl ConsumerGroup {
     /// Rebuilds a group from its records, ignoring assignments of unknown members.
     pub(crate) fn from_records(id: Arc<str>, stored: &StoredRecords, memory: &MemberMemory) -> Self {
         let mut group = Self::new(id, memory);
-        let members = stored
-            .iter()
-            .filter(|(part, _)| matches!(part, GroupRecordKey::Member(_)));
-        let others = stored
-            .iter()
-            .filter(|(part, _)| !matches!(part, GroupRecordKey::Member(_)));
-        for (part, value) in members.chain(others) {
+        let own = stored.iter().filter_map(|(part, value)| match part {
+            GroupRecordKey::Consumer(part) if *part != RecordKind::Topics => Some((part, value)),
+            _ => None,
+        });
+        let (members, others): (Vec<_>, Vec<_>) = own.partition(|(part, _)| matches!(part, RecordKind::Member(_)));
+        for (part, value) in members.into_iter().chain(others) {
             // Skip values that cannot be decoded.
-            let Ok(Some(value)) = ConsumerValue::decode(part, value) else {
+            let Ok(value) = ConsumerValue::decode(part, value) else {
                 continue;
             };
             match (part, value) {
                 (_, ConsumerValue::Epoch { epoch, metadata_hash }) => group.set_epoch(epoch, metadata_hash),
                 (_, ConsumerValue::TargetEpoch(targets)) => group.set_target_epoch(targets),
-                (GroupRecordKey::Member(id), ConsumerValue::Member(profile)) => group.set_profile(id, profile),
-                (GroupRecordKey::Target(id), ConsumerValue::Target(target)) => group.set_target(id, target),
-                (GroupRecordKey::Current(id), ConsumerValue::Current(current)) => group.set_current(id, current),
-                (GroupRecordKey::Regex(regex), ConsumerValue::Regex(resolved)) => {
-                    group.set_resolved_regex(regex, resolved)
-                }
+                (RecordKind::Member(id), ConsumerValue::Member(profile)) => group.set_profile(id, profile),
+                (RecordKind::Target(id), ConsumerValue::Target(target)) => group.set_target(id, target),
+                (RecordKind::Current(id), ConsumerValue::Current(current)) => group.set_current(id, current),
+                (RecordKind::Regex(regex), ConsumerValue::Regex(resolved)) => group.set_resolved_regex(regex, resolved),
                 (part, value) => unreachable!("{part:?} is not read as {value:?}"),
             }
         }
@@ -132,24 +127,19 @@ impl ConsumerGroup {
 
     /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
     pub(crate) fn record_keys(&self) -> impl Iterator<Item = GroupRecordKey> {
-        self.record_keys_with(self.data.subscriptions.regexes().cloned().map(GroupRecordKey::Regex))
+        self.record_keys_with(self.data.subscriptions.regexes().cloned().map(RecordKind::Regex))
     }
 
     /// Encodes the current value of a record; `None` for a tombstone.
-    pub(crate) fn record_value(&self, part: &GroupRecordKey) -> Option<Bytes> {
+    pub(crate) fn record_value(&self, part: &RecordKind) -> Option<Bytes> {
         Some(match part {
-            GroupRecordKey::Epoch => records::encode_epoch(self.epoch(), self.metadata_hash()),
-            GroupRecordKey::TargetEpoch => records::encode_target_epoch(self.target_epoch_with_time()),
-            GroupRecordKey::Member(id) => records::encode_member(&self.member(id)?.profile),
-            GroupRecordKey::Target(id) => records::encode_target_assignment(&self.member(id)?.target),
-            GroupRecordKey::Current(id) => records::encode_current_assignment(&self.member(id)?.current),
-            GroupRecordKey::Regex(regex) => {
-                records::encode_resolved_regex(self.data.subscriptions.resolved_regex(regex)?)
-            }
-            GroupRecordKey::Topics
-            | GroupRecordKey::Classic
-            | GroupRecordKey::Share(_)
-            | GroupRecordKey::Streams(_) => return None,
+            RecordKind::Epoch => records::encode_epoch(self.epoch(), self.metadata_hash()),
+            RecordKind::TargetEpoch => records::encode_target_epoch(self.target_epoch_with_time()),
+            RecordKind::Member(id) => records::encode_member(&self.member(id)?.profile),
+            RecordKind::Target(id) => records::encode_target_assignment(&self.member(id)?.target),
+            RecordKind::Current(id) => records::encode_current_assignment(&self.member(id)?.current),
+            RecordKind::Regex(regex) => records::encode_resolved_regex(self.data.subscriptions.resolved_regex(regex)?),
+            _ => return None,
         })
     }
 
@@ -222,7 +212,7 @@ impl ConsumerGroup {
             self.data
                 .subscriptions
                 .set_resolved_regex(regex, resolved, &self.memory);
-            self.mark_changed(GroupRecordKey::Regex(Arc::clone(regex)));
+            self.mark_changed(RecordKind::Regex(Arc::clone(regex)));
         }
     }
 
@@ -243,7 +233,7 @@ impl ConsumerGroup {
 
     fn unindex_profile(&mut self, member_id: &str, profile: &Profile) {
         if self.data.subscriptions.remove(&profile.subscription) {
-            self.mark_changed(GroupRecordKey::Regex(Arc::clone(&profile.subscription.regex)));
+            self.mark_changed(RecordKind::Regex(Arc::clone(&profile.subscription.regex)));
         }
         if let Some(instance_id) = &profile.instance_id
             && self

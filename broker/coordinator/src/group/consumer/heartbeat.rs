@@ -18,7 +18,7 @@ use super::group::ConsumerGroup;
 use super::member::{CurrentAssignment, OwnedPartitions, Profile};
 use super::rebalance::{self, ProfileChange};
 use super::subscriptions::{NAME_OVERHEAD_BYTES, Subscription};
-use super::{migration, regex};
+use super::{migration, reconcile, regex};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
@@ -116,9 +116,7 @@ impl<'a> CheckedHeartbeat<'a> {
         // Check the size first, because the names are sorted under the coordinator lock.
         let topic_count = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &runtime.config.member_memory;
-        memory
-            .check_size(topic_count * NAME_OVERHEAD_BYTES)
-            .map_err(GroupError::member_too_large)?;
+        memory.check_size(topic_count * NAME_OVERHEAD_BYTES)?;
         let profile = match before {
             Some(before) if replaced.is_none() && self.is_unchanged(&before.profile) => None,
             Some(before) => {
@@ -204,8 +202,9 @@ impl<'a> CheckedHeartbeat<'a> {
         });
         rebalance::maybe_bump_epoch(group, change.needs_bump, image, runtime);
         rebalance::update_targets(group, image, runtime);
-        let assignment_changed =
-            rebalance::reconcile_member(group, member_id, self.owned.as_deref(), change, image, runtime);
+        let assignment_changed = group.reconcile(member_id, runtime, |group, member| {
+            reconcile::next_assignment(group, member, self.owned.as_deref(), change.has_resubscribed, image)
+        });
 
         let timing = &runtime.config.consumer.timing;
         let session_ms = timing.session_timeout_ms(&group.id, image);
@@ -220,9 +219,7 @@ impl<'a> CheckedHeartbeat<'a> {
         if member.current.state.expects_assignment(expects_target) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
-        member
-            .deadlines
-            .set(DeadlineKind::Heartbeat, non_negative_ms(session_ms), runtime);
+        member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
         // The member may have used the classic protocol until now.
         member.deadlines.clear(DeadlineKind::Join);
         member.deadlines.clear(DeadlineKind::Sync);

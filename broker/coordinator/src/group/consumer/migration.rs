@@ -7,7 +7,6 @@
 //! before the rebalance completes cannot reassign a partition that is still being consumed. A running or pending
 //! rebalance survives migrations and restarts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -69,10 +68,7 @@ pub(super) fn upgrade_classic_group(
     let is_rebalancing = classic.state() != classic::State::Stable;
     let hash = metadata_hash(group.data.subscriptions.topics(), image);
     group.set_epoch(classic.generation, hash ^ i64::from(is_rebalancing));
-    group.set_target_epoch(TargetEpoch {
-        number: classic.generation,
-        computed_ms: 0,
-    });
+    group.set_target_epoch(TargetEpoch::new(classic.generation, 0));
     Ok(group)
 }
 
@@ -150,10 +146,7 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
         return false;
     };
     let needs_rebalance = has_lost_members || consumer.state() != State::Stable;
-    let assignment = classic
-        .members()
-        .map(|member| (Arc::clone(&member.id), member.assignment.clone()));
-    let mut stored = classic.to_metadata(&assignment.collect::<BTreeMap<_, _>>());
+    let mut stored = classic.to_metadata(&classic.assignment());
     // A record without a leader triggers a rebalance when it is loaded.
     stored.leader.take_if(|_| needs_rebalance);
     let mut records: Vec<_> = group.record_keys().into_iter().map(|part| (part, None)).collect();

@@ -11,8 +11,7 @@
 //!
 //! `heartbeat` handles the requests, and `rebalance` advances the group and its members, using `assignors` and
 //! `reconcile`. `regex` resolves regex subscriptions. `classic_members` serves classic-protocol members, and
-//! `migration` upgrades and downgrades groups. `offsets` validates commits, and `describe` implements
-//! ConsumerGroupDescribe.
+//! `migration` upgrades and downgrades groups. `describe` implements ConsumerGroupDescribe.
 
 mod assignors;
 pub(super) mod classic_members;
@@ -22,7 +21,6 @@ mod group;
 mod heartbeat;
 mod member;
 pub(super) mod migration;
-pub(super) mod offsets;
 mod rebalance;
 mod reconcile;
 mod regex;

@@ -6,10 +6,8 @@ use node::metadata::image::Image;
 
 use super::group::ConsumerGroup;
 use super::member::{Member, PARTITION_BYTES, Profile};
-use super::reconcile::{self, ReportedPartitions};
 use super::{assignors, migration};
 use crate::group::assigned::Family;
-use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Runtime;
@@ -49,11 +47,10 @@ pub(super) fn check_memory(
     runtime: &Runtime,
 ) -> Result<(), GroupError> {
     let before = before.map_or(0, |before| before.profile.memory_bytes(&before.id));
-    let admitted = runtime
+    runtime
         .config
         .member_memory
-        .check_growth(profile.memory_bytes(member_id), before);
-    admitted.map_err(GroupError::member_too_large)
+        .check_growth(profile.memory_bytes(member_id), before)
 }
 
 /// Adds or updates a member. If `replaced` is set, the member takes over from that static member.
@@ -68,20 +65,6 @@ pub(super) fn upsert_member(
     // Counting the assignor votes is linear in the number of members, so skip it if this vote is unchanged.
     let vote_changed = before.and_then(|before| before.profile.assignor.as_deref()) != profile.assignor.as_deref();
     let preferred = vote_changed.then(|| assignors::preferred_assignor(group, &runtime.config.consumer));
-    let mut change = apply_profile(group, member_id, profile, replaced, runtime);
-    change.needs_bump |=
-        preferred.is_some_and(|before| before != assignors::preferred_assignor(group, &runtime.config.consumer));
-    change
-}
-
-fn apply_profile(
-    group: &mut ConsumerGroup,
-    member_id: &Arc<str>,
-    profile: Profile,
-    replaced: Option<&str>,
-    runtime: &mut Runtime,
-) -> ProfileChange {
-    let before = group.member(replaced.unwrap_or(member_id));
     let before = before.map(|before| Arc::clone(&before.profile.subscription));
     let (before, after) = (before.unwrap_or_default(), &profile.subscription);
     let (topics_changed, regex_changed) = (before.topics != after.topics, before.regex != after.regex);
@@ -90,18 +73,15 @@ fn apply_profile(
         has_resubscribed: topics_changed || regex_changed,
         needs_bump: topics_changed || (regex_changed && is_resolved),
     };
-    let Some(replaced) = replaced else {
-        group.set_profile(member_id, profile);
-        return change;
-    };
     // If another member already had this id, the group shrinks by one.
-    change.needs_bump |= *replaced != **member_id && group.member(member_id).is_some();
+    change.needs_bump |= replaced.is_some_and(|id| *id != **member_id) && group.member(member_id).is_some();
     // Add the new member before removing the old one, so that its resolved regex is not dropped in between.
     group.set_profile(member_id, profile);
-    group.inherit_assignments(member_id, replaced);
-    if *replaced != **member_id {
-        group.remove(replaced, runtime);
+    if let Some(replaced) = replaced {
+        group.take_over(member_id, replaced, runtime);
     }
+    change.needs_bump |=
+        preferred.is_some_and(|before| before != assignors::preferred_assignor(group, &runtime.config.consumer));
     change
 }
 
@@ -126,14 +106,8 @@ pub(super) fn maybe_bump_epoch(group: &mut ConsumerGroup, needs_bump: bool, imag
 /// Computes the target assignment for the group epoch, unless it is current, the assignment interval has not elapsed,
 /// or it would exceed the memory limit.
 pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime) {
-    if group.target_epoch() == group.epoch() {
-        return;
-    }
     let config = &runtime.config.consumer;
-    let interval_ms = config.timing.assignment_interval_ms(&group.id, image);
-    if group
-        .target_epoch_with_time()
-        .is_younger_than(interval_ms, runtime.now.wall_ms)
+    if group.target_epoch() == group.epoch() || group.is_assignment_delayed(&config.timing, image, runtime.now.wall_ms)
     {
         return;
     }
@@ -155,20 +129,6 @@ pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: 
     );
 }
 
-/// Moves a member one step towards its target assignment. Returns whether its assigned partitions changed.
-pub(super) fn reconcile_member(
-    group: &mut ConsumerGroup,
-    member_id: &str,
-    owned: ReportedPartitions<'_>,
-    change: ProfileChange,
-    image: &Image,
-    runtime: &mut Runtime,
-) -> bool {
-    group.reconcile(member_id, runtime, |group, member| {
-        reconcile::next_assignment(group, member, owned, change.has_resubscribed, image)
-    })
-}
-
 /// Removes members and bumps the group epoch, or downgrades the group if only classic members remain.
 pub(crate) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime: &mut Runtime) {
     let Kind::Consumer(consumer) = &mut group.kind else {
@@ -181,9 +141,7 @@ pub(crate) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime
     if !migration::downgrade(group, true, &image, runtime) {
         if let Kind::Consumer(consumer) = &mut group.kind {
             maybe_bump_epoch(consumer, true, &image, runtime);
-            if consumer.size() == 0 {
-                consumer.set_target_epoch(TargetEpoch::for_empty_group(consumer.epoch()));
-            }
+            consumer.skip_assignment_if_empty();
         }
         group.append_changes(Vec::new(), runtime);
     }

@@ -19,7 +19,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Bytes, BytesMut};
 use weir_wire::Writer;
 
-use super::{GroupRecordKey, check_name};
+use super::{RecordKind, check_name};
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
 use crate::group::classic::member::Protocol;
 use crate::group::consumer::{
@@ -47,37 +47,29 @@ pub(crate) enum ConsumerValue {
 }
 
 impl ConsumerValue {
-    /// Decodes a record's value. Returns `None` for record types that are not decoded here.
+    /// Decodes a record's value. Must not be called for [`RecordKind::Topics`].
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(part: &GroupRecordKey, bytes: &[u8]) -> Result<Option<Self>, RecordError> {
+    pub(crate) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, RecordError> {
         let reader = &mut Reader::new(bytes);
-        let version = reader.int16("version")?;
-        reader.set_flexible(true);
-        Ok(Some(match part {
-            GroupRecordKey::Topics
-            | GroupRecordKey::Classic
-            | GroupRecordKey::Share(_)
-            | GroupRecordKey::Streams(_) => return Ok(None),
-            _ if version != VERSION => {
-                let record = "a consumer group's value";
-                return Err(RecordError::Version { record, version });
-            }
-            GroupRecordKey::Epoch => {
+        reader.version("version", "a consumer group's value", VERSION)?;
+        Ok(match part {
+            RecordKind::Epoch => {
                 let (epoch, metadata_hash) = read_epoch(reader)?;
                 Self::Epoch { epoch, metadata_hash }
             }
-            GroupRecordKey::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
-            GroupRecordKey::Member(_) => Self::Member(read_member(reader)?),
-            GroupRecordKey::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
-            GroupRecordKey::Current(_) => Self::Current(read_current_assignment(reader)?),
-            GroupRecordKey::Regex(_) => Self::Regex(ResolvedRegex {
+            RecordKind::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
+            RecordKind::Member(_) => Self::Member(read_member(reader)?),
+            RecordKind::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
+            RecordKind::Current(_) => Self::Current(read_current_assignment(reader)?),
+            RecordKind::Regex(_) => Self::Regex(ResolvedRegex {
                 topics: read_names(reader)?,
                 metadata_offset: reader.int64("version")?,
                 resolved_ms: reader.int64("timestamp")?,
             }),
-        }))
+            _ => unreachable!("{part:?} is not decoded for a consumer group"),
+        })
     }
 }
 
@@ -130,12 +122,12 @@ pub(super) fn format_partitions(partitions: impl Iterator<Item = TopicPartition>
     format!("{{{}}}", topics.collect::<Vec<_>>().join(", "))
 }
 
-/// Encodes the value of [`Part::TargetEpoch`], which has the same format in share and streams groups.
+/// Encodes the value of [`RecordKind::TargetEpoch`], which has the same format in share and streams groups.
 pub(crate) fn encode_target_epoch(targets: TargetEpoch) -> Bytes {
     encode_epoch(targets.number, targets.computed_ms)
 }
 
-/// Encodes the value of [`Part::Epoch`]; `tagged` is the metadata hash.
+/// Encodes the value of [`RecordKind::Epoch`]; `tagged` is the metadata hash.
 pub(crate) fn encode_epoch(epoch: i32, tagged: i64) -> Bytes {
     encode_value(|out| {
         out.i32(epoch);
@@ -146,7 +138,7 @@ pub(crate) fn encode_epoch(epoch: i32, tagged: i64) -> Bytes {
     })
 }
 
-/// The value of [`Part::Member`].
+/// The value of [`RecordKind::Member`].
 pub(crate) fn encode_member(profile: &Profile) -> Bytes {
     encode_value(|out| {
         out.nullable_string(profile.instance_id.as_deref());
@@ -171,7 +163,7 @@ pub(crate) fn encode_member(profile: &Profile) -> Bytes {
     })
 }
 
-/// The value of [`Part::Target`].
+/// The value of [`RecordKind::Target`].
 pub(crate) fn encode_target_assignment(target: &[TopicPartition]) -> Bytes {
     encode_value(|out| {
         put_partitions(out, target);
@@ -179,7 +171,7 @@ pub(crate) fn encode_target_assignment(target: &[TopicPartition]) -> Bytes {
     })
 }
 
-/// The value of [`Part::Current`].
+/// The value of [`RecordKind::Current`].
 pub(crate) fn encode_current_assignment(current: &CurrentAssignment) -> Bytes {
     encode_value(|out| {
         out.i32(current.epoch);
@@ -201,7 +193,7 @@ pub(crate) fn encode_current_assignment(current: &CurrentAssignment) -> Bytes {
     })
 }
 
-/// The value of [`Part::Regex`].
+/// The value of [`RecordKind::Regex`].
 pub(crate) fn encode_resolved_regex(resolved: &ResolvedRegex) -> Bytes {
     encode_value(|out| {
         put_names(out, &resolved.topics);

@@ -82,14 +82,7 @@ impl GroupMetadata {
     /// The value is malformed or has an unknown version.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let reader = &mut Reader::new(bytes);
-        let version = reader.int16("version")?;
-        if !(0..=4).contains(&version) {
-            return Err(RecordError::Version {
-                record: RECORD_NAME,
-                version,
-            });
-        }
-        reader.set_flexible(version >= 4);
+        let version = reader.version("version", RECORD_NAME, 4)?;
         let group = Self {
             protocol_type: read_name(reader, "protocol type")?,
             generation: reader.int32("generation")?,

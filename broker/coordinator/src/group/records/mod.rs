@@ -8,12 +8,14 @@
 
 mod consumer_group;
 mod group_metadata;
+mod key;
 mod offset_commit;
-mod part;
 pub(crate) mod share_group;
 
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
@@ -25,22 +27,35 @@ pub(crate) use consumer_group::{
     encode_target_assignment, encode_target_epoch, encode_value,
 };
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
+pub(crate) use key::{GroupRecordKey, RecordKind};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
-pub(crate) use part::GroupRecordKey;
 
 /// A decoded record key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Key {
     /// The committed offset of a partition in a group.
-    Offset {
-        group: String,
-        topic: String,
-        partition: i32,
-    },
+    Offset(OffsetKey),
     /// The members and the generation of a classic group.
-    Metadata { group: String },
+    Metadata { group: Arc<str> },
     /// One record of a consumer, share or streams group.
-    Part { group: String, part: GroupRecordKey },
+    Part { group: Arc<str>, part: GroupRecordKey },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OffsetKey {
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: i32,
+}
+
+impl OffsetKey {
+    pub(crate) fn new(group: &Arc<str>, topic: &Arc<str>, partition: i32) -> Self {
+        Self {
+            group: Arc::clone(group),
+            topic: Arc::clone(topic),
+            partition,
+        }
+    }
 }
 
 /// Decodes a key. Returns `None` for record types of newer Kafka versions, which are skipped, as in Kafka.
@@ -50,18 +65,15 @@ pub(crate) enum Key {
 pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
     let mut reader = Reader::new(bytes);
     match reader.int16("key version")? {
-        0 | 1 => Ok(Some(Key::Offset {
-            group: reader.string("group")?.to_owned(),
-            topic: reader.string("topic")?.to_owned(),
+        0 | 1 => Ok(Some(Key::Offset(OffsetKey {
+            group: reader.string("group")?.into(),
+            topic: reader.string("topic")?.into(),
             partition: reader.int32("partition")?,
-        })),
+        }))),
         2 => Ok(Some(Key::Metadata {
-            group: reader.string("group")?.to_owned(),
+            group: reader.string("group")?.into(),
         })),
-        kind => Ok(GroupRecordKey::read(kind, &mut reader)?.map(|(group, part)| Key::Part {
-            group: group.to_owned(),
-            part,
-        })),
+        record_type => GroupRecordKey::read(record_type, &mut reader),
     }
 }
 

@@ -71,14 +71,7 @@ pub(crate) fn offset_value(offset: &CommittedOffset) -> Bytes {
 /// The value is malformed or has an unknown version.
 pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<CommittedOffset, RecordError> {
     let mut reader = Reader::new(bytes);
-    let version = reader.int16("version")?;
-    if !(0..=4).contains(&version) {
-        return Err(RecordError::Version {
-            record: RECORD_NAME,
-            version,
-        });
-    }
-    reader.set_flexible(version >= 4);
+    let version = reader.version("version", RECORD_NAME, 4)?;
     let offset = reader.int64("offset")?;
     let leader_epoch = if version >= 3 {
         reader.int32("leader epoch")?

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 use weir_wire::Writer;
 
+use super::RecordKind;
 use super::consumer_group::{
     encode_value, format_partitions, put_names, put_partitions, read_name, read_names, read_partitions,
     read_target_epoch,
@@ -30,23 +31,6 @@ const VERSION: i16 = 0;
 /// Share group members are always stable.
 const MEMBER_STABLE: i8 = 0;
 
-/// Identifies one record of a share group. Kafka expects tombstones in this order, and values in reverse order.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ShareRecordKey {
-    /// ShareGroupCurrentMemberAssignment: a member's epoch and assigned partitions.
-    Current(Arc<str>),
-    /// ShareGroupTargetAssignmentMember: a member's target assignment.
-    Target(Arc<str>),
-    /// ShareGroupTargetAssignmentMetadata: the epoch and timestamp of the target assignment.
-    TargetEpoch,
-    /// ShareGroupMemberMetadata: a member's identity and subscription.
-    Member(Arc<str>),
-    /// ShareGroupStatePartitionMetadata: the partitions that have share state.
-    States,
-    /// ShareGroupMetadata: the group's epoch.
-    Epoch,
-}
-
 /// A decoded value of a share group record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ShareValue {
@@ -58,77 +42,33 @@ pub(crate) enum ShareValue {
     Current(CurrentAssignment),
 }
 
-impl ShareRecordKey {
-    /// Returns the record type, and the member id if the key has one.
-    pub(super) fn record_type_and_member(&self) -> (i16, Option<&Arc<str>>) {
-        match self {
-            Self::Member(member) => (10, Some(member)),
-            Self::Epoch => (11, None),
-            Self::TargetEpoch => (12, None),
-            Self::Target(member) => (13, Some(member)),
-            Self::Current(member) => (14, Some(member)),
-            Self::States => (15, None),
-        }
-    }
-
-    /// Decodes the fields after the group id in a key of type 10 to 15.
-    pub(super) fn read(kind: i16, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
-        Ok(match kind {
-            10 => Self::Member(reader.string("member id")?.into()),
-            11 => Self::Epoch,
-            12 => Self::TargetEpoch,
-            13 => Self::Target(reader.string("member id")?.into()),
-            14 => Self::Current(reader.string("member id")?.into()),
-            _ => Self::States,
-        })
-    }
-}
-
-impl fmt::Display for ShareRecordKey {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Epoch => Ok(()),
-            Self::TargetEpoch => write!(out, ", targets"),
-            Self::States => write!(out, ", states"),
-            Self::Member(id) => write!(out, ", member {id:?}"),
-            Self::Target(id) => write!(out, ", target of {id:?}"),
-            Self::Current(id) => write!(out, ", assignment of {id:?}"),
-        }
-    }
-}
-
 impl ShareValue {
     /// Decodes a record's value.
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(part: &ShareRecordKey, bytes: &[u8]) -> Result<Self, RecordError> {
+    pub(crate) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, RecordError> {
         let reader = &mut Reader::new(bytes);
-        let version = reader.int16("version")?;
-        reader.set_flexible(true);
+        reader.version("version", "a share group's value", VERSION)?;
         Ok(match part {
-            _ if version != VERSION => {
-                let record = "a share group's value";
-                return Err(RecordError::Version { record, version });
-            }
-            ShareRecordKey::Epoch => Self::Epoch {
+            RecordKind::Epoch => Self::Epoch {
                 epoch: reader.int32("epoch")?,
                 metadata_hash: reader.int64("hash")?,
             },
-            ShareRecordKey::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
-            ShareRecordKey::States => Self::States(StatePartitions {
+            RecordKind::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
+            RecordKind::States => Self::States(StatePartitions {
                 initializing: read_topic_partitions(reader)?,
                 initialized: read_topic_partitions(reader)?,
                 deleting: reader.struct_array("topics", read_topic)?.into_iter().collect(),
             }),
-            ShareRecordKey::Member(_) => Self::Member(Profile {
+            RecordKind::Member(_) => Self::Member(Profile {
                 rack_id: read_name(reader, "rack")?,
                 client_id: read_name(reader, "client id")?.unwrap_or_default(),
                 client_host: read_name(reader, "client host")?.unwrap_or_default(),
                 topics: read_names(reader)?,
             }),
-            ShareRecordKey::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
-            ShareRecordKey::Current(_) => {
+            RecordKind::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
+            RecordKind::Current(_) => {
                 let (epoch, previous_epoch) = (reader.int32("member epoch")?, reader.int32("previous epoch")?);
                 reader.take("state", 1)?;
                 Self::Current(CurrentAssignment {
@@ -137,6 +77,7 @@ impl ShareValue {
                     assigned: read_partitions(reader, 0)?.partitions().collect(),
                 })
             }
+            _ => unreachable!("a share group has no record {part:?}"),
         })
     }
 }
@@ -175,7 +116,7 @@ impl fmt::Display for ShareValue {
     }
 }
 
-/// Encodes the value of [`ShareRecordKey::Epoch`]. Target assignments use the consumer group's encoders.
+/// Encodes the value of [`RecordKind::Epoch`]. Target assignments use the consumer group's encoders.
 pub(crate) fn encode_epoch(epoch: i32, metadata_hash: i64) -> Bytes {
     encode_value(|out| {
         out.i32(epoch);
@@ -184,7 +125,7 @@ pub(crate) fn encode_epoch(epoch: i32, metadata_hash: i64) -> Bytes {
     })
 }
 
-/// The value of [`ShareRecordKey::Member`].
+/// The value of [`RecordKind::Member`].
 pub(crate) fn encode_member(profile: &Profile) -> Bytes {
     encode_value(|out| {
         out.nullable_string(profile.rack_id.as_deref());
@@ -195,7 +136,7 @@ pub(crate) fn encode_member(profile: &Profile) -> Bytes {
     })
 }
 
-/// The value of [`ShareRecordKey::Current`].
+/// The value of [`RecordKind::Current`].
 pub(crate) fn encode_current_assignment(current: &CurrentAssignment) -> Bytes {
     encode_value(|out| {
         out.i32(current.epoch);
@@ -206,7 +147,7 @@ pub(crate) fn encode_current_assignment(current: &CurrentAssignment) -> Bytes {
     })
 }
 
-/// The value of [`ShareRecordKey::States`].
+/// The value of [`RecordKind::States`].
 pub(crate) fn encode_state_partitions(states: &StatePartitions) -> Bytes {
     encode_value(|out| {
         for list in [&states.initializing, &states.initialized] {

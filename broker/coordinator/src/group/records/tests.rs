@@ -29,11 +29,11 @@ fn offset() -> CommittedOffset {
 
 #[test]
 fn decodes_offset_and_group_metadata_keys() {
-    let key = Key::Offset {
+    let key = Key::Offset(OffsetKey {
         group: "g".into(),
         topic: "t".into(),
         partition: 5,
-    };
+    });
     assert_eq!(offset_key("g", "t", 5), bytes("0001 0001 67 0001 74 00000005"));
     assert_eq!(read_key(&bytes("0001 0001 67 0001 74 00000005")), Ok(Some(key.clone())));
     assert_eq!(read_key(&bytes("0000 0001 67 0001 74 00000005")), Ok(Some(key)));
@@ -44,6 +44,19 @@ fn decodes_offset_and_group_metadata_keys() {
     );
     assert_eq!(read_key(&bytes("0063 0001 67")), Ok(None), "a kind of a later Kafka");
     assert!(read_key(&bytes("0001 0001 67 ffff 00000005")).is_err());
+}
+
+#[test]
+fn key_of_each_record_type_round_trips() {
+    for record_type in (3..=8).chain(10..=17).chain(19..=23) {
+        let key = [0, record_type, 0, 1, b'g', 0, 1, b'm'];
+        let Ok(Some(Key::Part { group, part })) = read_key(&key) else {
+            panic!("record type {record_type} is unknown");
+        };
+        assert!(key.starts_with(&part.encode_key(&group)), "{part:?}");
+        // Each group type has a decoder for each of its records.
+        assert_eq!(part.decode_value(&[0, 0]).is_ok(), record_type == 4);
+    }
 }
 
 #[test]

@@ -143,7 +143,10 @@ impl Shard {
             },
             other => unreachable!("{other:?} is no answer to an administrator"),
         }
-        self.respond_after_commit(group_id, token, response);
+        match self.groups.get(group_id) {
+            Some(group) => group.respond_after_commit(token, response, &mut self.runtime),
+            None => self.runtime.respond(token, response),
+        }
     }
 }
 

@@ -11,12 +11,12 @@ use uuid::Uuid;
 use super::member::{CurrentAssignment, Member, PARTITION_BYTES, Profile};
 use super::state_partitions::StatePartitions;
 use crate::group::assigned::State;
-use crate::group::assigned::group::{AssignedGroup, GroupType, RecordKeys};
+use crate::group::assigned::group::{AssignedGroup, GroupType};
 use crate::group::config::GroupConfig;
 use crate::group::member_memory::MemoryCharge;
 use crate::group::persistence::StoredRecords;
-use crate::group::records::share_group::{self as records, ShareRecordKey, ShareValue};
-use crate::group::records::{GroupRecordKey, encode_target_assignment, encode_target_epoch};
+use crate::group::records::share_group::{self as records, ShareValue};
+use crate::group::records::{GroupRecordKey, RecordKind, encode_target_assignment, encode_target_epoch};
 use crate::group::ref_counts::{decrement, increment};
 use crate::group::runtime::Runtime;
 use crate::group::timers::TimerKey;
@@ -58,16 +58,8 @@ impl GroupType for ShareData {
     type Target = Vec<TopicPartition>;
     type Current = CurrentAssignment;
     type Transient = ();
-    type Key = ShareRecordKey;
 
-    const KEYS: RecordKeys<ShareRecordKey> = RecordKeys {
-        epoch: ShareRecordKey::Epoch,
-        target_epoch: ShareRecordKey::TargetEpoch,
-        profile: ShareRecordKey::Member,
-        target: ShareRecordKey::Target,
-        current: ShareRecordKey::Current,
-        into_part: GroupRecordKey::Share,
-    };
+    const KEY: fn(RecordKind) -> GroupRecordKey = GroupRecordKey::Share;
 
     fn member_bytes(member: &Member) -> usize {
         member.profile.memory_bytes(&member.id)
@@ -91,7 +83,7 @@ impl ShareGroup {
             failures: 0,
         };
         let mut group = Self::with_data(id, data, &config.member_memory);
-        group.mark_changed(ShareRecordKey::Epoch);
+        group.mark_changed(RecordKind::Epoch);
         group
     }
 
@@ -113,9 +105,9 @@ impl ShareGroup {
                 (_, ShareValue::Epoch { epoch, metadata_hash }) => group.set_epoch(epoch, metadata_hash),
                 (_, ShareValue::TargetEpoch(targets)) => group.set_target_epoch(targets),
                 (_, ShareValue::States(states)) => group.update_state_partitions(|own| *own = states),
-                (ShareRecordKey::Member(id), ShareValue::Member(profile)) => group.set_profile(id, profile),
-                (ShareRecordKey::Target(id), ShareValue::Target(target)) => group.set_target(id, target),
-                (ShareRecordKey::Current(id), ShareValue::Current(current)) => group.set_current(id, current),
+                (RecordKind::Member(id), ShareValue::Member(profile)) => group.set_profile(id, profile),
+                (RecordKind::Target(id), ShareValue::Target(target)) => group.set_target(id, target),
+                (RecordKind::Current(id), ShareValue::Current(current)) => group.set_current(id, current),
                 (part, value) => unreachable!("{part:?} is not read as {value:?}"),
             }
         }
@@ -125,18 +117,19 @@ impl ShareGroup {
 
     /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
     pub(crate) fn record_keys(&self) -> impl Iterator<Item = GroupRecordKey> {
-        self.record_keys_with([ShareRecordKey::States])
+        self.record_keys_with([RecordKind::States])
     }
 
     /// Encodes the current value of a record; `None` for a tombstone.
-    pub(crate) fn record_value(&self, part: &ShareRecordKey) -> Option<Bytes> {
+    pub(crate) fn record_value(&self, part: &RecordKind) -> Option<Bytes> {
         Some(match part {
-            ShareRecordKey::Epoch => records::encode_epoch(self.epoch(), self.metadata_hash()),
-            ShareRecordKey::TargetEpoch => encode_target_epoch(self.target_epoch_with_time()),
-            ShareRecordKey::States => records::encode_state_partitions(&self.data.states),
-            ShareRecordKey::Member(id) => records::encode_member(&self.member(id)?.profile),
-            ShareRecordKey::Target(id) => encode_target_assignment(&self.member(id)?.target),
-            ShareRecordKey::Current(id) => records::encode_current_assignment(&self.member(id)?.current),
+            RecordKind::Epoch => records::encode_epoch(self.epoch(), self.metadata_hash()),
+            RecordKind::TargetEpoch => encode_target_epoch(self.target_epoch_with_time()),
+            RecordKind::States => records::encode_state_partitions(&self.data.states),
+            RecordKind::Member(id) => records::encode_member(&self.member(id)?.profile),
+            RecordKind::Target(id) => encode_target_assignment(&self.member(id)?.target),
+            RecordKind::Current(id) => records::encode_current_assignment(&self.member(id)?.current),
+            _ => return None,
         })
     }
 
@@ -184,7 +177,7 @@ impl ShareGroup {
         change(&mut self.data.states);
         self.data.states_charge.set(self.data.states.memory_bytes());
         (self.data.cache.initialized_at, self.data.cache.targets_current) = (None, false);
-        self.mark_changed(ShareRecordKey::States);
+        self.mark_changed(RecordKind::States);
     }
 
     /// Sets a member's profile, adding the member if it is new.

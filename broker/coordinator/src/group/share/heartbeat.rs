@@ -23,7 +23,7 @@ use crate::group::assigned::heartbeat::is_blank;
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Client, Now, Response, Runtime, Token, non_negative_ms, str_bytes};
+use crate::group::runtime::{Client, Now, Response, Runtime, Token, str_bytes};
 use crate::group::shard::{Shard, names_fit_in_record};
 use crate::group::topics::{TopicPartition, group_by_topic};
 
@@ -73,13 +73,10 @@ impl<'a> CheckedShareHeartbeat<'a> {
         // Check the size first, because the names are sorted under the coordinator lock.
         let topic_count = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &config.member_memory;
-        memory
-            .check_size(topic_count * NAME_OVERHEAD_BYTES)
-            .map_err(GroupError::member_too_large)?;
+        memory.check_size(topic_count * NAME_OVERHEAD_BYTES)?;
         let profile = self.updated_profile(before.unwrap_or(&Profile::default()));
         let bytes = |profile: &Profile| profile.memory_bytes(&request.member_id);
-        let admitted = memory.check_growth(bytes(&profile), before.map_or(0, bytes));
-        admitted.map_err(GroupError::member_too_large)?;
+        memory.check_growth(bytes(&profile), before.map_or(0, bytes))?;
         Ok(Some(profile).filter(|profile| Some(profile) != before))
     }
 
@@ -136,9 +133,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         let member = group.member_mut(member_id).expect("it was there, or has entered");
-        member
-            .deadlines
-            .set(DeadlineKind::Heartbeat, non_negative_ms(session_ms), runtime);
+        member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
         let current = &member.current;
         let send_assignment = request.subscribed_topic_names.is_some() || assignment_changed;
         Ok(response
@@ -200,14 +195,6 @@ impl Shard {
         let group = self.groups.get_mut(group_id).expect("it was there, or is made");
         state_requests::append_changes_and_intent(group, &mut self.runtime);
         Ok(outcome)
-    }
-
-    /// Sends the response after all of the group's pending records are committed.
-    pub(super) fn respond_after_commit(&mut self, group_id: &str, token: Token, response: Response) {
-        match self.groups.get(group_id) {
-            Some(group) => group.respond_after_commit(token, response, &mut self.runtime),
-            None => self.runtime.respond(token, response),
-        }
     }
 }
 

@@ -6,8 +6,7 @@ use super::group::ShareGroup;
 use super::member::{CurrentAssignment, PARTITION_BYTES};
 use super::{assignor, state_requests};
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::TargetEpoch;
-use crate::group::runtime::{Runtime, non_negative_ms};
+use crate::group::runtime::Runtime;
 use crate::group::topics::{TopicPartition, metadata_hash};
 
 const LOG_TARGET: &str = "broker::group::share::advance";
@@ -46,10 +45,7 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
         return;
     }
     let assigned: usize = group.members().map(|member| member.target.len()).sum();
-    let interval_ms = runtime.config.share.timing.assignment_interval_ms(&group.id, image);
-    let is_early = group
-        .target_epoch_with_time()
-        .is_younger_than(interval_ms, runtime.now.wall_ms);
+    let is_early = group.is_assignment_delayed(&runtime.config.share.timing, image, runtime.now.wall_ms);
     // The first assignment moves no partitions, so it need not wait for the interval.
     let are_first = assigned == 0 && group.data.cache.has_new_states;
     if is_early && !are_first {
@@ -113,16 +109,14 @@ pub(super) fn reconcile_member(group: &mut ShareGroup, member_id: &str, has_new_
 pub(crate) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &mut Runtime) {
     group.remove(member_id, runtime);
     maybe_bump_epoch(group, true, &runtime.image(), runtime);
-    if group.size() == 0 {
-        group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch()));
-    }
+    group.skip_assignment_if_empty();
 }
 
 /// Starts the members' missing deadlines after the group was rebuilt from its records, and schedules a retry of
 /// unfinished share state changes.
 pub(crate) fn resume_timers(group: &mut ShareGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.share.timing;
-    let timeout_ms = non_negative_ms(timing.session_timeout_ms(&group.id, &runtime.image()));
+    let timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group.members_mut() {
         member
             .deadlines

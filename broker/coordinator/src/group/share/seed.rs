@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::StatePartitions;
 use crate::group::assigned::epochs::FIRST_EPOCH;
-use crate::group::records::GroupRecordKey;
-use crate::group::records::share_group::{ShareRecordKey, encode_epoch, encode_state_partitions};
+use crate::group::records::share_group::{encode_epoch, encode_state_partitions};
+use crate::group::records::{GroupRecordKey, RecordKind};
 use crate::share::Key;
 use crate::share::state::Stored;
 use crate::share::state::record::{self, Snapshot};
@@ -56,8 +56,8 @@ impl ShareGroupSeed {
     pub fn records(&self) -> [(Bytes, Bytes); 2] {
         let key = |part| GroupRecordKey::Share(part).encode_key(&self.group);
         [
-            (key(ShareRecordKey::Epoch), encode_epoch(FIRST_EPOCH, 0)),
-            (key(ShareRecordKey::States), encode_state_partitions(&self.states)),
+            (key(RecordKind::Epoch), encode_epoch(FIRST_EPOCH, 0)),
+            (key(RecordKind::States), encode_state_partitions(&self.states)),
         ]
     }
 }

@@ -17,12 +17,11 @@ use uuid::Uuid;
 use super::group::ShareGroup;
 use super::state_partitions::topic_bytes;
 use crate::group::appends::Waiter;
-use crate::group::errors::append_error;
 use crate::group::group_entry::{Group, Kind};
-use crate::group::group_error::GroupError;
+use crate::group::group_error::{GroupError, append_error};
 use crate::group::persistence::failure_response;
-use crate::group::records::GroupRecordKey;
-use crate::group::records::share_group::{ShareRecordKey, ShareValue};
+use crate::group::records::share_group::ShareValue;
+use crate::group::records::{GroupRecordKey, RecordKind};
 use crate::group::runtime::{Now, Response, Runtime, Token};
 use crate::group::shard::Shard;
 use crate::group::timers::Timer;
@@ -346,8 +345,8 @@ impl Shard {
 
 /// Whether the group's committed record lists every partition that `order` initializes.
 fn is_intent_committed(group: &Group, order: &StateOrder) -> bool {
-    let value = group.stored.get(&GroupRecordKey::Share(ShareRecordKey::States));
-    let Some(Ok(ShareValue::States(states))) = value.map(|it| ShareValue::decode(&ShareRecordKey::States, it)) else {
+    let value = group.stored.get(&GroupRecordKey::Share(RecordKind::States));
+    let Some(Ok(ShareValue::States(states))) = value.map(|it| ShareValue::decode(&RecordKind::States, it)) else {
         return false;
     };
     let mut initialized = order.changes.iter().filter(|it| *it.1 != StateChange::Delete);

@@ -6,23 +6,24 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 use super::internal_topics::TopicCreation;
 use super::layout::Layout;
 use super::member::{
     CurrentAssignment, Member, OwnedTasks, Profile, Role, TASK_BYTES, Task, Tasks, TransientMemberState,
 };
-use super::records::{self, Epoch, StreamsRecordKey, Value};
+use super::records::{self, Epoch, Value};
 use super::topology::{self, Topology};
 use super::topology_description::Description;
 use crate::group::assigned::State;
 use crate::group::assigned::epochs::MemberState;
 use crate::group::assigned::exclusive::ExclusiveGroupType;
-use crate::group::assigned::group::{AssignedGroup, GroupType, RecordKeys};
+use crate::group::assigned::group::{AssignedGroup, GroupType};
 use crate::group::config::GroupConfig;
 use crate::group::member_memory::MemoryCharge;
 use crate::group::persistence::StoredRecords;
-use crate::group::records::{GroupRecordKey, encode_target_epoch};
+use crate::group::records::{GroupRecordKey, RecordKind, encode_target_epoch};
 
 /// Group state that is not persisted.
 #[derive(Debug, Default)]
@@ -67,16 +68,8 @@ impl GroupType for StreamsData {
     type Target = Tasks;
     type Current = CurrentAssignment;
     type Transient = TransientMemberState;
-    type Key = StreamsRecordKey;
 
-    const KEYS: RecordKeys<StreamsRecordKey> = RecordKeys {
-        epoch: StreamsRecordKey::Epoch,
-        target_epoch: StreamsRecordKey::TargetEpoch,
-        profile: StreamsRecordKey::Member,
-        target: StreamsRecordKey::Target,
-        current: StreamsRecordKey::Current,
-        into_part: GroupRecordKey::Streams,
-    };
+    const KEY: fn(RecordKind) -> GroupRecordKey = GroupRecordKey::Streams;
 
     fn member_bytes(member: &Member) -> usize {
         let owned = member.current.assigned.len() + member.current.revoking.len();
@@ -104,6 +97,11 @@ impl GroupType for StreamsData {
 
 impl ExclusiveGroupType for StreamsData {
     type Owned = OwnedTasks;
+
+    fn assigned_epoch(&self, owned: &OwnedTasks, topic: &OffsetCommitRequestTopic, partition: i32) -> Option<i32> {
+        let subtopology = self.topology.as_ref()?.subtopology_for_topic(&topic.name)?;
+        owned.get(&(Role::Active, Task { subtopology, partition })).copied()
+    }
 
     fn revoke_timeout_ms(member: &Member) -> Option<i32> {
         (member.current.state == MemberState::Revoking).then_some(member.profile.rebalance_timeout_ms)
@@ -141,13 +139,11 @@ impl StreamsGroup {
                 (_, Value::Topology(wire), _) => group.set_topology(Arc::new(Topology::new(wire))),
                 (_, Value::Epoch(epoch), _) => group.set_epoch_record(epoch),
                 (_, Value::TargetEpoch(targets), _) => group.set_target_epoch(targets),
-                (StreamsRecordKey::Member(id), Value::Member(profile), Some(_)) => {
-                    drop(group.store_profile(id, profile))
-                }
-                (StreamsRecordKey::Target(id), Value::Target(target), Some(topology)) => {
+                (RecordKind::Member(id), Value::Member(profile), Some(_)) => drop(group.store_profile(id, profile)),
+                (RecordKind::Target(id), Value::Target(target), Some(topology)) => {
                     group.set_target(id, records::resolve_target(&target, &topology));
                 }
-                (StreamsRecordKey::Current(id), Value::Current(current), Some(topology)) => {
+                (RecordKind::Current(id), Value::Current(current), Some(topology)) => {
                     group.set_current(id, current.resolve(&topology));
                 }
                 _ => {}
@@ -159,19 +155,20 @@ impl StreamsGroup {
 
     /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
     pub(crate) fn record_keys(&self) -> impl Iterator<Item = GroupRecordKey> {
-        self.record_keys_with([StreamsRecordKey::Topology])
+        self.record_keys_with([RecordKind::Topology])
     }
 
     /// Encodes the current value of a record; `None` for a tombstone.
-    pub(crate) fn record_value(&self, part: &StreamsRecordKey) -> Option<Bytes> {
+    pub(crate) fn record_value(&self, part: &RecordKind) -> Option<Bytes> {
         let topology = self.data.topology.as_deref();
         Some(match part {
-            StreamsRecordKey::Topology => records::encode_topology(topology?),
-            StreamsRecordKey::Epoch => records::encode_epoch(&self.epoch_record()),
-            StreamsRecordKey::TargetEpoch => encode_target_epoch(self.target_epoch_with_time()),
-            StreamsRecordKey::Member(id) => records::encode_member(&self.member(id)?.profile),
-            StreamsRecordKey::Target(id) => records::encode_target_assignment(&self.member(id)?.target, topology?),
-            StreamsRecordKey::Current(id) => records::encode_current_assignment(&self.member(id)?.current, topology?),
+            RecordKind::Topology => records::encode_topology(topology?),
+            RecordKind::Epoch => records::encode_epoch(&self.epoch_record()),
+            RecordKind::TargetEpoch => encode_target_epoch(self.target_epoch_with_time()),
+            RecordKind::Member(id) => records::encode_member(&self.member(id)?.profile),
+            RecordKind::Target(id) => records::encode_target_assignment(&self.member(id)?.target, topology?),
+            RecordKind::Current(id) => records::encode_current_assignment(&self.member(id)?.current, topology?),
+            _ => return None,
         })
     }
 
@@ -220,7 +217,7 @@ impl StreamsGroup {
         assert!(self.data.topology.is_none(), "tasks name subtopologies by their places");
         self.data.topology_charge.set(topology::memory_bytes(topology.spec()));
         self.data.topology = Some(topology);
-        self.mark_changed(StreamsRecordKey::Topology);
+        self.mark_changed(RecordKind::Topology);
     }
 
     pub(super) fn epoch_record(&self) -> Epoch {

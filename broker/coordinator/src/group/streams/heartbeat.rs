@@ -97,7 +97,7 @@ impl Shard {
 
     fn leave_streams_group(&mut self, request: &StreamsGroupHeartbeatRequest) -> HeartbeatResult {
         let (group, runtime) = self.streams_group(&request.group_id)?;
-        find_member(group, request)?;
+        static_member::find_member(group, request)?;
         if request.shutdown_application {
             request_shutdown(group, &request.member_id);
         }
@@ -135,17 +135,14 @@ impl CheckedStreamsHeartbeat<'_> {
         };
         let before = match is_joining {
             true => replaced.or_else(|| group.member(&request.member_id)),
-            false => Some(find_member(group, request)?),
+            false => Some(static_member::find_member(group, request)?),
         };
         if before.is_none() && group.size() >= config.streams.max_size {
             return Err(GroupError::group_full(Family::Streams, config.streams.max_size));
         }
         // Check the size first, because tasks are sorted and the topology is compared under the coordinator lock.
         let request_bytes = self.owned_task_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
-        config
-            .member_memory
-            .check_size(request_bytes)
-            .map_err(GroupError::member_too_large)?;
+        config.member_memory.check_size(request_bytes)?;
         let topology = self.topology_for(group, runtime)?;
         let owned = self.owned_tasks(&topology);
         if let Some(member) = before.filter(|_| !is_joining) {
@@ -159,17 +156,15 @@ impl CheckedStreamsHeartbeat<'_> {
         };
         if let Some(profile) = &profile {
             let before = before.map_or(0, |member| member.profile.memory_bytes(&member.id));
-            let admitted = config
+            config
                 .member_memory
-                .check_growth(profile.memory_bytes(&request.member_id), before);
-            admitted.map_err(GroupError::member_too_large)?;
+                .check_growth(profile.memory_bytes(&request.member_id), before)?;
         }
         if self.offsets.iter().any(Option::is_some) {
             let bytes = self.offsets.iter().flatten().map(|it| offsets_bytes(it)).sum();
-            let admitted = config
+            config
                 .member_memory
-                .check_growth(bytes, before.map_or(0, Member::offsets_bytes));
-            admitted.map_err(GroupError::member_too_large)?;
+                .check_growth(bytes, before.map_or(0, Member::offsets_bytes))?;
         }
         let cached_layout = rebalance::current_layout(group, &topology, image)?;
         if cached_layout.layout.is_ready() {
@@ -245,7 +240,7 @@ impl CheckedStreamsHeartbeat<'_> {
             group.store_profile(member_id, profile);
         }
         if let Some(predecessor) = &update.replaced {
-            static_member::take_over(group, member_id, predecessor, runtime);
+            group.take_over(member_id, predecessor, runtime);
         }
         self.record_task_offsets(group);
         rebalance::maybe_bump_epoch(group, update.cached_layout, update.needs_bump, image, runtime);
@@ -271,9 +266,7 @@ impl CheckedStreamsHeartbeat<'_> {
         {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
-        member
-            .deadlines
-            .set(DeadlineKind::Heartbeat, non_negative_ms(session_ms), runtime);
+        member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
         let send_assignment =
             track_assignment_confirmation(member, update.owned.as_ref(), assignment_changed) || is_joining;
         let lists = |role| send_assignment.then(|| topology.task_ids(member.current.assigned.keys(), role));
@@ -347,10 +340,6 @@ impl From<GroupError> for StreamsGroupHeartbeatResponse {
     }
 }
 
-fn find_member<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, GroupError> {
-    static_member::find_member(group, &request.member_id, request.instance_id.as_deref())
-}
-
 /// Also accepts the previous epoch (a lost response), if the member owns only tasks that are assigned to it.
 fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &CurrentAssignment) -> Result<(), GroupError> {
     let is_own = |owned: &Tasks| owned.iter().all(|task| current.assigned.contains_key(task));
@@ -370,16 +359,11 @@ fn check_tasks(
 ) -> Result<(), GroupError> {
     let exists = |task: Task| (0..*layout.tasks.get(task.subtopology).unwrap_or(&0)).contains(&task.partition);
     let was_assigned = |task: (Role, Task)| member.is_some_and(|it| it.current.owns(&task));
-    let error = || {
-        GroupError::new(
-            ResponseError::InvalidRequest,
-            "The member reports a task that is not in the topology.",
-        )
-    };
-    owned
-        .all(|it| exists(it.1) || was_assigned(it))
-        .then_some(())
-        .ok_or_else(error)
+    if owned.all(|it| exists(it.1) || was_assigned(it)) {
+        return Ok(());
+    }
+    let message = "The member reports a task that is not in the topology.";
+    Err(GroupError::new(ResponseError::InvalidRequest, message))
 }
 
 /// Records whether the member has confirmed its assignment. Returns whether the response must include the assignment.

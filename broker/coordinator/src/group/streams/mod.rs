@@ -11,8 +11,8 @@
 //!
 //! `request` validates a heartbeat, `heartbeat` handles it, and `rebalance` advances the group and its members, using
 //! `assignor` and `reconcile`. `topology` is the application's topology, `layout` derives task and partition counts
-//! from it, and `internal_topics` requests the missing topics. `records` has the stored formats, `offsets` validates
-//! commits, and `describe` implements StreamsGroupDescribe. `static_member` has the rules for instance ids, and
+//! from it, and `internal_topics` requests the missing topics. `records` has the stored formats, and `describe`
+//! implements StreamsGroupDescribe. `static_member` has the rules for instance ids, and
 //! `topology_description` keeps the processor graph for display.
 //!
 //! As in Kafka 4.4 no warm-up tasks are assigned, and there are no regular expressions or changes of a group's topology.
@@ -25,7 +25,6 @@ mod heartbeat;
 mod internal_topics;
 mod layout;
 mod member;
-pub(super) mod offsets;
 mod rebalance;
 mod reconcile;
 pub(super) mod records;

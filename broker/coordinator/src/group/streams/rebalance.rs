@@ -12,7 +12,7 @@ use super::layout::Layout;
 use super::member::{Member, Role, TASK_BYTES, Tasks};
 use super::records::Epoch;
 use super::topology::Topology;
-use crate::group::assigned::epochs::{TargetEpoch, epoch_after};
+use crate::group::assigned::epochs::epoch_after;
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Runtime;
 use crate::group::topics::metadata_hash;
@@ -79,12 +79,7 @@ pub(super) fn update_targets(
         return Err("Assignment is delayed by group.streams.initial.rebalance.delay.ms.");
     } else if group.target_epoch() == epoch.number {
         return Ok(());
-    }
-    let interval_ms = runtime.config.streams.timing.assignment_interval_ms(&group.id, image);
-    if group
-        .target_epoch_with_time()
-        .is_younger_than(interval_ms, runtime.now.wall_ms)
-    {
+    } else if group.is_assignment_delayed(&runtime.config.streams.timing, image, runtime.now.wall_ms) {
         return Err("Assignment is delayed by group.streams.assignment.interval.ms.");
     }
     let work = layout.tasks.iter().zip(topology.subtopologies());
@@ -146,9 +141,7 @@ pub(crate) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: 
         bump_endpoints_epoch(group);
     }
     bump_epoch(group, group.epoch_record(), runtime);
-    if group.size() == 0 {
-        group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch()));
-    }
+    group.skip_assignment_if_empty();
 }
 
 /// Bumps the endpoint information epoch, so that all members receive the endpoint-to-partition mapping again.

@@ -13,7 +13,6 @@
 //! ```
 
 use std::fmt;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use client::DecodeError;
@@ -24,7 +23,7 @@ use weir_wire::Writer;
 use super::member::{CurrentAssignment, OwnedTasks, Profile, Role, Task, Tasks};
 use super::topology::Topology;
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
-use crate::group::records::encode_value;
+use crate::group::records::{RecordKind, encode_value};
 use crate::machine::RecordError;
 
 const VERSION: i16 = 0;
@@ -37,23 +36,6 @@ const TASK_LIST_ROLES: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Stand
 const MEMBER_STABLE: i8 = 1;
 const MEMBER_REVOKING: i8 = 2;
 const MEMBER_WAITING: i8 = 3;
-
-/// Identifies one record of a streams group. Kafka expects tombstones in this order, and values in reverse order.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StreamsRecordKey {
-    /// StreamsGroupCurrentMemberAssignment: a member's epoch and owned tasks.
-    Current(Arc<str>),
-    /// StreamsGroupTargetAssignmentMember: a member's target assignment.
-    Target(Arc<str>),
-    /// StreamsGroupTargetAssignmentMetadata: the epoch and timestamp of the target assignment.
-    TargetEpoch,
-    /// StreamsGroupMemberMetadata: a member's profile.
-    Member(Arc<str>),
-    /// StreamsGroupMetadata: the group's epoch.
-    Epoch,
-    /// StreamsGroupTopology.
-    Topology,
-}
 
 /// A group epoch, with the assignment inputs at its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,76 +69,20 @@ pub(super) struct StoredAssignment {
     owned: [Vec<(Role, TaskIds, Vec<i32>)>; 2],
 }
 
-impl StreamsRecordKey {
-    /// Returns the record type, and the member id if the key has one.
-    pub(crate) fn record_type_and_member(&self) -> (i16, Option<&Arc<str>>) {
-        match self {
-            Self::Epoch => (17, None),
-            Self::Member(member) => (19, Some(member)),
-            Self::TargetEpoch => (20, None),
-            Self::Target(member) => (21, Some(member)),
-            Self::Current(member) => (22, Some(member)),
-            Self::Topology => (23, None),
-        }
-    }
-
-    /// Whether this record type belongs to streams groups.
-    pub(crate) fn is_streams_record_type(kind: i16) -> bool {
-        matches!(kind, 17 | 19..=23)
-    }
-
-    /// Builds the key of a streams record type; `member` reads the member id.
-    pub(crate) fn from_record_type<E>(kind: i16, member: impl FnOnce() -> Result<Arc<str>, E>) -> Result<Self, E> {
-        Ok(match kind {
-            17 => Self::Epoch,
-            19 => Self::Member(member()?),
-            20 => Self::TargetEpoch,
-            21 => Self::Target(member()?),
-            22 => Self::Current(member()?),
-            _ => Self::Topology,
-        })
-    }
-
-    /// Decodes a record's value for display.
-    ///
-    /// # Errors
-    /// The value is malformed or has an unknown version.
-    pub(crate) fn decode_for_display(&self, bytes: &[u8]) -> Result<impl fmt::Display + use<>, RecordError> {
-        Value::decode(self, &Bytes::copy_from_slice(bytes))
-    }
-}
-
-impl fmt::Display for StreamsRecordKey {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Epoch => out.write_str("epoch"),
-            Self::Topology => out.write_str("topology"),
-            Self::TargetEpoch => out.write_str("targets"),
-            Self::Member(id) => write!(out, "member {id:?}"),
-            Self::Target(id) => write!(out, "target of {id:?}"),
-            Self::Current(id) => write!(out, "assignment of {id:?}"),
-        }
-    }
+pub(crate) fn decode_for_display(kind: &RecordKind, bytes: &[u8]) -> Result<impl fmt::Display + use<>, RecordError> {
+    Value::decode(kind, &Bytes::copy_from_slice(bytes))
 }
 
 impl Value {
-    pub(super) fn decode(part: &StreamsRecordKey, bytes: &Bytes) -> Result<Self, RecordError> {
+    pub(super) fn decode(part: &RecordKind, bytes: &Bytes) -> Result<Self, RecordError> {
         let record = "a streams group's value";
+        let field = record;
+        let invalid_length = |length| RecordError::Length { field, length };
         let to_error = |error| match error {
-            DecodeError::Truncated { needed, left } => RecordError::Truncated {
-                field: record,
-                needed,
-                left,
-            },
-            DecodeError::NotUtf8 => RecordError::Utf8 { field: record },
-            DecodeError::TooManyElements { count, .. } => RecordError::Length {
-                field: record,
-                length: count as i64,
-            },
-            _ => RecordError::Length {
-                field: record,
-                length: -1,
-            },
+            DecodeError::Truncated { needed, left } => RecordError::Truncated { field, needed, left },
+            DecodeError::NotUtf8 => RecordError::Utf8 { field },
+            DecodeError::TooManyElements { count, .. } => invalid_length(count as i64),
+            _ => invalid_length(-1),
         };
         let bytes = &mut bytes.clone();
         match i16::read(bytes).map_err(to_error)? {
@@ -165,15 +91,15 @@ impl Value {
         }
     }
 
-    fn read(part: &StreamsRecordKey, bytes: &mut Bytes) -> Result<Self, DecodeError> {
+    fn read(part: &RecordKind, bytes: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match part {
-            StreamsRecordKey::Epoch => Self::Epoch(read_epoch(bytes)?),
-            StreamsRecordKey::TargetEpoch => Self::TargetEpoch(TargetEpoch {
+            RecordKind::Epoch => Self::Epoch(read_epoch(bytes)?),
+            RecordKind::TargetEpoch => Self::TargetEpoch(TargetEpoch {
                 number: Field::read(bytes)?,
                 computed_ms: decode_tagged(Reader::new(bytes, true).tagged_field(0)?)?.unwrap_or(0),
             }),
-            StreamsRecordKey::Topology => Self::Topology(Field::read(bytes)?),
-            StreamsRecordKey::Member(_) => Self::Member(Profile {
+            RecordKind::Topology => Self::Topology(Field::read(bytes)?),
+            RecordKind::Member(_) => Self::Member(Profile {
                 instance_id: Field::read(bytes)?,
                 rack_id: Field::read(bytes)?,
                 client_id: Field::read(bytes)?,
@@ -184,13 +110,14 @@ impl Value {
                 endpoint: Field::read(bytes)?,
                 tags: Field::read(bytes)?,
             }),
-            StreamsRecordKey::Target(_) => Self::Target(Field::read(bytes)?),
-            StreamsRecordKey::Current(_) => Self::Current(StoredAssignment {
+            RecordKind::Target(_) => Self::Target(Field::read(bytes)?),
+            RecordKind::Current(_) => Self::Current(StoredAssignment {
                 epoch: Field::read(bytes)?,
                 previous_epoch: Field::read(bytes)?,
                 state: Field::read(bytes)?,
                 owned: [read_task_lists(bytes)?, read_task_lists(bytes)?],
             }),
+            _ => unreachable!("a streams group has no record {part:?}"),
         })
     }
 }

@@ -3,8 +3,7 @@
 //!
 //! Invariants: no two members have the same instance id; tasks pass to another member id only after their owner has left.
 
-use std::sync::Arc;
-
+use client::streams::StreamsGroupHeartbeatRequest;
 use kafka_protocol::ResponseError;
 
 use super::group::StreamsGroup;
@@ -12,18 +11,16 @@ use super::member::{CurrentAssignment, Member, OwnedTasks, Profile};
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, MemberState, STATIC_LEAVE_EPOCH};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::Runtime;
 
 /// Finds the member that a request names. Scans all members only if the member id and instance id do not match.
 pub(super) fn find_member<'a>(
     group: &'a StreamsGroup,
-    member_id: &str,
-    instance_id: Option<&str>,
+    request: &StreamsGroupHeartbeatRequest,
 ) -> Result<&'a Member, GroupError> {
-    let member = group.member(member_id);
-    let Some(instance_id) = instance_id else {
-        return member.ok_or_else(|| GroupError::unknown_member(&group.id, member_id));
+    let Some(instance_id) = request.instance_id.as_deref() else {
+        return group.require_member(&request.member_id);
     };
+    let member = group.member(&request.member_id);
     let member = member.filter(|member| member.profile.instance_id.as_deref() == Some(instance_id));
     member.ok_or_else(|| match find_by_instance_id(group, instance_id) {
         Some(holder) => {
@@ -73,14 +70,6 @@ pub(super) fn leave(group: &mut StreamsGroup, member_id: &str) {
         revoking: OwnedTasks::new(),
     };
     group.set_current(member_id, away);
-}
-
-/// Gives a member that has just joined the target and the tasks of its predecessor, which is removed.
-pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predecessor: &str, runtime: &mut Runtime) {
-    group.inherit_assignments(member_id, predecessor);
-    if *predecessor != **member_id {
-        group.remove(predecessor, runtime);
-    }
 }
 
 fn find_by_instance_id<'a>(group: &'a StreamsGroup, instance_id: &str) -> Option<&'a Member> {

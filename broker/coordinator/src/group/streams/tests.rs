@@ -9,10 +9,11 @@ use rand::{RngExt, SeedableRng};
 
 use super::assignor::{AssignorMember, SubtopologySpec, assign};
 use super::member::{CurrentAssignment, Profile, Role, Task, Tasks};
-use super::records::{self, Epoch, StreamsRecordKey, Value};
+use super::records::{self, Epoch, Value};
 use super::topology::Topology;
 use super::{StreamsGroup, reconcile};
 use crate::group::assigned::epochs::MemberState;
+use crate::group::records::RecordKind;
 
 fn run_assignor(members: &[(String, Tasks)], work: &[SubtopologySpec], replicas: usize) -> Vec<Tasks> {
     let specs = members
@@ -165,10 +166,10 @@ fn records_match_kafka_schemas() {
         value,
         [&b"\0\0\0\0\0\x05\0\0\0\x04\x02"[..], assigned, revoking, b"\0"].concat()
     );
-    let part = StreamsRecordKey::Current("m".into());
+    let part = RecordKind::Current("m".into());
     assert!(matches!(Value::decode(&part, &value), Ok(Value::Current(it)) if it.resolve(&topology) == current));
 
-    for (part, value) in [(part, value), (StreamsRecordKey::Epoch, records::encode_epoch(&epoch))] {
+    for (part, value) in [(part, value), (RecordKind::Epoch, records::encode_epoch(&epoch))] {
         for index in 0..value.len() {
             assert!(index + 1 == value.len() || Value::decode(&part, &value.slice(..index)).is_err());
             let mut corrupt = value.to_vec();

@@ -63,7 +63,7 @@ impl Shard {
     /// GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID, INVALID_REQUEST; or a memory limit is reached.
     pub fn store_topology_description(&mut self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
         let (group, runtime) = self.streams_group(&request.group_id)?;
-        super::static_member::find_member(group, &request.member_id, None)?;
+        group.require_member(&request.member_id)?;
         let description = request.topology_description;
         let is_current = group.topology().is_some_and(|it| it.epoch() == request.topology_epoch);
         let stale = (!is_current).then_some("The topology epoch is not the group's.");
@@ -71,10 +71,7 @@ impl Shard {
             return Err(GroupError::new(ResponseError::InvalidRequest, fault));
         }
         let (bytes, config) = (description.size() * MEMORY_PER_WIRE_BYTE, &runtime.config);
-        config
-            .member_memory
-            .check_size(bytes)
-            .map_err(GroupError::member_too_large)?;
+        config.member_memory.check_size(bytes)?;
         if !config.offset_memory.fits(bytes) {
             return Err(GroupError::offset_memory_full());
         }

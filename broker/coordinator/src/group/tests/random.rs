@@ -306,12 +306,8 @@ impl World {
         let mut expected = BTreeMap::new();
         let applied = usize::try_from(self.shard.applied_offset()).expect("not negative");
         for (offset, (key, value)) in self.log[..applied].iter().enumerate() {
-            if let Ok(Some(records::Key::Offset {
-                group,
-                topic,
-                partition,
-            })) = records::read_key(key)
-            {
+            if let Ok(Some(records::Key::Offset(key))) = records::read_key(key) {
+                let (group, topic, partition) = (key.group.to_string(), key.topic.to_string(), key.partition);
                 match value {
                     Some(value) => {
                         let committed = records::read_offset_value(value, offset as i64).expect("our own record");

@@ -67,17 +67,13 @@ pub(crate) fn encode_value(snapshot: &Snapshot) -> Bytes {
     out.i64(snapshot.written_ms);
     out.i64(snapshot.written_ms);
     put_spans(&mut out, spans);
-    let count = Some(summary.delivery_complete_count).filter(|count| *count != UNSET);
-    let count = count.map(|count| {
-        (
-            DELIVERY_COMPLETE_COUNT_TAG.cast_signed(),
-            Bytes::copy_from_slice(&count.to_be_bytes()),
-        )
-    });
-    let order = snapshot
-        .order
-        .map(|order| (INITIALIZED_BY_TAG.cast_signed(), order.encode()));
-    out.tagged_fields(&BTreeMap::from_iter(count.into_iter().chain(order)));
+    let mut tags = BTreeMap::new();
+    if summary.delivery_complete_count != UNSET {
+        let count = Bytes::copy_from_slice(&summary.delivery_complete_count.to_be_bytes());
+        tags.insert(DELIVERY_COMPLETE_COUNT_TAG.cast_signed(), count);
+    }
+    tags.extend(snapshot.order.map(|it| (INITIALIZED_BY_TAG.cast_signed(), it.encode())));
+    out.tagged_fields(&tags);
     out.bytes.freeze()
 }
 
@@ -109,12 +105,7 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<(Kind, Key)>, RecordError>
 
 pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordError> {
     let mut reader = Reader::new(bytes);
-    let version = reader.int16("value version")?;
-    if version != VERSION {
-        let record = "share state";
-        return Err(RecordError::Version { record, version });
-    }
-    reader.set_flexible(true);
+    reader.version("value version", "share state", VERSION)?;
     let epoch = reader.int32("snapshot epoch")?;
     let state_epoch = match kind {
         Kind::Snapshot => reader.int32("state epoch")?,

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::clients::{Consumer, NextRequest, TOPICS};
 use super::rig::{Topics, describe};
 use crate::group::group_entry::Kind;
-use crate::group::records::{GroupMetadata, GroupRecordKey};
+use crate::group::records::{GroupMetadata, GroupRecordKey, RecordKind};
 use crate::group::tests::harness::{GROUP, Record};
 use crate::group::*;
 
@@ -296,9 +296,9 @@ impl World {
                     }
                     classic.members.iter().any(|member| member.member_id == consumer.id)
                 }
-                None => group
-                    .stored
-                    .contains_key(&GroupRecordKey::Member(consumer.id.as_str().into())),
+                None => group.stored.contains_key(&GroupRecordKey::Consumer(RecordKind::Member(
+                    consumer.id.as_str().into(),
+                ))),
             };
             for partition in consumer.reading.iter().filter(|_| is_member) {
                 if let Some(other) = readers.insert(*partition, consumer.id.clone()) {
@@ -317,8 +317,11 @@ impl World {
         };
         for part in group.record_keys() {
             let stored = group.stored.get(&part).cloned();
+            let GroupRecordKey::Consumer(part) = part else {
+                panic!("unexpected record {part:?}");
+            };
             // A new group's epochs are not written.
-            let is_unwritten = stored.is_none() && matches!(part, GroupRecordKey::Epoch | GroupRecordKey::TargetEpoch);
+            let is_unwritten = stored.is_none() && matches!(part, RecordKind::Epoch | RecordKind::TargetEpoch);
             assert!(
                 is_unwritten || consumer.record_value(&part) == stored,
                 "{part:?} is not what is stored"

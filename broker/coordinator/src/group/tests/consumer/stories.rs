@@ -2,7 +2,7 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::ResourceType;
 
 use super::rig::{Rig, assignment, describe, heartbeat, heartbeat_owning, join_request};
-use crate::group::records::{ConsumerValue, GroupRecordKey, Key, read_key};
+use crate::group::records::{ConsumerValue, GroupRecordKey, Key, RecordKind, read_key};
 use crate::group::tests::harness::{GROUP, Harness, code, subscription, text};
 use crate::group::*;
 use crate::machine::VerifiedProducer;
@@ -426,17 +426,24 @@ fn rejects_truncated_records() {
     rig.send(&heartbeat("a", 2));
     let mut kinds = std::collections::BTreeSet::new();
     for (key, value) in &rig.harness.log {
-        let (Ok(Some(Key::Part { part, .. })), Some(value)) = (read_key(key), value) else {
+        let (
+            Ok(Some(Key::Part {
+                part: GroupRecordKey::Consumer(part),
+                ..
+            })),
+            Some(value),
+        ) = (read_key(key), value)
+        else {
             panic!("{key:?} is of no part");
         };
         kinds.insert(key[1]);
         assert!((0..key.len()).all(|end| read_key(&key[..end]).is_err()));
-        assert!(matches!(ConsumerValue::decode(&part, value), Ok(Some(_))));
+        assert!(ConsumerValue::decode(&part, value).is_ok());
         // The trailing tagged fields of these records are not read.
         let needed = value.len()
             - usize::from(matches!(
                 part,
-                GroupRecordKey::Regex(_) | GroupRecordKey::Target(_) | GroupRecordKey::Current(_)
+                RecordKind::Regex(_) | RecordKind::Target(_) | RecordKind::Current(_)
             ));
         assert!((0..needed).all(|end| ConsumerValue::decode(&part, &value[..end]).is_err()));
     }

@@ -19,8 +19,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::rig::{alter_request, assignment, delete_request, group_id, heartbeat, logged_states, subscribe};
 use crate::group::group_entry::Kind;
-use crate::group::records::GroupRecordKey;
-use crate::group::records::share_group::ShareRecordKey;
+use crate::group::records::{GroupRecordKey, RecordKind};
 use crate::group::tests::consumer::rig::{CLIENT, Topics};
 use crate::group::tests::harness::{GROUP, Record, uuids};
 use crate::group::topics::TopicPartition;
@@ -343,7 +342,7 @@ impl World {
                 panic!("it has {part:?}")
             };
             // These records are written only after their first change.
-            let is_unwritten = stored.is_none() && matches!(part, ShareRecordKey::TargetEpoch | ShareRecordKey::States);
+            let is_unwritten = stored.is_none() && matches!(part, RecordKind::TargetEpoch | RecordKind::States);
             assert!(
                 is_unwritten || share.record_value(&part) == stored,
                 "{part:?} is not what is stored"

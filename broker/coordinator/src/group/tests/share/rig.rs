@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::group::records::GroupRecordKey;
-use crate::group::records::share_group::{ShareRecordKey, ShareValue};
+use crate::group::records::share_group::ShareValue;
+use crate::group::records::{GroupRecordKey, RecordKind};
 use crate::group::share::StatePartitions;
 use crate::group::tests::consumer::rig::{CLIENT, Topics};
 use crate::group::tests::harness::{GROUP, Harness, Record, text, topic_name, uuids};
@@ -67,12 +67,12 @@ pub(super) fn assignment(response: &ShareGroupHeartbeatResponse) -> Option<Vec<T
 
 /// Decodes the group's latest ShareGroupStatePartitionMetadata record.
 pub(super) fn logged_states(log: &[Record]) -> StatePartitions {
-    let key = GroupRecordKey::Share(ShareRecordKey::States).encode_key(GROUP);
+    let key = GroupRecordKey::Share(RecordKind::States).encode_key(GROUP);
     let value = log
         .iter()
         .rfind(|record| record.0 == key)
         .and_then(|record| record.1.as_ref());
-    match value.map(|value| ShareValue::decode(&ShareRecordKey::States, value)) {
+    match value.map(|value| ShareValue::decode(&RecordKind::States, value)) {
         None => StatePartitions::default(),
         Some(Ok(ShareValue::States(states))) => states,
         Some(other) => panic!("the states are read as {other:?}"),

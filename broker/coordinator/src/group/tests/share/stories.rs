@@ -3,8 +3,8 @@ use node::metadata::image::ResourceType;
 use uuid::Uuid;
 
 use super::rig::*;
-use crate::group::records::share_group::{ShareRecordKey, ShareValue};
-use crate::group::records::{GroupRecordKey, Key, read_key};
+use crate::group::records::share_group::ShareValue;
+use crate::group::records::{GroupRecordKey, Key, RecordKind, read_key};
 use crate::group::share::StatePartitions;
 use crate::group::tests::harness::GROUP;
 use crate::group::*;
@@ -280,7 +280,7 @@ fn records_match_kafka_schemas_and_reject_truncation() {
             panic!("{key:?} is no value of a share group");
         };
         assert!(ShareValue::decode(&part, value).is_ok());
-        let needed = value.len() - usize::from(part != ShareRecordKey::TargetEpoch);
+        let needed = value.len() - usize::from(part != RecordKind::TargetEpoch);
         assert!((0..needed).all(|end| ShareValue::decode(&part, &value[..end]).is_err()));
     }
 }

@@ -334,7 +334,7 @@ impl World {
             if let Some((task, _)) = of_other {
                 let topic = if &*task.0 == "0" { "lines" } else { "words" };
                 let request = commit_request(&member.member_id, member.member_epoch - 1, topic, task.1);
-                let checked = streams::offsets::check_commit(streams, 9, &request, false);
+                let checked = streams.check_commit(9, &request, false);
                 assert!(checked.is_err(), "an old epoch commits for {task:?}");
             }
         }
