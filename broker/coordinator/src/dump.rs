@@ -74,7 +74,7 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             });
             format!("offset of group {group:?} for {topic}-{partition}: {what}")
         }
-        (Ok(Some(Key::Part { group, part })), value) => {
+        (Ok(Some(Key::Record { group, part })), value) => {
             let what = describe(value.map(|value| part.decode_value(value)), |it| it.to_string());
             match part {
                 GroupRecordKey::Consumer(RecordKind::Epoch) => format!("consumer group {group:?}: {what}"),

@@ -107,7 +107,7 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, request: &StateRequest) {
         }
         StateRequest::Delete => {}
         StateRequest::Summary => out.i32(UNSET),
-        StateRequest::Strict(_) | StateRequest::Fenced(..) => unreachable!("nothing is asked strictly twice"),
+        StateRequest::Strict(_) | StateRequest::Fenced(..) => unreachable!("strict requests are not nested"),
     });
     let field = match request {
         StateRequest::Strict(_) => Some(Bytes::new()),

@@ -95,7 +95,7 @@ impl Appender<'_> {
         if bytes.len() > rules.segment_bytes {
             return too_large(ResponseError::RecordListTooLarge, "segment.bytes", rules.segment_bytes);
         }
-        let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
+        let header = BatchHeader::parse(&bytes).expect("the builder produces a valid batch");
         Ok(ProducedBatch::new(header, bytes))
     }
 

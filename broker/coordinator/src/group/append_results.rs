@@ -107,7 +107,7 @@ impl Shard {
                 group.update_memory_charge();
             }
             Change::Metadata { group, value: None } => self.apply_group_tombstone(&group),
-            Change::Part { group, part, value } => {
+            Change::Record { group, part, value } => {
                 if value.is_some() || self.groups.contains_key(&group) {
                     self.get_or_create_group(&group).apply_record(part, value);
                 }
@@ -186,7 +186,7 @@ fn touched_groups(changes: &[Change]) -> Vec<Arc<str>> {
         let group = match change {
             Change::Offset(_, None) => continue,
             Change::Offset(key, Some(_)) => &key.group,
-            Change::Metadata { group, .. } | Change::Part { group, .. } => group,
+            Change::Metadata { group, .. } | Change::Record { group, .. } => group,
         };
         if groups.last() != Some(group) {
             groups.push(Arc::clone(group));

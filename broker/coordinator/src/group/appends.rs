@@ -26,7 +26,7 @@ pub(crate) enum Change {
     /// Sets a group's stored metadata, or removes it.
     Metadata { group: Arc<str>, value: Option<Bytes> },
     /// Sets or removes one record of a group whose in-memory state already has the change.
-    Part {
+    Record {
         group: Arc<str>,
         part: GroupRecordKey,
         value: Option<Bytes>,
@@ -42,7 +42,7 @@ impl Change {
                 offset.as_ref().map(records::offset_value),
             ),
             Change::Metadata { group, value } => (records::metadata_key(group), value.clone()),
-            Change::Part { group, part, value } => (part.encode_key(group), value.clone()),
+            Change::Record { group, part, value } => (part.encode_key(group), value.clone()),
         }
     }
 }

@@ -23,7 +23,7 @@ impl Group {
             _ => {
                 let parts = self.record_keys().into_iter();
                 parts
-                    .map(|part| Change::Part {
+                    .map(|part| Change::Record {
                         group: Arc::clone(&group),
                         part,
                         value: None,
@@ -75,7 +75,7 @@ fn split_into_batches(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
         size += RECORD_OVERHEAD_BYTES
             + match &change {
                 Change::Offset(key, _) => key.group.len() + key.topic.len(),
-                Change::Metadata { group, .. } | Change::Part { group, .. } => group.len(),
+                Change::Metadata { group, .. } | Change::Record { group, .. } => group.len(),
             };
         batch.push(change);
         if size >= TOMBSTONE_BATCH_BYTES {

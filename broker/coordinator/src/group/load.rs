@@ -43,10 +43,10 @@ impl Shard {
                 }
             }
             // The group is built only after all its records are loaded, because compaction can leave them in any order.
-            Some(Key::Part { group, part }) => {
+            Some(Key::Record { group, part }) => {
                 value.map(|value| part.decode_value(value)).transpose()?;
                 let value = value.map(Bytes::copy_from_slice);
-                self.apply(Change::Part { group, part, value }, offset);
+                self.apply(Change::Record { group, part, value }, offset);
             }
             Some(Key::Metadata { group: id }) => {
                 let stored = value.map(GroupMetadata::decode).transpose()?;

@@ -40,7 +40,7 @@ impl Machine for Shard {
     /// reconciliation may depend on it.
     fn is_urgent(&self, id: AppendId) -> bool {
         let appends = &self.runtime.appends;
-        appends.len() == 1 && matches!(appends.changes_of(id).first(), Some(Change::Part { .. }))
+        appends.len() == 1 && matches!(appends.changes_of(id).first(), Some(Change::Record { .. }))
     }
 
     fn weight(&self) -> usize {

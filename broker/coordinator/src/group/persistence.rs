@@ -43,7 +43,7 @@ impl Group {
         if records.is_empty() {
             return;
         }
-        let change = |(part, value)| Change::Part {
+        let change = |(part, value)| Change::Record {
             group: Arc::clone(&self.id),
             part,
             value,
@@ -101,7 +101,7 @@ impl Group {
         let (mut stored, mut metadata) = (self.stored.clone(), self.stored_metadata.clone());
         for change in runtime.appends.changes_except_failed() {
             match change {
-                Change::Part { group, part, value } if *group == self.id => {
+                Change::Record { group, part, value } if *group == self.id => {
                     apply_stored_record(&mut stored, &mut metadata, part.clone(), value.clone());
                 }
                 Change::Metadata { group, value } if *group == self.id => metadata.clone_from(value),
@@ -168,8 +168,9 @@ impl Shard {
                 return true;
             };
             let changes = appends.changes_of(*id);
-            let is_dependent = changes.iter().any(|change| {
-                matches!(change, Change::Part { group, .. } | Change::Metadata { group, .. } if groups.contains(group))
+            let is_dependent = changes.iter().any(|change| match change {
+                Change::Record { group, .. } | Change::Metadata { group, .. } => groups.contains(group),
+                Change::Offset(..) => false,
             });
             if is_dependent {
                 groups.extend(changed_groups(changes));
@@ -222,7 +223,7 @@ fn apply_stored_record(
 
 fn changed_groups(changes: &[Change]) -> impl Iterator<Item = Arc<str>> {
     changes.iter().filter_map(|change| match change {
-        Change::Part { group, .. } => Some(Arc::clone(group)),
+        Change::Record { group, .. } => Some(Arc::clone(group)),
         _ => None,
     })
 }

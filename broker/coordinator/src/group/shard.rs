@@ -135,9 +135,7 @@ impl Shard {
             );
             self.groups.insert(id, group);
         }
-        self.groups
-            .get_mut(group_id)
-            .expect("it was there or has just been inserted")
+        self.groups.get_mut(group_id).expect("the group exists")
     }
 
     /// Drops a group that has no state, so that failed joins do not accumulate groups.

@@ -30,13 +30,14 @@ impl PeerRequest {
     /// Encodes a message of the `kafka-protocol` crate.
     pub fn of(key: ApiKey, version: i16, body: &impl Encodable) -> Self {
         Self::new(key, version, |frame| {
-            body.encode(frame, version).expect("it has the fields of its version");
+            body.encode(frame, version)
+                .expect("the request is valid in its version");
         })
     }
 
     pub(super) fn new(key: ApiKey, version: i16, write_body: impl FnOnce(&mut BytesMut)) -> Self {
         let header = RequestHeader {
-            api: versions::by_key(key as i16).expect("nodes ask what they serve"),
+            api: versions::by_key(key as i16).expect("brokers send only supported APIs"),
             api_version: version,
             correlation_id: 0,
             client_id: Some(StrBytes::from_static_str("weir-broker")),

@@ -18,11 +18,11 @@
 //! - Every token gets exactly one reply.
 //!
 //! `state` defines a transactional id's state, and `record` its stored format. `decide` computes state transitions, and
-//! `shard` executes them, with one `entry` per id. `load` restores a shard.
+//! `shard` executes them, with one `entry` per id. `machine` loads and unloads a shard.
 
 mod decide;
 mod entry;
-mod load;
+mod machine;
 pub(crate) mod record;
 mod shard;
 mod state;

@@ -121,7 +121,10 @@ impl Shard {
     /// the others are retried.
     pub fn markers_written(&mut self, id: &str, written: &Partitions, now: Now) {
         self.update_entry(id, now, |entry, _| {
-            assert!(matches!(entry.in_flight, Some(InFlight::WritingMarkers)), "not ordered");
+            assert!(
+                matches!(entry.in_flight, Some(InFlight::WritingMarkers)),
+                "unrequested result"
+            );
             entry.in_flight = None;
             entry
                 .pending_markers
@@ -139,7 +142,7 @@ impl Shard {
         self.update_entry(id, now, |entry, runtime| {
             assert!(
                 matches!(entry.in_flight, Some(InFlight::AllocatingProducerId)),
-                "not ordered"
+                "unrequested result"
             );
             entry.in_flight = None;
             match new_id {
@@ -160,7 +163,7 @@ impl Shard {
         let Some(id) = id else { return };
         self.update_entry(&id, now, |entry, runtime| {
             let Some(InFlight::Writing { next, token }) = entry.in_flight.take() else {
-                unreachable!("an id waits for its append");
+                unreachable!("the transactional id has no write in flight");
             };
             let result = result.map_err(append_error);
             if let Some((token, next)) = token.zip(next.as_ref()) {
@@ -189,7 +192,7 @@ impl Shard {
         let Some(id) = self.entries.get_key_value(id).map(|(id, _)| id.clone()) else {
             return;
         };
-        let entry = self.entries.get_mut(&id).expect("just seen");
+        let entry = self.entries.get_mut(&id).expect("the entry exists");
         self.runtime.now = now;
         change(entry, &mut self.runtime);
         while entry.in_flight.is_none() && self.runtime.run_next_action(&id, entry) {}
@@ -249,7 +252,7 @@ impl Runtime {
     }
 
     fn apply_decision(&mut self, id: &Arc<str>, entry: &mut Entry, decision: Decision) {
-        let mut first = || entry.waiting.pop_front().expect("a request was decided").token;
+        let mut first = || entry.waiting.pop_front().expect("a request is queued").token;
         match decision {
             Decision::Respond(result) => self.reply(first(), result, false),
             Decision::Write(next) => {
@@ -266,7 +269,7 @@ impl Runtime {
 
     /// Requests the missing markers of a prepared transaction, or completes it if there are none.
     fn request_markers_or_complete(&mut self, id: &Arc<str>, entry: &mut Entry) {
-        let decided = entry.stored.as_ref().expect("it is prepared");
+        let decided = entry.stored.as_ref().expect("the transaction is prepared");
         if entry.pending_markers.is_empty() {
             let complete = decided.completed(self.now.wall_ms);
             self.append(id, Some(&complete), None);

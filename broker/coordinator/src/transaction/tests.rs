@@ -45,7 +45,7 @@ fn next_transaction_waits_for_markers_but_not_complete_record() {
     let next = rig.ask(add(producer.with_next_epoch(), &[2], true));
     assert!(rig.appends.is_empty());
     rig.execute_order(|_| true);
-    assert_eq!(rig.appends.len(), 2, "one flush takes both");
+    assert_eq!(rig.appends.len(), 2, "both records share a flush");
     rig.run_until_idle();
     assert_eq!(rig.reply(next), Some(Ok(producer.with_next_epoch())));
 }
@@ -75,7 +75,7 @@ fn markers_are_retried_while_requests_get_concurrent_transactions() {
 fn late_v2_end_txn_does_not_end_next_transaction() {
     let (mut rig, first) = with_open_transaction(true);
     let second = rig.call(end(first, true, true)).unwrap();
-    assert_eq!(rig.call(end(first, true, true)), Ok(second), "a repeat");
+    assert_eq!(rig.call(end(first, true, true)), Ok(second), "a retry");
     assert_eq!(rig.call(end(first, false, true)), Err(InvalidTxnState));
     rig.call(add(second, &[0], true)).unwrap();
     assert_eq!(rig.call(end(first, true, true)), Err(ProducerFenced));
@@ -175,7 +175,7 @@ fn epoch_exhaustion_allocates_new_producer_id() {
 
     let mut rig = at_last_epoch();
     assert_eq!(rig.call(init(Some(last))), Ok(next));
-    assert_eq!(rig.call(init(Some(last))), Ok(next), "a repeat");
+    assert_eq!(rig.call(init(Some(last))), Ok(next), "a retry");
     assert_eq!(rig.call(add(last, &[0], false)), Err(InvalidProducerIdMapping));
 
     let mut rig = at_last_epoch();

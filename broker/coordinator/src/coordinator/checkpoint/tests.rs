@@ -18,12 +18,12 @@ fn checkpoint_is_rewritten_after_compaction_passes_it() {
     assert!(!is_due(LAST_CHECKPOINT, 50_100, 500 << 20, 0));
     assert!(
         !is_due(LAST_CHECKPOINT, 50_100, 500 << 20, 50_000),
-        "what was cleaned lies below"
+        "compaction has not passed the checkpoint"
     );
     assert!(is_due(LAST_CHECKPOINT, 50_100, 10 << 20, 50_001));
     assert!(
         !is_due(LastCheckpoint::default(), 60, 31 << 20, 50),
-        "there is too little for one"
+        "the log is too small for a checkpoint"
     );
     assert!(is_due(LastCheckpoint::default(), 20_000, 31 << 20, 50), "by records");
     assert!(is_due(LastCheckpoint::default(), 60, 32 << 20, 50), "by bytes");

@@ -22,7 +22,7 @@ impl Shard {
     pub(in crate::group) fn install_group(&mut self, group_id: &str, new_group: Kind, error: ResponseError) {
         let tombstone = self.has_group(group_id).then_some((GroupRecordKey::Classic, None));
         self.get_or_create_group(group_id);
-        let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
+        let group = self.groups.get_mut(group_id).expect("the group exists");
         group.replace_kind(new_group, error, &mut self.runtime);
         group.append_changes(tombstone.into_iter().collect(), &mut self.runtime);
     }

@@ -65,7 +65,7 @@ impl Shard {
             protocols: protocols_of(&request.protocols),
         };
         self.get_or_create_group(group_id);
-        let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
+        let group = self.groups.get_mut(group_id).expect("the group exists");
         let runtime = &mut self.runtime;
         if group.is_being_deleted(&runtime.appends) {
             return reject(runtime, token, join.member_id, ResponseError::CoordinatorLoadInProgress);
@@ -81,7 +81,7 @@ impl Shard {
             }
             migration::replace_with_classic(group, runtime);
         }
-        let classic = group.classic_mut().expect("it was one, or has become one");
+        let classic = group.classic_mut().expect("other group types were handled");
         if !has_capacity(classic, runtime, join.member_id) {
             rebalance::remove_member(classic, runtime, join.member_id);
             reject(runtime, token, "", ResponseError::GroupMaxSizeReached);

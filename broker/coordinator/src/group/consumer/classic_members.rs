@@ -44,7 +44,7 @@ fn try_join(
     runtime: &mut Runtime,
 ) -> Result<JoinGroupResponse, ResponseError> {
     let Kind::Consumer(consumer) = &mut group.kind else {
-        unreachable!("only joins of consumer groups come here");
+        unreachable!("the caller checked the group type");
     };
     let before = validate_join(consumer, join, member_id, runtime)?;
     let protocol = &join.protocols[0];
@@ -88,7 +88,7 @@ fn try_join(
             reconcile::next_assignment(group, member, Some(&owned), change.has_resubscribed, &image)
         });
     }
-    let member = consumer.member_mut(member_id).expect("it was there, or has entered");
+    let member = consumer.member_mut(member_id).expect("the member exists");
     let deadlines = &mut member.deadlines;
     deadlines.clear(DeadlineKind::Join);
     deadlines.clear(DeadlineKind::Revoke);
@@ -174,7 +174,7 @@ pub(crate) fn heartbeat(
     runtime: &mut Runtime,
 ) -> Result<(), ResponseError> {
     let Kind::Consumer(consumer) = &mut group.kind else {
-        unreachable!("only heartbeats of consumer groups come here");
+        unreachable!("the caller checked the group type");
     };
     let (member_id, instance_id) = (request.member_id.as_str(), request.group_instance_id.as_deref());
     let (_, classic) = find_classic_member(consumer, member_id, instance_id, request.generation_id)?;
@@ -184,9 +184,9 @@ pub(crate) fn heartbeat(
         rebalance::maybe_bump_epoch(consumer, false, &image, runtime);
         rebalance::update_targets(consumer, &image, runtime);
     }
-    let member = consumer.member_mut(member_id).expect("it has just been identified");
+    let member = consumer.member_mut(member_id).expect("the member exists");
     member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
-    let member = consumer.member(member_id).expect("it has just been identified");
+    let member = consumer.member(member_id).expect("the member exists");
     let must_rejoin = member.current.epoch != consumer.target_epoch()
         || match member.current.state {
             MemberState::Stable => false,
@@ -208,7 +208,7 @@ pub(crate) fn leave(
     runtime: &mut Runtime,
 ) -> Vec<Result<(), ResponseError>> {
     let Kind::Consumer(consumer) = &group.kind else {
-        unreachable!("only those who leave consumer groups come here");
+        unreachable!("the caller checked the group type");
     };
     let mut leaving = Vec::new();
     let find = |identity: &MemberIdentity| {

@@ -255,7 +255,7 @@ impl ConsumerGroup {
 
 fn release_partitions(owners: &mut HashMap<TopicPartition, u32>, current: &CurrentAssignment) {
     for partition in current.assigned.partitions().chain(current.revoking.partitions()) {
-        let count = owners.get_mut(&partition).expect("what a member holds is counted");
+        let count = owners.get_mut(&partition).expect("owned partitions are indexed");
         *count -= 1;
         if *count == 0 {
             owners.remove(&partition);

@@ -210,7 +210,7 @@ impl<'a> CheckedHeartbeat<'a> {
         let session_ms = timing.session_timeout_ms(&group.id, image);
         let mut interval_ms = timing.heartbeat_interval_ms(&group.id, image);
         let (epoch, now_ms) = (group.epoch(), runtime.now.monotonic_ms);
-        let member = group.member_mut(member_id).expect("it was there, or has entered");
+        let member = group.member_mut(member_id).expect("the member exists");
         let is_joining = request.member_epoch == JOINING_EPOCH;
         if is_joining {
             member.transient.new_until_ms = now_ms.saturating_add(non_negative_ms(interval_ms));

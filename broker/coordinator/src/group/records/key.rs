@@ -106,7 +106,7 @@ impl GroupRecordKey {
             17.. => Self::Streams(kind),
             _ => Self::Consumer(kind),
         };
-        Ok(Some(Key::Part { group, part }))
+        Ok(Some(Key::Record { group, part }))
     }
 
     /// Decodes the record's value, to validate or to display it.

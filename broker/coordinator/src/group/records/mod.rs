@@ -38,7 +38,7 @@ pub(crate) enum Key {
     /// The members and the generation of a classic group.
     Metadata { group: Arc<str> },
     /// One record of a consumer, share or streams group.
-    Part { group: Arc<str>, part: GroupRecordKey },
+    Record { group: Arc<str>, part: GroupRecordKey },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

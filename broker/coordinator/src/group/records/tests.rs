@@ -42,7 +42,11 @@ fn decodes_offset_and_group_metadata_keys() {
         read_key(&bytes("0002 0001 67")),
         Ok(Some(Key::Metadata { group: "g".into() }))
     );
-    assert_eq!(read_key(&bytes("0063 0001 67")), Ok(None), "a kind of a later Kafka");
+    assert_eq!(
+        read_key(&bytes("0063 0001 67")),
+        Ok(None),
+        "a record type of a newer Kafka version"
+    );
     assert!(read_key(&bytes("0001 0001 67 ffff 00000005")).is_err());
 }
 
@@ -50,7 +54,7 @@ fn decodes_offset_and_group_metadata_keys() {
 fn key_of_each_record_type_round_trips() {
     for record_type in (3..=8).chain(10..=17).chain(19..=23) {
         let key = [0, record_type, 0, 1, b'g', 0, 1, b'm'];
-        let Ok(Some(Key::Part { group, part })) = read_key(&key) else {
+        let Ok(Some(Key::Record { group, part })) = read_key(&key) else {
             panic!("record type {record_type} is unknown");
         };
         assert!(key.starts_with(&part.encode_key(&group)), "{part:?}");

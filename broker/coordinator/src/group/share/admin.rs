@@ -141,7 +141,7 @@ impl Shard {
                 None => return self.delete_groups(token, &[str_bytes(group_id).into()], self.runtime.now),
                 Some(error) => results[0].error_code = error.clone().into_wire().0,
             },
-            other => unreachable!("{other:?} is no answer to an administrator"),
+            other => unreachable!("{other:?} is not an admin response"),
         }
         match self.groups.get(group_id) {
             Some(group) => group.respond_after_commit(token, response, &mut self.runtime),

@@ -116,7 +116,7 @@ fn distribute_partitions(pool: &[TopicPartition], previous: &[&[TopicPartition]]
     for partition in free {
         let may_take = |share: &&mut Vec<_>| share.len() == min && (sharing == 1 || !share.contains(&partition));
         let taker = shares.iter_mut().find(may_take);
-        let taker = taker.expect("more members are without an extra than share a partition");
+        let taker = taker.expect("a member with the minimum count lacks this partition");
         taker.push(partition);
     }
     shares

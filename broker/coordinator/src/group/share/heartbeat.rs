@@ -132,7 +132,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
         if group.epoch() != group.target_epoch() || runtime.share_orders.is_pending(&group.id) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
-        let member = group.member_mut(member_id).expect("it was there, or has entered");
+        let member = group.member_mut(member_id).expect("the member exists");
         member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
         let current = &member.current;
         let send_assignment = request.subscribed_topic_names.is_some() || assignment_changed;
@@ -192,7 +192,7 @@ impl Shard {
             }
             other => return Err(GroupError::not_found(Family::Share, group_id, other.is_some())),
         };
-        let group = self.groups.get_mut(group_id).expect("it was there, or is made");
+        let group = self.groups.get_mut(group_id).expect("the group exists");
         state_requests::append_changes_and_intent(group, &mut self.runtime);
         Ok(outcome)
     }

@@ -103,7 +103,7 @@ impl StateChangeQueue {
             intent_appended: false,
         };
         let before = self.pending.insert(Arc::clone(group), work);
-        assert!(before.is_none(), "a group has one order at a time");
+        assert!(before.is_none(), "a group would have two share state changes in flight");
     }
 }
 
@@ -236,7 +236,7 @@ pub(super) fn append_changes_and_intent(group: &mut Group, runtime: &mut Runtime
         && !std::mem::replace(&mut work.intent_appended, true)
     {
         let append = group.records_append.and_then(|id| runtime.appends.get_mut(id));
-        let waiters = &mut append.expect("who plans an order writes the states").waiters;
+        let waiters = &mut append.expect("every state change appends a record").waiters;
         waiters.push(Waiter::StateOrder(Arc::clone(&group.id)));
     }
 }

@@ -77,7 +77,7 @@ type ProcessLoad = (usize, usize);
 
 impl Process {
     fn least_loaded_member(&self) -> usize {
-        self.members.first().expect("a process is known by its members").1
+        self.members.first().expect("a process has a member").1
     }
 
     fn load_rank(&self) -> ProcessLoad {
@@ -136,7 +136,7 @@ impl Assigner {
         }
         unassigned.sort_unstable();
         for task in unassigned {
-            let member = self.least_loaded_without_task(task).expect("nobody has the task yet");
+            let member = self.least_loaded_without_task(task).expect("the task is unassigned");
             self.assign_task(member, Role::Active, task);
         }
     }

@@ -214,7 +214,7 @@ impl StreamsGroup {
 
     /// Panics if the group already has a topology.
     pub(super) fn set_topology(&mut self, topology: Arc<Topology>) {
-        assert!(self.data.topology.is_none(), "tasks name subtopologies by their places");
+        assert!(self.data.topology.is_none(), "a group's topology would change");
         self.data.topology_charge.set(topology::memory_bytes(topology.spec()));
         self.data.topology = Some(topology);
         self.mark_changed(RecordKind::Topology);
@@ -237,10 +237,10 @@ impl StreamsGroup {
 
 fn release_tasks(all: &mut HashMap<Task, Vec<(Role, Arc<str>)>>, member: &Member) {
     for (role, task) in member.current.owned() {
-        let owners = all.get_mut(&task).expect("what a member holds is noted");
+        let owners = all.get_mut(&task).expect("owned tasks are indexed");
         let is_own = |owner: &(Role, Arc<str>)| owner.0 == role && owner.1 == member.profile.process_id;
         let index = owners.iter().position(is_own);
-        owners.swap_remove(index.expect("what a member holds is noted with its process"));
+        owners.swap_remove(index.expect("the owner's process is indexed"));
         if owners.is_empty() {
             all.remove(&task);
         }

@@ -214,7 +214,7 @@ impl CheckedStreamsHeartbeat<'_> {
                 fits.then(|| Arc::clone(sent))
                     .ok_or_else(GroupError::offset_memory_full)
             }
-            (None, None) => unreachable!("who joins brings a topology, and a group with members has one"),
+            (None, None) => unreachable!("a join has a topology, and so has a group with members"),
         }
     }
 
@@ -255,7 +255,7 @@ impl CheckedStreamsHeartbeat<'_> {
         let timing = &runtime.config.streams.timing;
         let session_ms = timing.session_timeout_ms(&group.id, image);
         let mut interval_ms = timing.heartbeat_interval_ms(&group.id, image);
-        let member = group.member_mut(member_id).expect("it was there, or has entered");
+        let member = group.member_mut(member_id).expect("the member exists");
         if is_joining {
             member.transient.new_until_ms = now_ms.saturating_add(non_negative_ms(interval_ms));
         }

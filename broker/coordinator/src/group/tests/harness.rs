@@ -91,7 +91,7 @@ impl Harness {
                     assert!(before.is_none(), "{token:?} was answered twice");
                 }
                 Effect::AppendInTransaction { .. } | Effect::AppendMarker { .. } => {
-                    unreachable!("nobody is in a transaction")
+                    unreachable!("unexpected transactional append")
                 }
                 Effect::Append { id, records } => {
                     self.appends.push((id, records));
@@ -193,7 +193,7 @@ impl Harness {
     pub(super) fn join_result(&self, token: Token) -> JoinGroupResponse {
         match self.responses.get(&token) {
             Some(Response::JoinGroup(response)) => response.clone(),
-            other => panic!("a join was answered {other:?}"),
+            other => panic!("unexpected response to a join: {other:?}"),
         }
     }
 
@@ -219,7 +219,7 @@ impl Harness {
     pub(super) fn sync_result(&self, token: Token) -> SyncGroupResponse {
         match self.responses.get(&token) {
             Some(Response::SyncGroup(response)) => response.clone(),
-            other => panic!("a sync was answered {other:?}"),
+            other => panic!("unexpected response to a sync: {other:?}"),
         }
     }
 
@@ -234,7 +234,7 @@ impl Harness {
         self.run();
         match self.responses.get(&token) {
             Some(Response::Heartbeat(response)) => response.error_code,
-            other => panic!("a heartbeat was answered {other:?}"),
+            other => panic!("unexpected response to a heartbeat: {other:?}"),
         }
     }
 
@@ -261,7 +261,7 @@ impl Harness {
                 response.members.iter().map(|member| member.error_code).collect()
             }
             Some(Response::LeaveGroup(response)) => vec![response.error_code],
-            other => panic!("a leave was answered {other:?}"),
+            other => panic!("unexpected response to a leave: {other:?}"),
         }
     }
 
@@ -298,7 +298,7 @@ impl Harness {
     pub(super) fn commit_error(&self, token: Token) -> i16 {
         match self.responses.get(&token) {
             Some(Response::OffsetCommit(response)) => response.topics[0].partitions[0].error_code,
-            other => panic!("a commit was answered {other:?}"),
+            other => panic!("unexpected response to a commit: {other:?}"),
         }
     }
 
@@ -328,14 +328,14 @@ impl Harness {
                 .iter()
                 .map(|topic| (topic.name.to_string(), topic.partitions[0].committed_offset))
                 .collect()),
-            other => panic!("a fetch was answered {other:?}"),
+            other => panic!("unexpected response to a fetch: {other:?}"),
         }
     }
 
     /// The committed offset of a topic's partition 0.
     pub(super) fn offset_of(&mut self, topic: &str) -> i64 {
         let token = self.send_fetch(Some(topic), false);
-        self.fetch_result(token).expect("the group is fine")[0].1
+        self.fetch_result(token).expect("the fetch succeeds")[0].1
     }
 
     pub(super) fn delete_group(&mut self) -> Token {
@@ -348,7 +348,7 @@ impl Harness {
     pub(super) fn delete_error(&self, token: Token) -> i16 {
         match self.responses.get(&token) {
             Some(Response::DeleteGroups(results)) => results[0].error_code,
-            other => panic!("a deletion was answered {other:?}"),
+            other => panic!("unexpected response to a deletion: {other:?}"),
         }
     }
 

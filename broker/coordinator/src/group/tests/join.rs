@@ -55,11 +55,18 @@ fn initial_rebalance_delay_extends_while_members_join() {
     harness.advance(2_000);
     let (_, second) = harness.join_new_member();
     harness.advance(1_000);
-    assert!(!harness.has_response(first), "a member came, so the delay runs again");
+    assert!(!harness.has_response(first), "a new member extends the delay");
     harness.advance(3_000);
     assert_eq!(harness.join_result(first).generation_id, 1);
-    assert_eq!(harness.join_result(first).members.len(), 2, "the leader sees everyone");
-    assert!(harness.join_result(second).members.is_empty(), "the others see nobody");
+    assert_eq!(
+        harness.join_result(first).members.len(),
+        2,
+        "the leader gets the member list"
+    );
+    assert!(
+        harness.join_result(second).members.is_empty(),
+        "followers get no member list"
+    );
 }
 
 #[test]
@@ -111,7 +118,7 @@ fn rejects_invalid_join_requests() {
         request.with_group_instance_id(Some(text(&"x".repeat(40_000)))),
         ResponseError::InvalidRequest,
     );
-    assert_eq!(harness.state(), "Dead", "nothing is left of them");
+    assert_eq!(harness.state(), "Dead", "rejected joins create no group");
 }
 
 #[test]
@@ -154,7 +161,7 @@ fn new_member_triggers_rebalance() {
         code(ResponseError::RebalanceInProgress)
     );
     let first_join = harness.join(&first);
-    assert!(!harness.has_response(first_join), "one is missing");
+    assert!(!harness.has_response(first_join), "the second member has not rejoined");
     harness.join(&second);
     assert_eq!(harness.join_result(first_join).generation_id, generation + 1);
     assert_eq!(harness.join_result(first_join).members.len(), 3);
@@ -291,7 +298,7 @@ fn last_leave_responds_after_empty_group_is_committed() {
     harness.commits_appends = false;
     let left = harness.leave(&[(&second, None)]);
     assert_eq!(harness.state(), "Empty");
-    assert!(!harness.has_response(left), "that the group is empty is not stored yet");
+    assert!(!harness.has_response(left), "the empty group is not committed yet");
     harness.commit();
     assert_eq!(harness.leave_errors(left), [0]);
     assert_eq!(

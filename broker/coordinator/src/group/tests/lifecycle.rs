@@ -83,7 +83,7 @@ fn requests_get_retriable_error_during_group_deletion() {
     harness.commit_offset("", -1, "t", 1);
     harness.commits_appends = false;
     let deletion = harness.delete_group();
-    assert_eq!(harness.offset_of("t"), 1, "still there");
+    assert_eq!(harness.offset_of("t"), 1, "the deletion is not committed yet");
     let retry = code(ResponseError::CoordinatorLoadInProgress);
     let token = harness.join("");
     assert_eq!(harness.join_result(token).error_code, retry);

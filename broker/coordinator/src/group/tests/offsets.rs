@@ -88,7 +88,7 @@ fn timed_out_commit_returns_error_but_applies_if_committed() {
     assert_eq!(
         harness.fetch_result(stable),
         Err(code(ResponseError::NotCoordinator)),
-        "nobody knows yet"
+        "the commit's outcome is unknown"
     );
     harness.commit();
     assert_eq!(harness.offset_of("t"), 7);
@@ -111,7 +111,7 @@ fn require_stable_fetch_waits_for_pending_commits() {
 fn fetch_without_topics_returns_all_offsets() {
     let mut harness = Harness::new();
     let all = harness.send_fetch(None, false);
-    assert_eq!(harness.fetch_result(all), Ok(vec![]), "no group is no error");
+    assert_eq!(harness.fetch_result(all), Ok(vec![]), "a missing group is not an error");
     harness.send_commit(&Harness::commit_request("", -1, &[("b", 0, 2), ("a", 0, 1)]));
     let all = harness.send_fetch(None, false);
     assert_eq!(harness.fetch_result(all), Ok(vec![("a".into(), 1), ("b".into(), 2)]));
@@ -284,7 +284,10 @@ fn restart_after_clock_jump_expires_no_offsets() {
         harness.advance(DAY_MS);
         assert_eq!(harness.offset_of("t"), 1);
     }
-    assert!(!harness.shard.take_new_times(harness.now), "nothing has jumped since");
+    assert!(
+        !harness.shard.take_new_times(harness.now),
+        "the clock has not jumped again"
+    );
     harness.advance(6 * DAY_MS);
     assert_eq!(harness.offset_of("t"), -1);
 }
@@ -333,7 +336,7 @@ fn expiry_skips_group_with_pending_commit() {
     harness.commits_appends = false;
     harness.commit_offset("", -1, "t", 2);
     harness.advance(2_000_000);
-    assert_eq!(harness.appends.len(), 1, "no tombstones behind the commit");
+    assert_eq!(harness.appends.len(), 1, "no tombstones follow the commit");
     harness.commit();
     assert_eq!(harness.offset_of("t"), 2);
 }

@@ -99,7 +99,7 @@ impl World {
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
                 Effect::AppendInTransaction { .. } | Effect::AppendMarker { .. } => {
-                    unreachable!("nobody is in a transaction")
+                    unreachable!("unexpected transactional append")
                 }
                 Effect::Append { id, records } => self.pending.push((id, records)),
                 Effect::Respond { token, response } => {
@@ -279,7 +279,7 @@ impl World {
     fn restart(&mut self) {
         self.shard.unload(self.now);
         self.run_effects();
-        assert!(self.waiting.is_empty(), "unloading answers everyone");
+        assert!(self.waiting.is_empty(), "unloading responds to all pending requests");
         for (_, records) in std::mem::take(&mut self.pending) {
             if !self.random.random_bool(0.5) {
                 break;
@@ -396,7 +396,11 @@ impl World {
             "{} requests were never answered",
             self.waiting.len()
         );
-        assert_eq!(self.shard.metrics().members, 0, "silent members are gone");
+        assert_eq!(
+            self.shard.metrics().members,
+            0,
+            "members without heartbeats have expired"
+        );
         let checkpoint = self.shard.checkpoint();
         self.shard.unload(self.now);
         self.load();

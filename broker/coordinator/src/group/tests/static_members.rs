@@ -60,7 +60,7 @@ fn rejoining_static_leader_skips_assignment() {
     assert_eq!(response.generation_id, generation);
     assert_ne!(
         response.leader, response.member_id,
-        "an old client must not assign anew"
+        "an old client must not compute a new assignment"
     );
     assert_ne!(response.leader.as_str(), leader);
     assert!(response.members.is_empty());
@@ -155,7 +155,7 @@ fn static_member_that_misses_rebalance_stays_until_session_timeout() {
         harness.advance(5_000);
     }
     let response = harness.join_result(token);
-    assert_eq!(response.members.len(), 2, "it did not join and is still a member");
+    assert_eq!(response.members.len(), 2, "the static member stays without rejoining");
     harness.send_sync(&leader, generation + 1, &[]);
     harness.advance(SESSION_MS as u64 - 5_000);
     harness.heartbeat(&leader, Some("i1"), generation + 1);

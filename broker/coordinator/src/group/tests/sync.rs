@@ -28,7 +28,7 @@ fn sync_response_waits_for_assignment_commit() {
     assert_eq!(
         harness.sync_result(follower).assignment,
         "",
-        "the leader gave it nothing"
+        "the leader assigned nothing to this member"
     );
     assert_eq!(harness.sync_result(leader).protocol_name.as_deref(), Some("range"));
     assert_eq!(harness.state(), "Stable");

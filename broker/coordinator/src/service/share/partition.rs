@@ -225,7 +225,7 @@ impl<B: Broker> SharePartition<B> {
             }
             let backoff = broker.sleep(MAX_BACKOFF);
             drop(broker);
-            // `update` fails only if the share-partition is closed, which ends the loop.
+            // `update_queue` fails only if the share-partition is closed, which ends the loop.
             match result {
                 Ok(_) => _ = self.update_queue(|queue| queue.saved(version)),
                 Err(refused) if is_final(refused.error) => self.close(to_consumer_error(refused)),

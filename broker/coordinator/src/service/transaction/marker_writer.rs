@@ -133,7 +133,7 @@ async fn await_marker(marker: PendingMarker) -> Result<(), ResponseError> {
             Ok(Response::Marker(Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)))
             | Err(_) => Err(ResponseError::NotLeaderOrFollower),
             Ok(Response::Marker(result)) => result,
-            Ok(other) => unreachable!("a marker is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to a marker: {other:?}"),
         },
     }
 }

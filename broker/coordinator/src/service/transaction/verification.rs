@@ -105,7 +105,7 @@ impl TransactionalProducer {
         let producer = VerifiedProducer {
             id: self.producer.id,
             epoch: self.producer.epoch,
-            admitted: results.pop().expect("one for each partition").map_err(append_error)?,
+            admitted: results.pop().expect("one result per partition").map_err(append_error)?,
         };
         coordinator.call_for(&commit.group_id, |shard, token, now| {
             shard.offset_commit_in(producer, token, api_version, commit, now);

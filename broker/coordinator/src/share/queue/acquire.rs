@@ -16,7 +16,7 @@ const MAX_IN_FLIGHT: i64 = 20_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     pub offsets: Range<i64>,
-    /// Whether the batch is skipped, such as an aborted transaction's batch under `replay_committed`.
+    /// Whether the batch is skipped, such as an aborted transaction's batch under `read_committed`.
     pub is_aborted: bool,
 }
 
@@ -98,9 +98,13 @@ impl Queue {
         let mut acquired = Vec::with_capacity(ranges.len());
         for offsets in ranges {
             let [run] = self.split_runs(offsets.clone()) else {
-                unreachable!("a lot lies in one run");
+                unreachable!("a selected range lies within one run");
             };
-            assert_eq!(run.state, DeliveryState::Available, "a record has one holder");
+            assert_eq!(
+                run.state,
+                DeliveryState::Available,
+                "an unavailable record would be acquired"
+            );
             if run.is_undelivered() {
                 run.first_range = offsets.clone();
             }

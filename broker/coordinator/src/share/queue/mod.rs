@@ -230,7 +230,7 @@ impl Queue {
 
     /// Records that the coordinator has committed this version.
     pub fn saved(&mut self, version: Version) {
-        assert!(version <= self.version, "only what has happened is saved");
+        assert!(version <= self.version, "the saved version is ahead of the queue");
         self.saved = self.saved.max(version);
     }
 
@@ -258,7 +258,7 @@ impl Queue {
             for run in self.split_runs(dead.offsets.start..dead.offsets.end.min(end)) {
                 assert!(
                     matches!(run.state, DeliveryState::Archiving(_)),
-                    "only one writes letters"
+                    "a dead letter was written for a record that needs none"
                 );
                 run.state = DeliveryState::Archived;
             }
@@ -299,7 +299,7 @@ impl Queue {
     /// Merges equal adjacent runs, advances `start` past completed runs, and drops a trailing undelivered run.
     fn merge_and_trim_runs(&mut self) {
         self.runs.dedup_by(|next, run| {
-            assert_eq!(run.offsets.end, next.offsets.start, "runs leave no offset out");
+            assert_eq!(run.offsets.end, next.offsets.start, "the runs are not contiguous");
             let can_merge = (&run.state, run.deliveries) == (&next.state, next.deliveries)
                 && (run.first_range == next.first_range || run.is_complete());
             if can_merge {

@@ -274,7 +274,7 @@ impl World {
                         None,
                         "{offset} has two holders"
                     );
-                    assert!(!self.completed.contains_key(&offset), "{offset} comes again");
+                    assert!(!self.completed.contains_key(&offset), "{offset} is redelivered");
                     assert!(!self.log.iter().any(|it| it.is_aborted && it.offsets.contains(&offset)));
                 }
             }

@@ -13,7 +13,7 @@
 //! - An initialization or deletion that arrives after a newer initialization has no effect ([`OrderId`]).
 
 mod fence;
-mod load;
+mod machine;
 mod partition_state;
 pub(crate) mod record;
 mod shard;

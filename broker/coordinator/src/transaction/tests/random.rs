@@ -23,7 +23,7 @@ struct ClientHistory {
 impl ClientHistory {
     fn record_replies(&mut self, rig: &mut Rig) {
         for (token, reply) in std::mem::take(&mut rig.replies) {
-            let request = self.pending.remove(&token).expect("each is answered once");
+            let request = self.pending.remove(&token).expect("each request gets one response");
             let Ok(response) = reply.result else { continue };
             self.producers.push(response.producer);
             match request {
@@ -31,12 +31,15 @@ impl ClientHistory {
                     producer, partitions, ..
                 } => {
                     let key = (producer.id, producer.epoch);
-                    assert!(!self.ended.contains_key(&key), "{producer:?} goes on after its end");
+                    assert!(
+                        !self.ended.contains_key(&key),
+                        "{producer:?} continues after its transaction ended"
+                    );
                     self.added.extend(partitions.iter().map(|(_, index)| (key, *index)));
                 }
                 TransactionRequest::End { producer, commits, .. } => {
                     let before = self.ended.insert((producer.id, producer.epoch), commits);
-                    assert_ne!(before, Some(!commits), "{producer:?} has ended both ways");
+                    assert_ne!(before, Some(!commits), "{producer:?} both committed and aborted");
                 }
                 _ => {}
             }

@@ -70,7 +70,7 @@ impl Rig {
     pub(super) fn call(&mut self, request: TransactionRequest) -> Result<Producer, ResponseError> {
         let token = self.ask(request);
         self.run_until_idle();
-        self.reply(token).expect("it is answered")
+        self.reply(token).expect("a response was sent")
     }
 
     pub(super) fn reply(&mut self, token: Token) -> Option<Result<Producer, ResponseError>> {

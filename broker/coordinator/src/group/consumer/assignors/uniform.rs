@@ -137,7 +137,7 @@ fn balance_topic(
     let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (partition, owner) in owners.iter().enumerate() {
         owned
-            .entry(owner.expect("all are handed out"))
+            .entry(owner.expect("every partition is assigned"))
             .or_default()
             .push(partition);
     }
@@ -153,7 +153,7 @@ fn balance_topic(
         let partition = owned
             .get_mut(&giver)
             .and_then(Vec::pop)
-            .expect("a giver holds a partition");
+            .expect("the donor owns a partition");
         owned.entry(taker).or_default().push(partition);
         owners[partition] = Some(taker);
         for (member, load) in [(giver, max - 1), (taker, min + 1)] {

@@ -119,7 +119,7 @@ impl Class {
         while left != 0 {
             let first = left.trailing_zeros();
             let last = first + (left >> first).trailing_ones() - 1;
-            write!(out, r"\x{first:02x}-\x{last:02x}").expect("a string takes all");
+            write!(out, r"\x{first:02x}-\x{last:02x}").expect("writing to a String cannot fail");
             left &= u128::MAX << (last + 1);
         }
         out.push(']');

@@ -140,7 +140,7 @@ impl<'a> Translator<'a> {
         self.size += all - once;
         self.last_size = Some(all);
         let max = max.map(|max| max.to_string()).unwrap_or_default();
-        write!(self.out, "{{{min},{max}}}").expect("a string takes all");
+        write!(self.out, "{{{min},{max}}}").expect("writing to a String cannot fail");
         Ok(())
     }
 

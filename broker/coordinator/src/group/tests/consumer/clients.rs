@@ -172,7 +172,7 @@ impl Consumer {
             Response::JoinGroup(body) => body.error_code,
             Response::SyncGroup(body) => body.error_code,
             Response::Heartbeat(body) => body.error_code,
-            other => panic!("a consumer was answered {other:?}"),
+            other => panic!("unexpected response to a consumer: {other:?}"),
         };
         self.handle_error(ResponseError::try_from_code(error_code).unwrap());
     }

@@ -4,4 +4,4 @@
 mod clients;
 mod random;
 pub(super) mod rig;
-mod stories;
+mod scenarios;

@@ -224,7 +224,7 @@ impl World {
                         None => {}
                     }
                 }
-                other => panic!("no transaction is there for {other:?}"),
+                other => panic!("unexpected effect {other:?}"),
             }
         }
         self.check_exclusive_ownership();
@@ -313,7 +313,10 @@ impl World {
             return;
         };
         let Kind::Consumer(consumer) = &group.kind else {
-            return assert!(group.stored.is_empty(), "a classic group has parts");
+            return assert!(
+                group.stored.is_empty(),
+                "a classic group has records of another group type"
+            );
         };
         for part in group.record_keys() {
             let stored = group.stored.get(&part).cloned();

@@ -161,13 +161,13 @@ impl Rig {
         self.harness.run();
         match self.harness.responses.get(&token)? {
             Response::ConsumerGroupHeartbeat(response) => Some(response.clone()),
-            other => panic!("a heartbeat was answered {other:?}"),
+            other => panic!("unexpected response to a heartbeat: {other:?}"),
         }
     }
 
     pub(super) fn send(&mut self, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let token = self.submit(request);
-        self.response(token).expect("it is answered")
+        self.response(token).expect("a response was sent")
     }
 
     /// Runs the group's regex lookup. Returns false if none is due.

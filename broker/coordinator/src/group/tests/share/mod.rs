@@ -3,4 +3,4 @@
 
 mod random;
 mod rig;
-mod stories;
+mod scenarios;

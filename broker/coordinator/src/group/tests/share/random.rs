@@ -214,7 +214,7 @@ impl World {
                         self.handle_response(token, &body);
                     }
                 }
-                other => panic!("nobody is in a transaction: {other:?}"),
+                other => panic!("unexpected effect {other:?}"),
             }
         }
         while let Some(order) = self.shard.poll_order() {
@@ -225,7 +225,7 @@ impl World {
     fn handle_response(&mut self, token: Token, response: &ShareGroupHeartbeatResponse) {
         for partition in assignment(response).into_iter().flatten() {
             let state = self.states.get_mut(&partition);
-            state.expect("a member is told a partition without a state").is_used = true;
+            state.expect("a partition without share state is assigned").is_used = true;
         }
         let is_lost = self.injects_fault(0.05);
         let Some(member) = self.members.iter_mut().find(|it| it.in_flight == Some(token)) else {
@@ -339,7 +339,7 @@ impl World {
         for part in group.record_keys() {
             let stored = group.stored.get(&part).cloned();
             let GroupRecordKey::Share(part) = part else {
-                panic!("it has {part:?}")
+                panic!("unexpected record {part:?}")
             };
             // These records are written only after their first change.
             let is_unwritten = stored.is_none() && matches!(part, RecordKind::TargetEpoch | RecordKind::States);

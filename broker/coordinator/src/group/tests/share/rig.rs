@@ -134,7 +134,7 @@ impl Rig {
         let token = self.submit(request);
         match self.harness.responses.get(&token) {
             Some(Response::ShareGroupHeartbeat(response)) => response.clone(),
-            other => panic!("a heartbeat was answered {other:?}"),
+            other => panic!("unexpected response to a heartbeat: {other:?}"),
         }
     }
 
@@ -153,7 +153,7 @@ impl Rig {
                 .chain([it.error_code])
                 .collect(),
             Response::DeleteGroups(results) => vec![results[0].error_code],
-            other => panic!("nobody has asked for {other:?}"),
+            other => panic!("unexpected response {other:?}"),
         };
         Some(codes.into_iter().find(|code| *code != 0).unwrap_or(0))
     }

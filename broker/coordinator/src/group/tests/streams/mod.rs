@@ -3,4 +3,4 @@
 mod members;
 mod random;
 mod rig;
-mod stories;
+mod scenarios;

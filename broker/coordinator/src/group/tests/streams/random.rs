@@ -238,7 +238,7 @@ impl World {
                         .into_iter()
                         .for_each(|thread| thread.handle_response(&response));
                 }
-                other => panic!("nobody has asked for {other:?}"),
+                other => panic!("unexpected response {other:?}"),
             }
         }
     }
@@ -369,7 +369,7 @@ impl World {
         }
         self.commit_all();
         let described = describe(&self.shard);
-        assert_eq!(&*described.group_state, "Stable", "it does not converge");
+        assert_eq!(&*described.group_state, "Stable", "the group does not converge");
         let mut replayed = self.topics.shard(&self.config, uuids(), &self.log);
         replayed.load_finished(self.now);
         assert_eq!(describe(&replayed), described);

@@ -164,7 +164,7 @@ impl Rig {
         self.harness.run();
         match &self.harness.responses[&token] {
             Response::StreamsGroupHeartbeat(response) => response.clone(),
-            other => panic!("a heartbeat was answered {other:?}"),
+            other => panic!("unexpected response to a heartbeat: {other:?}"),
         }
     }
 

@@ -21,18 +21,15 @@ pub fn use_beside_locked_shards(broker: &Arc<impl Broker>, topic_id: Uuid) {
     let member = (1..100)
         .map(member)
         .find(|it| !manager.sessions.of(it).is_locked())
-        .expect("the test has set it up");
+        .expect("test setup");
     let key = (1..100)
         .map(key)
         .find(|it| !manager.shard_of(it).is_locked())
-        .expect("the test has set it up");
+        .expect("test setup");
 
-    with_sessions(broker, &member, |sessions| sessions.open(&member, Weak::new())).expect("the test has set it up");
-    let share = find_or_load(broker, &key, true).expect("the test has set it up");
-    assert!(Arc::ptr_eq(
-        &share,
-        &manager.get_open(&key).expect("the test has set it up")
-    ));
+    with_sessions(broker, &member, |sessions| sessions.open(&member, Weak::new())).expect("test setup");
+    let share = find_or_load(broker, &key, true).expect("test setup");
+    assert!(Arc::ptr_eq(&share, &manager.get_open(&key).expect("test setup")));
     drop((locked, share));
 
     // The member has no connection, so one maintenance pass closes its session and share-partition, and stops the task.

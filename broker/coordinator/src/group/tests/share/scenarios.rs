@@ -59,7 +59,7 @@ fn later_members_share_partitions_after_assignment_interval() {
     let mut indexes =
         ["a", "b", "c", "d"].map(|member| match assignment(&rig.send(&heartbeat(member, 3))).as_deref() {
             Some([(_, index)]) => *index,
-            other => panic!("{member} is told {other:?}"),
+            other => panic!("{member} is assigned {other:?}"),
         });
     indexes.sort_unstable();
     assert_eq!(indexes, [0, 0, 1, 1]);
@@ -270,14 +270,14 @@ fn records_match_kafka_schemas_and_reject_truncation() {
 
     for (key, value) in &rig.harness.log {
         let (
-            Ok(Some(Key::Part {
+            Ok(Some(Key::Record {
                 part: GroupRecordKey::Share(part),
                 ..
             })),
             Some(value),
         ) = (read_key(key), value)
         else {
-            panic!("{key:?} is no value of a share group");
+            panic!("{key:?} is not a share group record");
         };
         assert!(ShareValue::decode(&part, value).is_ok());
         let needed = value.len() - usize::from(part != RecordKind::TargetEpoch);

@@ -15,7 +15,10 @@ fn unchanged_heartbeat_renews_session_without_writing() {
         (joined.member_epoch, assignment(&joined)),
         (2, Some(rig.partitions(0..4)))
     );
-    assert_eq!(joined.heartbeat_interval_ms, 500, "others may be joining beside it");
+    assert_eq!(
+        joined.heartbeat_interval_ms, 500,
+        "a new member gets the short interval"
+    );
     let written = rig.harness.log.len();
     for _ in 0..3 {
         rig.harness.advance(44_999);
@@ -89,7 +92,7 @@ fn failed_append_rolls_back_dependent_appends() {
     // The joining member would receive the partitions that the leaving one released.
     let tokens = [rig.submit(&heartbeat("a", -1)), rig.submit(&join_request("b", &["t"]))];
     let Some(Effect::Append { id, .. }) = rig.harness.shard.poll_effect() else {
-        panic!("leaving is written");
+        panic!("a leave appends records");
     };
     let now = rig.harness.now;
     rig.harness
@@ -272,7 +275,11 @@ fn rejects_joins_beyond_member_memory_limit() {
         .collect();
     assert_eq!((codes[0], codes[19]), (0, refused));
     assert!(rig.config.member_memory.used() <= 10_000);
-    assert_eq!(rig.send(&join_request("0", &["t"])).error_code, 0, "who is in goes on");
+    assert_eq!(
+        rig.send(&join_request("0", &["t"])).error_code,
+        0,
+        "an existing member is accepted"
+    );
     rig.harness.advance(45_000);
     assert_eq!(rig.config.member_memory.used(), 0);
 }
@@ -427,14 +434,14 @@ fn rejects_truncated_records() {
     let mut kinds = std::collections::BTreeSet::new();
     for (key, value) in &rig.harness.log {
         let (
-            Ok(Some(Key::Part {
+            Ok(Some(Key::Record {
                 part: GroupRecordKey::Consumer(part),
                 ..
             })),
             Some(value),
         ) = (read_key(key), value)
         else {
-            panic!("{key:?} is of no part");
+            panic!("{key:?} is not a consumer group record");
         };
         kinds.insert(key[1]);
         assert!((0..key.len()).all(|end| read_key(&key[..end]).is_err()));
