@@ -88,7 +88,7 @@ fn adds_no_anonymous_exposure(clients: &[Listener], controller: &Listener) -> bo
 
 #[cfg(test)]
 mod tests {
-    use crate::tests::broker;
+    use crate::tests::{broker, broker_of, in_file};
 
     /// Whether a combined node with these listeners serves admin clients on the controller listener.
     fn is_served(listeners: &str, protocols: &str, more: &[(&str, &str)]) -> bool {
@@ -99,6 +99,17 @@ mod tests {
             ("listener.security.protocol.map", protocols),
         ];
         broker(&[&common, more].concat()).listeners.controller.is_some()
+    }
+
+    #[test]
+    fn listener_name_is_never_empty() {
+        for names in [",", ",CONTROLLER", " , CONTROLLER"] {
+            let config = broker_of(in_file(&[("controller.listener.names", names)]));
+            assert!(
+                !config.is_ok_and(|it| it.controller_listener_name().is_empty()),
+                "{names:?}"
+            );
+        }
     }
 
     #[test]

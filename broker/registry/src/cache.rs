@@ -40,7 +40,12 @@ impl Registry {
             this.is_failing.store(read.is_err(), Relaxed);
             read.inspect(|cache| this.cache.store(cache.clone()))
         });
-        task.await.map_err(store_error)?
+        let cache = task.await.map_err(store_error)??;
+        debug_assert!(
+            cache.as_of >= Some(requested_at),
+            "a refresh returned schemas that were read before it was requested"
+        );
+        Ok(cache)
     }
 
     pub(super) fn refresh_in_background(self: &Arc<Self>) {

@@ -26,7 +26,7 @@ pub(super) fn in_file(pairs: &[(&str, &str)]) -> Vec<Assignment> {
     pairs.iter().enumerate().map(assignment).collect()
 }
 
-fn broker_of(assignments: Vec<Assignment>) -> Result<BrokerConfig, ConfigError> {
+pub(crate) fn broker_of(assignments: Vec<Assignment>) -> Result<BrokerConfig, ConfigError> {
     BrokerConfig::new(Settings::new(assignments)?, "host.example")
 }
 

@@ -110,6 +110,11 @@ impl Queue {
     pub(super) fn push(&mut self, kind: Option<Kind>, line: Arc<str>) {
         self.queued_reports += usize::from(kind.is_none());
         self.lines.push_back((kind, line));
+        let admitted: u64 = self.buckets.iter().map(|bucket| bucket.queued).sum();
+        assert!(
+            self.lines.len() <= admitted as usize + self.queued_reports,
+            "an audit line was queued without admission, so the queue is unbounded"
+        );
     }
 
     /// Drops per kind since the last report. Unless forced, empty while a report is queued or not yet due.

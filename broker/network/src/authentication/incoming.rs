@@ -215,6 +215,12 @@ impl IncomingConnection {
         self.pre_auth().reserve_frame(self.info.peer, size).await
     }
 
+    /// Whether TLS or SASL has established the client's identity, or the listener has neither. Unlike
+    /// [`Self::is_authenticated`], this also holds for a connection that was evicted while it completed its handshake.
+    pub(crate) fn has_required_identity(&self) -> bool {
+        self.permit.is_none() || self.info.shown.get().is_some()
+    }
+
     /// Whether the connection has authenticated at least once.
     pub(super) fn is_authenticated(&self) -> bool {
         self.permit.as_ref().is_none_or(|permit| permit.is_authenticated())

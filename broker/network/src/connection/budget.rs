@@ -212,7 +212,7 @@ impl Pool {
     fn release(&self, state: &mut State, address: Option<IpAddr>, bytes: usize) {
         assert!(
             bytes <= state.used,
-            "{bytes} bytes of requests were given back, and {} are taken",
+            "released {bytes} bytes of request memory, but only {} are charged",
             state.used
         );
         state.used -= bytes;
@@ -224,6 +224,11 @@ impl Pool {
 }
 
 impl State {
+    fn end_overdraft(&mut self) {
+        assert!(self.overdrawn, "two frames held the overdraft of one pool");
+        self.overdrawn = false;
+    }
+
     fn bytes_held_by(&self, address: IpAddr) -> usize {
         self.by_address.get(&address).copied().unwrap_or(0)
     }
@@ -389,7 +394,7 @@ impl MemoryCharge {
         }
         state.used = state.used - self.bytes + len;
         if self.overdrawn {
-            state.overdrawn = false;
+            state.end_overdraft();
         }
         (self.bytes, self.per_address, self.overdrawn) = (len, per_address, false);
         self.pool.update_low_flag(&state);
@@ -404,7 +409,7 @@ impl Drop for MemoryCharge {
         }
         let mut state = self.pool.state.lock();
         if self.overdrawn {
-            state.overdrawn = false;
+            state.end_overdraft();
         }
         self.pool
             .release(&mut state, self.per_address.then_some(self.address), self.bytes);
@@ -449,7 +454,7 @@ impl Drop for PendingGrant {
         let bytes = match granted {
             Some(Grant::Bytes(bytes)) => bytes,
             Some(Grant::Overdraft) => {
-                state.overdrawn = false;
+                state.end_overdraft();
                 0
             }
             None => 0,

@@ -140,6 +140,8 @@ impl<S: Service> Server<S> {
         self: &Arc<Self>,
         authenticator: Arc<Authenticator>,
     ) -> impl Fn(std::net::TcpStream) + Send + Sync + use<S> {
+        // `admit` gives a node's identity to the connections of the unnamed listener.
+        assert!(!authenticator.name().is_empty(), "admin clients would count as nodes");
         let _ = self.shared.doors.controller_listener.set(authenticator.name().clone());
         let server = self.clone();
         move |stream| {

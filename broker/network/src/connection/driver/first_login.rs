@@ -48,6 +48,10 @@ impl<S: Service> Connection<S> {
                 }
                 self.read_some(declared).await?;
             };
+            assert!(
+                self.charge.is_none(),
+                "request memory was charged before authentication"
+            );
             match session.takes_bare_tokens() {
                 true => self.handle_raw_token(session, frame).await?,
                 false => self.handle_login_request(session, frame, &mut version_requests).await?,

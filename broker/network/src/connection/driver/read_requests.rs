@@ -292,6 +292,14 @@ impl<S: Service> Connection<S> {
     }
 
     fn dispatch(&mut self, mut frame: Bytes) {
+        assert!(
+            self.incoming.has_required_identity(),
+            "dispatching a request before authentication"
+        );
+        assert!(
+            self.pending.len() < self.shared.limits.max_pipelined,
+            "dispatching a request beyond the pipelining limit"
+        );
         let mut charge = self.charge.take();
         self.overdraft_since = None;
         let (len, is_produce) = (frame.len(), is_produce(&frame));
