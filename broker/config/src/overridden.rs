@@ -12,7 +12,9 @@ use super::{ConfigError, properties};
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     let warning = |hidden: &Assignment| {
         let why = match hidden.name.as_str() {
-            "listeners" if is_secured(settings, &hidden.value) => "connections are neither encrypted nor authenticated",
+            "listeners" if is_replaced_by_plaintext(settings, &hidden.value) => {
+                "connections are neither encrypted nor authenticated"
+            }
             AUTHORIZER if !hidden.value.trim().is_empty() && settings.text(AUTHORIZER).is_none() => NO_AUTHORIZER,
             name => rejection_reason(name, hidden)?,
         };
@@ -25,16 +27,23 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     settings.hidden().iter().filter_map(warning).collect()
 }
 
-/// Whether a `listeners` value includes a client listener with TLS or SASL.
-fn is_secured(settings: &Settings, listeners: &str) -> bool {
+/// Whether the `overridden` value of `listeners` has a client listener with TLS or SASL, and the effective value has one
+/// with neither.
+fn is_replaced_by_plaintext(settings: &Settings, overridden: &str) -> bool {
+    let effective = settings.text("listeners").unwrap_or_default();
+    client_protocols(settings, overridden).any(|it| it != "PLAINTEXT")
+        && client_protocols(settings, &effective).any(|it| it == "PLAINTEXT")
+}
+
+/// The security protocol of each client listener in a `listeners` value.
+fn client_protocols(settings: &Settings, listeners: &str) -> impl Iterator<Item = String> {
     let protocols = protocol_map(settings).unwrap_or_default();
     let quorum = settings.list("controller.listener.names");
-    let mut names = listeners.split(',').filter_map(|listener| listener.split_once("://"));
-    names.any(|(name, _)| {
-        let name = name.trim().to_ascii_uppercase();
-        let protocol = protocols.get(&name).unwrap_or(&name);
-        protocol != "PLAINTEXT" && !quorum.iter().any(|quorum| quorum.eq_ignore_ascii_case(&name))
-    })
+    listeners
+        .split(',')
+        .filter_map(|listener| Some(listener.split_once("://")?.0.trim().to_ascii_uppercase()))
+        .filter(move |name| !quorum.iter().any(|quorum| quorum.eq_ignore_ascii_case(name)))
+        .map(move |name| protocols.get(&name).cloned().unwrap_or(name))
 }
 
 /// Why the value would have been rejected if it had not been overridden.

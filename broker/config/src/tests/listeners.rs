@@ -133,6 +133,25 @@ fn warns_if_a_flag_overrides_a_security_setting() {
 }
 
 #[test]
+fn overriding_secured_listeners_warns_only_about_plaintext() {
+    let warns = |listeners| {
+        let mut assignments = in_file(&[
+            ("listeners", "SASL_SSL://:9093"),
+            ("controller.listener.names", "C"),
+            ("listener.security.protocol.map", "A:SASL_SSL,B:PLAINTEXT,C:PLAINTEXT"),
+        ]);
+        assignments.push(assignment("listeners", listeners, Origin::Set));
+        let warnings = warnings(&broker_of(assignments).unwrap());
+        warnings.iter().any(|it| it.contains("neither encrypted"))
+    };
+    for secured in ["SASL_SSL://:1", "SSL://:1", "SASL_PLAINTEXT://:1", "a://:1,C://:2"] {
+        assert!(!warns(secured), "{secured}");
+    }
+    assert!(warns("B://:1"));
+    assert!(warns("A://:1,B://:2"));
+}
+
+#[test]
 fn derives_cluster_membership_from_quorum_settings() {
     let voters = "controller.quorum.voters";
     let of_second = [("node.id", "2"), (voters, "1@a:9093,2@b:9093,3@c:9093")];
