@@ -64,6 +64,7 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
                     .with_error_message(Some(denial_message(error)))
             });
             let denied = AlterShareGroupOffsetsResponseTopic::default().with_partitions(partitions.collect());
+            // As in Kafka 4.4, a denied topic has its id, even if the client may not describe the topic.
             let id = image.topic(&topic.topic_name).map(|known| known.id);
             response.responses.push(
                 denied
