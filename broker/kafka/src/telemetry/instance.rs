@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 
 use kafka_protocol::error::ResponseError;
-use storage::compression::Codec;
 use weir_network::connection::ConnectionInfo;
 
 use super::Push;
@@ -45,9 +44,9 @@ impl Instance {
         Ok(())
     }
 
-    pub(super) fn on_push(&mut self, on_push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
-        let checked = self.validate_push(on_push, now_ms);
-        self.is_terminating = on_push.terminating;
+    pub(super) fn on_push(&mut self, push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
+        let checked = self.validate_push(push, now_ms);
+        self.is_terminating = push.terminating;
         self.last_error = checked.err();
         checked
     }
@@ -71,11 +70,7 @@ impl Instance {
         if push.subscription_id != self.subscription_id {
             return Err(ResponseError::UnknownSubscriptionId);
         }
-        if u8::try_from(push.compression_type)
-            .ok()
-            .and_then(Codec::from_id)
-            .is_none()
-        {
+        if push.codec().is_none() {
             return Err(ResponseError::UnsupportedCompressionType);
         }
         if push.metrics.len() > push.max_bytes {

@@ -201,8 +201,7 @@ impl ClientTelemetry {
     }
 
     fn ingest_metrics(&self, push: &Push<'_>, client: &ClientIdentity, now_ms: u64) -> Result<(), MalformedMetrics> {
-        let codec = u8::try_from(push.compression_type).ok().and_then(Codec::from_id);
-        let bytes = match codec.unwrap_or(Codec::None) {
+        let bytes = match push.codec().unwrap_or(Codec::None) {
             Codec::None => None,
             codec => Some(decompress(codec, push.metrics, MAX_DECOMPRESSED_BYTES).map_err(|_| MalformedMetrics)?),
         };
@@ -245,6 +244,12 @@ impl ClientTelemetry {
         let mut state = self.state.lock();
         state.subscriptions = subscriptions;
         state.version += 1;
+    }
+}
+
+impl Push<'_> {
+    fn codec(&self) -> Option<Codec> {
+        Codec::from_id(self.compression_type.try_into().ok()?)
     }
 }
 

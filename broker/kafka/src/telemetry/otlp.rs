@@ -102,26 +102,16 @@ impl<'a> Point<'a, '_> {
 
 /// Visits every data point. May fail after some have been visited.
 pub fn for_each_point<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Point<'a, '_>)) -> Result<(), MalformedMetrics> {
-    for_each_field(bytes, &mut |field| match field {
-        (1, Field::Bytes(resource_metrics)) => {
-            let mut resource: &[u8] = &[];
-            for_each_field(resource_metrics, &mut |field| {
-                if let (1, Field::Bytes(found)) = field {
-                    resource = found;
-                }
-                Ok(())
-            })?;
-            let resource = Resource::read(resource)?;
-            for_each_field(resource_metrics, &mut |field| match field {
-                (2, Field::Bytes(scope_metrics)) => for_each_field(scope_metrics, &mut |field| match field {
-                    (2, Field::Bytes(metric)) => read_metric(metric, &resource, visit),
-                    _ => Ok(()),
-                }),
-                _ => Ok(()),
-            })
+    for resource_metrics in submessages(bytes, 1) {
+        let resource_metrics = resource_metrics?;
+        let resource = Resource::read(submessages(resource_metrics, 1).last().transpose()?.unwrap_or_default())?;
+        for scope_metrics in submessages(resource_metrics, 2) {
+            for metric in submessages(scope_metrics?, 2) {
+                read_metric(metric?, &resource, visit)?;
+            }
         }
-        _ => Ok(()),
-    })
+    }
+    Ok(())
 }
 
 fn read_metric<'a>(
@@ -130,45 +120,42 @@ fn read_metric<'a>(
     visit: &mut dyn FnMut(Point<'a, '_>),
 ) -> Result<(), MalformedMetrics> {
     let (mut name, mut data) = ("", None);
-    for_each_field(metric, &mut |field| {
-        match field {
+    for field in fields(metric) {
+        match field? {
             (1, Field::Bytes(bytes)) => name = parse_utf8(bytes)?,
             (5, Field::Bytes(gauge)) => data = Some((gauge, NumberKind::Gauge)),
             (7, Field::Bytes(sum)) => data = Some((sum, read_sum_kind(sum)?)),
             _ => {}
         }
-        Ok(())
-    })?;
+    }
     let Some((data, kind)) = data else { return Ok(()) };
-    for_each_field(data, &mut |field| {
-        if let (1, Field::Bytes(point)) = field {
-            read_attributes(point, 7, &mut |_, _| {})?;
-            if let Some(value) = point_value(point)? {
-                visit(Point {
-                    name,
-                    kind,
-                    value,
-                    resource,
-                    point,
-                });
-            }
+    for point in submessages(data, 1) {
+        let point = point?;
+        read_attributes(point, 7, &mut |_, _| {})?;
+        if let Some(value) = point_value(point)? {
+            visit(Point {
+                name,
+                kind,
+                value,
+                resource,
+                point,
+            });
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 /// A non-monotonic sum is treated as a gauge.
 fn read_sum_kind(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
     const DELTA_TEMPORALITY: u64 = 1;
     let (mut temporality, mut is_monotonic) = (0, false);
-    for_each_field(sum, &mut |field| {
-        match field {
+    for field in fields(sum) {
+        match field? {
             (2, Field::Varint(value)) => temporality = value,
             (3, Field::Varint(value)) => is_monotonic = value != 0,
             _ => {}
         }
-        Ok(())
-    })?;
+    }
     Ok(match (temporality, is_monotonic) {
         (_, false) => NumberKind::Gauge,
         (DELTA_TEMPORALITY, true) => NumberKind::Delta,
@@ -177,16 +164,15 @@ fn read_sum_kind(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
 }
 
 fn point_value(point: &[u8]) -> Result<Option<f64>, MalformedMetrics> {
-    let mut point_value = None;
-    for_each_field(point, &mut |field| {
-        match field {
-            (4, Field::Fixed64(bits)) => point_value = Some(f64::from_bits(bits)),
-            (6, Field::Fixed64(bits)) => point_value = Some(bits as i64 as f64),
+    let mut value = None;
+    for field in fields(point) {
+        match field? {
+            (4, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
+            (6, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
             _ => {}
         }
-        Ok(())
-    })?;
-    Ok(point_value)
+    }
+    Ok(value)
 }
 
 fn read_attributes<'a>(
@@ -194,42 +180,34 @@ fn read_attributes<'a>(
     number: u64,
     visit: &mut dyn FnMut(&'a str, AttributeValue<'a>),
 ) -> Result<(), MalformedMetrics> {
-    for_each_field(message, &mut |field| {
-        let (found, Field::Bytes(attribute)) = field else {
-            return Ok(());
-        };
-        if found != number {
-            return Ok(());
-        }
+    for attribute in submessages(message, number) {
         let (mut key, mut value) = ("", None);
-        for_each_field(attribute, &mut |field| {
-            match field {
+        for field in fields(attribute?) {
+            match field? {
                 (1, Field::Bytes(bytes)) => key = parse_utf8(bytes)?,
                 (2, Field::Bytes(any)) => value = read_any_value(any)?,
                 _ => {}
             }
-            Ok(())
-        })?;
+        }
         if let Some(value) = value {
             visit(key, value);
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 /// `None` for lists, maps and bytes.
 fn read_any_value(any: &[u8]) -> Result<Option<AttributeValue<'_>>, MalformedMetrics> {
     let mut value = None;
-    for_each_field(any, &mut |field| {
-        match field {
+    for field in fields(any) {
+        match field? {
             (1, Field::Bytes(bytes)) => value = Some(AttributeValue::Text(parse_utf8(bytes)?)),
             (2, Field::Varint(bits)) => value = Some(AttributeValue::Bool(bits != 0)),
             (3, Field::Varint(bits)) => value = Some(AttributeValue::Int(bits as i64)),
             (4, Field::Fixed64(bits)) => value = Some(AttributeValue::Double(f64::from_bits(bits))),
             _ => {}
         }
-        Ok(())
-    })?;
+    }
     Ok(value)
 }
 
@@ -246,52 +224,46 @@ enum Field<'a> {
     Fixed32,
 }
 
-/// Visits each field of a message with its field number.
-fn for_each_field<'a>(
-    mut message: &'a [u8],
-    visit: &mut dyn FnMut((u64, Field<'a>)) -> Result<(), MalformedMetrics>,
-) -> Result<(), MalformedMetrics> {
-    while !message.is_empty() {
-        let key = read_varint(&mut message)?;
-        let field = match key & 7 {
-            0 => Field::Varint(read_varint(&mut message)?),
-            1 => Field::Fixed64(u64::from_le_bytes(
-                take(&mut message, 8)?.try_into().map_err(|_| MalformedMetrics)?,
-            )),
-            2 => {
-                let len = usize::try_from(read_varint(&mut message)?).map_err(|_| MalformedMetrics)?;
-                Field::Bytes(take(&mut message, len)?)
-            }
-            5 => {
-                take(&mut message, 4)?;
-                Field::Fixed32
-            }
-            // The deprecated group wire types are not supported.
-            _ => return Err(MalformedMetrics),
-        };
-        if key >> 3 == 0 {
-            return Err(MalformedMetrics);
-        }
-        visit((key >> 3, field))?;
-    }
-    Ok(())
+/// The fields of a message, with their numbers. Ends after an error.
+fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<(u64, Field<'_>), MalformedMetrics>> {
+    std::iter::from_fn(move || {
+        let field = (!message.is_empty()).then(|| read_field(&mut message))?;
+        Some(field.ok_or(MalformedMetrics).inspect_err(|_| message = &[]))
+    })
 }
 
-fn read_varint(message: &mut &[u8]) -> Result<u64, MalformedMetrics> {
+/// The contents of the length-delimited fields with this number.
+fn submessages(message: &[u8], number: u64) -> impl Iterator<Item = Result<&[u8], MalformedMetrics>> {
+    fields(message).filter_map(move |field| match field {
+        Ok((found, Field::Bytes(bytes))) if found == number => Some(Ok(bytes)),
+        other => other.err().map(Err),
+    })
+}
+
+fn read_field<'a>(message: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
+    let key = read_varint(message)?;
+    let field = match key & 7 {
+        0 => Field::Varint(read_varint(message)?),
+        1 => Field::Fixed64(u64::from_le_bytes(message.split_off(..8)?.try_into().ok()?)),
+        2 => {
+            let len = usize::try_from(read_varint(message)?).ok()?;
+            Field::Bytes(message.split_off(..len)?)
+        }
+        5 => message.split_off(..4).map(|_| Field::Fixed32)?,
+        // The deprecated group wire types are not supported.
+        _ => return None,
+    };
+    (key >> 3 != 0).then_some((key >> 3, field))
+}
+
+fn read_varint(message: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for i in 0..10 {
-        let (&byte, rest) = message.split_first().ok_or(MalformedMetrics)?;
-        *message = rest;
+        let byte = *message.split_off_first()?;
         value |= u64::from(byte & 0x7f) << (7 * i);
         if byte < 0x80 {
-            return Ok(value);
+            return Some(value);
         }
     }
-    Err(MalformedMetrics)
-}
-
-fn take<'a>(message: &mut &'a [u8], len: usize) -> Result<&'a [u8], MalformedMetrics> {
-    let (taken, rest) = message.split_at_checked(len).ok_or(MalformedMetrics)?;
-    *message = rest;
-    Ok(taken)
+    None
 }
