@@ -367,11 +367,7 @@ impl Session {
         named: Vec<PartitionRequest>,
         now_ms: u64,
     ) -> Vec<PartitionRequest> {
-        self.next_epoch = if self.next_epoch == i32::MAX {
-            1
-        } else {
-            self.next_epoch + 1
-        };
+        self.next_epoch = self.next_epoch.checked_add(1).unwrap_or(1);
         self.last_used_ms = now_ms;
         for requested in named {
             self.upsert_partition(requested);

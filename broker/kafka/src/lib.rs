@@ -6,6 +6,7 @@
 
 pub mod api;
 pub mod controller;
+mod error_fields;
 pub mod fetch_session;
 pub mod loggers;
 pub mod settings;

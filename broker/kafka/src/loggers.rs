@@ -232,16 +232,8 @@ impl Levels {
 
     /// A module's own level, or that of its nearest ancestor.
     fn effective_level(&self, module: &str) -> Level {
-        let mut module = module;
-        loop {
-            if let Some(level) = self.modules.get(module).copied().flatten() {
-                return level;
-            }
-            match module.rsplit_once("::") {
-                Some((parent, _)) => module = parent,
-                None => return self.root,
-            }
-        }
+        let mut ancestors = std::iter::successors(Some(module), |name| Some(name.rsplit_once("::")?.0));
+        ancestors.find_map(|name| *self.modules.get(name)?).unwrap_or(self.root)
     }
 
     fn directives(&self) -> String {

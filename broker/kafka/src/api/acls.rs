@@ -17,18 +17,17 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_count;
 use super::{Context, reply};
 use crate::controller::decide::acls::{create_acls, delete_acls, describe_acls};
 use crate::controller::decide::{ApiError, Decision};
+use crate::error_fields::{ErrorFields, fail_remaining};
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeAclsRequest = or_close!(request.decode());
     if let Err(error) = check_authorizer_enabled(context) {
-        let response = DescribeAclsResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(error.text());
+        let response = DescribeAclsResponse::default().with_error(&error);
         return reply(&request, &response, true);
     }
     or_close!(check_enum_codes(
@@ -63,13 +62,10 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
     let limits = context.limits.clone();
     update_acls(context, request, count, decide, move |request, mut results, error| {
         results.resize_with(count, AclCreationResult::default);
-        fail_remaining(&mut results, error.map_or(Ok(()), Err), |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
-        results
-            .iter()
-            .for_each(|result| limits.named_in(result.error_message.as_deref()));
-        let failed = results.iter().any(|result| result.error_code != 0);
+        let failed = fail_remaining(&mut results, error.map_or(Ok(()), Err));
+        for result in &results {
+            limits.named_in(result.error_message.as_deref());
+        }
         reply(request, &CreateAclsResponse::default().with_results(results), failed)
     })
 }
@@ -89,9 +85,7 @@ pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
     let decide = move |image: &Image| delete_acls(image, &body);
     update_acls(context, request, count, decide, move |request, mut results, error| {
         if let Some(error) = error {
-            let result = DeleteAclsFilterResult::default()
-                .with_error_code(error.code())
-                .with_error_message(error.text());
+            let result = DeleteAclsFilterResult::default().with_error(&error);
             results = vec![result; count];
         }
         let failed = results.iter().any(|result| result.error_code != 0);
@@ -118,10 +112,10 @@ fn update_acls<R: Send + 'static>(
         let shared = context.clone();
         let proposed =
             tokio::task::spawn_blocking(move || (propose(&shared, &request, |it| decide(it.image)), request));
-        let Ok((update_acls, request)) = proposed.await else {
+        let Ok((change, request)) = proposed.await else {
             return Outcome::Close("the ACL update was aborted".into());
         };
-        let (results, result) = update_acls.await_applied(&context.node, DEFAULT_TIMEOUT).await;
+        let (results, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         respond(&request, results, result.err())
     })
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_count;
 use super::{Context, reply};
 use crate::controller::decide::alter_client_quotas;
+use crate::error_fields::fail_remaining;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterClientQuotasRequest = or_close!(request.decode());
@@ -17,9 +18,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        let failed = fail_remaining(&mut response.entries, result, |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
+        let failed = fail_remaining(&mut response.entries, result);
         reply(&request, &response, failed)
     })
 }

@@ -10,10 +10,11 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::denial_message;
-use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_count;
 use super::{Context, reply};
 use crate::controller::decide::alter_configs;
+use crate::error_fields::fail_remaining;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: AlterConfigsRequest = or_close!(request.decode());
@@ -32,9 +33,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        fail_remaining(&mut response.responses, result, |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
+        fail_remaining(&mut response.responses, result);
         response.responses.extend(denied.into_iter().map(|(resource, error)| {
             AlterConfigsResourceResponse::default()
                 .with_error_code(error.code())

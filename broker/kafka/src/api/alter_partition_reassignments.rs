@@ -3,12 +3,11 @@
 pub(super) mod rebalance;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
 use super::response_budget::check_count;
 use super::{Context, reply};
 use crate::controller::decide::reassign_partitions;
@@ -20,7 +19,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     or_close!(check_count(&context.limits, count));
-    let timeout = Duration::from_millis(body.timeout_ms.max(0) as u64);
+    let timeout = timeout_of(body.timeout_ms);
     let change = propose(context, &request, |decide| {
         reassign_partitions(decide.image, &body, decide.plain().rules.wants_tie_breakers())
     });

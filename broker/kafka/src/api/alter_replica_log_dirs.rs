@@ -56,10 +56,7 @@ fn alter(node: &Node, request: &Request, body: &AlterReplicaLogDirsRequest) -> O
     let (mut names, mut moves) = (Vec::new(), Vec::new());
     let (image, single_dir) = (node.image().clone(), node.log_dirs().len() == 1);
     for ((name, partition), to) in requested {
-        let group = image.topic(name).map(|topic| GroupId {
-            topic_id: topic.id,
-            partition,
-        });
+        let group = image.topic(name).map(|topic| GroupId::new(topic.id, partition));
         let unknown = ResponseError::UnknownTopicOrPartition;
         match (to, group.filter(|group| image.partition(*group).is_some())) {
             (None, _) => record((name, partition), Some(ResponseError::LogDirNotFound)),

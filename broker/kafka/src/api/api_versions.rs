@@ -112,11 +112,10 @@ fn add_features(image: &Image, version: i16, extra: Option<&Feature>, response: 
 }
 
 fn version_entry(spec: &ApiSpec) -> ApiVersion {
-    let mut version_entry = ApiVersion::default();
-    version_entry.api_key = spec.key;
-    version_entry.min_version = spec.advertised_min;
-    version_entry.max_version = spec.max;
-    version_entry
+    ApiVersion::default()
+        .with_api_key(spec.key)
+        .with_min_version(spec.advertised_min)
+        .with_max_version(spec.max)
 }
 
 /// Allows letters and digits, plus hyphens and dots except at either end.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use weir_config::AuditTarget;
-use weir_coordinator::service::share;
+use weir_coordinator::service::{Broker, share};
 use weir_network::audit::file;
 
 use super::{Context, own_topics};
@@ -55,10 +55,10 @@ impl Context {
             let count = lines.len();
             match target {
                 AuditTarget::Topic(topic) => self.produce_lines(&topic, &lines).await?,
-                AuditTarget::Log => run_blocking(move || write_to_broker_log(&lines)).await?,
+                AuditTarget::Log => self.run_blocking(move || write_to_broker_log(&lines)).await?,
                 AuditTarget::File(path) => {
                     let append = move || file::append(&path, &lines).map_err(|it| format!("{}: {it}", path.display()));
-                    run_blocking(append).await??;
+                    self.run_blocking(append).await??;
                 }
             }
             self.audit.written(count);
@@ -95,10 +95,4 @@ fn write_to_broker_log(lines: &[Arc<str>]) {
     lines
         .iter()
         .for_each(|line| tracing::info!(target: LOG_TARGET, "audit {line}"));
-}
-
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| error.to_string())
 }

@@ -92,10 +92,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
         let mut all_have_leader = true;
         let mut leaders = Vec::with_capacity(reported);
         for (index, partition) in (0..).zip(&topic.partitions) {
-            let group = GroupId {
-                topic_id: topic.id,
-                partition: index,
-            };
+            let group = GroupId::new(topic.id, index);
             let last_epoch = || self.node.peers().leaders().last_epoch(group);
             if !partition.replicas.contains(&self.node_id) {
                 let known = self.announced_leader(topic, index);
@@ -180,10 +177,7 @@ impl LocalLeaders<'_> {
     fn announced_leader(&self, topic: &Topic, index: i32) -> Option<KnownLeader> {
         // A standalone node receives no announcements.
         self.node.meta().place?;
-        let group = GroupId {
-            topic_id: topic.id,
-            partition: index,
-        };
+        let group = GroupId::new(topic.id, index);
         self.node.peers().leaders().of(group)
     }
 

@@ -8,10 +8,11 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{fail_remaining, negative_timeout_error, propose, timeout_of};
+use super::metadata_change::{negative_timeout_error, propose, timeout_of};
 use super::throttle::mutations::apply_quota;
 use super::{Context, reply};
 use crate::controller::decide::{create_partitions, partitions_result};
+use crate::error_fields::fail_remaining;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreatePartitionsRequest = or_close!(request.decode());
@@ -35,9 +36,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, timeout_of(body.timeout_ms)).await;
-        fail_remaining(&mut response.results, result, |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
+        fail_remaining(&mut response.results, result);
         let result = |(name, code)| {
             CreatePartitionsTopicResult::default()
                 .with_name(name)

@@ -130,7 +130,7 @@ fn update_expiry<R: Encodable + 'static>(
     context: &Arc<Context>,
     request: Request,
     hmac: Bytes,
-    update_expiry: TokenChange,
+    change: TokenChange,
     response: fn(i16, i64) -> R,
 ) -> Outcome {
     let context = context.clone();
@@ -140,10 +140,10 @@ fn update_expiry<R: Encodable + 'static>(
             throttle(&context, &request).await;
             let id = find_by_hmac(&context, config.clone(), hmac).await?;
             let (caller, now_ms) = (&request.connection.identity().principal, context.node.clock().wall_ms());
-            let update_expiry = propose(&context, &request, |it| {
-                change_token(it.image, &config, (&id, caller), update_expiry, now_ms)
+            let change = propose(&context, &request, |it| {
+                change_token(it.image, &config, (&id, caller), change, now_ms)
             });
-            await_change(&context, update_expiry).await
+            await_change(&context, change).await
         };
         match changed.await {
             Ok(time) => reply(&request, &response(0, time), false),
@@ -211,25 +211,25 @@ fn to_wire(token: &DelegationTokenRecord, config: &TokenConfig, version: i16) ->
         wire_principal(kind, name)
     };
     let renewers = token.renewers.iter().map(|renewer| {
-        let mut to_wire = DescribedDelegationTokenRenewer::default();
-        (to_wire.principal_type, to_wire.principal_name) = parts(renewer);
-        to_wire
+        let mut described = DescribedDelegationTokenRenewer::default();
+        (described.principal_type, described.principal_name) = parts(renewer);
+        described
     });
-    let mut to_wire = DescribedDelegationToken::default()
+    let mut described = DescribedDelegationToken::default()
         .with_issue_timestamp(token.issue_timestamp)
         .with_expiry_timestamp(token.expiration_timestamp)
         .with_max_timestamp(token.max_timestamp)
         .with_token_id(token.token_id.clone().into())
         .with_hmac(config.hmac(&token.token_id).into())
         .with_renewers(renewers.collect());
-    (to_wire.principal_type, to_wire.principal_name) = parts(&token.owner);
+    (described.principal_type, described.principal_name) = parts(&token.owner);
     if version >= 3 {
         (
-            to_wire.token_requester_principal_type,
-            to_wire.token_requester_principal_name,
+            described.token_requester_principal_type,
+            described.token_requester_principal_name,
         ) = parts(&token.requester);
     }
-    to_wire
+    described
 }
 
 fn check_auth_method(request: &Request) -> Result<(), ResponseError> {

@@ -90,20 +90,20 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 
 /// The distinct partitions in order of first occurrence, each with its last requested offset.
 fn requested_offsets(body: &DeleteRecordsRequest) -> Vec<(TopicName, i32, i64)> {
-    let mut requested_offsets: Vec<(TopicName, i32, i64)> = Vec::new();
+    let mut offsets: Vec<(TopicName, i32, i64)> = Vec::new();
     let mut slots = BTreeMap::new();
     for topic in &body.topics {
         for partition in &topic.partitions {
             let slot = *slots
                 .entry((topic.name.as_str(), partition.partition_index))
                 .or_insert_with(|| {
-                    requested_offsets.push((topic.name.clone(), partition.partition_index, partition.offset));
-                    requested_offsets.len() - 1
+                    offsets.push((topic.name.clone(), partition.partition_index, partition.offset));
+                    offsets.len() - 1
                 });
-            requested_offsets[slot].2 = partition.offset;
+            offsets[slot].2 = partition.offset;
         }
     }
-    requested_offsets
+    offsets
 }
 
 fn find_partition(context: &Context, topic: &str, index: i32) -> Result<Arc<Partition>, ResponseError> {
@@ -117,7 +117,7 @@ fn find_partition(context: &Context, topic: &str, index: i32) -> Result<Arc<Part
     }
     let locator = context.node.locator();
     let partition = locator.find(TopicKey::Name(topic), index).here();
-    let partition = partition.ok_or(ResponseError::NotLeaderOrFollower)?.clone();
+    let partition = partition.ok_or(ResponseError::NotLeaderOrFollower)?;
     if partition.dir().is_blocked() {
         return Err(ResponseError::KafkaStorageError);
     }
@@ -125,8 +125,7 @@ fn find_partition(context: &Context, topic: &str, index: i32) -> Result<Arc<Part
     if settings.rules.compacted && !settings.log.delete {
         return Err(ResponseError::PolicyViolation);
     }
-    drop(settings);
-    Ok(partition)
+    Ok(partition.clone())
 }
 
 fn response_error(error: &DeleteRecordsError) -> ResponseError {

@@ -10,10 +10,11 @@ use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::{Authorizer, denial_message};
-use super::metadata_change::{fail_remaining, negative_timeout_error, propose, timeout_of};
+use super::metadata_change::{negative_timeout_error, propose, timeout_of};
 use super::throttle::mutations::apply_quota;
 use super::{Context, reply};
 use crate::controller::decide::{delete_topics, fail_deletions};
+use crate::error_fields::fail_remaining;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: DeleteTopicsRequest = or_close!(request.decode());
@@ -35,9 +36,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, timeout_of(body.timeout_ms)).await;
-        let failed = fail_remaining(&mut response.responses, result, |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
+        let failed = fail_remaining(&mut response.responses, result);
         reply(&request, &response, failed)
     })
 }
@@ -45,13 +44,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 /// Removes the topics that the caller may not delete, and returns their results. Only a caller with Describe learns
 /// whether a topic exists, or which name an id has.
 fn take_denied(authorizer: Authorizer<'_>, image: &Image, body: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
-    let is_visible = |name: &str| {
-        authorizer
-            .unaudited()
-            .with_permissions_of(ApiKey::Metadata)
-            .check_topic(name)
-            .is_ok()
-    };
+    let is_visible = |name: &str| authorizer.with_permissions_of(ApiKey::Metadata).allows_topic(name);
     let by_name = |authorizer: Authorizer<'_>, name: &TopicName| match image.topic(name) {
         None if is_visible(name) => Ok(()),
         _ => authorizer.check_topic(name),

@@ -27,14 +27,15 @@ use weir_config::describe::{
 use weir_config::topic::TopicKind;
 use weir_config::{BrokerConfig, ConfigEntry};
 use weir_network::connection::{Outcome, Request};
-use weir_network::peers::{Forwarded, RequestOrigin};
+use weir_network::peers::Forwarded;
 use weir_wire::{BodyWriter, EncodeError, Response};
 
 use super::guard::denial_message;
 use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
 use super::{Context, forward};
-use crate::controller::decide::ApiError;
+use crate::controller::decide::{ApiError, parse_resource_type};
 use crate::controller::describe::BROKER_LOGGER;
+use crate::error_fields::ErrorFields;
 use crate::loggers::Level;
 
 /// Larger requests take too long for the connection's task.
@@ -77,8 +78,7 @@ fn has_dedicated_controller(context: &Context) -> bool {
 /// The links in the controller's response to the same request. `None` if it does not respond, or is this node.
 async fn links_from_controller(context: &Context, request: &Request) -> Option<Vec<DescribeConfigsResult>> {
     let cluster = context.cluster_if_not_controller()?;
-    let origin = RequestOrigin::on(&request.connection);
-    let Forwarded::Answered(frame) = cluster.forward(origin, forward::encode_frame(request)).await else {
+    let Forwarded::Answered(frame) = forward::send_to_controller(cluster, request).await else {
         return None;
     };
     let (mut bytes, version) = (frame.get(size_of::<i32>()..)?, request.header.api_version);
@@ -129,9 +129,7 @@ fn encode(
         failed |= entries.is_err();
         let result = match entries {
             Ok(entries) => filtered_result(resource, entries, body),
-            Err(error) => empty_result(resource)
-                .with_error_code(error.code())
-                .with_error_message(error.text()),
+            Err(error) => empty_result(resource).with_error(&error),
         };
         budget.consume(out.item(&result)?);
     }
@@ -151,12 +149,7 @@ fn describe(
         check_own_broker_id(config, name)?;
         return Ok(context.loggers.levels().into_iter().map(logger_entry).collect());
     }
-    let Some(kind) = ResourceType::from_code(resource.resource_type) else {
-        return Err(ApiError::invalid_request(format!(
-            "Unknown resource type {}.",
-            resource.resource_type
-        )));
-    };
+    let kind = parse_resource_type(resource.resource_type)?;
     let overrides = image.overrides(kind, name);
     let entries = match kind {
         ResourceType::Topic => {
@@ -271,13 +264,11 @@ fn filtered_result(
             entry.documentation = None;
         }
     }
-    // On success Kafka sends an empty message, not null.
-    empty_result(resource)
-        .with_error_message(Some(StrBytes::default()))
-        .with_configs(entries)
+    empty_result(resource).with_configs(entries)
 }
 
 fn empty_result(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
+    // On success Kafka sends an empty message, not null.
     DescribeConfigsResult::default()
         .with_error_message(Some(StrBytes::new()))
         .with_resource_type(resource.resource_type)

@@ -130,8 +130,8 @@ fn describe(node: &Node, dir: &LogDir, content: DirContents) -> DescribeLogDirsR
         .with_usable_bytes(saturating_i64(space.free))
 }
 
-fn saturating_i64(saturating_i64: u64) -> i64 {
-    i64::try_from(saturating_i64).unwrap_or(i64::MAX)
+fn saturating_i64(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
 /// The requested partitions, grouped by directory.

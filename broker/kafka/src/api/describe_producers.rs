@@ -17,6 +17,7 @@ use super::guard::denial_message;
 use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
 use super::{Context, reply};
 use crate::controller::decide::ApiError;
+use crate::error_fields::ErrorFields;
 
 /// No transaction is open.
 const NO_OFFSET: i64 = -1;
@@ -34,16 +35,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 None if budget.is_exhausted() => Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned())),
                 None => producers(context, &topic.name, index),
             };
-            let partition = PartitionResponse::default()
+            budget.consume(found.as_ref().map_or(0, Vec::len) * 2 * size_of::<ProducerState>());
+            PartitionResponse::default()
                 .with_partition_index(index)
-                .with_error_message(None);
-            match found {
-                Ok(producers) => {
-                    budget.consume(producers.len() * 2 * size_of::<ProducerState>());
-                    partition.with_active_producers(producers)
-                }
-                Err(error) => partition.with_error_code(error.code()).with_error_message(error.text()),
-            }
+                .with_error(found.as_ref().err())
+                .with_active_producers(found.unwrap_or_default())
         });
         TopicResponse::default()
             .with_name(topic.name.clone())
@@ -86,7 +82,7 @@ fn producers(context: &Context, topic: &str, index: i32) -> Result<Vec<ProducerS
 }
 
 fn to_wire_states(producers: &ProducerStates) -> Vec<ProducerState> {
-    let to_wire_states = producers.iter().map(|(id, entry)| {
+    let states = producers.iter().map(|(id, entry)| {
         ProducerState::default()
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(i32::from(entry.epoch()))
@@ -95,7 +91,7 @@ fn to_wire_states(producers: &ProducerStates) -> Vec<ProducerState> {
             .with_coordinator_epoch(entry.coordinator_epoch())
             .with_current_txn_start_offset(entry.transaction_first_offset().unwrap_or(NO_OFFSET))
     });
-    to_wire_states.collect()
+    states.collect()
 }
 
 #[cfg(test)]

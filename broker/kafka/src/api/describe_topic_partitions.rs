@@ -19,7 +19,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let (authorizer, mut denied) = (context.authorizer(&request), Vec::new());
     let is_visible = |name: &str| {
         if body.topics.is_empty() {
-            return authorizer.unaudited().check_topic(name).is_ok();
+            return authorizer.allows_topic(name);
         }
         let error = authorizer.check_topic(name).err();
         denied.extend(error.map(|error| {

@@ -38,7 +38,7 @@ use tokio::time::{Instant, timeout_at};
 use weir_network::connection::limits::SMALL_FRAME;
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_network::quotas::Client;
-use weir_wire::fetch_response::{FetchPartition, FetchResponse, FetchTopic, NodeEndpoint};
+use weir_wire::fetch_response::{FetchPartition, FetchResponse, FetchTopic};
 use weir_wire::{Part, RequestHeader};
 
 use super::fetch_interrupt::FetchInterrupt;
@@ -118,11 +118,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         },
         isolation,
         from_replica,
-        selector: if from_replica {
-            ReplicaSelector::default()
-        } else {
-            ReplicaSelector::for_request(context, &body, version)
-        },
+        selector: ReplicaSelector::for_request(context, &body, version),
         fetching,
     };
     if !fetch.may_read_from_disk(context) {
@@ -378,9 +374,7 @@ impl Fetch {
             let mut session = session.lock();
             let updates: Vec<_> = found
                 .iter()
-                .map(|PartitionRead { key, data: respond, .. }| {
-                    (key.clone(), reported_offsets(respond), has_records(respond))
-                })
+                .map(|it| (it.key.clone(), reported_offsets(&it.data), has_records(&it.data)))
                 .collect();
             if self.fetching.incremental {
                 found.retain(|found| {
@@ -394,15 +388,7 @@ impl Fetch {
         }
         let leaders = found.iter().filter_map(|found| found.data.current_leader);
         let named = leaders.map(|leader| leader.leader_id).collect();
-        response.node_endpoints =
-            leader_hints::endpoints(context, &self.connection.listener, named, |broker, endpoint| {
-                NodeEndpoint {
-                    node_id: broker.id,
-                    host: StrBytes::from_string(endpoint.host.clone()),
-                    port: endpoint.port.into(),
-                    rack: broker.rack.clone().map(StrBytes::from_string),
-                }
-            });
+        response.node_endpoints = leader_hints::endpoints(context, &self.connection.listener, named).collect();
         response.topics = group_by_topic(found);
         response.into_response(&self.header).into()
     }

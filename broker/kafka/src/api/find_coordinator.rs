@@ -27,6 +27,7 @@ use super::guard::{Authorizer, denial_message};
 use super::metadata_change::propose;
 use super::response_budget::check_count;
 use crate::controller::decide::{ApiError, auto_create_topics};
+use crate::error_fields::ErrorFields;
 
 const LOG_TARGET: &str = "broker::api::find_coordinator";
 
@@ -138,10 +139,7 @@ struct RemoteLeader {
 fn remote_leader<M: Machine>(context: &Context, shards: ShardSelector<M>, key: &str) -> Option<RemoteLeader> {
     let index = shards(context).partition_of(key)?;
     let image = context.node.image();
-    let group = GroupId {
-        topic_id: image.topic(M::TOPIC)?.id,
-        partition: index,
-    };
+    let group = GroupId::new(image.topic(M::TOPIC)?.id, index);
     let local = context.node.topics().partition_by_id(group.topic_id, index);
     let known = local
         .filter(|partition| !partition.dir().is_blocked())
@@ -202,15 +200,9 @@ fn respond<M: Machine>(context: &Context, shards: ShardSelector<M>, request: &Re
     // In batched responses, Kafka sends no message for a denied group or transactional id.
     let has_message = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
     let coordinators = keys.into_iter().map(|key| {
-        let denied = |error| {
-            ApiError::new(
-                error,
-                if has_message {
-                    denial_message(error).to_string()
-                } else {
-                    String::new()
-                },
-            )
+        let denied = |error| match has_message {
+            true => ApiError::new(error, denial_message(error).as_str()),
+            false => ApiError::new(error, ""),
         };
         let allowed = authorize::<M>(context.authorizer(request), &key).map_err(denied);
         match allowed.and_then(|()| locate_coordinator(context, shards, &request.connection.listener, &key)) {
@@ -266,8 +258,7 @@ fn error_result(key: StrBytes, error: &ApiError) -> Coordinator {
         .with_key(key)
         .with_node_id(BrokerId(NO_NODE_OR_PORT))
         .with_port(NO_NODE_OR_PORT)
-        .with_error_code(error.code())
-        .with_error_message(error.text())
+        .with_error(error)
 }
 
 fn encode_response(request: &Request, mut coordinators: Vec<Coordinator>) -> Outcome {

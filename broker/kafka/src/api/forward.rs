@@ -73,9 +73,7 @@ impl Context {
     pub(super) async fn forward_if_topics_missing(&self, is_missing: bool, request: &Request) {
         let should_forward = is_missing && !self.node.lacks_controller();
         if let Some(cluster) = self.cluster_if_not_controller().filter(|_| should_forward) {
-            let _ = cluster
-                .forward(RequestOrigin::on(&request.connection), encode_frame(request))
-                .await;
+            let _ = send_to_controller(cluster, request).await;
         }
     }
 }
@@ -179,10 +177,7 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
         let Some(cluster) = context.cluster_if_not_controller() else {
             return handler(&context, request);
         };
-        match cluster
-            .forward(RequestOrigin::on(&request.connection), encode_frame(&request))
-            .await
-        {
+        match send_to_controller(cluster, &request).await {
             Forwarded::Answered(response) => Response::whole(response).into(),
             Forwarded::NotSent => handler(&context, request),
             // An older controller closes the connection on these APIs, so return the local handler's error.
@@ -201,11 +196,13 @@ fn is_quota_or_scram_change(request: &Request) -> bool {
     keys.into_iter().any(|key| request.header.api.is(key))
 }
 
-pub(super) fn encode_frame(request: &Request) -> Bytes {
-    let mut encode_frame = BytesMut::with_capacity(request.body.len() + 64);
-    request.header.encode(&mut encode_frame);
-    encode_frame.extend_from_slice(&request.body);
-    encode_frame.freeze()
+/// Sends a client's request to the controller, with the client's identity.
+pub(super) async fn send_to_controller(cluster: &Arc<Cluster>, request: &Request) -> Forwarded {
+    let mut frame = BytesMut::with_capacity(request.body.len() + 64);
+    request.header.encode(&mut frame);
+    frame.extend_from_slice(&request.body);
+    let origin = RequestOrigin::on(&request.connection);
+    cluster.forward(origin, frame.freeze()).await
 }
 
 impl ForwardedRequests for Api {
@@ -240,7 +237,7 @@ impl Api {
         let mut outcome = self.call(request);
         loop {
             outcome = match outcome {
-                Outcome::Ready(response) => return Ok(response_to_bytes(response)),
+                Outcome::Ready(response) => return Ok(response_to_bytes(&response)),
                 Outcome::Later(later) | Outcome::Detached(later) => later.await,
                 Outcome::Large(build) => tokio::task::spawn_blocking(build)
                     .await
@@ -252,12 +249,13 @@ impl Api {
     }
 }
 
-fn response_to_bytes(response: Response) -> Bytes {
+/// The frame of an admin response, which has no file ranges.
+pub(super) fn response_to_bytes(response: &Response) -> Bytes {
     let mut bytes = BytesMut::with_capacity(response.len() as usize);
-    for part in response.into_parts() {
-        // Controller responses contain no file ranges.
+    bytes.extend_from_slice(&response.head);
+    for part in &response.rest {
         if let Part::Bytes(part) = part {
-            bytes.extend_from_slice(&part);
+            bytes.extend_from_slice(part);
         }
     }
     bytes.freeze()

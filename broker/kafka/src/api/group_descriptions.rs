@@ -2,11 +2,9 @@
 //! the response budget is used up.
 
 use kafka_protocol::ResponseError;
-use weir_coordinator::group::Shard;
 use weir_network::connection::Outcome;
 
 use super::Context;
-use super::group_response::check_group_id;
 use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
 
 /// The error message that replaces a description that would reveal unauthorized topics.
@@ -36,14 +34,4 @@ pub(super) fn describe_each<Id, Described>(
         group
     });
     Ok(described.collect())
-}
-
-/// Reads the shard of a consumer, share or streams group. Rejects the empty group id.
-pub(super) fn read_shard<T>(
-    context: &Context,
-    group_id: &str,
-    read: impl FnOnce(&Shard) -> T,
-) -> Result<T, ResponseError> {
-    check_group_id(group_id)?;
-    context.coordinators.find(group_id)?.read(read)
 }

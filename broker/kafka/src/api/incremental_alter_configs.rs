@@ -20,12 +20,13 @@ use weir_config::broker::parse_per_ip_overrides;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::denial_message;
-use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, log, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, log, propose};
 use super::response_budget::check_count;
 use super::view_owner::alter_with_owner_changes;
 use super::{Context, reply};
 use crate::controller::decide::{ApiError, occurrences, resource_response};
 use crate::controller::describe::BROKER_LOGGER;
+use crate::error_fields::fail_remaining;
 use crate::loggers::{Change, LoggerError};
 
 const LOG_TARGET: &str = "broker::api::incremental_alter_configs";
@@ -97,9 +98,7 @@ fn alter(
     let context = context.clone();
     async move {
         let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        fail_remaining(&mut response.responses, result, |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
+        fail_remaining(&mut response.responses, result);
         for resource in &response.responses {
             context.limits.named_in(resource.error_message.as_deref());
         }

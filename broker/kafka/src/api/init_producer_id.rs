@@ -149,7 +149,38 @@ impl ProducerIds {
     ) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
         let node = &context.node;
         let scan = || node.producer_ids_from(node.image().next_producer_id());
-        append_block(context, (broker_id, size), self.in_use.get_or_init(scan))
+        let in_use = self.in_use.get_or_init(scan);
+        let proposal = node.propose(|image| {
+            let epoch = context
+                .cluster
+                .as_ref()
+                .and(node.metadata_partition().leader_epoch())
+                .unwrap_or(0);
+            let allocated = allocate_producer_ids(image, broker_id, epoch, size, in_use);
+            match allocated {
+                Ok(decision) => Decision {
+                    records: decision.records,
+                    response: Ok(decision.response),
+                },
+                Err(exhausted) => Decision::without_records(Err(exhausted)),
+            }
+        });
+        let proposal = proposal.map_err(|error| {
+            if let Some(repeated) = node.may_say("producer ids", &error) {
+                tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot allocate producer IDs");
+            }
+            match errors::of_metadata(&error) {
+                // Clients retry COORDINATOR_LOAD_IN_PROGRESS, but treat NOT_CONTROLLER as fatal.
+                ResponseError::NotController => ResponseError::CoordinatorLoadInProgress,
+                error => error,
+            }
+        })?;
+        let block = proposal.response.map_err(|error: ProducerIdsExhausted| {
+            tracing::error!(target: LOG_TARGET, %error);
+            ResponseError::UnknownServerError
+        })?;
+        let end = proposal.end.ok_or(ResponseError::UnknownServerError)?;
+        Ok((block, end))
     }
 
     /// Returns an id, allocating a new block if needed. Concurrent callers wait for the same block.
@@ -193,44 +224,6 @@ impl ProducerIdBlocks {
             id
         })
     }
-}
-
-fn append_block(
-    context: &Context,
-    (broker_id, size): (i32, u32),
-    in_use: &BTreeSet<i64>,
-) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
-    let proposal = context.node.propose(|image| {
-        let epoch = context
-            .cluster
-            .as_ref()
-            .and(context.node.metadata_partition().leader_epoch())
-            .unwrap_or(0);
-        let allocated = allocate_producer_ids(image, broker_id, epoch, size, in_use);
-        match allocated {
-            Ok(decision) => Decision {
-                records: decision.records,
-                response: Ok(decision.response),
-            },
-            Err(exhausted) => Decision::without_records(Err(exhausted)),
-        }
-    });
-    let proposal = proposal.map_err(|error| {
-        if let Some(repeated) = context.node.may_say("producer ids", &error) {
-            tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot allocate producer IDs");
-        }
-        match errors::of_metadata(&error) {
-            // Clients retry COORDINATOR_LOAD_IN_PROGRESS, but treat NOT_CONTROLLER as fatal.
-            ResponseError::NotController => ResponseError::CoordinatorLoadInProgress,
-            error => error,
-        }
-    })?;
-    let block = proposal.response.map_err(|error: ProducerIdsExhausted| {
-        tracing::error!(target: LOG_TARGET, %error);
-        ResponseError::UnknownServerError
-    })?;
-    let end = proposal.end.ok_or(ResponseError::UnknownServerError)?;
-    Ok((block, end))
 }
 
 #[cfg(test)]

@@ -7,18 +7,15 @@ use std::time::Instant;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::{LeaderIdAndEpoch, NodeEndpoint, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
-use node::metadata::image::Broker;
-use node::metadata::record::BrokerEndpoint;
 use node::{Leader, TopicKey};
 use storage::journal::GroupId;
 use weir_network::connection::ConnectionInfo;
+use weir_wire::fetch_response;
 
-use super::{Context, partition_lookup};
+use super::{Context, partition_lookup, produce};
 
 /// The first Produce version with leader hints.
 const PRODUCE_HINT_VERSION: i16 = 10;
-/// The first Produce version that identifies topics by id.
-const PRODUCE_TOPIC_ID_VERSION: i16 = 13;
 
 /// Whether this error carries a leader hint.
 pub(super) fn is_leader_error(error_code: i16) -> bool {
@@ -59,7 +56,7 @@ pub(super) fn add_to_produce(
 ) {
     let mut leaders = BTreeSet::new();
     for topic in &mut response.responses {
-        let key = partition_lookup::topic_key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_ID_VERSION);
+        let key = partition_lookup::topic_key(&topic.name, topic.topic_id, version >= produce::TOPIC_ID_VERSION);
         for partition in &mut topic.partition_responses {
             if !is_leader_error(partition.error_code) {
                 continue;
@@ -74,27 +71,31 @@ pub(super) fn add_to_produce(
             }
         }
     }
-    response.node_endpoints = endpoints(context, &connection.listener, leaders, |broker, endpoint| {
+    let convert = |it: fetch_response::NodeEndpoint| {
         NodeEndpoint::default()
-            .with_node_id(broker.id.into())
-            .with_host(StrBytes::from_string(endpoint.host.clone()))
-            .with_port(endpoint.port.into())
-            .with_rack(broker.rack.clone().map(StrBytes::from_string))
-    });
+            .with_node_id(it.node_id.into())
+            .with_host(it.host)
+            .with_port(it.port)
+            .with_rack(it.rack)
+    };
+    response.node_endpoints = endpoints(context, &connection.listener, leaders).map(convert).collect();
 }
 
-/// The endpoints of `brokers` on a listener.
-pub(super) fn endpoints<T>(
+/// The addresses of `brokers` on the client's listener.
+pub(super) fn endpoints(
     context: &Context,
     listener: &str,
     brokers: BTreeSet<i32>,
-    convert: impl Fn(&Broker, &BrokerEndpoint) -> T,
-) -> Vec<T> {
-    if brokers.is_empty() {
-        return Vec::new();
-    }
-    let image = context.node.image();
-    let brokers = brokers.into_iter().filter_map(|id| image.broker(id));
-    let endpoints = brokers.filter_map(|broker| Some(convert(broker, broker.endpoint(listener)?)));
-    endpoints.collect()
+) -> impl Iterator<Item = fetch_response::NodeEndpoint> {
+    brokers.into_iter().filter_map(|node_id| {
+        let image = context.node.image();
+        let broker = image.broker(node_id)?;
+        let endpoint = broker.endpoint(listener)?;
+        Some(fetch_response::NodeEndpoint {
+            node_id,
+            host: endpoint.host.clone().into(),
+            port: endpoint.port.into(),
+            rack: broker.rack.clone().map(StrBytes::from_string),
+        })
+    })
 }

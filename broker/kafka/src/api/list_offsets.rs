@@ -87,11 +87,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 fn respond(request: &Request, response: &ListOffsetsResponse) -> Outcome {
-    let failed = response
-        .topics
-        .iter()
-        .flat_map(|it| &it.partitions)
-        .any(|it| it.error_code != 0);
+    let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
+    let failed = partitions.any(|it| it.error_code != 0);
     list_offsets::encode(&request.header, response)
         .map(|response| response.failed(failed))
         .into()
@@ -241,11 +238,8 @@ fn partition_response(
             } else {
                 found.leader_epoch
             }),
-        none => result
-            .with_error_code(none.err().map_or(0, |error| error.code()))
-            .with_timestamp(-1)
-            .with_offset(-1)
-            .with_leader_epoch(-1),
+        // The timestamp, offset and epoch default to -1.
+        none => result.with_error_code(none.err().map_or(0, |error| error.code())),
     }
 }
 

@@ -135,8 +135,8 @@ impl ConfigChange {
             resource.kind == ResourceType::Broker.code()
                 && names.any(|name| name.contains("ssl.") || name.contains("sasl."))
         };
-        let listener_changes = self.resources.iter().filter(alters_listeners);
-        listener_changes.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
+        let brokers = self.resources.iter().filter(alters_listeners);
+        brokers.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
     }
 
     /// The values added to this broker's `cordoned.log.dirs`, if it has several log directories.
@@ -159,8 +159,8 @@ impl ConfigChange {
 
     /// Returns why the cordon or listener changes are invalid. The controller validates everything else.
     fn validation_error(&self, context: &Context) -> Option<String> {
-        if let Some(find_problem) = self.cordon_error(context) {
-            return Some(find_problem);
+        if let Some(problem) = self.cordon_error(context) {
+            return Some(problem);
         }
         let (current, image) = (context.config.load_full(), context.node.image());
         if let Some((other, _)) = self.listener_changes().find(|(id, _)| *id != current.node_id) {

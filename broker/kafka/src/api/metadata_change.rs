@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use consensus::BatchEnd;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::protocol::StrBytes;
 use node::metadata::record::Record;
 use node::{Committed, Node};
 use storage::journal::GroupId;
@@ -93,10 +92,7 @@ pub(super) fn propose<R>(
 
 fn created_partition(record: &Record) -> Option<GroupId> {
     match record {
-        Record::Partition(created) => Some(GroupId {
-            topic_id: created.topic_id,
-            partition: created.partition_id,
-        }),
+        Record::Partition(created) => Some(GroupId::new(created.topic_id, created.partition_id)),
         _ => None,
     }
 }
@@ -148,9 +144,7 @@ async fn wait_applied(node: &Node, end: BatchEnd, created: &[GroupId]) -> Result
 
 fn has_no_local_replica(node: &Node, id: GroupId) -> bool {
     let image = node.image();
-    let partition = image
-        .topic_by_id(id.topic_id)
-        .and_then(|topic| topic.partition(id.partition));
+    let partition = image.partition(id);
     partition.is_some_and(|partition| !partition.replicas.contains(&node.meta().node_id))
 }
 
@@ -192,18 +186,4 @@ pub(super) fn negative_timeout_error(timeout_ms: i32) -> Option<ApiError> {
 
 pub(super) fn timeout_of(timeout_ms: i32) -> Duration {
     Duration::from_millis(timeout_ms.max(0) as u64)
-}
-
-/// If the change was not applied, gives its error to every item that has none. Returns whether any item has an error.
-pub(super) fn fail_remaining<T>(
-    items: &mut [T],
-    result: Result<(), ApiError>,
-    error_of: fn(&mut T) -> (&mut i16, &mut Option<StrBytes>),
-) -> bool {
-    if let Err(error) = result {
-        for (code, message) in items.iter_mut().map(error_of).filter(|(code, _)| **code == 0) {
-            (*code, *message) = (error.code(), error.text());
-        }
-    }
-    items.iter_mut().any(|item| *error_of(item).0 != 0)
 }

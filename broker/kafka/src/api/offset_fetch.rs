@@ -108,10 +108,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         for pending in pending {
             let fetches_all = pending.request.topics.is_none();
             let mut group = group_result(pending, version, &context, deadline).await;
-            let authorizer = context.authorizer_for(&connection, header.api).unaudited();
+            let authorizer = context.authorizer_for(&connection, header.api);
             group
                 .topics
-                .retain(|topic| !fetches_all || authorizer.check_topic(&topic.name).is_ok());
+                .retain(|topic| !fetches_all || authorizer.allows_topic(&topic.name));
             groups.push(group);
         }
         let failed = groups.iter().any(has_error);

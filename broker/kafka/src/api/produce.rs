@@ -29,7 +29,6 @@ use tokio::time::Instant;
 
 use node::metadata::topic_name::is_internal_topic;
 use node::{Commit, Committed, Partition};
-use tables::Layout;
 pub(super) use validation_pool::ValidationPool;
 use weir_coordinator::error_codes as errors;
 use weir_metrics::Limit;
@@ -46,7 +45,7 @@ use transactional::{TransactionalBatches, Verifications};
 const ACKS_ALL: i16 = -1;
 
 /// The first version that identifies topics by id.
-const TOPIC_ID_VERSION: i16 = 13;
+pub(super) const TOPIC_ID_VERSION: i16 = 13;
 /// The first version that allows zstd.
 const ZSTD_VERSION: i16 = 7;
 
@@ -346,28 +345,28 @@ impl ProduceJob {
     fn append_topic_batches(
         &mut self,
         context: &Context,
-        run_topic: &ProduceTopic,
+        topic: &ProduceTopic,
         site: &mut ValidationSite,
     ) -> Option<usize> {
         let locator = context.node.locator();
-        let key = partition_lookup::topic_key(&run_topic.name, run_topic.id, self.version >= TOPIC_ID_VERSION);
+        let key = partition_lookup::topic_key(&topic.name, topic.id, self.version >= TOPIC_ID_VERSION);
         let allowed = context
             .authorizer_for(&self.connection, self.api)
             .check_topic_by_key(key);
-        self.responses_of(run_topic);
-        for produced in &run_topic.partitions[self.next.1..] {
+        self.responses_of(topic);
+        for produced in &topic.partitions[self.next.1..] {
             let response = match allowed.and_then(|()| require_local(locator.find(key, produced.index), key)) {
-                Ok(partition) => match self.append_in_order(partition, run_topic, produced, *site) {
+                Ok(partition) => match self.append_in_order(partition, topic, produced, *site) {
                     Ok(response) => response,
                     Err(weight) => return Some(weight),
                 },
                 Err(error) => {
-                    self.connection.sequence.note_refused(run_topic, produced, error);
+                    self.connection.sequence.note_refused(topic, produced, error);
                     rejection_response(produced.index, error, None)
                 }
             };
             *site = ValidationSite::Connection;
-            self.responses_of(run_topic).push(response);
+            self.responses_of(topic).push(response);
             self.next.1 += 1;
         }
         None
@@ -410,44 +409,32 @@ impl ProduceJob {
     /// Returns the partition's response, or the bytes that its batch may need if it is too heavy for `site`.
     fn append_partition_batch(
         &mut self,
-        run_partition: &Arc<Partition>,
+        partition: &Arc<Partition>,
         produced: &ProducePartition,
         site: ValidationSite,
     ) -> Result<PartitionProduceResponse, usize> {
-        match self.append(run_partition, produced, site) {
-            Ok((response, commit)) => {
-                if let Some(commit) = commit {
-                    self.waiting.push(PendingCommit {
-                        topic: self.next.0,
-                        partition: self.next.1,
-                        commit,
-                    });
+        let (response, commit) = match self.append(partition, produced, site) {
+            Ok(appended) => appended,
+            Err(NotAppended::TooHeavy(weight)) => return Err(weight),
+            Err(NotAppended::Rejected(rejected)) => {
+                rejected.limit.inspect(|limit| self.context.limits.reached(*limit));
+                let mut response = rejection_response(produced.index, rejected.error, rejected.message);
+                response.record_errors = rejected.records;
+                if !rejected.is_request_error && includes_log_start(rejected.error) {
+                    response.log_start_offset = partition.log_start_offset();
                 }
-                Ok(response)
+                let commit = rejected.depends_on.map(|end| Commit::new(partition.clone(), end));
+                (response, commit)
             }
-            Err(NotAppended::TooHeavy(weight)) => Err(weight),
-            Err(NotAppended::Rejected(ProduceError {
-                error,
-                message,
-                records,
-                limit,
-                is_request_error,
-                depends_on,
-            })) => {
-                self.waiting.extend(depends_on.map(|end| PendingCommit {
-                    topic: self.next.0,
-                    partition: self.next.1,
-                    commit: Commit::new(run_partition.clone(), end),
-                }));
-                limit.inspect(|limit| self.context.limits.reached(*limit));
-                let mut response = rejection_response(produced.index, error, message);
-                response.record_errors = records;
-                if !is_request_error && includes_log_start(error) {
-                    response.log_start_offset = run_partition.log_start_offset();
-                }
-                Ok(response)
-            }
+        };
+        if let Some(commit) = commit {
+            self.waiting.push(PendingCommit {
+                topic: self.next.0,
+                partition: self.next.1,
+                commit,
+            });
         }
+        Ok(response)
     }
 
     /// Appends a batch. Also returns the commit to wait for before acknowledging it, if any.
@@ -482,16 +469,11 @@ impl ProduceJob {
             return Err(error.into());
         }
         if settings.link.is_some() {
-            partition.check_not_linked().map_err(|linked| ProduceError {
-                message: Some(linked.to_string()),
-                ..ProduceError::from(errors::of_append(&linked))
-            })?;
+            partition.check_not_linked().map_err(ProduceError::of_append)?;
         }
         if settings.row_check != node::RowCheck::None && tables::is_view(&node.image(), &partition.topic) {
-            return Err(NotAppended::Rejected(ProduceError {
-                message: Some(tables::view_is_read_only(&partition.topic)),
-                ..ProduceError::from(ResponseError::PolicyViolation)
-            }));
+            let message = tables::view_is_read_only(&partition.topic);
+            return Err(ProduceError::new(ResponseError::PolicyViolation, message).into());
         }
         let now_ms = node.clock().wall_ms();
         let admitted = admitted.transpose()?.unwrap_or_default();
@@ -499,9 +481,7 @@ impl ProduceJob {
         let mut batch =
             validation_pool::validate(records, &settings.rules, max_record_bytes, zstd_allowed, now_ms, site)?;
         batch.admitted = admitted;
-        row_validation::check(&self.context, partition, &batch, now_ms, || {
-            Layout::of(&node.image(), &partition.topic)
-        })?;
+        row_validation::check(&self.context, partition, &batch, now_ms)?;
         if settings.checks_schemas {
             let demand = Demand::OfTopic(&partition.topic);
             schema_validation::check(&self.context, partition, &batch, now_ms, site, demand)?;
@@ -537,19 +517,14 @@ impl ProduceJob {
             Err(AppendError::Held) => table_wait::retry_while_blocked(&self.context, partition, append),
             appended => appended,
         };
-        let appended = match appended {
-            Ok(appended) => appended,
-            Err(error) => {
-                return Err(NotAppended::Rejected(ProduceError {
-                    error: errors::unless_deleted(errors::of_append(&error), node, partition.id.topic_id),
-                    message: Some(error.to_string()),
-                    records: row_validation::record_errors(&error),
-                    limit: errors::limit_of_append(&error),
-                    is_request_error: false,
-                    depends_on: commit_dependency(&error),
-                }));
-            }
-        };
+        let appended = appended.map_err(|error| ProduceError {
+            error: errors::unless_deleted(errors::of_append(&error), node, partition.id.topic_id),
+            message: Some(error.to_string()),
+            records: row_validation::record_errors(&error),
+            limit: errors::limit_of_append(&error),
+            is_request_error: false,
+            depends_on: commit_dependency(&error),
+        })?;
         let (base_offset, append_time) = match &appended {
             Append::Written(written) => (written.header.base_offset, None),
             Append::Duplicate {

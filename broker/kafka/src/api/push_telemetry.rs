@@ -19,12 +19,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let client = identity(&request);
     let now_ms = context.node.clock().monotonic_ms();
     let max_bytes = context.config.load().network.telemetry_max_bytes;
-    let checked = {
-        let push = push_from_request(&body, max_bytes);
-        context
-            .telemetry
-            .check_push(&push, &client, &request.connection, now_ms)
-    };
+    let push = push_from_request(&body, max_bytes);
+    let checked = context
+        .telemetry
+        .check_push(&push, &client, &request.connection, now_ms);
     if checked == Err(ResponseError::TelemetryTooLarge) {
         context.limits.reached(Limit::TelemetryMaxBytes);
     }
@@ -41,11 +39,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             let push = push_from_request(&body, max_bytes);
             telemetry.take(&push, &client, now_ms)
         });
-        let result = match work.await {
-            Ok(result) => result,
-            Err(error) => return Outcome::Close(error.to_string().into()),
-        };
-        respond(&request, result.map_err(|_| ResponseError::InvalidRecord))
+        match work.await {
+            Ok(result) => respond(&request, result.map_err(|_| ResponseError::InvalidRecord)),
+            Err(error) => Outcome::Close(error.to_string().into()),
+        }
     })
 }
 

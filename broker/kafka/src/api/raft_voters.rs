@@ -18,7 +18,8 @@ use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
 use super::{Context, reply};
-use crate::controller::decide::{ApiError, Decision};
+use crate::controller::decide::ApiError;
+use crate::error_fields::ErrorFields;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,9 +32,11 @@ pub(super) fn add(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let (context, limit) = (context.clone(), timeout_of(body.timeout_ms).min(DEFAULT_TIMEOUT));
     Outcome::later(async move {
-        let (code, message) = error_fields(apply_change(&context, &request, body.cluster_id, change, limit).await);
-        let response = AddRaftVoterResponse::default().with_error_code(code);
-        reply(&request, &response.with_error_message(message), code != 0)
+        let error = apply_change(&context, &request, body.cluster_id, change, limit)
+            .await
+            .err();
+        let response = AddRaftVoterResponse::default().with_error(&error);
+        reply(&request, &response, error.is_some())
     })
 }
 
@@ -46,15 +49,12 @@ pub(super) fn remove(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let context = context.clone();
     Outcome::later(async move {
-        let (code, message) =
-            error_fields(apply_change(&context, &request, body.cluster_id, change, DEFAULT_TIMEOUT).await);
-        let response = RemoveRaftVoterResponse::default().with_error_code(code);
-        reply(&request, &response.with_error_message(message), code != 0)
+        let error = apply_change(&context, &request, body.cluster_id, change, DEFAULT_TIMEOUT)
+            .await
+            .err();
+        let response = RemoveRaftVoterResponse::default().with_error(&error);
+        reply(&request, &response, error.is_some())
     })
-}
-
-fn error_fields(result: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
-    result.map_or_else(|error| (error.code(), error.text()), |()| (0, None))
 }
 
 async fn apply_change(
@@ -88,16 +88,10 @@ async fn apply_change(
     let state = node
         .quorum_state()
         .ok_or_else(|| to_api_error(VoterChangeError::InProgress))?;
-    let proposed = propose(context, request, |decide| {
-        let decision = change_voters(decide.image, &state, change);
-        Decision {
-            records: decision.records,
-            response: decision.response.map_err(to_api_error),
-        }
-    });
+    let proposed = propose(context, request, |decide| change_voters(decide.image, &state, change));
     let changed = async {
         let (decided, committed) = proposed.await_applied(node, DEFAULT_TIMEOUT).await;
-        decided.and(committed)?;
+        decided.map_err(to_api_error).and(committed)?;
         // A leader that removes itself learns the result as a learner.
         while node.metadata_voters().contains(&change.node_id) != change.votes || node.are_voters_changing() {
             sleep(POLL_INTERVAL).await;

@@ -11,6 +11,7 @@ use weir_network::connection::{Outcome, Request};
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::{Context, reply};
 use crate::controller::decide::{ApiError, Decision};
+use crate::error_fields::ErrorFields;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: UnregisterBrokerRequest = or_close!(request.decode());
@@ -40,12 +41,7 @@ pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32)
     let context = context.clone();
     Outcome::later(async move {
         let (decided, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        let response = match decided.and(result) {
-            Ok(()) => UnregisterBrokerResponse::default().with_error_message(None),
-            Err(error) => UnregisterBrokerResponse::default()
-                .with_error_code(error.code())
-                .with_error_message(error.text()),
-        };
+        let response = UnregisterBrokerResponse::default().with_error(&decided.and(result).err());
         reply(&request, &response, response.error_code != 0)
     })
 }

@@ -13,6 +13,7 @@ use weir_network::connection::{Outcome, Request};
 use super::unregister_broker::unregister;
 use super::{Context, reply};
 use crate::controller::decide::ApiError;
+use crate::error_fields::ErrorFields;
 
 /// Kafka's CONTROLLER_ID_NOT_REGISTERED, which the codec lacks.
 const NOT_REGISTERED: ResponseError = ResponseError::Unknown(136);
@@ -24,9 +25,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let Err(error) = check_can_unregister(context, node_id) else {
         return unregister(context, request, node_id);
     };
-    let response = UnregisterBrokerResponse::default()
-        .with_error_code(error.code())
-        .with_error_message(error.text());
+    let response = UnregisterBrokerResponse::default().with_error(&error);
     reply(&request, &response, true)
 }
 

@@ -10,6 +10,7 @@ use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_count;
 use super::{Context, reply};
 use crate::controller::decide::{refuse_features, update_features};
+use crate::error_fields::ErrorFields;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: UpdateFeaturesRequest = or_close!(request.decode());
@@ -29,10 +30,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
         if let Err(error) = result {
-            response = response
-                .with_error_code(error.code())
-                .with_error_message(error.text())
-                .with_results(Vec::new());
+            response = response.with_error(&error).with_results(Vec::new());
         }
         let failed = response.error_code != 0;
         reply(&request, &response, failed)

@@ -17,11 +17,12 @@ use weir_config::encryption::users as sealed_users;
 use weir_coordinator::service::{Broker, PeerRequest};
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_count;
 use super::{Context, reply};
 use crate::controller::decide::{ApiError, add_first_user, alter_users};
 use crate::controller::describe::describe_users;
+use crate::error_fields::fail_remaining;
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeUserScramCredentialsRequest = or_close!(request.decode());
@@ -72,9 +73,7 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        let failed = fail_remaining(&mut response.results, result, |it| {
-            (&mut it.error_code, &mut it.error_message)
-        });
+        let failed = fail_remaining(&mut response.results, result);
         reply(&request, &response, failed)
     })
 }

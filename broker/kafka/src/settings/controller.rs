@@ -3,7 +3,7 @@
 use node::metadata::decide::{InternalTopicSettings, Settings};
 use node::metadata::image::Image;
 use node::metadata::quorum::topic_default;
-use weir_config::{BrokerConfig, Origin, Value};
+use weir_config::{BrokerConfig, Origin};
 
 /// The replication factor if none is configured and there are this many brokers. It tolerates one broker failure.
 const AUTO_REPLICATION_FACTOR: usize = 3;
@@ -15,7 +15,7 @@ pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
         let inherits = config.is_controller_only() && config.settings().origin(name) == Origin::Default;
         i32::try_from(inherits.then(|| topic_default(image, name))??).ok()
     };
-    let int = |name: &str| inherited(name).unwrap_or_else(|| int_setting(config, name));
+    let int = |name: &str| inherited(name).unwrap_or_else(|| config.settings().int(name));
     let name = "default.replication.factor";
     let brokers = image.replica_hosts().filter(|broker| broker.has_registered());
     let default_replication_factor = match config.settings().origin(name) {
@@ -49,14 +49,6 @@ pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
             segment_bytes: int("share.coordinator.state.topic.segment.bytes"),
         },
         share_topic_min_isr: int("share.coordinator.state.topic.min.isr"),
-    }
-}
-
-/// Reads an INT setting that has a default.
-fn int_setting(config: &BrokerConfig, name: &str) -> i32 {
-    match config.settings().value(name) {
-        Value::Int(value) => i32::try_from(value).unwrap_or(i32::MAX),
-        value => unreachable!("{name} is a number with a default, not {value:?}: a test reads it"),
     }
 }
 

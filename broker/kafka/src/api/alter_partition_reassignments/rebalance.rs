@@ -2,7 +2,6 @@
 //! [`Query`], AlterPartitionReassignments a [`Command`], and both responses a [`Report`]. They are authorized and forwarded to the
 //! controller like any other request of these APIs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +10,6 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use node::metadata::rebalance::{Command, Query, Report, carry_out, decode, encode};
 use weir_network::connection::{Outcome, Request};
@@ -20,16 +18,16 @@ use weir_network::peers::Cluster;
 use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
 use crate::api::{Context, reply};
 use crate::controller::decide::ApiError;
+use crate::error_fields::ErrorFields;
 
 pub(in crate::api) fn handle_query(context: &Arc<Context>, request: Request, tagged: &[u8]) -> Outcome {
     let (context, query) = (context.clone(), decode::<Query>(tagged));
     Outcome::later(async move {
-        let (error_code, message, fields) = response_fields(build_report(context, query).await);
+        let report = build_report(context, query).await;
         let response = ListPartitionReassignmentsResponse::default()
-            .with_error_code(error_code)
-            .with_error_message(message)
-            .with_unknown_tagged_fields(fields);
-        reply(&request, &response, error_code != 0)
+            .with_error(report.as_ref().err())
+            .with_unknown_tagged_fields(report.iter().map(tagged_field).collect());
+        reply(&request, &response, report.is_err())
     })
 }
 
@@ -40,17 +38,16 @@ pub(super) fn handle_command(
 ) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
-        let (error_code, message, fields) = response_fields(run_command(&context, &request, &body).await);
+        let report = run_command(&context, &request, &body).await;
         let response = AlterPartitionReassignmentsResponse::default()
-            .with_error_code(error_code)
-            .with_error_message(message)
-            .with_unknown_tagged_fields(fields);
-        reply(&request, &response, error_code != 0)
+            .with_error(report.as_ref().err())
+            .with_unknown_tagged_fields(report.iter().map(tagged_field).collect());
+        reply(&request, &response, report.is_err())
     })
 }
 
 async fn build_report(context: Arc<Context>, query: Option<Query>) -> Result<Report, ApiError> {
-    let query = query.ok_or_else(|| invalid_request("The rebalance query is malformed."))?;
+    let query = query.ok_or_else(|| ApiError::invalid_request("The rebalance query is malformed."))?;
     let cluster = require_controller(&context)?.clone();
     let build = move || {
         let node = &context.node;
@@ -70,7 +67,7 @@ async fn run_command(
     let command = tagged.and_then(|bytes| decode::<Command>(bytes));
     let command = command
         .filter(|_| body.topics.is_empty())
-        .ok_or_else(|| invalid_request("The rebalance command is malformed, or names topics."))?;
+        .ok_or_else(|| ApiError::invalid_request("The rebalance command is malformed, or names topics."))?;
     let cluster = require_controller(context)?;
     let change = propose(context, request, |decide| carry_out(decide.image, &command));
     let timeout = timeout_of(body.timeout_ms).min(DEFAULT_TIMEOUT);
@@ -82,10 +79,10 @@ async fn run_command(
 
 fn require_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
     match &context.cluster {
-        None => Err(invalid_request(
+        None => Err(ApiError::invalid_request(
             "This broker is not part of a cluster, so there is nothing to rebalance.",
         )),
-        Some(_) if !has_level_2(&context.node.image()) => Err(invalid_request(NEEDS_LEVEL_2)),
+        Some(_) if !has_level_2(&context.node.image()) => Err(ApiError::invalid_request(NEEDS_LEVEL_2)),
         Some(_) if !context.node.is_controller() => {
             let message = "The cluster has no controller at the moment.";
             Err(ApiError::new(ResponseError::NotController, message))
@@ -94,14 +91,6 @@ fn require_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
     }
 }
 
-fn invalid_request(message: &'static str) -> ApiError {
-    ApiError::new(ResponseError::InvalidRequest, message)
-}
-
-/// A response's error code, message and tagged fields.
-fn response_fields(result: Result<Report, ApiError>) -> (i16, Option<StrBytes>, BTreeMap<i32, Bytes>) {
-    match result {
-        Ok(report) => (0, None, BTreeMap::from([(REBALANCE_TAG, encode(&report).into())])),
-        Err(error) => (error.code(), error.text(), BTreeMap::new()),
-    }
+fn tagged_field(report: &Report) -> (i32, Bytes) {
+    (REBALANCE_TAG, encode(report).into())
 }

@@ -11,8 +11,8 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_protocol_enabled;
 use crate::api::Context;
-use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each, read_shard};
-use crate::api::group_response::encode;
+use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each};
+use crate::api::group_response::{coordinator_of, encode};
 use crate::api::response_budget::encoded_len;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -20,9 +20,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let enabled = check_protocol_enabled(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
-        enabled
-            .and_then(|()| authorizer.check_group(id))
-            .and_then(|()| read_shard(context, id, |shard| shard.describe_consumer_group(id)))
+        enabled?;
+        coordinator_of(context, &request, id)?.read(|shard| shard.describe_consumer_group(id))
     };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         DescribedGroup::default()

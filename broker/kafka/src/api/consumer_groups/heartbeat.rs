@@ -98,13 +98,7 @@ async fn resolve_regexes(
 ) {
     let _permit = context.regex_permits.acquire().await;
     let shared = Arc::clone(&context);
-    let is_visible = move |topic: &str| {
-        shared
-            .authorizer_for(&connection, api)
-            .unaudited()
-            .check_topic(topic)
-            .is_ok()
-    };
+    let is_visible = move |topic: &str| shared.authorizer_for(&connection, api).allows_topic(topic);
     // The task fails only during shutdown.
     let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_visible)).await;
 }

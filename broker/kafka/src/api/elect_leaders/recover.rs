@@ -18,6 +18,7 @@ use super::encode_response;
 use crate::api::Context;
 use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose};
 use crate::controller::decide::{ApiError, Decision};
+use crate::error_fields::ErrorFields;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ElectLeadersRequest = or_close!(request.decode());
@@ -61,14 +62,10 @@ fn decide_recovery(
         let mut results = ReplicaElectionResult::default().with_topic(topic.topic.clone());
         for &partition in &topic.partitions {
             let group = GroupId { topic_id, partition };
-            let mut result = PartitionResult::default()
-                .with_partition_id(partition)
-                .with_error_message(None);
-            match node.recover(image, group, survivor).map_err(ApiError::from) {
-                Ok(record) => records.extend(seen.insert(group).then_some(record)),
-                Err(error) => (result.error_code, result.error_message) = (error.code(), error.text()),
-            }
-            results.partition_result.push(result);
+            let recovered = node.recover(image, group, survivor).map_err(ApiError::from);
+            let result = PartitionResult::default().with_error(recovered.as_ref().err());
+            results.partition_result.push(result.with_partition_id(partition));
+            records.extend(recovered.ok().filter(|_| seen.insert(group)));
         }
         response.replica_election_results.push(results);
     }

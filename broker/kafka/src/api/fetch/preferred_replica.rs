@@ -3,7 +3,7 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use super::Context;
+use super::{Context, replica_id};
 use node::{Node, Partition};
 
 /// The first version with the consumer's rack.
@@ -19,7 +19,7 @@ pub(super) struct ReplicaSelector {
 
 impl ReplicaSelector {
     pub(super) fn for_request(context: &Context, request: &FetchRequest, version: i16) -> Self {
-        if version < RACK_VERSION || !context.config.load().network.reads_in_rack {
+        if version < RACK_VERSION || replica_id(request, version) >= 0 || !context.config.load().network.reads_in_rack {
             return ReplicaSelector::default();
         }
         let rack = Some(request.rack_id.as_str()).filter(|rack| !rack.is_empty());

@@ -5,14 +5,15 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::{Decodable, Message};
 use weir_network::audit::{Act, Audit, Ending, Kind};
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
-use weir_wire::{Part, RequestHeader, Response};
+use weir_wire::{RequestHeader, Response};
 
 use crate::api::Context;
+use crate::api::forward::response_to_bytes;
 use crate::api::group_response::without_client_id;
 
 /// The result key of a response's top-level error.
@@ -180,14 +181,9 @@ impl Drop for Auditor {
     }
 }
 
-/// The response without its header: size, correlation id and, in flexible versions, empty tagged fields.
+/// The response without its size and header.
 fn body_of(response: &Response, header: &RequestHeader) -> Bytes {
-    let mut frame = BytesMut::from(&response.head[..]);
-    for part in &response.rest {
-        if let Part::Bytes(part) = part {
-            frame.extend_from_slice(part);
-        }
-    }
+    let frame = response_to_bytes(response);
     let head = 2 * size_of::<i32>() + usize::from(header.is_flexible());
-    frame.split_off(head.min(frame.len())).freeze()
+    frame.slice(head.min(frame.len())..)
 }

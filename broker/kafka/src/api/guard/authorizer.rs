@@ -88,6 +88,11 @@ impl Authorizer<'_> {
         }
     }
 
+    /// Whether [`Self::check_topic`] passes. A denial is not audited, because the topic is only omitted from a result.
+    pub(in crate::api) fn allows_topic(self, name: &str) -> bool {
+        self.unaudited().check_topic(name).is_ok()
+    }
+
     /// Checks each topic, and stops at the first denial.
     pub(in crate::api) fn check_topics<'n>(
         self,

@@ -11,8 +11,6 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use kafka_protocol::messages::create_acls_response::AclCreationResult;
-use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::list_partition_reassignments_response::{
@@ -25,6 +23,7 @@ use weir_wire::codec_gaps;
 
 use crate::api::response_budget::check_count;
 use crate::api::{Context, reply};
+use crate::error_fields::ErrorFields;
 
 /// The error response, or the outcome that closes the connection.
 type Denial = Result<Outcome, Outcome>;
@@ -33,34 +32,36 @@ pub(super) type DenyFn = fn(&Context, &Request) -> Denial;
 
 const CLUSTER_AUTHORIZATION_FAILED: i16 = ResponseError::ClusterAuthorizationFailed.code();
 
-/// Builds a response element with the error code and message.
-macro_rules! refused {
-    ($part:ty) => {
-        <$part>::default()
-            .with_error_code(CLUSTER_AUTHORIZATION_FAILED)
-            .with_error_message(Some(StrBytes::from_static_str("Cluster authorization failed.")))
-    };
+fn refused<T: ErrorFields>() -> T {
+    let mut part = T::default();
+    let (code, message) = part.error_fields();
+    (*code, *message) = (
+        CLUSTER_AUTHORIZATION_FAILED,
+        Some("Cluster authorization failed.".into()),
+    );
+    part
 }
 
 fn deny(request: &Request, response: impl Encodable) -> Denial {
     Ok(reply(request, &response, true))
 }
 
-pub(super) fn describe_acls(_: &Context, request: &Request) -> Denial {
-    deny(request, refused!(DescribeAclsResponse))
+/// For a response that needs only its top-level error.
+pub(super) fn top_level<R: ErrorFields + Encodable>(_: &Context, request: &Request) -> Denial {
+    deny(request, refused::<R>())
 }
 
 pub(super) fn create_acls(context: &Context, request: &Request) -> Denial {
     let count = request.decode::<CreateAclsRequest>()?.creations.len();
     check_count(&context.limits, count)?;
-    let response = CreateAclsResponse::default().with_results(vec![refused!(AclCreationResult); count]);
+    let response = CreateAclsResponse::default().with_results(vec![refused(); count]);
     deny(request, response)
 }
 
 pub(super) fn delete_acls(context: &Context, request: &Request) -> Denial {
     let count = request.decode::<DeleteAclsRequest>()?.filters.len();
     check_count(&context.limits, count)?;
-    let response = DeleteAclsResponse::default().with_filter_results(vec![refused!(DeleteAclsFilterResult); count]);
+    let response = DeleteAclsResponse::default().with_filter_results(vec![refused(); count]);
     deny(request, response)
 }
 
@@ -104,7 +105,7 @@ pub(super) fn elect_leaders(context: &Context, request: &Request) -> Denial {
         let partitions = topic
             .partitions
             .iter()
-            .map(|index| refused!(PartitionResult).with_partition_id(*index));
+            .map(|index| refused::<PartitionResult>().with_partition_id(*index));
         ReplicaElectionResult::default()
             .with_partition_result(partitions.collect())
             .with_topic(topic.topic)
@@ -126,12 +127,12 @@ pub(super) fn reassign(context: &Context, request: &Request) -> Denial {
     check_count(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        let partitions = indexes.map(|index| refused!(ReassignablePartitionResponse).with_partition_index(index));
+        let partitions = indexes.map(|index| refused::<ReassignablePartitionResponse>().with_partition_index(index));
         ReassignableTopicResponse::default()
             .with_partitions(partitions.collect())
             .with_name(topic.name)
     });
-    let response = refused!(AlterPartitionReassignmentsResponse).with_responses(results.collect());
+    let response = refused::<AlterPartitionReassignmentsResponse>().with_responses(results.collect());
     deny(request, response)
 }
 
@@ -146,12 +147,12 @@ pub(super) fn list_reassignments(context: &Context, request: &Request) -> Denial
             .with_partitions(topic.partition_indexes.iter().map(partition).collect())
             .with_name(topic.name)
     });
-    let response = refused!(ListPartitionReassignmentsResponse).with_topics(results.collect());
+    let response = refused::<ListPartitionReassignmentsResponse>().with_topics(results.collect());
     deny(request, response)
 }
 
 pub(super) fn describe_quotas(_: &Context, request: &Request) -> Denial {
-    let response = refused!(DescribeClientQuotasResponse)
+    let response = refused::<DescribeClientQuotasResponse>()
         .with_error_message(None)
         .with_entries(None);
     deny(request, response)
@@ -168,7 +169,7 @@ pub(super) fn alter_quotas(context: &Context, request: &Request) -> Denial {
                 .with_entity_type(it.entity_type)
                 .with_entity_name(it.entity_name)
         });
-        refused!(EntryData).with_entity(parts.collect())
+        refused::<EntryData>().with_entity(parts.collect())
     });
     let response = AlterClientQuotasResponse::default().with_entries(results.collect());
     deny(request, response)
@@ -178,8 +179,8 @@ pub(super) fn describe_users(context: &Context, request: &Request) -> Denial {
     let body: DescribeUserScramCredentialsRequest = request.decode()?;
     let count = body.users.map_or(0, |users| users.len());
     check_count(&context.limits, count)?;
-    let results = vec![refused!(DescribeUserScramCredentialsResult).with_error_message(None); count];
-    let response = refused!(DescribeUserScramCredentialsResponse)
+    let results = vec![refused::<DescribeUserScramCredentialsResult>().with_error_message(None); count];
+    let response = refused::<DescribeUserScramCredentialsResponse>()
         .with_error_message(None)
         .with_results(results);
     deny(request, response)
@@ -192,29 +193,9 @@ pub(super) fn alter_users(context: &Context, request: &Request) -> Denial {
     let users: BTreeSet<StrBytes> = deleted.chain(body.upsertions.into_iter().map(|it| it.name)).collect();
     let results = users
         .into_iter()
-        .map(|user| refused!(AlterUserScramCredentialsResult).with_user(user));
+        .map(|user| refused::<AlterUserScramCredentialsResult>().with_user(user));
     let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
     deny(request, response)
-}
-
-pub(super) fn describe_quorum(_: &Context, request: &Request) -> Denial {
-    deny(request, refused!(DescribeQuorumResponse))
-}
-
-pub(super) fn update_features(_: &Context, request: &Request) -> Denial {
-    deny(request, refused!(UpdateFeaturesResponse))
-}
-
-pub(super) fn unregister_broker(_: &Context, request: &Request) -> Denial {
-    deny(request, refused!(UnregisterBrokerResponse))
-}
-
-pub(super) fn add_raft_voter(_: &Context, request: &Request) -> Denial {
-    deny(request, refused!(AddRaftVoterResponse))
-}
-
-pub(super) fn remove_raft_voter(_: &Context, request: &Request) -> Denial {
-    deny(request, refused!(RemoveRaftVoterResponse))
 }
 
 pub(super) fn list_config_resources(_: &Context, request: &Request) -> Denial {

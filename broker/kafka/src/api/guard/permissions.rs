@@ -4,6 +4,10 @@ use std::sync::LazyLock;
 
 use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey as Api;
+use kafka_protocol::messages::{
+    AddRaftVoterResponse, DescribeAclsResponse, DescribeQuorumResponse, RemoveRaftVoterResponse,
+    UnregisterBrokerResponse, UpdateFeaturesResponse,
+};
 use security::acl::Operation::{self, *};
 use security::acl::ResourceType::{self, *};
 use weir_wire::versions::{KEY_SLOTS, UNREGISTER_CONTROLLER};
@@ -72,7 +76,7 @@ pub(super) const POLICIES: &[ApiPolicy] = &[
     api_policy(Api::EndTxn, &[(Write, TransactionalId)]),
     api_policy(Api::WriteTxnMarkers, CLUSTER_ACTION).or_cluster_permission(Alter).audited(audit_events::write_txn_markers),
     api_policy(Api::TxnOffsetCommit, &[(Write, TransactionalId), (Read, Group), (Read, Topic)]),
-    api_policy(Api::DescribeAcls, DESCRIBE_CLUSTER).deny_with(denied::describe_acls),
+    api_policy(Api::DescribeAcls, DESCRIBE_CLUSTER).deny_with(denied::top_level::<DescribeAclsResponse>),
     api_policy(Api::CreateAcls, ALTER_CLUSTER).deny_with(denied::create_acls).audited(audit_events::create_acls),
     api_policy(Api::DeleteAcls, ALTER_CLUSTER).deny_with(denied::delete_acls).audited(audit_events::delete_acls),
     api_policy(Api::DescribeConfigs, DESCRIBE_CONFIGS),
@@ -98,12 +102,12 @@ pub(super) const POLICIES: &[ApiPolicy] = &[
     api_policy(Api::AlterClientQuotas, &[(AlterConfigs, Cluster)]).deny_with(denied::alter_quotas).audited(audit_events::alter_quotas),
     api_policy(Api::DescribeUserScramCredentials, DESCRIBE_CLUSTER).deny_with(denied::describe_users),
     api_policy(Api::AlterUserScramCredentials, ALTER_CLUSTER).deny_with(denied::alter_users).audited(audit_events::alter_users),
-    api_policy(Api::DescribeQuorum, DESCRIBE_CLUSTER).deny_with(denied::describe_quorum),
-    api_policy(Api::UpdateFeatures, ALTER_CLUSTER).deny_with(denied::update_features).audited(audit_events::update_features),
+    api_policy(Api::DescribeQuorum, DESCRIBE_CLUSTER).deny_with(denied::top_level::<DescribeQuorumResponse>),
+    api_policy(Api::UpdateFeatures, ALTER_CLUSTER).deny_with(denied::top_level::<UpdateFeaturesResponse>).audited(audit_events::update_features),
     // Required only for the authorized operations in the response.
     api_policy(Api::DescribeCluster, DESCRIBE_CLUSTER),
     api_policy(Api::DescribeProducers, &[(Read, Topic)]),
-    api_policy(Api::UnregisterBroker, ALTER_CLUSTER).deny_with(denied::unregister_broker).audited(audit_events::unregister_broker),
+    api_policy(Api::UnregisterBroker, ALTER_CLUSTER).deny_with(denied::top_level::<UnregisterBrokerResponse>).audited(audit_events::unregister_broker),
     api_policy(Api::DescribeTransactions, &[(Describe, TransactionalId), (Describe, Topic)]),
     api_policy(Api::ListTransactions, &[(Describe, TransactionalId)]),
     api_policy(Api::ConsumerGroupHeartbeat, READ_GROUP_DESCRIBE_TOPIC),
@@ -116,8 +120,8 @@ pub(super) const POLICIES: &[ApiPolicy] = &[
     api_policy(Api::ShareGroupDescribe, DESCRIBE_GROUP_AND_TOPIC),
     api_policy(Api::ShareFetch, READ_GROUP_AND_TOPIC),
     api_policy(Api::ShareAcknowledge, READ_GROUP_AND_TOPIC),
-    api_policy(Api::AddRaftVoter, ALTER_CLUSTER).deny_with(denied::add_raft_voter).audited(audit_events::add_raft_voter),
-    api_policy(Api::RemoveRaftVoter, ALTER_CLUSTER).deny_with(denied::remove_raft_voter).audited(audit_events::remove_raft_voter),
+    api_policy(Api::AddRaftVoter, ALTER_CLUSTER).deny_with(denied::top_level::<AddRaftVoterResponse>).audited(audit_events::add_raft_voter),
+    api_policy(Api::RemoveRaftVoter, ALTER_CLUSTER).deny_with(denied::top_level::<RemoveRaftVoterResponse>).audited(audit_events::remove_raft_voter),
     api_policy(Api::InitializeShareGroupState, CLUSTER_ACTION),
     api_policy(Api::ReadShareGroupState, CLUSTER_ACTION),
     api_policy(Api::WriteShareGroupState, CLUSTER_ACTION),
@@ -130,7 +134,7 @@ pub(super) const POLICIES: &[ApiPolicy] = &[
     api_policy(Api::AlterShareGroupOffsets, READ_GROUP_AND_TOPIC).audited(audit_events::alter_share_offsets),
     api_policy(Api::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)]).audited(audit_events::delete_share_offsets),
     raw_key_policy(STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, READ_GROUP),
-    raw_key_policy(UNREGISTER_CONTROLLER, ALTER_CLUSTER).deny_with(denied::unregister_broker).audited(audit_events::unregister_controller),
+    raw_key_policy(UNREGISTER_CONTROLLER, ALTER_CLUSTER).deny_with(denied::top_level::<UnregisterBrokerResponse>).audited(audit_events::unregister_controller),
 ];
 
 pub(super) fn policy(key: i16) -> Option<&'static ApiPolicy> {
@@ -160,24 +164,18 @@ impl ApiPolicy {
             .find_map(|(operation, needs)| (*needs == resource).then_some(*operation))
     }
 
-    const fn or_cluster_permission(self, operation: Operation) -> Self {
-        ApiPolicy {
-            or_on_cluster: Some(operation),
-            ..self
-        }
+    const fn or_cluster_permission(mut self, operation: Operation) -> Self {
+        self.or_on_cluster = Some(operation);
+        self
     }
 
-    const fn deny_with(self, deny: DenyFn) -> Self {
-        ApiPolicy {
-            deny: Some(deny),
-            ..self
-        }
+    const fn deny_with(mut self, deny: DenyFn) -> Self {
+        self.deny = Some(deny);
+        self
     }
 
-    const fn audited(self, events: AuditEventExtractor) -> Self {
-        ApiPolicy {
-            events: Some(events),
-            ..self
-        }
+    const fn audited(mut self, events: AuditEventExtractor) -> Self {
+        self.events = Some(events);
+        self
     }
 }

@@ -23,7 +23,7 @@ use weir_wire::produce::ProduceRequest;
 use weir_wire::{RequestHeader, Response};
 
 use super::error::{ProduceError, rejection_response};
-use super::{Context, errors, require_local};
+use super::{Context, require_local};
 
 /// Makes the end offset check and the append atomic.
 static APPEND_LOCK: Mutex<()> = Mutex::new(());
@@ -89,10 +89,7 @@ fn append(
     }
     let appended = node
         .append_in_lead(partition, &batch, epoch)
-        .map_err(|error| ProduceError {
-            message: Some(error.to_string()),
-            ..ProduceError::from(errors::of_append(&error))
-        })?;
+        .map_err(ProduceError::of_append)?;
     Ok(Commit::new(partition.clone(), appended.end()))
 }
 

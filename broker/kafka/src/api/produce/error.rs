@@ -24,12 +24,31 @@ pub(super) struct ProduceError {
 /// The position that must be committed before this error is returned.
 pub(super) fn commit_dependency(error: &AppendError) -> Option<BatchEnd> {
     match error {
-        AppendError::Record {
-            rests_on: depends_on, ..
-        } => *depends_on,
-        AppendError::WrittenEarlier { rests_on: depends_on } => Some(*depends_on),
+        AppendError::Record { rests_on, .. } => *rests_on,
+        AppendError::WrittenEarlier { rests_on } => Some(*rests_on),
         _ => None,
     }
+}
+
+impl ProduceError {
+    pub(super) fn new(error: ResponseError, message: impl Into<String>) -> Self {
+        let message = Some(message.into());
+        Self {
+            message,
+            ..error.into()
+        }
+    }
+
+    pub(super) fn of_append(error: AppendError) -> Self {
+        Self::new(errors::of_append(&error), error.to_string())
+    }
+}
+
+/// The reason why one record of a batch is rejected.
+pub(super) fn record_error(index: i32, message: String) -> BatchIndexAndErrorMessage {
+    BatchIndexAndErrorMessage::default()
+        .with_batch_index(index)
+        .with_batch_index_error_message(Some(message.into()))
 }
 
 impl From<ResponseError> for ProduceError {
@@ -47,11 +66,8 @@ impl From<ResponseError> for ProduceError {
 
 impl From<BatchError> for ProduceError {
     fn from(error: BatchError) -> Self {
-        let records = error.rejections().iter().map(|rejection| {
-            BatchIndexAndErrorMessage::default()
-                .with_batch_index(rejection.index)
-                .with_batch_index_error_message(Some(StrBytes::from_string(rejection.message.clone())))
-        });
+        let rejections = error.rejections().iter();
+        let records = rejections.map(|it| record_error(it.index, it.message.clone()));
         ProduceError {
             error: errors::of_batch(&error),
             message: Some(error.to_string()),

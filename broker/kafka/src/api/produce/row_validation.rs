@@ -3,12 +3,12 @@
 use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::BatchIndexAndErrorMessage;
-use kafka_protocol::protocol::StrBytes;
 use model::{KeyPartitioner, Picker, SkipReason};
 use node::{Partition, RowCheck};
 use storage::record_batch::{ProducedBatch, Record, Records};
 use tables::{Layout, MAX_KEY_BYTES};
 
+use super::error::record_error;
 use super::{Context, ProduceError};
 
 /// The maximum number of invalid records that are reported and counted per batch.
@@ -49,8 +49,7 @@ pub(super) fn record_errors(error: &AppendError) -> Vec<BatchIndexAndErrorMessag
     let AppendError::Record { record, reason, .. } = error else {
         return Vec::new();
     };
-    let record_errors = BatchIndexAndErrorMessage::default().with_batch_index(*record);
-    vec![record_errors.with_batch_index_error_message(Some(StrBytes::from_string(reason.clone())))]
+    vec![record_error(*record, reason.clone())]
 }
 
 /// Rejects a batch for a table if a record is not a valid row, unless the batch is a duplicate. `layout` returns the
@@ -60,13 +59,12 @@ pub(super) fn check(
     partition: &Partition,
     batch: &ProducedBatch,
     now_ms: i64,
-    layout: impl Fn() -> Layout,
 ) -> Result<(), ProduceError> {
     let settings = partition.settings();
     if settings.row_check == RowCheck::None {
         return Ok(());
     }
-    let (json, layout) = (Picker::new([]), layout());
+    let (json, layout) = (Picker::new([]), Layout::of(&context.node.image(), &partition.topic));
     let partitioner = layout.key_partitioner();
     let problem = |record: &Record| {
         if settings.row_check == RowCheck::Json
@@ -103,8 +101,7 @@ pub(super) fn check(
     // Batch validation has already rejected undecodable records.
     for (index, record) in (0..).zip(Records::new(&batch.bytes, settings.rules.max_decompressed_bytes)?) {
         if let Some((cause, problem)) = problem(&record?) {
-            let entry = BatchIndexAndErrorMessage::default().with_batch_index(index);
-            records.push(entry.with_batch_index_error_message(Some(StrBytes::from_string(problem))));
+            records.push(record_error(index, problem));
             causes.push(cause);
             if records.len() == MAX_REPORTED_RECORDS {
                 break;
@@ -131,8 +128,7 @@ pub(super) fn check(
         first.batch_index_error_message.as_deref().unwrap_or_default()
     );
     Err(ProduceError {
-        message: Some(message),
         records,
-        ..ProduceError::from(ResponseError::InvalidRecord)
+        ..ProduceError::new(ResponseError::InvalidRecord, message)
     })
 }

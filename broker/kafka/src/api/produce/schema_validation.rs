@@ -3,12 +3,11 @@
 
 use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::produce_response::BatchIndexAndErrorMessage;
-use kafka_protocol::protocol::StrBytes;
 use node::Partition;
 use storage::record_batch::{ProducedBatch, Records};
 use weir_registry::{Demand, NotTaken};
 
+use super::error::record_error;
 use super::{Context, NotAppended, ProduceError, ValidationSite, validation_pool};
 
 /// Rejects a batch at its first invalid record, unless the batch is a duplicate. Slow checks are deferred to the pool.
@@ -21,10 +20,7 @@ pub(super) fn check(
     demand: Demand<'_>,
 ) -> Result<(), NotAppended> {
     // A retriable error, the same as for a table that is not ready.
-    let not_ready = |reason| ProduceError {
-        message: Some(reason),
-        ..ProduceError::from(ResponseError::NotLeaderOrFollower)
-    };
+    let not_ready = |reason| ProduceError::new(ResponseError::NotLeaderOrFollower, reason);
     let registry = context
         .registry
         .get()
@@ -72,10 +68,8 @@ pub(super) fn check(
              Use a schema serializer, or set kv.invalid=skip on the topic to accept such records"
         ),
     };
-    let entry = BatchIndexAndErrorMessage::default().with_batch_index(index);
     Err(NotAppended::Rejected(ProduceError {
-        records: vec![entry.with_batch_index_error_message(Some(StrBytes::from_string(message.clone())))],
-        message: Some(message),
-        ..ProduceError::from(ResponseError::InvalidRecord)
+        records: vec![record_error(index, message.clone())],
+        ..ProduceError::new(ResponseError::InvalidRecord, message)
     }))
 }

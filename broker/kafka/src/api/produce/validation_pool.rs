@@ -147,7 +147,7 @@ struct QueueTails {
 struct QueueTail {
     ticket: u64,
     /// Closed when the request has finished.
-    done: Option<oneshot::Receiver<()>>,
+    done: oneshot::Receiver<()>,
 }
 
 /// A request's reserved space in the queue.
@@ -293,15 +293,8 @@ impl ValidationPool {
         let mut tails = self.tails.of(connection).lock();
         tails.next += 1;
         let ticket = tails.next;
-        let tail = QueueTail {
-            ticket,
-            done: Some(done),
-        };
-        let previous = tails
-            .last
-            .insert(connection, tail)
-            .and_then(|mut tail| tail.done.take());
-        (previous, ticket)
+        let previous = tails.last.insert(connection, QueueTail { ticket, done });
+        (previous.map(|tail| tail.done), ticket)
     }
 
     fn dequeue(&self, connection: u64, ticket: u64, bytes: usize) {

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::StrBytes;
 use node::TopicKey;
 use node::metadata::features::SHARE_VERSION;
 use tokio::time::{Instant, timeout_at};
@@ -27,7 +26,6 @@ use weir_coordinator::share::{Key, Refused, Rules};
 use weir_metrics::Limit;
 use weir_network::connection::limits::SMALL_FRAME;
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
-use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::{ApiSpec, RequestHeader};
 
 use crate::api::group_response::without_client_id;
@@ -317,22 +315,16 @@ impl ShareCall {
     }
 
     fn respond(mut self, header: &RequestHeader) -> Outcome {
-        for (&(topic_id, index), respond) in &mut self.results {
-            let mut refusals = respond.not_fetched.iter().chain(&respond.not_acknowledged);
+        for (&(topic_id, index), result) in &mut self.results {
+            let mut refusals = result.not_fetched.iter().chain(&result.not_acknowledged);
             if refusals.any(|refused| leader_hints::is_leader_error(refused.error.code())) {
                 let hint = leader_hints::hint(&self.context, &self.connection, TopicKey::Id(topic_id), index);
-                respond.leader = Some(hint.map_or((-1, -1), |leader| (leader.node_id, leader.epoch)));
+                result.leader = Some(hint.map_or((-1, -1), |leader| (leader.node_id, leader.epoch)));
             }
         }
-        let leaders = self.results.values().filter_map(|respond| Some(respond.leader?.0));
+        let leaders = self.results.values().filter_map(|result| Some(result.leader?.0));
         let listener = &self.connection.listener;
-        let endpoints =
-            leader_hints::endpoints(&self.context, listener, leaders.collect(), |broker, at| NodeEndpoint {
-                node_id: broker.id,
-                host: StrBytes::from_string(at.host.clone()),
-                port: at.port.into(),
-                rack: broker.rack.clone().map(StrBytes::from_string),
-            });
+        let endpoints = leader_hints::endpoints(&self.context, listener, leaders.collect()).collect();
         let response = ShareResponse {
             refused: None,
             lock_ms: self.rules.lock_ms,

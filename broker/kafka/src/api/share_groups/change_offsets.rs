@@ -21,7 +21,7 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_response::{await_result, check_group_id, encode, without_client_id};
+use crate::api::group_response::{await_result, coordinator_of, encode, without_client_id};
 use crate::api::guard::denial_message;
 use crate::api::response_budget::check_count;
 
@@ -34,23 +34,17 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
     let count = body.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
     or_close!(check_count(&context.limits, count));
     let image = Arc::clone(&context.node.image());
-    let (coordinator, header) = (
-        find_coordinator(context, &request, &body.group_id),
-        without_client_id(&request.header),
-    );
-    let denied = context
-        .authorizer(&request)
-        .take_denied(&mut body.topics, |authorizer, topic| {
-            authorizer.check_topic(&topic.topic_name)
-        });
+    let coordinator = check_feature(context).and_then(|()| coordinator_of(context, &request, &body.group_id));
+    let header = without_client_id(&request.header);
+    let authorizer = context.authorizer(&request);
+    let denied = authorizer.take_denied(&mut body.topics, |it, topic| it.check_topic(&topic.topic_name));
     Outcome::later(async move {
-        let answer = await_pending_state_change(coordinator, &body.group_id)
-            .await
-            .and_then(|coordinator| {
-                coordinator.call_for(&body.group_id, |shard, token, now| {
-                    shard.alter_share_group_offsets(token, &body, now);
-                })
-            });
+        let coordinator = await_pending_state_change(coordinator, &body.group_id).await;
+        let answer = coordinator.and_then(|coordinator| {
+            coordinator.call_for(&body.group_id, |shard, token, now| {
+                shard.alter_share_group_offsets(token, &body, now);
+            })
+        });
         let mut response: AlterShareGroupOffsetsResponse = match await_result(answer).await {
             Ok(Response::AlterShareGroupOffsets(response)) => response,
             Ok(other) => unreachable!("an AlterShareGroupOffsets is not answered by {other:?}"),
@@ -81,21 +75,15 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
 pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: DeleteShareGroupOffsetsRequest = or_close!(request.decode());
     or_close!(check_count(&context.limits, body.topics.len()));
-    let (coordinator, header) = (
-        find_coordinator(context, &request, &body.group_id),
-        without_client_id(&request.header),
-    );
-    let denied = context
-        .authorizer(&request)
-        .take_denied(&mut body.topics, |authorizer, topic| {
-            authorizer.check_topic(&topic.topic_name)
-        });
+    let coordinator = check_feature(context).and_then(|()| coordinator_of(context, &request, &body.group_id));
+    let header = without_client_id(&request.header);
+    let authorizer = context.authorizer(&request);
+    let denied = authorizer.take_denied(&mut body.topics, |it, topic| it.check_topic(&topic.topic_name));
     Outcome::later(async move {
-        let answer = await_pending_state_change(coordinator, &body.group_id)
-            .await
-            .and_then(|coordinator| {
-                coordinator.call(|shard, token, now| shard.delete_share_group_offsets(token, &body, now))
-            });
+        let coordinator = await_pending_state_change(coordinator, &body.group_id).await;
+        let answer = coordinator.and_then(|coordinator| {
+            coordinator.call(|shard, token, now| shard.delete_share_group_offsets(token, &body, now))
+        });
         let mut response: DeleteShareGroupOffsetsResponse = match await_result(answer).await {
             Ok(Response::DeleteShareGroupOffsets(response)) => response,
             Ok(other) => unreachable!("a DeleteShareGroupOffsets is not answered by {other:?}"),
@@ -119,13 +107,6 @@ pub(in crate::api) async fn delete_group(
 ) -> Result<Response, ResponseError> {
     let coordinator = await_pending_state_change(Ok(coordinator), group_id).await?;
     await_result(coordinator.call(|shard, token, now| shard.delete_share_group(token, group_id, now))).await
-}
-
-fn find_coordinator(context: &Context, request: &Request, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
-    check_feature(context)?;
-    context.authorizer(request).check_group(group_id)?;
-    check_group_id(group_id)?;
-    context.coordinators.find(group_id)
 }
 
 async fn await_pending_state_change(

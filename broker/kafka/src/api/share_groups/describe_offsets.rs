@@ -101,7 +101,7 @@ fn list_partitions(
         for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&query.group_id))? {
             if let Some(known) = image
                 .topic_by_id(id)
-                .filter(|known| authorizer.unaudited().check_topic(&known.name).is_ok())
+                .filter(|known| authorizer.allows_topic(&known.name))
             {
                 *budget = budget.saturating_sub(indexes.len());
                 topics.push(topic(

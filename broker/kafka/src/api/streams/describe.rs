@@ -12,8 +12,8 @@ use weir_network::connection::{Outcome, Request};
 
 use super::{check_protocol_enabled, topics_of};
 use crate::api::Context;
-use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each, read_shard};
-use crate::api::group_response::encode;
+use crate::api::group_descriptions::{UNAUTHORIZED_TOPICS_MESSAGE, describe_each};
+use crate::api::group_response::{coordinator_of, encode};
 
 /// The approximate memory per encoded byte of a description, which has many short lists.
 const MEMORY_PER_WIRE_BYTE: usize = 6;
@@ -27,10 +27,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let enabled = check_protocol_enabled(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &Arc<str>| {
-        enabled.and_then(|()| authorizer.check_group(id))?;
-        read_shard(context, id, |shard| {
-            shard.describe_streams_group_v1(id, body.include_topology_description)
-        })
+        enabled?;
+        coordinator_of(context, &request, id)?
+            .read(|shard| shard.describe_streams_group_v1(id, body.include_topology_description))
     };
     let refused =
         |id: &Arc<str>, code, message: Option<&str>| DescribedGroupV1::from(DescribedGroup::refused(id, code, message));
@@ -56,21 +55,15 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let (throttle_time_ms, failed) = (0, groups.iter().any(|group| group.error_code != 0));
     if is_v0 {
         let groups = groups.into_iter().map(Into::into).collect();
-        return encode(
-            &request.header,
-            &StreamsGroupDescribeResponse {
-                throttle_time_ms,
-                groups,
-            },
-            failed,
-        );
-    }
-    encode(
-        &request.header,
-        &StreamsGroupDescribeResponseV1 {
+        let response = StreamsGroupDescribeResponse {
             throttle_time_ms,
             groups,
-        },
-        failed,
-    )
+        };
+        return encode(&request.header, &response, failed);
+    }
+    let response = StreamsGroupDescribeResponseV1 {
+        throttle_time_ms,
+        groups,
+    };
+    encode(&request.header, &response, failed)
 }

@@ -76,8 +76,7 @@ fn mutation_counts(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
             Record::RemoveTopic(it) => known(it.topic_id),
             _ => ("", 0),
         };
-        let topic = topic.to_owned();
-        topics.push((topic, partitions));
+        topics.push((topic.to_owned(), partitions));
     }
     topics
 }

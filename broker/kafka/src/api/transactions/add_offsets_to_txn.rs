@@ -17,15 +17,15 @@ const PRODUCER_FENCED_VERSION: i16 = 2;
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AddOffsetsToTxnRequest = or_close!(request.decode());
     let authorizer = context.authorizer(&request);
-    if let Err(error) = authorizer
-        .check_transactional_id(&body.transactional_id)
-        .and_then(|()| authorizer.check_group(&body.group_id))
-    {
-        return encode(
-            &request.header,
-            &AddOffsetsToTxnResponse::default().with_error_code(error.code()),
-            true,
-        );
+    let allowed = authorizer.check_transactional_id(&body.transactional_id);
+    let allowed = allowed.and_then(|()| authorizer.check_group(&body.group_id));
+    let (header, version) = (without_client_id(&request.header), request.header.api_version);
+    let respond = move |code| {
+        let response = AddOffsetsToTxnResponse::default().with_error_code(code);
+        encode(&header, &response, code != 0)
+    };
+    if let Err(error) = allowed {
+        return respond(error.code());
     }
     // If the offsets topic does not exist yet, the producer's next FindCoordinator creates it.
     let expected = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
@@ -38,16 +38,6 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         partitions: Partitions::from([(CONSUMER_OFFSETS_TOPIC.into(), index.unwrap_or_else(expected))]),
         bumps_epoch: false,
     };
-    let (header, added) = (
-        without_client_id(&request.header),
-        call_coordinator(&**context, &body.transactional_id, add),
-    );
-    Outcome::later(async move {
-        let code = code_of(&added.await, header.api_version >= PRODUCER_FENCED_VERSION);
-        encode(
-            &header,
-            &AddOffsetsToTxnResponse::default().with_error_code(code),
-            code != 0,
-        )
-    })
+    let added = call_coordinator(&**context, &body.transactional_id, add);
+    Outcome::later(async move { respond(code_of(&added.await, version >= PRODUCER_FENCED_VERSION)) })
 }

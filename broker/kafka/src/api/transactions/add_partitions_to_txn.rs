@@ -27,11 +27,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if version >= BROKERS_VERSION
         && let Err(error) = authorizer.check_cluster()
     {
-        return encode(
-            &header,
-            &AddPartitionsToTxnResponse::default().with_error_code(error.code()),
-            true,
-        );
+        let response = AddPartitionsToTxnResponse::default().with_error_code(error.code());
+        return encode(&header, &response, true);
     }
     let transactions = match version {
         BROKERS_VERSION.. => body.transactions,

@@ -24,9 +24,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             authorizer.check_transactional_id(&id).and_then(|()| find(context, &id))
         };
         let mut state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
-        state
-            .topics
-            .retain(|topic| authorizer.unaudited().check_topic(&topic.topic).is_ok());
+        state.topics.retain(|topic| authorizer.allows_topic(&topic.topic));
         budget.consume(encoded_len(&state, request.header.api_version));
         state.with_transactional_id(id)
     };

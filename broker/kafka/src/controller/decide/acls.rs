@@ -23,6 +23,7 @@ use uuid::Uuid;
 use weir_network::authorization::{record_of, rule_of};
 
 use super::{ApiError, Decision};
+use crate::error_fields::ErrorFields;
 
 /// The wildcard code in filters.
 const ANY: i8 = 1;
@@ -129,9 +130,7 @@ pub fn create_acls(
     }
     let result = |error: Option<ApiError>| match error {
         None => AclCreationResult::default(),
-        Some(error) => AclCreationResult::default()
-            .with_error_code(error.code())
-            .with_error_message(error.text()),
+        Some(error) => AclCreationResult::default().with_error(&error),
     };
     Decision {
         records,
@@ -141,11 +140,7 @@ pub fn create_acls(
 
 /// Decides a DeleteAcls request. Each filter's result lists all its matches, even if filters overlap.
 pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<DeleteAclsFilterResult>> {
-    let failed = |error: ApiError| {
-        DeleteAclsFilterResult::default()
-            .with_error_code(error.code())
-            .with_error_message(error.text())
-    };
+    let failed = |error: ApiError| DeleteAclsFilterResult::default().with_error(&error);
     let too_much = || {
         let message =
             format!("A request can delete at most {MAX_RECORDS_PER_OPERATION} ACLs. Use fewer or narrower filters.");

@@ -18,6 +18,7 @@ use security::quota::Kind;
 use weir_network::quotas::entity_of;
 
 use super::{ApiError, Decision, occurrences};
+use crate::error_fields::ErrorFields;
 
 /// The maximum number of entities with quotas.
 const MAX_ENTITIES: usize = 50_000;
@@ -128,7 +129,6 @@ fn entity_result(parts: &[EntityPart], error: Option<&ApiError>) -> Answered {
             .with_entity_name(it.entity_name.clone().map(StrBytes::from_string))
     };
     Answered::default()
-        .with_error_code(error.map_or(0, ApiError::code))
-        .with_error_message(error.and_then(ApiError::text))
+        .with_error(error)
         .with_entity(parts.iter().map(part).collect())
 }

@@ -21,6 +21,7 @@ use node::metadata::record::{MAX_STRING_LEN, Record};
 use node::metadata::topic_name::validate_topic_name;
 
 use super::{ApiError, Context, Decision, occurrences};
+use crate::error_fields::ErrorFields;
 
 const BROKER_RESOURCE_TYPE: i8 = ResourceType::Broker as i8;
 /// The code of the operation that needs no value.
@@ -130,8 +131,7 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
         LegacyResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
-            .with_error_code(error.as_ref().map_or(0, ApiError::code))
-            .with_error_message(error.as_ref().and_then(ApiError::text))
+            .with_error(&error)
     });
     Decision {
         records,
@@ -177,7 +177,7 @@ fn replace_resource(
     Ok(configure(&context.plain(), budget, kind, name, &overrides, properties)?)
 }
 
-fn parse_resource_type(code: i8) -> Result<ResourceType, ApiError> {
+pub(crate) fn parse_resource_type(code: i8) -> Result<ResourceType, ApiError> {
     ResourceType::from_code(code).ok_or_else(|| ApiError::invalid_request(format!("Unknown resource type {code}.")))
 }
 
@@ -194,10 +194,7 @@ fn check_configs(resource: &AlterConfigsResource) -> Result<(), ApiError> {
         }
         Operation::from_code(config.config_operation).map_err(|error| match resource.resource_type {
             // In Kafka the broker validates broker resources first, with a different error.
-            BROKER_RESOURCE_TYPE => ApiError {
-                error: ResponseError::InvalidRequest,
-                ..error
-            },
+            BROKER_RESOURCE_TYPE => ApiError::code_only(ResponseError::InvalidRequest),
             _ => error,
         })?;
         check_lengths(name, config.value.as_deref())?;
@@ -300,11 +297,7 @@ fn apply_list_operation(current: &str, operation: Operation, given: &str) -> Str
 
 /// Splits like Java's `String.split`: trailing empty elements are dropped, but "" yields one empty element.
 fn split_like_java(text: &str) -> impl Iterator<Item = &str> {
-    let kept = if text.is_empty() {
-        text
-    } else {
-        text.trim_end_matches(',')
-    };
+    let kept = text.trim_end_matches(',');
     let only_commas = kept.is_empty() && !text.is_empty();
     kept.split(',').filter(move |_| !only_commas)
 }
@@ -316,6 +309,5 @@ pub(crate) fn resource_response(
     AlterConfigsResourceResponse::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
-        .with_error_code(error.as_ref().map_or(0, ApiError::code))
-        .with_error_message(error.as_ref().and_then(ApiError::text))
+        .with_error(&error)
 }

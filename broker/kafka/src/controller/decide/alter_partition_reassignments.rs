@@ -17,9 +17,10 @@ use kafka_protocol::protocol::StrBytes;
 use storage::journal::GroupId;
 
 use super::{ApiError, Decision};
+use crate::error_fields::{ErrorFields, fail_remaining};
 use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move, needs_common_node};
 use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
-use node::metadata::image::Image;
+use node::metadata::image::{Image, ResourceType};
 use node::metadata::record::Record;
 
 /// The records per changed partition. All are based on the same image, so only a partition's last entry is kept.
@@ -57,17 +58,12 @@ pub fn reassign_partitions(
             let error = result.err();
             ReassignablePartitionResponse::default()
                 .with_partition_index(target.partition_index)
-                .with_error_code(error.as_ref().map_or(0, ApiError::code))
-                .with_error_message(error.as_ref().and_then(ApiError::text))
+                .with_error(&error)
         });
         let mut partitions: Vec<_> = partitions.collect();
         match check_table_colocation(image, &topic.name, &topic_moves) {
             Ok(()) => moves.extend(topic_moves),
-            Err(error) => {
-                for it in partitions.iter_mut().filter(|it| it.error_code == 0) {
-                    (it.error_code, it.error_message) = (error.code(), error.text());
-                }
-            }
+            failed => _ = fail_remaining(&mut partitions, failed),
         }
         let result = ReassignableTopicResponse::default()
             .with_name(topic.name.clone())
@@ -92,12 +88,9 @@ pub fn reassign_partitions(
 
 /// Rejects moves that leave no node with all partitions of a table, if the cluster requires one.
 fn check_table_colocation(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
-    let Some(topic) = image.topic(topic).filter(|_| {
-        needs_common_node(
-            image,
-            image.overrides(node::metadata::image::ResourceType::Topic, topic),
-        ) && !moves.is_empty()
-    }) else {
+    let overrides = image.overrides(ResourceType::Topic, topic);
+    let must_check = !moves.is_empty() && needs_common_node(image, overrides);
+    let Some(topic) = image.topic(topic).filter(|_| must_check) else {
         return Ok(());
     };
     let after = image.after(moves.values().flatten(), image.offset(), image.epoch());

@@ -17,6 +17,7 @@ use node::metadata::topic_name::is_internal_topic;
 use storage::journal::GroupId;
 
 use super::{ApiError, Context, Decision, occurrences};
+use crate::error_fields::ErrorFields;
 
 /// Decides a CreatePartitions request. A duplicated topic gets a single error.
 pub fn create_partitions(
@@ -130,6 +131,5 @@ fn add_partitions(
 pub(crate) fn partitions_result(name: &TopicName, error: Option<ApiError>) -> CreatePartitionsTopicResult {
     CreatePartitionsTopicResult::default()
         .with_name(name.clone())
-        .with_error_code(error.as_ref().map_or(0, ApiError::code))
-        .with_error_message(error.as_ref().and_then(ApiError::text))
+        .with_error(&error)
 }

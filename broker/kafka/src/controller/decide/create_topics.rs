@@ -19,6 +19,7 @@ use node::metadata::image::Overrides;
 use uuid::Uuid;
 
 use super::{ApiError, Context, Decision, occurrences};
+use crate::error_fields::ErrorFields;
 
 /// Decides a CreateTopics request. `new_topic_id` gives random ids.
 pub fn create_topics(
@@ -139,7 +140,6 @@ fn overrides_of(configs: &[CreatableTopicConfig]) -> Result<Overrides, ApiError>
 pub(crate) fn failed_topic(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name.clone())
-        .with_error_code(error.code())
-        .with_error_message(error.text())
+        .with_error(error)
         .with_configs(Some(Vec::new()))
 }

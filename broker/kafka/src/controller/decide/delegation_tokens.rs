@@ -112,10 +112,7 @@ pub fn change_token(
 /// Removes as many expired tokens as fit into one change.
 pub fn remove_expired_tokens(image: &Image, now_ms: i64) -> Decision<()> {
     let expired = image.delegation_tokens().iter().filter(|it| has_expired(it, now_ms));
-    Decision {
-        records: expired.take(MAX_RECORDS_PER_OPERATION).map(removal_record).collect(),
-        response: (),
-    }
+    expired.take(MAX_RECORDS_PER_OPERATION).map(removal_record).collect()
 }
 
 fn has_expired(token: &DelegationTokenRecord, now_ms: i64) -> bool {

@@ -15,6 +15,7 @@ use node::metadata::image::Topic;
 use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
 
 use super::{ApiError, Context, Decision, occurrences};
+use crate::error_fields::ErrorFields;
 
 /// How a request identifies a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,7 +117,7 @@ fn id_of(context: &Context<'_>, topic: &TopicRef) -> Option<Uuid> {
 
 /// Looks up the topic to delete.
 fn resolve<'a>(context: &Context<'a>, topic: &TopicRef, named_twice: &BTreeSet<Uuid>) -> Result<&'a Topic, ApiError> {
-    let resolve = match topic {
+    let existing = match topic {
         TopicRef::Name(name) => context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?,
         TopicRef::Id(id) => context.image.topic_by_id(*id).ok_or_else(|| {
             ApiError::new(
@@ -131,12 +132,12 @@ fn resolve<'a>(context: &Context<'a>, topic: &TopicRef, named_twice: &BTreeSet<U
             ));
         }
     };
-    if named_twice.contains(&resolve.id) {
+    if named_twice.contains(&existing.id) {
         return Err(ApiError::invalid_request(
             "The request names this topic both by its name and by its id.",
         ));
     }
-    Ok(resolve)
+    Ok(existing)
 }
 
 fn deletion_disabled(version: i16) -> ApiError {
@@ -159,8 +160,7 @@ fn error_result(topic: &TopicRef, error: &ApiError) -> DeletableTopicResult {
     DeletableTopicResult::default()
         .with_name(name)
         .with_topic_id(id)
-        .with_error_code(error.code())
-        .with_error_message(error.text())
+        .with_error(error)
 }
 
 /// The same error for every topic of the request.

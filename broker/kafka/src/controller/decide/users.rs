@@ -19,6 +19,7 @@ use security::sasl::{Credential, Hash, ITERATIONS};
 use weir_config::users::{MAX_INITIAL_USERS, UsersConfig};
 
 use super::{ApiError, Decision};
+use crate::error_fields::ErrorFields;
 
 /// The maximum size of a user name or salt.
 const MAX_FIELD_BYTES: usize = 1024;
@@ -165,6 +166,5 @@ fn uniform_response(
 fn user_result(user: &StrBytes, error: Option<&ApiError>) -> AlterUserScramCredentialsResult {
     AlterUserScramCredentialsResult::default()
         .with_user(user.clone())
-        .with_error_code(error.map_or(0, ApiError::code))
-        .with_error_message(error.and_then(ApiError::text))
+        .with_error(error)
 }

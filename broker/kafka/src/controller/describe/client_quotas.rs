@@ -12,6 +12,7 @@ use node::metadata::record::EntityPart;
 use security::quota::{CLIENT_ID, IP, USER};
 
 use crate::controller::decide::ApiError;
+use crate::error_fields::ErrorFields;
 
 const ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];
 
@@ -31,8 +32,7 @@ pub fn describe_client_quotas(
             .with_error_message(Some(StrBytes::default()))
             .with_entries(Some(found.map(to_quota_entry).collect())),
         Err(error) => DescribeClientQuotasResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(error.text())
+            .with_error(&error)
             .with_entries(None),
     }
 }

@@ -6,9 +6,9 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
+use security::acl::ResourceType;
 
-use super::authorized_operations::{ALL_CLUSTER_OPERATIONS, NOT_REQUESTED};
-use super::{View, to_str_bytes};
+use super::{View, all_operations, to_str_bytes};
 
 /// The endpoint types.
 pub(crate) const BROKER_ENDPOINT_TYPE: i8 = 1;
@@ -36,11 +36,7 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
             .with_rack(broker.rack.as_deref().map(to_str_bytes))
             .with_is_fenced(broker.fenced)
     });
-    let operations = if request.include_cluster_authorized_operations {
-        ALL_CLUSTER_OPERATIONS
-    } else {
-        NOT_REQUESTED
-    };
+    let operations = all_operations(ResourceType::Cluster, request.include_cluster_authorized_operations);
     DescribeClusterResponse::default()
         .with_endpoint_type(BROKER_ENDPOINT_TYPE)
         .with_cluster_id(to_str_bytes(view.image.cluster_id()))

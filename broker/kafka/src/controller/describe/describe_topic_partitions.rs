@@ -11,10 +11,10 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use super::authorized_operations::ALL_TOPIC_OPERATIONS;
-use super::{LeaderAndEpoch, NO_BROKER, View, broker_ids, topic_name};
+use super::{LeaderAndEpoch, NO_BROKER, View, all_operations, broker_ids, topic_name};
 use node::metadata::image::{Partition, Topic};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
+use security::acl::ResourceType;
 
 /// Builds the DescribeTopicPartitions response. `max_partitions` is `max.request.partition.size.limit`.
 pub fn describe_topic_partitions(
@@ -100,7 +100,7 @@ fn known_topic(
         .with_topic_id(topic.id)
         .with_is_internal(is_internal_topic(&topic.name))
         .with_partitions(partitions)
-        .with_topic_authorized_operations(ALL_TOPIC_OPERATIONS)
+        .with_topic_authorized_operations(all_operations(ResourceType::Topic, true))
 }
 
 fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
@@ -112,7 +112,7 @@ fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
         .with_error_code(error.code())
         .with_name(Some(topic_name(name)))
         .with_is_internal(is_internal_topic(name))
-        .with_topic_authorized_operations(ALL_TOPIC_OPERATIONS)
+        .with_topic_authorized_operations(all_operations(ResourceType::Topic, true))
 }
 
 fn describe_partition(

@@ -85,45 +85,39 @@ fn elect_leader(
         let leader = described.leaders.get(usize::try_from(index).ok()?)?;
         Some((described.topic, partition, leader.leader))
     });
-    let (error, message) = match found {
-        None => (
+    let failed = |error, message: String| (partition_result(index, error, Some(message)), None);
+    let Some((topic, partition, leader)) = found else {
+        return failed(
             ResponseError::UnknownTopicOrPartition,
-            "The partition does not exist.".to_owned(),
-        ),
-        Some((topic, partition, leader)) => {
-            let preferred = partition.replicas.first().copied().unwrap_or(NO_BROKER);
-            let is_in_sync =
-                || view.is_alive(preferred) && view.in_sync_replicas(topic, index, partition).contains(&preferred);
-            match election {
-                PREFERRED if leader != preferred && leader != NO_BROKER && is_in_sync() => {
-                    let election = Election {
-                        topic: topic_name(&topic.name),
-                        group: GroupId {
-                            topic_id: topic.id,
-                            partition: index,
-                        },
-                        preferred,
-                    };
-                    return (PartitionResult::default().with_partition_id(index), Some(election));
-                }
-                PREFERRED if leader != preferred => (
-                    ResponseError::PreferredLeaderNotAvailable,
-                    format!(
-                        "The preferred leader, broker {preferred}, is not in sync, or no leader can transfer leadership to it."
-                    ),
-                ),
-                UNCLEAN if leader == NO_BROKER => (
-                    ResponseError::EligibleLeadersNotAvailable,
-                    "No replica is eligible to lead the partition.".to_owned(),
-                ),
-                _ => (
-                    ResponseError::ElectionNotNeeded,
-                    format!("Leader election not needed: broker {leader} is already the leader."),
-                ),
-            }
-        }
+            "The partition does not exist.".into(),
+        );
     };
-    (partition_result(index, error, Some(message)), None)
+    let preferred = partition.replicas.first().copied().unwrap_or(NO_BROKER);
+    let is_in_sync = || view.is_alive(preferred) && view.in_sync_replicas(topic, index, partition).contains(&preferred);
+    match election {
+        PREFERRED if leader != preferred && leader != NO_BROKER && is_in_sync() => {
+            let election = Election {
+                topic: topic_name(&topic.name),
+                group: GroupId::new(topic.id, index),
+                preferred,
+            };
+            (PartitionResult::default().with_partition_id(index), Some(election))
+        }
+        PREFERRED if leader != preferred => failed(
+            ResponseError::PreferredLeaderNotAvailable,
+            format!(
+                "The preferred leader, broker {preferred}, is not in sync, or no leader can transfer leadership to it."
+            ),
+        ),
+        UNCLEAN if leader == NO_BROKER => failed(
+            ResponseError::EligibleLeadersNotAvailable,
+            "No replica is eligible to lead the partition.".to_owned(),
+        ),
+        _ => failed(
+            ResponseError::ElectionNotNeeded,
+            format!("Leader election not needed: broker {leader} is already the leader."),
+        ),
+    }
 }
 
 /// Fails the whole request, and repeats the error for each named partition.

@@ -16,10 +16,10 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use super::authorized_operations::{ALL_CLUSTER_OPERATIONS, ALL_TOPIC_OPERATIONS, NOT_REQUESTED};
-use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, broker_ids, to_str_bytes, topic_name};
+use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, all_operations, broker_ids, to_str_bytes, topic_name};
 use node::metadata::image::{Broker, Image, Partition, Topic};
 use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic, validate_topic_name};
+use security::acl::ResourceType;
 
 /// The topics that a request selects.
 enum RequestedTopics<'r> {
@@ -110,11 +110,7 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
     let is_listed =
         |(broker, _): &(&Broker, _)| runs(broker) || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
     let brokers: Vec<_> = view.brokers(true).filter(is_listed).collect();
-    let operations = if request.include_topic_authorized_operations {
-        ALL_TOPIC_OPERATIONS
-    } else {
-        NOT_REQUESTED
-    };
+    let operations = all_operations(ResourceType::Topic, request.include_topic_authorized_operations);
     // As in Kafka, unknown topic names get authorized operations too, but unknown ids do not.
     let topics = topics.into_iter().map(|topic| match topic.name {
         Some(_) => topic.with_topic_authorized_operations(operations),
@@ -127,11 +123,7 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
             .with_port(i32::from(endpoint.port))
             .with_rack(broker.rack.as_deref().map(to_str_bytes))
     });
-    let cluster_operations = if request.include_cluster_authorized_operations {
-        ALL_CLUSTER_OPERATIONS
-    } else {
-        NOT_REQUESTED
-    };
+    let cluster_operations = all_operations(ResourceType::Cluster, request.include_cluster_authorized_operations);
     MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(to_str_bytes(view.image.cluster_id())))

@@ -4,7 +4,6 @@
 //!
 //! Clients get each broker's registered address for the listener that they connected to.
 
-mod authorized_operations;
 mod client_quotas;
 mod config_resources;
 pub(crate) mod describe_cluster;
@@ -26,6 +25,7 @@ use uuid::Uuid;
 
 use node::metadata::image::{Broker, Image, Partition, Topic};
 use node::metadata::record::BrokerEndpoint;
+use security::acl::ResourceType;
 
 pub use client_quotas::describe_client_quotas;
 pub use config_resources::{BROKER_LOGGER, list_config_resources};
@@ -186,4 +186,13 @@ fn topic_name(name: &str) -> TopicName {
 
 fn to_str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
+}
+
+/// The bit mask of all operations on a resource type, or Kafka's marker for "not requested". With an authorizer, the
+/// handlers replace it with the allowed operations.
+fn all_operations(resource: ResourceType, is_requested: bool) -> i32 {
+    match is_requested {
+        true => resource.operations().iter().fold(0, |bits, it| bits | 1 << it.code()),
+        false => i32::MIN,
+    }
 }

@@ -1,7 +1,5 @@
 //! DescribeUserScramCredentials: mechanisms and iterations, never a salt or a key.
 
-use std::collections::BTreeMap;
-
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
@@ -11,6 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use node::metadata::image::Image;
 
 use super::to_str_bytes;
+use crate::controller::decide::occurrences;
 
 const NO_CREDENTIALS_MESSAGE: &str = "The user does not exist: it has no SCRAM credentials.";
 const DUPLICATE_USER_MESSAGE: &str = "The request names the same user twice.";
@@ -21,10 +20,7 @@ pub fn describe_users(
     request: &DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let credentials = image.credentials();
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for user in request.users.iter().flatten() {
-        *counts.entry(&user.name).or_default() += 1;
-    }
+    let mut counts = occurrences(request.users.iter().flatten().map(|user| user.name.as_str()));
     if counts.is_empty() {
         counts.extend(credentials.users().map(|user| (user, 1)));
     }

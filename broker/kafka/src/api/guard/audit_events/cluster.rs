@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Decodable, Message, StrBytes};
 use node::metadata::image::ResourceType;
 use security::acl::CLUSTER;
 use weir_network::connection::Request;
@@ -15,6 +15,7 @@ use super::{
 use crate::api::Context;
 use crate::controller::decide::acls::{created_rule, filter_of, removed_rule};
 use crate::controller::describe::BROKER_LOGGER;
+use crate::error_fields::ErrorFields;
 
 fn cluster_resource() -> Arc<str> {
     format!("Cluster:{CLUSTER}").into()
@@ -205,41 +206,35 @@ pub(in crate::api::guard) fn update_features(_: &Context, request: &Request) -> 
         .feature_updates
         .iter()
         .map(|it| format!("{}={}", it.feature.as_str(), it.max_version_level));
-    Some(AuditEvents::new(
-        [request_event(cluster_resource(), format_detail_list("set", levels))],
-        |response: UpdateFeaturesResponse| vec![request_result(response.error_code)],
-    ))
+    single_event::<UpdateFeaturesResponse>(cluster_resource(), format_detail_list("set", levels))
 }
 
 /// UnregisterController has the same wire format as UnregisterBroker.
 pub(in crate::api::guard) fn unregister_controller(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
-    Some(AuditEvents::new(
-        [request_event(format!("Controller:{id}"), None)],
-        |response: UnregisterBrokerResponse| vec![request_result(response.error_code)],
-    ))
+    single_event::<UnregisterBrokerResponse>(format!("Controller:{id}"), None)
 }
 
 pub(in crate::api::guard) fn add_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<AddRaftVoterRequest>().ok()?.voter_id;
-    Some(AuditEvents::new(
-        [request_event(format!("Broker:{id}"), None)],
-        |response: AddRaftVoterResponse| vec![request_result(response.error_code)],
-    ))
+    single_event::<AddRaftVoterResponse>(format!("Broker:{id}"), None)
 }
 
 pub(in crate::api::guard) fn remove_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<RemoveRaftVoterRequest>().ok()?.voter_id;
-    Some(AuditEvents::new(
-        [request_event(format!("Broker:{id}"), None)],
-        |response: RemoveRaftVoterResponse| vec![request_result(response.error_code)],
-    ))
+    single_event::<RemoveRaftVoterResponse>(format!("Broker:{id}"), None)
 }
 
 pub(in crate::api::guard) fn unregister_broker(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
-    Some(AuditEvents::new(
-        [request_event(format!("Broker:{id}"), None)],
-        |response: UnregisterBrokerResponse| vec![request_result(response.error_code)],
-    ))
+    single_event::<UnregisterBrokerResponse>(format!("Broker:{id}"), None)
+}
+
+/// The only event of a request whose result is the top-level error of its response `R`.
+fn single_event<R>(resource: impl Into<Arc<str>>, detail: Option<String>) -> Option<AuditEvents>
+where
+    R: ErrorFields + Decodable + Message + 'static,
+{
+    let result = |mut response: R| vec![request_result(*response.error_fields().0)];
+    Some(AuditEvents::new([request_event(resource, detail)], result))
 }
