@@ -12,7 +12,7 @@ use axum::response::Response;
 /// Domain suffixes that an outsider cannot register: they resolve only within a machine, cluster or private network.
 const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".svc", ".cluster.local", ".internal"];
 /// How long a browser may cache a CORS preflight, in seconds.
-const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
+const PREFLIGHT_MAX_AGE: &str = "600";
 
 /// The allowed host names and origins.
 #[derive(Debug, Clone, Default)]
@@ -79,22 +79,17 @@ fn without_port(host: &str) -> &str {
 pub fn preflight(origin: Option<&HeaderValue>) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;
-    let headers = response.headers_mut();
-    headers.insert(
-        header::ALLOW,
-        HeaderValue::from_static("GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
-    );
-    headers.insert(
-        header::ACCESS_CONTROL_ALLOW_METHODS,
-        HeaderValue::from_static("GET, HEAD, PUT, PATCH, DELETE"),
-    );
-    headers.insert(
-        header::ACCESS_CONTROL_ALLOW_HEADERS,
-        HeaderValue::from_static(
+    for (name, value) in [
+        (header::ALLOW, "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, PATCH, DELETE"),
+        (
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
             "authorization, content-type, if-match, if-none-match, idempotency-key, weir-sequence, weir-age-ms",
         ),
-    );
-    headers.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE);
+        (header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE),
+    ] {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
     allow(&mut response, origin.cloned());
     response
 }

@@ -175,9 +175,8 @@ impl Pool {
             return;
         }
         while let Some(index) = state.next_waiter(BYTES_GRANT_INDEX, |waiter| {
-            let bytes = waiter.bytes?;
-            (!self.has_address_limit() || state.bytes_held_by(waiter.address) + bytes <= self.address_limit)
-                .then_some(())
+            let fits = |bytes| state.bytes_held_by(waiter.address) + bytes <= self.address_limit;
+            waiter.bytes.is_some_and(|it| !self.has_address_limit() || fits(it))
         }) {
             let waiter = &mut state.waiters[index];
             let (address, bytes) = (waiter.address, waiter.bytes.unwrap_or(0));
@@ -196,7 +195,7 @@ impl Pool {
         }
         let next = state.next_waiter(OVERDRAFT_GRANT_INDEX, |waiter| {
             let eligible = waiter.holds_memory || waiter.bytes.is_none();
-            (eligible && state.bytes_held_by(waiter.address) <= self.address_limit).then_some(())
+            eligible && state.bytes_held_by(waiter.address) <= self.address_limit
         });
         if let Some(index) = next {
             let waiter = &mut state.waiters[index];
@@ -244,7 +243,7 @@ impl State {
     }
 
     /// Returns the queue index of the next eligible waiter.
-    fn next_waiter(&self, kind: usize, eligible: impl Fn(&Waiter) -> Option<()>) -> Option<usize> {
+    fn next_waiter(&self, kind: usize, eligible: impl Fn(&Waiter) -> bool) -> Option<usize> {
         let mut waiters = self.waiters.iter().enumerate();
         let (mut best, mut oldest) = (None, u64::MAX);
         // The queue is in arrival order, so the oldest waiter wins a tie.
@@ -252,7 +251,7 @@ impl State {
             && let Some((index, waiter)) = waiters.next()
         {
             let last = self.last_grant.get(&waiter.address).map_or(0, |grants| grants[kind]);
-            if waiter.granted.is_none() && last < oldest && eligible(waiter).is_some() {
+            if waiter.granted.is_none() && last < oldest && eligible(waiter) {
                 (best, oldest) = (Some(index), last);
             }
         }

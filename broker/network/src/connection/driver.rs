@@ -24,7 +24,7 @@ use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use tokio::time::Sleep;
 use weir_metrics::{Limit, Metrics};
-use weir_wire::{Part, Response};
+use weir_wire::Part;
 
 use super::budget::{Budget, MemoryCharge, PendingGrant};
 use super::fault_in::FaultIn;
@@ -336,6 +336,10 @@ impl<S: Service> Connection<S> {
             self.stream.try_close_notify();
         }
         let (network, limits) = (&self.shared.metrics.network, &self.shared.metrics.limits);
+        let timed_out = |limit| {
+            network.closed_idle.increment(1);
+            limits.reached(limit);
+        };
         match &ended {
             Ended::Refused(reason) => {
                 network.closed_malformed.increment(1);
@@ -343,18 +347,9 @@ impl<S: Service> Connection<S> {
                     limits.reached(Limit::RequestFields);
                 }
             }
-            Ended::Idle => {
-                network.closed_idle.increment(1);
-                limits.reached(Limit::ConnectionsMaxIdleMs);
-            }
-            Ended::Unread => {
-                network.closed_idle.increment(1);
-                limits.reached(Limit::MaxResponseBytes);
-            }
-            Ended::FrameTimeout => {
-                network.closed_idle.increment(1);
-                limits.reached(Limit::FrameTimeoutMs);
-            }
+            Ended::Idle => timed_out(Limit::ConnectionsMaxIdleMs),
+            Ended::Unread => timed_out(Limit::MaxResponseBytes),
+            Ended::FrameTimeout => timed_out(Limit::FrameTimeoutMs),
             _ => {}
         }
         ended
@@ -512,13 +507,7 @@ fn defer_if_large(outcome: Outcome, responses: &ResponseShare) -> Outcome {
 }
 
 fn ready_response_bytes(outcome: &Outcome) -> u64 {
-    match outcome {
-        Outcome::Ready(response) => memory_size(response),
-        _ => 0,
-    }
-}
-
-fn memory_size(response: &Response) -> u64 {
-    let bytes = |part: &Part| if matches!(part, Part::Bytes(_)) { part.len() } else { 0 };
-    response.head.len() as u64 + response.rest.iter().map(bytes).sum::<u64>()
+    let Outcome::Ready(response) = outcome else { return 0 };
+    let in_memory = response.rest.iter().filter(|part| matches!(part, Part::Bytes(_)));
+    response.head.len() as u64 + in_memory.map(Part::len).sum::<u64>()
 }

@@ -62,11 +62,10 @@ pub(super) struct Output {
 impl Output {
     pub(super) fn push(&mut self, response: Response) {
         for part in response.into_parts().filter(|part| !part.is_empty()) {
-            let part = self.copy_if_small(&part).map_or(part, Part::Bytes);
-            if let Part::Bytes(bytes) = &part {
-                self.memory += bytes.len() as u64;
+            match self.copy_if_small(&part).map_or(part, Part::Bytes) {
+                Part::Bytes(bytes) => self.push_bytes(bytes),
+                file => self.parts.push_back(file),
             }
-            self.parts.push_back(part);
         }
     }
 

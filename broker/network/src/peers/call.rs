@@ -194,6 +194,11 @@ pub(super) fn write(stream: &mut PeerSocket, message: &impl Serialize, body: &[u
     stream.write_all(&bytes)
 }
 
+/// Responds with a retriable error.
+pub(super) fn retry_later(stream: &mut PeerSocket, reason: &str) -> io::Result<()> {
+    write(stream, &PeerResponse::Later(reason.to_owned()), &[])
+}
+
 pub(super) fn read<T: for<'de> Deserialize<'de>>(stream: &mut PeerSocket) -> io::Result<(T, Bytes)> {
     let json = read_part(stream)?;
     Ok((serde_json::from_slice(&json)?, read_part(stream)?))

@@ -7,6 +7,7 @@
 pub(super) mod tests;
 
 use std::io;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -151,14 +152,7 @@ impl PeerAuth {
         let session = ClientConnection::new_with_alpn(config, name, protocols).map_err(io::Error::other)?;
         match wire.start_tls(session.into()) {
             Ok(()) => Ok(wire),
-            Err(error)
-                if !matches!(
-                    error.kind(),
-                    io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
-                ) =>
-            {
-                Err(error)
-            }
+            Err(error) if !matches!(error.kind(), UnexpectedEof | ConnectionReset) => Err(error),
             Err(_) if self.allows_plaintext => new_wire(),
             Err(error) => {
                 let message = "the peer closed the connection during the TLS handshake; until all nodes use TLS, set \

@@ -233,18 +233,10 @@ pub(super) fn serve_file_requests(cluster: &Cluster, stream: &mut PeerSocket, gr
         TransferClass::Metadata => &cluster.transfers.sending_metadata,
     };
     let Ok(_permit) = permits.try_acquire() else {
-        return call::write(
-            stream,
-            &PeerResponse::Later("the leader is sending other files".to_owned()),
-            &[],
-        );
+        return call::retry_later(stream, "the leader is sending other files");
     };
     let Some(mut offer) = cluster.node().and_then(|node| node.offer(group)) else {
-        return call::write(
-            stream,
-            &PeerResponse::Later("the leader has no files to offer yet".to_owned()),
-            &[],
-        );
+        return call::retry_later(stream, "the leader has no files to offer yet");
     };
     set_stall_timeout(stream)?;
     call::write(

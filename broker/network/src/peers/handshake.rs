@@ -35,11 +35,11 @@ const MAC_LEN: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// A long-lived, one-way stream of frames from the dialler.
-    Stream,
+    Stream = 1,
     /// One request and its response.
-    Call,
+    Call = 2,
     /// Forwarded client requests, in the client's protocol.
-    Client,
+    Client = 3,
 }
 
 /// The identity that a node presents in its greeting.
@@ -61,11 +61,7 @@ impl Identity {
         let mut greeting = Vec::with_capacity(HEADER_LEN + self.cluster_id.len());
         greeting.extend_from_slice(MAGIC);
         greeting.push(VERSION);
-        greeting.push(match purpose {
-            Purpose::Stream => 1,
-            Purpose::Call => 2,
-            Purpose::Client => 3,
-        });
+        greeting.push(purpose as u8);
         greeting.extend_from_slice(FEATURE_LEVEL_PREFIX);
         greeting.extend_from_slice(&self.level.to_be_bytes());
         greeting.extend_from_slice(&rand::random::<[u8; 24]>());

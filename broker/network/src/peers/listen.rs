@@ -47,15 +47,17 @@ struct IncomingStream {
     is_current: Mutex<bool>,
 }
 
+impl IncomingStream {
+    fn is_alive(&self) -> bool {
+        self.last_seen.lock().is_some_and(|at| at.elapsed() < LIVENESS_TIMEOUT)
+    }
+}
+
 impl Streams {
     /// The highest `weir.version` that a node supports, or `None` if it is not alive.
     pub(super) fn feature_level_of(&self, node_id: i32) -> Option<i16> {
         let known = self.0.lock().get(&node_id).cloned()?;
-        let is_alive = known
-            .last_seen
-            .lock()
-            .is_some_and(|last_seen| last_seen.elapsed() < LIVENESS_TIMEOUT);
-        is_alive.then_some(known.level)
+        known.is_alive().then_some(known.level)
     }
 
     pub(super) fn is_alive(&self, node_id: i32) -> bool {
@@ -68,11 +70,7 @@ impl Streams {
         let known = streams
             .get(&peer.node_id)
             .filter(|known| known.incarnation != peer.incarnation)?;
-        let is_alive = known
-            .last_seen
-            .lock()
-            .is_some_and(|last_seen| last_seen.elapsed() < LIVENESS_TIMEOUT);
-        is_alive.then(|| {
+        known.is_alive().then(|| {
             format!(
                 "two processes claim to be node {}: stop the one that runs on a copy of the other's data directory",
                 peer.node_id
@@ -121,40 +119,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
     drop(slot);
     let (peer, purpose) = accepted.inspect_err(log_refusal)?;
     if purpose == Purpose::Call {
-        let (request, body) = match call::read(&mut stream)? {
-            (PeerRequest::OfLevel2(request), body) => (*request, body),
-            other => other,
-        };
-        let allows_non_members = matches!(request, PeerRequest::State | PeerRequest::Join { .. });
-        // This node cannot check membership yet. Return a retriable error, so that the peer tries another node.
-        if !allows_non_members && cluster.cluster_id().is_empty() {
-            return call::write(
-                &mut stream,
-                &PeerResponse::Later("the node has not joined a cluster yet".to_owned()),
-                &[],
-            );
-        }
-        if !allows_non_members && let Some(reason) = cluster.rejection_reason(&peer) {
-            return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
-        }
-        if matches!(request, PeerRequest::Join { .. })
-            && let Some(reason) = cluster.version_error(&peer)
-        {
-            return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
-        }
-        if let PeerRequest::Files { topic_id, partition } = request {
-            return file_transfer::serve_file_requests(cluster, &mut stream, GroupId { topic_id, partition });
-        }
-        if let PeerRequest::Relay { node_id } = request {
-            return cluster.relay(stream, node_id);
-        }
-        if matches!(request, PeerRequest::Register { .. })
-            && let Some(reason) = cluster.streams().duplicate_id_error(&peer)
-        {
-            return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
-        }
-        let (response, body) = cluster.handle_request(request, body);
-        return call::write(&mut stream, &response, &body);
+        return serve_call(cluster, stream, &peer);
     }
     if let Some(reason) = cluster.rejection_reason(&peer) {
         return Err(io::Error::other(reason));
@@ -216,6 +181,39 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         node.doubt_peer(peer.node_id);
     }
     ended
+}
+
+/// Serves the single request of an RPC connection.
+fn serve_call(cluster: &Cluster, mut stream: PeerSocket, peer: &Identity) -> io::Result<()> {
+    let (request, body) = match call::read(&mut stream)? {
+        (PeerRequest::OfLevel2(request), body) => (*request, body),
+        other => other,
+    };
+    let rejection = match request {
+        PeerRequest::State => None,
+        PeerRequest::Join { .. } => cluster.version_error(peer),
+        // The other requests are for members. This node cannot check that yet, so the peer must try another node.
+        _ if cluster.cluster_id().is_empty() => {
+            return call::retry_later(&mut stream, "the node has not joined a cluster yet");
+        }
+        PeerRequest::Register { .. } => cluster
+            .rejection_reason(peer)
+            .or_else(|| cluster.streams().duplicate_id_error(peer)),
+        _ => cluster.rejection_reason(peer),
+    };
+    if let Some(reason) = rejection {
+        return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
+    }
+    match request {
+        PeerRequest::Files { topic_id, partition } => {
+            file_transfer::serve_file_requests(cluster, &mut stream, GroupId { topic_id, partition })
+        }
+        PeerRequest::Relay { node_id } => cluster.relay(stream, node_id),
+        request => {
+            let (response, body) = cluster.handle_request(request, body);
+            call::write(&mut stream, &response, &body)
+        }
+    }
 }
 
 fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &IncomingStream) -> io::Result<()> {

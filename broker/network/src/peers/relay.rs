@@ -81,7 +81,7 @@ impl Cluster {
         let ended = match self.connect_to_target(target, count) {
             Ok(onward) => call::write(&mut source, &PeerResponse::Done { applied: 0 }, &[])
                 .and_then(|()| copy_both_ways(&source.into_parts().0, &onward)),
-            Err(error) => call::write(&mut source, &PeerResponse::Later(error.to_string()), &[]),
+            Err(error) => call::retry_later(&mut source, &error.to_string()),
         };
         self.relayed.0.fetch_sub(1, Ordering::Relaxed);
         ended

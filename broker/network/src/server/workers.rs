@@ -162,9 +162,7 @@ impl Workers {
         order.shuffle(&mut StdRng::seed_from_u64(round as u64));
         order[index]
     }
-}
 
-impl Workers {
     /// Stops the threads and drops their tasks. Blocking calls that exceed [`SHUTDOWN_TIMEOUT`] keep running.
     pub fn end(&self) {
         self.stop.send_replace(true);

@@ -60,10 +60,7 @@ impl<S: Service> Connection<S> {
                 Some(frame) => Some(frame),
                 None => match self.frames.next_frame() {
                     Ok(frame) => frame,
-                    Err(error) => {
-                        self.reject_frame(&error)?;
-                        return Ok(true);
-                    }
+                    Err(error) => return self.reject_frame(&error).map(|()| true),
                 },
             };
             match complete {
@@ -222,10 +219,7 @@ impl<S: Service> Connection<S> {
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         let declared = match self.frames.declared() {
             Ok(declared) => declared,
-            Err(error) => {
-                self.reject_frame(&error)?;
-                return Ok(true);
-            }
+            Err(error) => return self.reject_frame(&error).map(|()| true),
         };
         let low = self.shared.budget.arriving.is_low();
         let mut limit = if low { FREE_BYTES } else { SMALL_FRAME };

@@ -6,8 +6,7 @@ use node::peers::LeaderReport;
 use storage::journal::GroupId;
 
 use super::Cluster;
-use crate::peers::call::{LedPartition, PeerRequest, PeerResponse, call_peer};
-use crate::peers::handshake::Purpose;
+use crate::peers::call::{LedPartition, PeerRequest, PeerResponse};
 
 /// Also the timeout of each gossip request.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,9 +32,8 @@ impl Cluster {
         if self.is_stopping() {
             return None;
         }
-        let request = PeerRequest::LedBy { node_id };
-        match call_peer(self.dial(via, Purpose::Call), (&request, &[]), GOSSIP_INTERVAL) {
-            Ok((PeerResponse::Leads(leads), _)) => Some(leads.into_iter().map(LeaderReport::from).collect()),
+        match self.call(via, &PeerRequest::LedBy { node_id }, GOSSIP_INTERVAL)? {
+            (PeerResponse::Leads(leads), _) => Some(leads.into_iter().map(LeaderReport::from).collect()),
             _ => None,
         }
     }

@@ -15,8 +15,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::{Cluster, spawn};
-use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
-use crate::peers::handshake::Purpose;
+use crate::peers::call::{PeerRequest, PeerResponse};
 
 /// How long shutdown waits for new leaders, and for peers to close their streams.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -95,12 +94,8 @@ impl Cluster {
         for peer in node.peers().connected() {
             let (cluster, pending) = (self.clone(), pending.clone());
             _ = spawn("weir-leave", move || {
-                let (node_id, incarnation) = (cluster.node_id, cluster.incarnation);
-                let request = PeerRequest::Stopping {
-                    node_id,
-                    life: incarnation,
-                };
-                _ = call_peer(cluster.dial(peer, Purpose::Call), (&request, &[]), ANNOUNCE_TIMEOUT);
+                let (node_id, life) = (cluster.node_id, cluster.incarnation);
+                _ = cluster.call(peer, &PeerRequest::Stopping { node_id, life }, ANNOUNCE_TIMEOUT);
                 drop(pending);
             });
         }

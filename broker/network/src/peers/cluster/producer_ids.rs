@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Cluster;
-use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
-use crate::peers::handshake::Purpose;
+use crate::peers::call::{PeerRequest, PeerResponse};
 
 /// Timeout for borrowing ids from another broker.
 const BORROW_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,14 +22,7 @@ impl Cluster {
     /// Asks each connected node for some of its reserved ids, until one has any.
     pub async fn borrow_producer_ids(self: &Arc<Self>) -> Option<Range<i64>> {
         let (cluster, peers) = (self.clone(), self.node()?.peers().connected());
-        let borrow = move |peer| {
-            let request = (&PeerRequest::ShareProducerIds, &[][..]);
-            ids_from_response(
-                call_peer(cluster.dial(peer, Purpose::Call), request, BORROW_TIMEOUT)
-                    .ok()?
-                    .0,
-            )
-        };
+        let borrow = move |id| ids_from_response(cluster.call(id, &PeerRequest::ShareProducerIds, BORROW_TIMEOUT)?.0);
         tokio::task::spawn_blocking(move || peers.into_iter().find_map(borrow))
             .await
             .ok()?

@@ -11,8 +11,7 @@ use node::metadata::rebalance::{DiskUsage, Preview, Settings, decode, encode};
 use parking_lot::Mutex;
 
 use super::Cluster;
-use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
-use crate::peers::handshake::Purpose;
+use crate::peers::call::{PeerRequest, PeerResponse};
 
 /// The interval between passes while a rebalance runs.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -76,12 +75,8 @@ impl Cluster {
     }
 
     fn fetch_disk_usage(&self, id: i32) -> Option<DiskUsage> {
-        match call_peer(
-            self.dial(id, Purpose::Call),
-            (&PeerRequest::DiskUsage, &[]),
-            DISK_USAGE_TIMEOUT,
-        ) {
-            Ok((PeerResponse::Done { .. }, body)) => decode(&body),
+        match self.call(id, &PeerRequest::DiskUsage, DISK_USAGE_TIMEOUT)? {
+            (PeerResponse::Done { .. }, body) => decode(&body),
             _ => None,
         }
     }

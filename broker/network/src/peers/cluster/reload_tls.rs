@@ -48,7 +48,7 @@ impl Cluster {
         let reload = move || {
             while !cluster.is_stopping() {
                 cluster.sleep_unless_stopping(RELOAD_INTERVAL);
-                let config = cluster.api.get().map(|api| api.config());
+                let config = cluster.live_config();
                 let wanted = config.as_ref().and_then(|config| config.cluster.as_ref()?.tls.as_ref());
                 let changed = wanted.map(|it| &it.properties).filter(|it| !tls.goes_by(it));
                 let applied = changed.map(|changed| tls.reconfigure(changed));

@@ -31,6 +31,11 @@ pub(super) const APPLY_TIMEOUT: Duration = Duration::from_millis(node::METADATA_
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 impl Cluster {
+    /// Sends a request without a payload, and blocks until the response. Returns `None` on any failure.
+    pub(super) fn call(&self, node_id: i32, request: &PeerRequest, timeout: Duration) -> Option<(PeerResponse, Bytes)> {
+        call_peer(self.dial(node_id, Purpose::Call), (request, &[]), timeout).ok()
+    }
+
     /// Queries all bootstrap addresses in parallel. Also returns whether one of them is this node.
     pub(super) fn poll_bootstrap_nodes(&self) -> (BTreeMap<String, Option<NodeState>>, bool) {
         let identity = &self.identity();
@@ -177,9 +182,9 @@ impl Cluster {
 
     async fn has_applied(self: &Arc<Self>, node_id: i32, until: i64) -> bool {
         let (cluster, request) = (self.clone(), PeerRequest::Applied { until });
-        let call = move || call_peer(cluster.dial(node_id, Purpose::Call), (&request, &[]), APPLY_TIMEOUT);
+        let call = move || cluster.call(node_id, &request, APPLY_TIMEOUT);
         let response = tokio::task::spawn_blocking(call).await;
-        matches!(response, Ok(Ok((PeerResponse::Done { applied }, _))) if applied >= until)
+        matches!(response, Ok(Some((PeerResponse::Done { applied }, _))) if applied >= until)
     }
 
     /// Changes a table through the controller, which may be this node. Returns after all nodes have applied the change,
