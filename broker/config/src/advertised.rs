@@ -3,6 +3,7 @@
 //! Invariant: every listener gets an address that clients can connect to. An entry without a listener causes a warning
 //! if it is harmless, and an error otherwise.
 
+use super::error::conflict_at;
 use super::settings::{Origin, Settings};
 use super::stale_advertised::{has_overridden_listener_port, listeners_take_precedence};
 use super::{ConfigError, HostPort};
@@ -28,10 +29,7 @@ impl Advertised {
             .filter(|(name, address)| is_overridden && has_overridden_listener_port(settings, &origin, name, address))
             .map(|(_, address)| address.clone())
             .collect();
-        let conflict = |problem| {
-            let origin = origin.clone();
-            Err(ConfigError::Conflict { origin, problem })
-        };
+        let conflict = |problem: String| Err(conflict_at(&origin, problem));
         let mut warnings = Vec::new();
         let (mut by_listener, mut unmatched): (Vec<Entry>, Vec<Entry>) =
             all.into_iter().partition(|(name, _)| find(listeners, name).is_some());

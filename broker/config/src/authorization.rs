@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use security::Principal;
 use security::acl::Policy;
 
+use super::error::conflict;
 use super::{ConfigError, Settings};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
@@ -120,9 +121,4 @@ fn parse_audit_target(text: &str) -> Result<Option<AuditTarget>, String> {
 
 fn non_blank_setting(settings: &Settings, name: &str) -> Option<String> {
     Some(settings.text(name)?.trim().to_owned()).filter(|text| !text.is_empty())
-}
-
-fn conflict(settings: &Settings, name: &str, problem: String) -> ConfigError {
-    let origin = settings.origin(name);
-    ConfigError::Conflict { origin, problem }
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::authorization::{self, AccessConfig};
 use super::cluster::ClusterConfig;
-use super::error::{conflict, invalid};
+use super::error::{conflict, conflict_at, invalid};
 use super::key_source::KeySource;
 use super::listeners::Listeners;
 use super::reloadable::Reloadable;
@@ -337,10 +337,8 @@ impl BrokerConfig {
         let name = "max.connections";
         if (cluster_wide.contains_key(name) || this_broker.contains_key(name)) && settings.count(name) == 0 {
             // Kafka rejects this too: no client could connect to change it back.
-            return Err(ConfigError::Conflict {
-                origin: Origin::Request("broker"),
-                problem: "max.connections must be at least 1, or no client could connect to change it".to_owned(),
-            });
+            let problem = "max.connections must be at least 1, or no client could connect to change it";
+            return Err(conflict_at(&Origin::Request("broker"), problem));
         }
         let config = BrokerConfig::build(settings, &self.host_name, self.is_standalone)?;
         Ok(config.with_reloadable(self.reloadable.clone()))

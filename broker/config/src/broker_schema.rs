@@ -80,21 +80,14 @@ impl BrokerSchema<'_> {
 /// Kafka returns INVALID_REQUEST instead of INVALID_CONFIG for bad broker properties, and for client metrics properties
 /// that are unknown or out of range.
 fn refusal_kind(kind: ResourceType, error: &ConfigError) -> RefusalKind {
-    let is_request = match kind {
-        ResourceType::Topic | ResourceType::Group | ResourceType::Link => false,
-        ResourceType::Broker => true,
-        ResourceType::ClientMetrics => {
-            let is_out_of_range = |problem: &InvalidValue| matches!(problem, InvalidValue::OutOfRange { .. });
-            match error {
-                ConfigError::Unknown { .. } => true,
-                ConfigError::Invalid { problem, .. } => is_out_of_range(problem),
-                _ => false,
-            }
-        }
+    let is_unknown_or_out_of_range = match error {
+        ConfigError::Invalid { problem, .. } => matches!(problem, InvalidValue::OutOfRange { .. }),
+        error => matches!(error, ConfigError::Unknown { .. }),
     };
-    match is_request {
-        true => RefusalKind::Request,
-        false => RefusalKind::Config,
+    match kind {
+        ResourceType::Broker => RefusalKind::Request,
+        ResourceType::ClientMetrics if is_unknown_or_out_of_range => RefusalKind::Request,
+        _ => RefusalKind::Config,
     }
 }
 

@@ -11,7 +11,7 @@ use node::metadata::image::Roles;
 use node::metadata::quorum::Declaration;
 use security::{Properties, Protocol};
 
-use super::error::conflict;
+use super::error::{conflict, invalid};
 use super::listeners::{Listener, protocol_map};
 use super::settings::Settings;
 use super::{ConfigError, HostPort, InvalidValue, roles, secured};
@@ -100,7 +100,7 @@ impl ClusterConfig {
         if !is_cluster(settings, node_id, &entries) {
             return Ok(None);
         }
-        let invalid = |value: &str| ConfigError::Invalid {
+        let malformed = |value: &str| ConfigError::Invalid {
             origin: settings.origin(name),
             name: name.to_owned(),
             value: value.to_owned(),
@@ -110,18 +110,17 @@ impl ClusterConfig {
         };
         let founder = |entry: &String| {
             let (id, address) = match entry.split_once('@') {
-                Some((id, address)) => (Some(id.trim().parse().map_err(|_| invalid(entry))?), address),
+                Some((id, address)) => (Some(id.trim().parse().map_err(|_| malformed(entry))?), address),
                 None => (None, entry.as_str()),
             };
-            let address = address.trim().parse().map_err(|_| invalid(entry))?;
+            let address = address.trim().parse().map_err(|_| malformed(entry))?;
             Ok(Founder { id, address })
         };
         let founders = entries.iter().map(founder).collect::<Result<Vec<_>, _>>()?;
         let ids: BTreeSet<_> = founders.iter().filter_map(|founder| founder.id).collect();
         if ids.len() < founders.iter().filter(|founder| founder.id.is_some()).count() {
             let problem = format!("{name} has a duplicate node id: give each node a unique id");
-            let origin = settings.origin(name);
-            return Err(ConfigError::Conflict { origin, problem });
+            return Err(conflict(settings, name, problem));
         }
         let own = founders.iter().find(|founder| founder.id == Some(node_id));
         let roles = match roles {
@@ -130,12 +129,7 @@ impl ClusterConfig {
         };
         let mut fallback = None;
         let peer_listen = match settings.text(PEER_LISTEN).filter(|text| !text.is_empty()) {
-            Some(text) => text.parse().map_err(|problem| ConfigError::Invalid {
-                origin: settings.origin(PEER_LISTEN),
-                name: PEER_LISTEN.to_owned(),
-                value: text.clone(),
-                problem,
-            })?,
+            Some(text) => text.parse().map_err(|it| invalid(settings, PEER_LISTEN, it))?,
             None => match peer_address(settings, own) {
                 Some(address) => address,
                 None if roles == Roles::Broker => {
@@ -149,8 +143,7 @@ impl ClusterConfig {
                     let problem = format!(
                         "node {node_id} is not in {name} and has no peer address: set {PEER_LISTEN}=HOST:PORT (--peer-listen)"
                     );
-                    let origin = settings.origin(name);
-                    return Err(ConfigError::Conflict { origin, problem });
+                    return Err(conflict(settings, name, problem));
                 }
             },
         };

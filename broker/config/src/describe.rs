@@ -84,7 +84,7 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &Overrides, kind: TopicK
         if !property.is_reported() && own.is_none() {
             return None;
         }
-        let mut synonyms = broker_synonyms(broker.settings(), effective.synonyms(property.name), false);
+        let mut synonyms = broker_synonyms(broker.settings(), effective.synonyms(property.name));
         let value = match own {
             Some(value) => {
                 let value = Some(value.to_string());
@@ -147,7 +147,7 @@ pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<Confi
         }
         let of_broker = of_broker.map(|it| it.name);
         let list = match of_broker {
-            Some(name) => broker_synonyms(broker.settings(), &[BrokerSynonym { name, unit: 1 }], false),
+            Some(name) => broker_synonyms(broker.settings(), &[BrokerSynonym { name, unit: 1 }]),
             // Without a broker synonym, Kafka lists the property itself.
             None => vec![ConfigSynonym {
                 name: property.name.to_owned(),
@@ -270,9 +270,9 @@ fn unrecognized_property_entry(name: &str, reason: properties::Reason) -> Config
 
 /// The broker synonyms of a topic property. As in Kafka (`ConfigHelper.createTopicConfigEntry`), the list starts at the
 /// first value of the primary synonym, and is empty if there is none.
-fn broker_synonyms(settings: &Settings, synonyms: &[BrokerSynonym], sensitive: bool) -> Vec<ConfigSynonym> {
+fn broker_synonyms(settings: &Settings, synonyms: &[BrokerSynonym]) -> Vec<ConfigSynonym> {
     let names: Vec<&str> = synonyms.iter().map(|synonym| synonym.name).collect();
-    let mut found = collect_synonyms(settings, &names, sensitive);
+    let mut found = collect_synonyms(settings, &names, false);
     let first = found
         .iter()
         .position(|found| Some(&found.name.as_str()) == names.first());

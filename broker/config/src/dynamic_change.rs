@@ -2,6 +2,7 @@
 
 use super::ConfigError;
 use super::broker::BrokerConfig;
+use super::error::conflict_at;
 use super::settings::Origin;
 
 /// Thread pool sizes that can be changed dynamically.
@@ -17,10 +18,7 @@ const THREAD_POOL_SETTINGS: [&str; 6] = [
 impl BrokerConfig {
     /// Checks that a running broker may change from `current` to this configuration.
     pub fn check_change_from(&self, current: &Self) -> Result<(), ConfigError> {
-        let conflict = |problem: String| {
-            let origin = Origin::Request("broker");
-            Err(ConfigError::Conflict { origin, problem })
-        };
+        let conflict = |problem: String| Err(conflict_at(&Origin::Request("broker"), problem));
         // Kafka's rule for resizing thread pools. It also applies to pools that Weir does not have.
         for name in THREAD_POOL_SETTINGS {
             let (old, new) = (current.settings().long(name), self.settings().long(name));

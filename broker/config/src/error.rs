@@ -6,7 +6,12 @@ use super::{ConfigError, InvalidValue};
 
 /// A problem with the setting `name`, reported where it was set.
 pub(super) fn conflict(settings: &Settings, name: &str, problem: impl Into<String>) -> ConfigError {
-    let (origin, problem) = (settings.origin(name), problem.into());
+    conflict_at(&settings.origin(name), problem)
+}
+
+/// Like [`conflict`], for a value that comes from `origin`.
+pub(super) fn conflict_at(origin: &Origin, problem: impl Into<String>) -> ConfigError {
+    let (origin, problem) = (origin.clone(), problem.into());
     ConfigError::Conflict { origin, problem }
 }
 

@@ -3,7 +3,7 @@
 //! Broker settings bound the values: for example, `group.consumer.min.session.timeout.ms` and its `.max.` counterpart
 //! bound `consumer.session.timeout.ms` (Kafka: `GroupConfig.validate`).
 
-use super::error::unknown;
+use super::error::{conflict_at, unknown};
 use super::properties::{self, Property};
 use super::settings::{Origin, Settings, checked_property};
 use super::{ConfigError, Value};
@@ -31,10 +31,7 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
 }
 
 fn check_bounds(broker: &Settings, name: &str, value: i64, origin: &Origin) -> Result<(), ConfigError> {
-    let conflict = |problem| {
-        let origin = origin.clone();
-        Err(ConfigError::Conflict { origin, problem })
-    };
+    let conflict = |problem: String| Err(conflict_at(origin, problem));
     let bound = |which: &str| {
         let (family, rest) = name.split_once('.')?;
         let rest = rest.strip_prefix("num.").unwrap_or(rest);

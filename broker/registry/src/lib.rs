@@ -247,3 +247,7 @@ impl fmt::Debug for Registry {
 fn store_error(reason: impl fmt::Display) -> ApiError {
     Code::StoreFailed.because(format!("The registry is unavailable: {reason}"))
 }
+
+fn unavailable_message() -> String {
+    format!("the schema registry's topic {TOPIC} is unavailable: try again")
+}

@@ -19,7 +19,7 @@ use weir_network::server::Workers;
 
 use super::cache::RegistryCache;
 use super::values::value_subject_name;
-use super::{Registry, TOPIC};
+use super::{Registry, unavailable_message};
 
 /// How long a row waits for the registry's topic, which may have no leader just after startup.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -169,8 +169,4 @@ impl Registry {
             _ => receive(),
         }
     }
-}
-
-fn unavailable_message() -> String {
-    format!("the schema registry's topic {TOPIC} is unavailable: try again")
 }

@@ -15,8 +15,8 @@ use schemas::registry::{ValueError, Values};
 use tables::{ValueCheck, Write};
 use tokio::time::{Instant, timeout};
 
-use super::Registry;
 use super::cache::RegistryCache;
+use super::{Registry, unavailable_message};
 
 /// An older cache is refreshed in the background. Beyond [`MAX_CACHE_AGE`], validation waits for the refresh.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
@@ -155,14 +155,13 @@ impl Registry {
 
     /// Like [`Registry::refresh`], but with a short timeout, for callers that delay other requests.
     async fn refresh_with_timeout(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
-        let unavailable = || format!("the schema registry's topic {} is unavailable: try again", super::TOPIC);
         if self.is_failing.load(Relaxed) {
             self.refresh_in_background();
-            return Err(unavailable());
+            return Err(unavailable_message());
         }
         let fresh = timeout(REFRESH_TIMEOUT, self.refresh())
             .await
-            .map_err(|_| unavailable())?;
+            .map_err(|_| unavailable_message())?;
         fresh.map_err(|error| error.message)
     }
 

@@ -61,12 +61,10 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
     let acks = reader.i16()?;
     let timeout_ms = reader.i32()?;
     // Minimum encoded sizes. A topic has a name or id, a count and tags; a partition has an index, a length and tags.
-    let min_topic_len = if version >= 13 {
-        18
-    } else if flexible {
-        3
-    } else {
-        6
+    let min_topic_len = match version {
+        13.. => 18,
+        _ if flexible => 3,
+        _ => 6,
     };
     let min_partition_len = if flexible { 6 } else { 8 };
     let count = check_element_count(reader.count(min_topic_len)?, MAX_PARTITIONS)?;

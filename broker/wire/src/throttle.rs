@@ -26,9 +26,9 @@ enum FieldPosition {
 
 fn field_position(header: &RequestHeader) -> FieldPosition {
     use ApiKey::*;
-    let from = |first: i16, field_position| {
+    let from = |first: i16, position| {
         if header.api_version >= first {
-            field_position
+            position
         } else {
             FieldPosition::Absent
         }

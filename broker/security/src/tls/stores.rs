@@ -87,20 +87,11 @@ impl Stores {
         } else {
             current_store_properties(properties)?
         };
+        let invalid = |name, problem| Err(TlsError::invalid_setting(name, problem));
         let key_text = match (properties.get(KEY), properties.get(CHAIN)) {
             (Some(key), Some(chain)) => Some([key, chain].join("\n")),
-            (Some(_), None) => {
-                return Err(TlsError::invalid_setting(
-                    KEY,
-                    format!("requires its certificate in {CHAIN}"),
-                ));
-            }
-            (None, Some(_)) => {
-                return Err(TlsError::invalid_setting(
-                    CHAIN,
-                    format!("requires its private key in {KEY}"),
-                ));
-            }
+            (Some(_), None) => return invalid(KEY, format!("requires its certificate in {CHAIN}")),
+            (None, Some(_)) => return invalid(CHAIN, format!("requires its private key in {KEY}")),
             (None, None) => None,
         };
         let trusted_text = properties.get(TRUSTED).map(str::to_owned);
