@@ -311,7 +311,7 @@ impl BrokerConfig {
             offsets: OffsetsConfig {
                 topic_num_partitions: settings.int("offsets.topic.num.partitions"),
                 topic_replication_factor: i16::try_from(settings.long("offsets.topic.replication.factor"))
-                    .expect("the table says SHORT, and the value was read as one"),
+                    .expect("validated as a SHORT"),
                 topic_segment_bytes: settings.int("offsets.topic.segment.bytes"),
                 retention_ms: settings.long("offsets.retention.minutes") * 60_000,
                 retention_check_interval_ms: unsigned_setting(&settings, "offsets.retention.check.interval.ms"),
@@ -439,7 +439,7 @@ impl TransactionsConfig {
             },
             verifies_partitions: settings.bool("transaction.partition.verification.enable"),
             topic_replication_factor: i16::try_from(settings.long("transaction.state.log.replication.factor"))
-                .expect("the table says SHORT, and the value was read as one"),
+                .expect("validated as a SHORT"),
         }
     }
 }
@@ -477,7 +477,7 @@ impl NetworkConfig {
 
 /// Reads a LONG or INT property that is validated to be non-negative.
 fn unsigned_setting(settings: &Settings, name: &str) -> u64 {
-    u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
+    u64::try_from(settings.long(name)).expect("validated as non-negative")
 }
 
 /// The checks that Kafka applies in addition to each property's own validator.

@@ -19,7 +19,7 @@ const PROVIDERS: &str = "config.providers";
 
 /// `${PROVIDER:KEY}` or `${PROVIDER:PATH:KEY}`.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"\$\{(?<provider>[^}:]*):(?:(?<path>[^}:]*):)?(?<key>[^}]*)\}").expect("a test uses it")
+    Regex::new(r"\$\{(?<provider>[^}:]*):(?:(?<path>[^}:]*):)?(?<key>[^}]*)\}").expect("the pattern is valid")
 });
 
 /// Access to environment variables and files.

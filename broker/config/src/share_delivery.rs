@@ -9,7 +9,7 @@ use weir_coordinator::share::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rule
 
 pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
     let bounded = |rest| read_bounded_setting(settings, Family::Share, rest).map(|it| it.default_ms);
-    let short = |value: i32| i16::try_from(value).expect("the table bounds it");
+    let short = |value: i32| i16::try_from(value).expect("validated against the property's range");
     Ok(ShareConfig {
         rules: Rules {
             lock_ms: bounded("record.lock.duration.ms")?,

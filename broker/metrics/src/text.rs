@@ -112,6 +112,6 @@ impl TextWriter {
     }
 
     fn write_line(&mut self, rest: std::fmt::Arguments<'_>) {
-        writeln!(self.text, "{rest}").expect("a String takes any text");
+        writeln!(self.text, "{rest}").expect("writing to a String cannot fail");
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn run_key_command(command: &str, limit: Duration) -> io::Result<Zero
     let mut child = shell
         .spawn()
         .map_err(|error| io::Error::new(error.kind(), format!("cannot start /bin/sh: {error}")))?;
-    let output = child.stdout.take().expect("it was asked for");
+    let output = child.stdout.take().expect("stdout is piped");
     let finish = || {
         let too_slow = || io::Error::other(format!("it timed out after {limit:?}"));
         let (sender, printed) = mpsc::channel();

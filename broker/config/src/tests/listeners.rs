@@ -155,7 +155,7 @@ fn overriding_secured_listeners_warns_only_about_plaintext() {
 fn derives_cluster_membership_from_quorum_settings() {
     let voters = "controller.quorum.voters";
     let of_second = [("node.id", "2"), (voters, "1@a:9093,2@b:9093,3@c:9093")];
-    let cluster = broker(&of_second).cluster.expect("there are three");
+    let cluster = broker(&of_second).cluster.expect("a cluster of three");
     let told: Vec<_> = cluster
         .founders
         .iter()
@@ -168,7 +168,7 @@ fn derives_cluster_membership_from_quorum_settings() {
         ("controller.listener.names", "CONTROLLER"),
         ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
     ];
-    let cluster = broker(&with_listener).cluster.expect("there are two");
+    let cluster = broker(&with_listener).cluster.expect("expected two entries");
     assert_eq!((cluster.founders[0].id, cluster.peer_listen), (None, address(":9093")));
     assert!(config_error(&[(voters, "2@a:9093,3@b:9093")]).contains("weir.peer.listen"));
     assert!(config_error(&[(voters, "1@a:9093,1@b:9093")]).contains("duplicate node id"));
@@ -425,7 +425,7 @@ fn per_listener_security_settings_override_broker_wide_settings() {
         ("listener.name.a.plain.sasl.jaas.config", "secret"),
     ]);
     let [a, ssl] = &config.listeners.clients[..] else {
-        panic!("there are two")
+        panic!("expected two entries")
     };
     assert_eq!([a.protocol.name(), ssl.protocol.name()], ["SASL_SSL", "SSL"]);
     assert_eq!(

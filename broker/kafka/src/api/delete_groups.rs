@@ -56,7 +56,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         for (groups, outcome) in outcomes {
             match outcome {
                 Ok(Response::DeleteGroups(deleted)) => results.extend(deleted),
-                Ok(other) => unreachable!("a DeleteGroups is not answered by {other:?}"),
+                Ok(other) => unreachable!("unexpected response to DeleteGroups: {other:?}"),
                 Err(error) => results.extend(groups.into_iter().map(|group_id| error_result(group_id, error))),
             }
         }

@@ -18,7 +18,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     respond(without_client_id(&request.header), answer, |answer| {
         let response = match answer {
             Ok(Response::Heartbeat(response)) => response,
-            Ok(other) => unreachable!("a Heartbeat is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to Heartbeat: {other:?}"),
             Err(ResponseError::CoordinatorLoadInProgress) => HeartbeatResponse::default(),
             Err(error) => HeartbeatResponse::default().with_error_code(error.code()),
         };

@@ -29,7 +29,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     respond_detached(&request.header, answer, move |answer| {
         let mut response = match answer {
             Ok(Response::JoinGroup(response)) => response,
-            Ok(other) => unreachable!("a JoinGroup is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to JoinGroup: {other:?}"),
             Err(error) => JoinGroupResponse::default().with_error_code(error.code()),
         };
         if version < NULLABLE_PROTOCOL_VERSION {

@@ -17,7 +17,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     respond(without_client_id(&request.header), answer, |answer| {
         let response = match answer {
             Ok(Response::LeaveGroup(response)) => response,
-            Ok(other) => unreachable!("a LeaveGroup is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to LeaveGroup: {other:?}"),
             Err(error) => LeaveGroupResponse::default().with_error_code(error.code()),
         };
         let failed = response.error_code != 0 || response.members.iter().any(|member| member.error_code != 0);

@@ -82,7 +82,7 @@ pub(super) fn propose<R>(
             })
         }
     };
-    let response = response.expect("a proposal is always decided, whether it can be appended or not");
+    let response = response.expect("propose runs the decision even if the append fails");
     Change {
         response,
         appended,

@@ -25,6 +25,7 @@ mod alter_replica_log_dirs;
 mod api_versions;
 mod audit_writer;
 mod cluster_view;
+mod config_validation;
 mod consumer_groups;
 mod controller_listener;
 mod coordinator_runtime;
@@ -64,7 +65,6 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
-mod listener_settings;
 mod metadata;
 mod metadata_change;
 mod offset_commit;
@@ -410,8 +410,8 @@ impl Api {
             return Outcome::Close(format!("API {} is not served on the controller listener", api.name).into());
         }
         match self.handlers.get(api.key as usize).copied().flatten() {
-            Some(handler) => match listener_settings::change_to_validate(&self.context, &request) {
-                Some(change) => listener_settings::validate(&self.context, request, change, handler),
+            Some(handler) => match config_validation::change_to_validate(&self.context, &request) {
+                Some(change) => config_validation::validate(&self.context, request, change, handler),
                 None => forward::route(&self.context, request, handler),
             },
             None => Outcome::Close(format!("API {} is not supported", api.name).into()),

@@ -62,7 +62,7 @@ pub(super) fn merge_results(
                 partition.error_code = answered.error_code;
             }
         }
-        Ok(other) => unreachable!("an OffsetCommit is not answered by {other:?}"),
+        Ok(other) => unreachable!("unexpected response to OffsetCommit: {other:?}"),
         Err(error) => pending_partitions(response).for_each(|partition| partition.error_code = error.code()),
     }
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

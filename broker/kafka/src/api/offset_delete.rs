@@ -33,7 +33,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let response = match answer {
             Ok(Response::OffsetDelete(response)) if response.error_code == 0 => merge_results(rejected, response),
             Ok(Response::OffsetDelete(response)) => response,
-            Ok(other) => unreachable!("an OffsetDelete is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to OffsetDelete: {other:?}"),
             Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
         };
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

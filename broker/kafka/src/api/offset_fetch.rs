@@ -139,7 +139,7 @@ async fn group_result(
     }
     let mut group = match answer {
         Ok(Response::OffsetFetch(group)) => group,
-        Ok(other) => unreachable!("an OffsetFetch is not answered by {other:?}"),
+        Ok(other) => unreachable!("unexpected response to OffsetFetch: {other:?}"),
         Err(error) => OffsetFetchResponseGroup::default().with_error_code(error.code()),
     };
     group.group_id = request.group_id;

@@ -125,7 +125,7 @@ mod tests {
             .append(&partition, &batch(b"fetched meanwhile"))
             .unwrap();
         let Outcome::Ready(response) = deferred.await else {
-            panic!("it is answered")
+            panic!("expected a response")
         };
         let answer: OffsetForLeaderEpochResponse = decode(response, VERSION);
         assert_eq!(answer.topics[0].partitions[0].end_offset, 1);

@@ -28,7 +28,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     respond_detached(&request.header, answer, |answer| {
         let response = match answer {
             Ok(Response::SyncGroup(response)) => response,
-            Ok(other) => unreachable!("a SyncGroup is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to SyncGroup: {other:?}"),
             Err(error) => SyncGroupResponse::default().with_error_code(error.code()),
         };
         let failed = response.error_code != 0;

@@ -96,7 +96,7 @@ impl TestNode {
     pub async fn call<R: CodecRequest>(&self, version: i16, request: &R) -> R::Response {
         match self.outcome(R::KEY, version, request).await {
             Outcome::Ready(response) => decode(response, version),
-            other => panic!("no answer but {other:?}"),
+            other => panic!("expected a response, got {other:?}"),
         }
     }
 
@@ -111,7 +111,7 @@ impl TestNode {
         request.connection = connection(listener);
         match self.settled(request).await {
             Outcome::Ready(response) => decode(response, version),
-            other => panic!("no answer but {other:?}"),
+            other => panic!("expected a response, got {other:?}"),
         }
     }
 

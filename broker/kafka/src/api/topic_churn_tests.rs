@@ -28,10 +28,7 @@ async fn churn(node: &TestNode) {
             MetadataRequestTopic::default().with_name(Some(name(&topic))),
         ]));
         let response = node.call(12, &request).await;
-        assert_eq!(
-            response.topics[0].error_code, 0,
-            "what was answered as created is there"
-        );
+        assert_eq!(response.topics[0].error_code, 0, "an acknowledged creation is not lost");
         let grown = CreatePartitionsTopic::default()
             .with_name(name(&topic))
             .with_count(PARTITIONS[1] as i32)

@@ -154,7 +154,7 @@ fn tracks_reported_offsets_and_rotates_read_order() {
     assert_eq!(
         session.lock().order,
         [first[0].0.clone(), key.clone()],
-        "that of the first answer"
+        "the order of the first response"
     );
     session.lock().tell(&[first[1].clone(), first[0].clone()], false);
     assert_eq!(session.lock().order[0], key);

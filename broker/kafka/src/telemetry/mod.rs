@@ -303,7 +303,7 @@ impl State {
         let instance = self
             .instances
             .get_mut(&id)
-            .expect("it was there or has just been inserted");
+            .expect("the instance exists or was just inserted");
         self.expiries.remove(&(instance.expires_ms, id));
         instance.expires_ms = now_ms + expiry_ms(instance.interval_ms);
         self.expiries.insert((instance.expires_ms, id));

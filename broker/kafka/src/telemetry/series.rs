@@ -213,7 +213,7 @@ fn key_of(point: &Point<'_, '_>) -> Key {
             attributes.insert(sanitize_label(name), truncate(&value.to_string()).to_owned());
         }
     });
-    debug_assert!(seen.is_ok(), "a point is handed out once its attributes were read");
+    debug_assert!(seen.is_ok(), "the decoder has validated the attributes");
     (truncate(point.name).to_owned(), attributes.into_iter().collect())
 }
 

@@ -56,6 +56,6 @@ impl Line {
     }
 
     fn append_raw(&mut self, text: std::fmt::Arguments<'_>) {
-        self.0.write_fmt(text).expect("a String takes any text");
+        self.0.write_fmt(text).expect("writing to a String cannot fail");
     }
 }

@@ -42,7 +42,7 @@ impl FairSemaphore {
     pub(super) async fn acquire(&self, address: IpAddr, amount: u32) -> FairPermit {
         let acquire = async |semaphore: Arc<Semaphore>| {
             let taken = semaphore.acquire_many_owned(amount.min(self.share)).await;
-            taken.expect("it is never closed")
+            taken.expect("the semaphore is never closed")
         };
         let network_permit = acquire(self.network_semaphore(network_of(address))).await;
         FairPermit {

@@ -232,9 +232,7 @@ impl IncomingConnection {
 
     pub(super) fn pre_auth(&self) -> &PreAuthLimits {
         let checks = self.authenticator.security.as_ref();
-        &checks
-            .expect("only a listener that asks something has strangers")
-            .pre_auth
+        &checks.expect("the listener has TLS or SASL").pre_auth
     }
 }
 

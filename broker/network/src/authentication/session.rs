@@ -224,7 +224,7 @@ impl Session {
     pub async fn step(&self, token: Bytes) -> Result<SaslStep, String> {
         let stage = mem::replace(&mut self.state.lock().stage, SaslStage::Verifying);
         let SaslStage::Exchanging { mut exchange, is_raw } = stage else {
-            unreachable!("a step is answered before the next request is looked at");
+            unreachable!("a SASL step completes before the next request is dispatched");
         };
         let work = move || exchange.step(&token, now_ms()).map(|step| (step, exchange));
         let stepped = match self.incoming.pre_auth().check_credentials(&self.incoming, work).await {
@@ -272,7 +272,7 @@ impl Session {
 
     fn sasl_state(&self) -> Arc<SaslState> {
         let logins = self.incoming.authenticator.sasl_state();
-        logins.expect("there is no session without").load_full()
+        logins.expect("a session's listener has SASL").load_full()
     }
 }
 

@@ -154,7 +154,7 @@ impl Access {
     fn current_acls<'a>(&self, shards: &'a ShardedAcls) -> MappedRwLockReadGuard<'a, LoadedAcls> {
         let read = || {
             RwLockReadGuard::map(shards.local().read(), |it| {
-                it.as_deref().expect("a change refills each shard")
+                it.as_deref().expect("refresh_acls refills every shard")
             })
         };
         let loaded = read();

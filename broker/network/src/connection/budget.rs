@@ -429,7 +429,7 @@ impl PendingGrant {
         let mut state = self.pool.state.lock();
         // The queue is sorted by ticket.
         let found = state.waiters.binary_search_by_key(&self.ticket, |waiter| waiter.ticket);
-        let index = found.expect("a waiter leaves the line only here and on drop");
+        let index = found.expect("a waiter leaves the queue only here and on drop");
         if let Some(grant) = state.waiters[index].granted {
             state.waiters.remove(index);
             self.done = true;

@@ -80,7 +80,7 @@ mod tests {
         }
         assert_eq!(misdirected.take(Uuid::from_u128(8), at(at_ms)), [0; 0]);
         let taken = misdirected.take(topic_id, at(at_ms));
-        assert_eq!(misdirected.take(topic_id, at(at_ms)), [0; 0], "it is told once");
+        assert_eq!(misdirected.take(topic_id, at(at_ms)), [0; 0], "reported only once");
         taken
     }
 
@@ -90,18 +90,22 @@ mod tests {
         assert_eq!(
             stuck_partitions(&[0, 1, 2, 900], 2_000),
             [0; 0],
-            "they were on their way"
+            "the requests were in flight"
         );
         assert_eq!(
             stuck_partitions(&[0, 6_000], 6_000),
             [0; 0],
-            "it has come back after another election"
+            "the client returned after another election"
         );
         assert_eq!(
             stuck_partitions(&[8_000, 10_000], 10_000),
             [0; 0],
-            "another leads by now"
+            "the leader has changed"
         );
-        assert_eq!(stuck_partitions(&[0, 1_000], 7_000), [0; 0], "it has found its way");
+        assert_eq!(
+            stuck_partitions(&[0, 1_000], 7_000),
+            [0; 0],
+            "the client found the leader"
+        );
     }
 }

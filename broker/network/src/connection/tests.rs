@@ -451,7 +451,7 @@ async fn shutdown_completes_in_flight_requests() {
     let stop = tokio::spawn(async move { server.stop(TIMEOUT).await });
     timeout(TIMEOUT, fixture.service.draining.notified())
         .await
-        .expect("the service is told");
+        .expect("the service is notified");
     idle.assert_closed().await;
     waiting.send(&frame(2, b"too late")).await;
     fixture.service.gate.add_permits(1);

@@ -113,7 +113,7 @@ impl PeerAuth {
         let (session, config) = match (session, self.tls.as_ref().and_then(|tls| tls.dialling())) {
             (None, _) => return Ok(Stream::Plain(socket)),
             (Some(Connection::Client(session)), Some(config)) => (session, config),
-            _ => unreachable!("a session that was dialled is a client's"),
+            _ => unreachable!("an outgoing connection has a client session"),
         };
         // tokio-rustls cannot adopt an existing session, but lets us replace its new one before anything is sent.
         let (connector, unused) = (TlsConnector::from(config), tls::server_name("localhost")?);
@@ -129,7 +129,7 @@ impl PeerAuth {
                 let (acceptor, established) = (tls.config().into(), Box::new(session));
                 (socket, Some(Session { acceptor, established }))
             }
-            _ => unreachable!("a session that was answered is a server's"),
+            _ => unreachable!("an accepted connection has a server session"),
         }
     }
 

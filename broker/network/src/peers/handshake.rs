@@ -155,7 +155,7 @@ fn read_greeting(wire: &mut PeerSocket) -> io::Result<(Vec<u8>, Identity, Purpos
 
 /// The HMAC over a role label, both greetings and the TLS channel binding.
 fn mac(secret: &[u8], parts: [&[u8]; 3], wire: &PeerSocket) -> io::Result<Hmac<Sha256>> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("any length will do");
+    let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC accepts any key length");
     let binding = wire.channel_binding()?;
     // Length prefixes make the boundaries between parts unambiguous.
     for part in parts.into_iter().chain(binding.as_ref().map(|key| &key[..])) {

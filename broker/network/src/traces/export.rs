@@ -99,7 +99,9 @@ fn tls_config(config: &TraceConfig) -> Result<ClientConfig, TraceError> {
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.expect("the provider has them").with_root_certificates(roots);
+    let builder = builder
+        .expect("the provider supports the default TLS versions")
+        .with_root_certificates(roots);
     let client = match &config.client_cert_and_key {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {

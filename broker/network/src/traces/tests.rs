@@ -136,10 +136,10 @@ async fn tracing_preserves_outcome_variants_and_records_all_phases() {
     let large = || Outcome::large(|| Outcome::Close("no".into()));
     let call = |_| Outcome::detached(async move { large() });
     let Outcome::Detached(future) = traces.watch(request(ApiKey::Metadata, 1, &[]), call) else {
-        panic!("it would be charged")
+        panic!("expected Outcome::Detached")
     };
     let Outcome::Large(build) = future.await else {
-        panic!("it would be built at once")
+        panic!("expected Outcome::Large")
     };
     assert!(queued.try_recv().is_err());
     assert!(matches!(build(), Outcome::Close(_)));

@@ -270,7 +270,12 @@ impl State {
             return Ok(());
         };
         trust.checks_host = false;
-        let (certificate, issuers) = other.local.key.cert.split_first().expect("a key has its certificate");
+        let (certificate, issuers) = other
+            .local
+            .key
+            .cert
+            .split_first()
+            .expect("the certificate chain is not empty");
         let (any_host, now) = (ServerName::from(Ipv4Addr::UNSPECIFIED), UnixTime::now());
         let as_server = trust.verify_server_cert(certificate, issuers, &any_host, &[], now);
         let as_both = as_server.and_then(|_| trust.verify_client_cert(certificate, issuers, now));

@@ -47,7 +47,7 @@ fn send(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         received_at: Instant::now(),
     };
     let Outcome::Ready(response) = NODE.api().call(request) else {
-        panic!("no answer")
+        panic!("expected a response")
     };
     let parts: Vec<Part> = response.into_parts().collect();
     let [Part::Bytes(bytes)] = parts.as_slice() else {

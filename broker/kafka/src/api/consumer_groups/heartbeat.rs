@@ -41,7 +41,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let response = heartbeat_response_builder(context, |answer| match answer {
         Response::ConsumerGroupHeartbeat(response) => (response.error_code, response),
-        other => unreachable!("a ConsumerGroupHeartbeat is not answered by {other:?}"),
+        other => unreachable!("unexpected response to ConsumerGroupHeartbeat: {other:?}"),
     });
     let (header, epoch) = (without_client_id(&request.header), body.member_epoch);
     if !changes_subscription(&body) {

@@ -13,7 +13,7 @@ use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use weir_coordinator::coordinator::test_support;
 use weir_metrics::{Collector, Limit, TextWriter};
 
-use super::rig::{GROUP, Rig, TOPIC, commit_request, group_id, join_request, text};
+use super::harness::{GROUP, Harness, TOPIC, commit_request, group_id, join_request, text};
 use crate::api::test_node::TestNode;
 
 const POWER_CUT: CrashOptions = CrashOptions {
@@ -22,26 +22,26 @@ const POWER_CUT: CrashOptions = CrashOptions {
 };
 
 /// Joins and syncs the only member of generation 1.
-fn stable_member(rig: &Rig) -> String {
-    stable_member_with(rig, "subscription".into())
+fn stable_member(harness: &Harness) -> String {
+    stable_member_with(harness, "subscription".into())
 }
 
-fn stable_member_with(rig: &Rig, metadata: Vec<u8>) -> String {
-    let refused = rig.call(9, &join_request(GROUP, ""));
+fn stable_member_with(harness: &Harness, metadata: Vec<u8>) -> String {
+    let refused = harness.call(9, &join_request(GROUP, ""));
     assert_eq!(refused.error_code, ResponseError::MemberIdRequired.code());
     let member = refused.member_id.to_string();
     let mut request = join_request(GROUP, &member);
     request.protocols[0].metadata = metadata.into();
-    let mut join = rig.send(ApiKey::JoinGroup as i16, 9, &request);
-    assert!(!rig.poll(&mut join), "an empty group waits for more members");
-    rig.advance(3_000);
-    let joined = rig.response::<JoinGroupRequest>(join, 9);
+    let mut join = harness.send(ApiKey::JoinGroup as i16, 9, &request);
+    assert!(!harness.poll(&mut join), "an empty group waits for more members");
+    harness.advance(3_000);
+    let joined = harness.response::<JoinGroupRequest>(join, 9);
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader.as_str(), member);
-    let mut sync = rig.send(ApiKey::SyncGroup as i16, 5, &sync_request(&member));
-    assert!(!rig.poll(&mut sync), "the assignment is not stored yet");
-    rig.flush();
-    let synced = rig.response::<SyncGroupRequest>(sync, 5);
+    let mut sync = harness.send(ApiKey::SyncGroup as i16, 5, &sync_request(&member));
+    assert!(!harness.poll(&mut sync), "the assignment is not stored yet");
+    harness.flush();
+    let synced = harness.response::<SyncGroupRequest>(sync, 5);
     assert_eq!((synced.error_code, &synced.assignment[..]), (0, &b"assignment"[..]));
     member
 }
@@ -59,26 +59,26 @@ fn sync_request(member: &str) -> SyncGroupRequest {
         .with_assignments(vec![assignment])
 }
 
-fn heartbeat(rig: &Rig, member: &str) -> i16 {
+fn heartbeat(harness: &Harness, member: &str) -> i16 {
     let request = HeartbeatRequest::default()
         .with_group_id(group_id(GROUP))
         .with_generation_id(1)
         .with_member_id(text(member));
-    rig.call(4, &request).error_code
+    harness.call(4, &request).error_code
 }
 
-fn state(rig: &Rig) -> String {
+fn state(harness: &Harness) -> String {
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(GROUP)]);
-    rig.call(5, &request).groups[0].group_state.to_string()
+    harness.call(5, &request).groups[0].group_state.to_string()
 }
 
 #[test]
 fn group_joins_commits_leaves_and_is_deleted() {
-    let rig = Rig::start(&[]);
-    let member = stable_member(&rig);
-    assert_eq!(heartbeat(&rig, &member), 0);
-    assert_eq!(state(&rig), "Stable");
-    let listed = rig
+    let harness = Harness::start(&[]);
+    let member = stable_member(&harness);
+    assert_eq!(heartbeat(&harness, &member), 0);
+    assert_eq!(state(&harness), "Stable");
+    let listed = harness
         .call(
             5,
             &ListGroupsRequest::default().with_states_filter(vec![text("stable")]),
@@ -89,18 +89,18 @@ fn group_joins_commits_leaves_and_is_deleted() {
     let commit = commit_request(GROUP, TOPIC, &[(1, 42)])
         .with_generation_id_or_member_epoch(1)
         .with_member_id(text(&member));
-    assert_eq!(rig.call(9, &commit).topics[0].partitions[0].error_code, 0);
-    assert_eq!(rig.fetch(GROUP, 1), 42);
+    assert_eq!(harness.call(9, &commit).topics[0].partitions[0].error_code, 0);
+    assert_eq!(harness.fetch(GROUP, 1), 42);
 
-    test_support::update_metrics(&rig.context.coordinators);
+    test_support::update_metrics(&harness.context.coordinators);
     let mut out = TextWriter::default();
-    rig.context.coordinators.collect(&mut out);
+    harness.context.coordinators.collect(&mut out);
     let metrics = out.finish();
     assert!(metrics.contains("weir_groups{state=\"Stable\"} 1\n"), "{metrics}");
     assert!(metrics.contains("weir_group_committed_offset{group=\"orders\",topic=\"t\",partition=\"1\"} 42\n"));
     assert!(metrics.contains("weir_group_lag{group=\"orders\",topic=\"t\",partition=\"1\"} 0\n"));
 
-    let not_empty = rig.call(
+    let not_empty = harness.call(
         2,
         &DeleteGroupsRequest::default().with_groups_names(vec![group_id(GROUP)]),
     );
@@ -108,11 +108,11 @@ fn group_joins_commits_leaves_and_is_deleted() {
     let leave = LeaveGroupRequest::default()
         .with_group_id(group_id(GROUP))
         .with_members(vec![MemberIdentity::default().with_member_id(text(&member))]);
-    let left = rig.call(5, &leave);
+    let left = harness.call(5, &leave);
     assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
-    assert_eq!(state(&rig), "Empty");
+    assert_eq!(state(&harness), "Empty");
     let missing = group_id("nobody");
-    let deleted = rig.call(
+    let deleted = harness.call(
         2,
         &DeleteGroupsRequest::default().with_groups_names(vec![group_id(GROUP), missing]),
     );
@@ -129,50 +129,50 @@ fn group_joins_commits_leaves_and_is_deleted() {
             (GROUP.into(), 0)
         ]
     );
-    assert_eq!(rig.fetch(GROUP, 1), -1);
+    assert_eq!(harness.fetch(GROUP, 1), -1);
 }
 
 #[test]
 fn member_expires_after_session_timeout() {
-    let rig = Rig::start(&[]);
-    let member = stable_member(&rig);
-    assert!(rig.context.coordinators.next_deadline().is_some());
-    rig.advance(9_000);
-    assert_eq!(heartbeat(&rig, &member), 0);
-    rig.advance(9_000);
-    assert_eq!(state(&rig), "Stable");
-    rig.advance(1_000);
-    rig.flush();
-    assert_eq!(state(&rig), "Empty");
-    assert_eq!(heartbeat(&rig, &member), ResponseError::UnknownMemberId.code());
+    let harness = Harness::start(&[]);
+    let member = stable_member(&harness);
+    assert!(harness.context.coordinators.next_deadline().is_some());
+    harness.advance(9_000);
+    assert_eq!(heartbeat(&harness, &member), 0);
+    harness.advance(9_000);
+    assert_eq!(state(&harness), "Stable");
+    harness.advance(1_000);
+    harness.flush();
+    assert_eq!(state(&harness), "Empty");
+    assert_eq!(heartbeat(&harness, &member), ResponseError::UnknownMemberId.code());
 }
 
 #[test]
 fn members_and_offsets_survive_power_loss() {
-    let rig = Rig::start(&[]);
-    let member = stable_member(&rig);
-    assert_eq!(rig.commit("other", &[(0, 7), (3, 9)]), [0, 0]);
-    rig.disk.crash(POWER_CUT);
-    let rig = Rig::open(rig.disk.clone(), &[]);
-    assert_eq!(rig.fetch("other", 3), 9);
-    assert_eq!(heartbeat(&rig, &member), 0);
-    assert_eq!(state(&rig), "Stable");
+    let harness = Harness::start(&[]);
+    let member = stable_member(&harness);
+    assert_eq!(harness.commit("other", &[(0, 7), (3, 9)]), [0, 0]);
+    harness.disk.crash(POWER_CUT);
+    let harness = Harness::open(harness.disk.clone(), &[]);
+    assert_eq!(harness.fetch("other", 3), 9);
+    assert_eq!(heartbeat(&harness, &member), 0);
+    assert_eq!(state(&harness), "Stable");
 }
 
 #[test]
 fn group_apis_respond_at_every_version() {
-    let rig = Rig::start(&[]);
+    let harness = Harness::start(&[]);
     for version in 0..=9 {
         let mut request = join_request("versions", "");
         if version == 0 {
             request.rebalance_timeout_ms = -1;
         }
-        let mut pending = rig.send(ApiKey::JoinGroup as i16, version, &request);
+        let mut pending = harness.send(ApiKey::JoinGroup as i16, version, &request);
         if version >= 4 {
-            let response = rig.response::<JoinGroupRequest>(pending, version);
+            let response = harness.response::<JoinGroupRequest>(pending, version);
             assert_eq!(response.error_code, ResponseError::MemberIdRequired.code());
         } else {
-            assert!(!rig.poll(&mut pending));
+            assert!(!harness.poll(&mut pending));
         }
     }
     for version in 0..=5 {
@@ -181,13 +181,13 @@ fn group_apis_respond_at_every_version() {
             (request.protocol_type, request.protocol_name) = (None, None);
         }
         assert_eq!(
-            rig.call(version, &request).error_code,
+            harness.call(version, &request).error_code,
             ResponseError::UnknownMemberId.code()
         );
     }
     let unnamed = sync_request("nobody").with_protocol_name(None);
     assert_eq!(
-        rig.call(5, &unnamed).error_code,
+        harness.call(5, &unnamed).error_code,
         ResponseError::InconsistentGroupProtocol.code()
     );
     for version in 0..=4 {
@@ -195,11 +195,11 @@ fn group_apis_respond_at_every_version() {
             .with_group_id(group_id("no such"))
             .with_member_id(text("m"));
         assert_eq!(
-            rig.call(version, &request).error_code,
+            harness.call(version, &request).error_code,
             ResponseError::UnknownMemberId.code()
         );
         assert_eq!(
-            rig.call(version, &HeartbeatRequest::default()).error_code,
+            harness.call(version, &HeartbeatRequest::default()).error_code,
             ResponseError::InvalidGroupId.code()
         );
     }
@@ -209,7 +209,7 @@ fn group_apis_respond_at_every_version() {
             0..=2 => request.with_member_id(text("m")),
             _ => request.with_members(vec![MemberIdentity::default().with_member_id(text("m"))]),
         };
-        let response = rig.call(version, &request);
+        let response = harness.call(version, &request);
         let code = response
             .members
             .first()
@@ -218,7 +218,7 @@ fn group_apis_respond_at_every_version() {
     }
     for version in 0..=6 {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id("no such")]);
-        let group = &rig.call(version, &request).groups[0];
+        let group = &harness.call(version, &request).groups[0];
         let expected = if version >= 6 {
             ResponseError::GroupIdNotFound.code()
         } else {
@@ -227,12 +227,12 @@ fn group_apis_respond_at_every_version() {
         assert_eq!((group.error_code, group.group_state.as_str()), (expected, "Dead"));
     }
     for version in 0..=5 {
-        assert_eq!(rig.call(version, &ListGroupsRequest::default()).error_code, 0);
+        assert_eq!(harness.call(version, &ListGroupsRequest::default()).error_code, 0);
     }
     for version in 0..=2 {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id("no such")]);
         assert_eq!(
-            rig.call(version, &request).results[0].error_code,
+            harness.call(version, &request).results[0].error_code,
             ResponseError::GroupIdNotFound.code()
         );
     }
@@ -240,16 +240,16 @@ fn group_apis_respond_at_every_version() {
 
 #[test]
 fn find_coordinator_returns_this_broker_for_valid_keys() {
-    let rig = Rig::open(storage::disk::simulated::SimulatedDisk::new(1), &[]);
+    let harness = Harness::open(storage::disk::simulated::SimulatedDisk::new(1), &[]);
     for version in 0..=3 {
         let request = FindCoordinatorRequest::default().with_key(text(GROUP));
-        let response = rig.call(version, &request);
+        let response = harness.call(version, &request);
         assert_eq!((response.error_code, response.node_id.0, response.port), (0, 1, 9092));
         assert_eq!(response.host.as_str(), "test");
     }
     for version in 4..=6 {
         let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP), text("")]);
-        let response = rig.call(version, &request);
+        let response = harness.call(version, &request);
         let found: Vec<_> = response
             .coordinators
             .iter()
@@ -258,7 +258,7 @@ fn find_coordinator_returns_this_broker_for_valid_keys() {
         assert_eq!(found, [(GROUP, 0), ("", 0)]);
     }
     let transactional = FindCoordinatorRequest::default().with_key(text("tx")).with_key_type(1);
-    let response = rig.call(2, &transactional);
+    let response = harness.call(2, &transactional);
     assert_eq!(
         (response.error_code, response.node_id.0),
         (0, crate::api::test_node::NODE_ID)
@@ -267,65 +267,71 @@ fn find_coordinator_returns_this_broker_for_valid_keys() {
         .with_coordinator_keys(vec![text("s")])
         .with_key_type(2);
     assert_eq!(
-        rig.call(6, &share).coordinators[0].error_code,
+        harness.call(6, &share).coordinators[0].error_code,
         ResponseError::InvalidRequest.code()
     );
 }
 
 #[test]
 fn sync_failure_fails_requests_with_not_coordinator() {
-    let rig = Rig::start(&[]);
-    let member = stable_member(&rig);
-    let mut join = rig.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
-    assert!(!rig.poll(&mut join), "a rebalance waits for the member");
-    let commit = rig.send(
+    let harness = Harness::start(&[]);
+    let member = stable_member(&harness);
+    let mut join = harness.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
+    assert!(!harness.poll(&mut join), "a rebalance waits for the member");
+    let commit = harness.send(
         ApiKey::OffsetCommit as i16,
         9,
         &commit_request("other", TOPIC, &[(0, 1)]),
     );
-    let directory = rig.directory();
-    let is_same =
-        rig.context.coordinators.groups.partition_of("other") == rig.context.coordinators.groups.partition_of(GROUP);
+    let directory = harness.directory();
+    let is_same = harness.context.coordinators.groups.partition_of("other")
+        == harness.context.coordinators.groups.partition_of(GROUP);
     assert!(is_same, "choose another name");
-    rig.disk.fail_next(Fault::SyncDataError, &directory, 1);
-    rig.flush();
+    harness.disk.fail_next(Fault::SyncDataError, &directory, 1);
+    harness.flush();
     let not_coordinator = ResponseError::NotCoordinator.code();
     assert_eq!(
-        rig.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
+        harness.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
         not_coordinator
     );
-    assert_eq!(rig.response::<JoinGroupRequest>(join, 3).error_code, not_coordinator);
-    assert_eq!(heartbeat(&rig, &member), not_coordinator);
-    assert_eq!(rig.commit("other", &[(0, 1)]), [not_coordinator]);
-    assert_eq!(rig.fetch_topics(GROUP, None).groups[0].error_code, not_coordinator);
-    let code = rig.find_coordinator(GROUP).coordinators[0].error_code;
+    assert_eq!(
+        harness.response::<JoinGroupRequest>(join, 3).error_code,
+        not_coordinator
+    );
+    assert_eq!(heartbeat(&harness, &member), not_coordinator);
+    assert_eq!(harness.commit("other", &[(0, 1)]), [not_coordinator]);
+    assert_eq!(harness.fetch_topics(GROUP, None).groups[0].error_code, not_coordinator);
+    let code = harness.find_coordinator(GROUP).coordinators[0].error_code;
     assert_eq!(code, ResponseError::CoordinatorNotAvailable.code());
 }
 
 #[test]
 fn shutdown_completes_pending_requests() {
-    let rig = Rig::start(&[]);
-    let mut join = rig.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
-    let mut commit = rig.send(
+    let harness = Harness::start(&[]);
+    let mut join = harness.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
+    let mut commit = harness.send(
         ApiKey::OffsetCommit as i16,
         9,
         &commit_request("other", TOPIC, &[(0, 1)]),
     );
-    rig.context.coordinators.stop();
+    harness.context.coordinators.stop();
     assert!(
-        !rig.poll(&mut join) && !rig.poll(&mut commit),
-        "what is appended is waited for"
+        !harness.poll(&mut join) && !harness.poll(&mut commit),
+        "responses wait for the commit"
     );
-    rig.flush();
+    harness.flush();
     assert_eq!(
-        rig.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
+        harness.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
         0
     );
     let not_coordinator = ResponseError::NotCoordinator.code();
-    assert_eq!(rig.response::<JoinGroupRequest>(join, 3).error_code, not_coordinator);
-    assert_eq!(rig.commit(GROUP, &[(0, 2)]), [not_coordinator]);
+    assert_eq!(
+        harness.response::<JoinGroupRequest>(join, 3).error_code,
+        not_coordinator
+    );
+    assert_eq!(harness.commit(GROUP, &[(0, 2)]), [not_coordinator]);
     // FindCoordinator still succeeds, because kafkajs gives up if there is no coordinator.
-    assert_eq!(rig.find_coordinator(GROUP).coordinators[0].error_code, 0);
+    assert_eq!(harness.find_coordinator(GROUP).coordinators[0].error_code, 0);
 }
 
 #[tokio::test]
@@ -346,15 +352,15 @@ async fn timer_task_completes_the_initial_rebalance() {
 
 #[test]
 fn repeated_group_is_described_until_response_limit() {
-    let rig = Rig::start(&[]);
+    let harness = Harness::start(&[]);
     // Nearly the maximum member metadata, described more often than fits into a response.
-    let member = stable_member_with(&rig, vec![7; 900_000]);
+    let member = stable_member_with(&harness, vec![7; 900_000]);
     assert!(!member.is_empty());
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(GROUP); 100]);
-    let groups = rig.call(6, &request).groups;
+    let groups = harness.call(6, &request).groups;
     let answered = groups.iter().take_while(|group| group.error_code == 0).count();
     assert_eq!((answered, groups.len()), (38, 100));
-    assert_eq!(rig.context.limits.get(Limit::Answer), 62);
+    assert_eq!(harness.context.limits.get(Limit::Answer), 62);
     let no_room = ResponseError::PolicyViolation.code();
     assert!(
         groups[answered..].iter().all(|group| group.error_code == no_room
@@ -362,16 +368,16 @@ fn repeated_group_is_described_until_response_limit() {
             && group.error_message.is_some())
     );
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(GROUP); 3]);
-    assert_eq!(rig.call(6, &request).groups.len(), 3);
+    assert_eq!(harness.call(6, &request).groups.len(), 3);
 }
 
 #[test]
 fn delete_groups_deduplicates_ids() {
-    let rig = Rig::start(&[]);
-    assert_eq!(rig.commit(GROUP, &[(0, 1), (1, 1)]), [0, 0]);
+    let harness = Harness::start(&[]);
+    assert_eq!(harness.commit(GROUP, &[(0, 1), (1, 1)]), [0, 0]);
     let names = [GROUP, "none", GROUP, "none"].map(group_id);
     let request = DeleteGroupsRequest::default().with_groups_names(names.to_vec());
-    let mut results: Vec<_> = rig
+    let mut results: Vec<_> = harness
         .call(2, &request)
         .results
         .into_iter()
@@ -383,18 +389,18 @@ fn delete_groups_deduplicates_ids() {
 
 #[test]
 fn offsets_topic_supports_small_segments() {
-    let rig = Rig::start(&[("offsets.topic.segment.bytes", "2000")]);
+    let harness = Harness::start(&[("offsets.topic.segment.bytes", "2000")]);
     for offset in 0..100 {
-        assert_eq!(rig.commit(GROUP, &[(0, offset)]), [0]);
+        assert_eq!(harness.commit(GROUP, &[(0, offset)]), [0]);
     }
-    let coordinator = rig.coordinator();
+    let coordinator = harness.coordinator();
     assert_eq!(
         test_support::partition(&coordinator).settings().rules.segment_bytes,
         2_000
     );
-    rig.disk.crash(POWER_CUT);
-    let rig = Rig::open(rig.disk.clone(), &[("offsets.topic.segment.bytes", "2000")]);
-    assert_eq!(rig.fetch(GROUP, 0), 99);
+    harness.disk.crash(POWER_CUT);
+    let harness = Harness::open(harness.disk.clone(), &[("offsets.topic.segment.bytes", "2000")]);
+    assert_eq!(harness.fetch(GROUP, 0), 99);
 }
 
 #[test]
@@ -403,10 +409,10 @@ fn enforces_member_metadata_and_group_memory_limits() {
         ("weir.max.member.metadata.bytes", "1000"),
         ("weir.max.group.memory.bytes", "5200"),
     ];
-    let rig = Rig::start(&limits);
-    let memory = |rig: &Rig| {
+    let harness = Harness::start(&limits);
+    let memory = |harness: &Harness| {
         let mut out = TextWriter::default();
-        rig.context.coordinators.collect(&mut out);
+        harness.context.coordinators.collect(&mut out);
         let text = out.finish();
         let line = text.lines().find(|line| line.starts_with("weir_group_member_bytes "));
         line.and_then(|line| line.split(' ').nth(1)?.parse::<usize>().ok())
@@ -417,45 +423,45 @@ fn enforces_member_metadata_and_group_memory_limits() {
         let mut request = join_request(group, "");
         request.protocol_type = text("consumer");
         request.protocols[0].metadata = vec![7; metadata].into();
-        rig.send(ApiKey::JoinGroup as i16, 3, &request)
+        harness.send(ApiKey::JoinGroup as i16, 3, &request)
     };
-    let refused = |pending| rig.response::<JoinGroupRequest>(pending, 3).error_code;
+    let refused = |pending| harness.response::<JoinGroupRequest>(pending, 3).error_code;
     let policy = ResponseError::PolicyViolation.code();
     assert_eq!(
         refused(join("large", 996)),
         policy,
-        "with its name more than a member may bring"
+        "exceeds the member's limit together with its name"
     );
-    assert_eq!(memory(&rig), 0);
-    let refusal = rig.call(9, &join_request("id", ""));
+    assert_eq!(memory(&harness), 0);
+    let refusal = harness.call(9, &join_request("id", ""));
     assert_eq!(refusal.error_code, ResponseError::MemberIdRequired.code());
     assert!(
-        memory(&rig) > refusal.member_id.len(),
+        memory(&harness) > refusal.member_id.len(),
         "an id that is handed out counts"
     );
     let leave = LeaveGroupRequest::default()
         .with_group_id(group_id("id"))
         .with_member_id(refusal.member_id);
-    rig.call(2, &leave);
-    assert_eq!(memory(&rig), 0);
+    harness.call(2, &leave);
+    assert_eq!(memory(&harness), 0);
     let mut waiting: Vec<_> = (0..4).map(|group| join(&format!("g{group}"), 990)).collect();
-    assert!(waiting.iter_mut().all(|pending| !rig.poll(pending)));
-    let used = memory(&rig);
+    assert!(waiting.iter_mut().all(|pending| !harness.poll(pending)));
+    let used = memory(&harness);
     assert!((4_000..6_000).contains(&used), "{used}");
-    assert_eq!(refused(join("g9", 990)), policy, "there is no more room");
-    let limits = &rig.context.limits;
+    assert_eq!(refused(join("g9", 990)), policy, "the memory limit is reached");
+    let limits = &harness.context.limits;
     assert_eq!(limits.get(Limit::MaxMemberMetadataBytes), 1);
     assert_eq!(limits.get(Limit::MaxGroupMemoryBytes), 1);
-    rig.advance(3_000);
-    let joined = rig.response::<JoinGroupRequest>(waiting.remove(0), 3);
+    harness.advance(3_000);
+    let joined = harness.response::<JoinGroupRequest>(waiting.remove(0), 3);
     assert_eq!(joined.error_code, 0);
     // An existing member may rejoin with the same or less metadata.
     let mut again = join_request("g0", &joined.member_id);
     again.protocols[0].metadata = vec![8; 900].into();
-    let mut pending = rig.send(ApiKey::JoinGroup as i16, 3, &again);
-    assert!(rig.poll(&mut pending));
-    assert_eq!(rig.response::<JoinGroupRequest>(pending, 3).error_code, 0);
-    assert_eq!(memory(&rig), used - 90);
+    let mut pending = harness.send(ApiKey::JoinGroup as i16, 3, &again);
+    assert!(harness.poll(&mut pending));
+    assert_eq!(harness.response::<JoinGroupRequest>(pending, 3).error_code, 0);
+    assert_eq!(memory(&harness), used - 90);
     // Assignments count against the limit too.
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(joined.member_id.clone())
@@ -465,27 +471,27 @@ fn enforces_member_metadata_and_group_memory_limits() {
         .with_generation_id(2)
         .with_member_id(joined.member_id.clone())
         .with_assignments(vec![assignment]);
-    assert_eq!(rig.call(2, &sync).error_code, policy);
+    assert_eq!(harness.call(2, &sync).error_code, policy);
     // A member that leaves frees its memory.
     let leave = LeaveGroupRequest::default()
         .with_group_id(group_id("g0"))
         .with_member_id(joined.member_id);
-    assert_eq!(rig.call(2, &leave).error_code, 0);
-    assert!(memory(&rig) < used - 1_000);
+    assert_eq!(harness.call(2, &leave).error_code, 0);
+    assert!(memory(&harness) < used - 1_000);
     let mut let_in = join("g9", 990);
-    assert!(!rig.poll(&mut let_in));
+    assert!(!harness.poll(&mut let_in));
 }
 
 #[test]
 fn reloaded_members_count_toward_group_memory() {
-    let rig = Rig::start(&[]);
-    stable_member_with(&rig, vec![7; 5_000]);
-    let rig = {
-        rig.disk.crash(POWER_CUT);
-        Rig::open(rig.disk.clone(), &[])
+    let harness = Harness::start(&[]);
+    stable_member_with(&harness, vec![7; 5_000]);
+    let harness = {
+        harness.disk.crash(POWER_CUT);
+        Harness::open(harness.disk.clone(), &[])
     };
     let mut out = TextWriter::default();
-    rig.context.coordinators.collect(&mut out);
+    harness.context.coordinators.collect(&mut out);
     let text = out.finish();
     assert!(text.contains("weir_group_member_bytes 5"), "{text}");
 }

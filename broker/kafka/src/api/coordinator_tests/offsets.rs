@@ -11,78 +11,78 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 use weir_metrics::Limit;
 
-use super::rig::{GROUP, PARTITIONS, Rig, TOPIC, commit_request, group_id, text, topic_name};
+use super::harness::{GROUP, Harness, PARTITIONS, TOPIC, commit_request, group_id, text, topic_name};
 use crate::api::test_node::request;
 
 #[test]
 fn commit_is_visible_and_acknowledged_only_after_sync() {
-    let rig = Rig::start(&[]);
-    assert_eq!(rig.commit(GROUP, &[(0, 5)]), [0]);
-    let mut commit = rig.send(ApiKey::OffsetCommit as i16, 9, &commit_request(GROUP, TOPIC, &[(0, 6)]));
-    assert!(!rig.poll(&mut commit));
+    let harness = Harness::start(&[]);
+    assert_eq!(harness.commit(GROUP, &[(0, 5)]), [0]);
+    let mut commit = harness.send(ApiKey::OffsetCommit as i16, 9, &commit_request(GROUP, TOPIC, &[(0, 6)]));
+    assert!(!harness.poll(&mut commit));
     let fetch = OffsetFetchRequest::default()
         .with_group_id(group_id(GROUP))
         .with_topics(None);
-    let shown = rig.send(ApiKey::OffsetFetch as i16, 6, &fetch);
-    let shown = rig.response::<OffsetFetchRequest>(shown, 6);
+    let shown = harness.send(ApiKey::OffsetFetch as i16, 6, &fetch);
+    let shown = harness.response::<OffsetFetchRequest>(shown, 6);
     assert_eq!(shown.topics[0].partitions[0].committed_offset, 5);
-    rig.flush();
+    harness.flush();
     assert_eq!(
-        rig.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
+        harness.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
         0
     );
-    assert_eq!(rig.fetch(GROUP, 0), 6);
+    assert_eq!(harness.fetch(GROUP, 0), 6);
 }
 
 #[test]
 fn commits_of_one_partition_are_pipelined() {
-    let rig = Rig::start(&[]);
+    let harness = Harness::start(&[]);
     let send = |offset| {
-        rig.send(
+        harness.send(
             ApiKey::OffsetCommit as i16,
             9,
             &commit_request(GROUP, TOPIC, &[(0, offset)]),
         )
     };
     let pending: Vec<_> = (0..100).map(send).collect();
-    rig.flush();
+    harness.flush();
     for pending in pending {
         assert_eq!(
-            rig.response::<OffsetCommitRequest>(pending, 9).topics[0].partitions[0].error_code,
+            harness.response::<OffsetCommitRequest>(pending, 9).topics[0].partitions[0].error_code,
             0
         );
     }
-    assert_eq!(rig.fetch(GROUP, 0), 99);
+    assert_eq!(harness.fetch(GROUP, 0), 99);
 }
 
 #[test]
 fn rejects_invalid_partitions_individually() {
-    let rig = Rig::start(&[]);
+    let harness = Harness::start(&[]);
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     assert_eq!(
-        rig.commit(GROUP, &[(PARTITIONS, 1), (2, 8), (-1, 1), (3, 9)]),
+        harness.commit(GROUP, &[(PARTITIONS, 1), (2, 8), (-1, 1), (3, 9)]),
         [unknown, 0, unknown, 0]
     );
-    assert_eq!((rig.fetch(GROUP, 2), rig.fetch(GROUP, 3)), (8, 9));
-    let response = rig.call(9, &commit_request(GROUP, "no such", &[(0, 1)]));
+    assert_eq!((harness.fetch(GROUP, 2), harness.fetch(GROUP, 3)), (8, 9));
+    let response = harness.call(9, &commit_request(GROUP, "no such", &[(0, 1)]));
     assert_eq!(response.topics[0].partitions[0].error_code, unknown);
     let too_large = ResponseError::OffsetMetadataTooLarge.code();
     let mut request = commit_request(GROUP, TOPIC, &[(0, 1), (9, 1), (1, 1)]);
     request.topics[0].partitions[0].committed_metadata = Some(text(&"m".repeat(5_000)));
-    let partitions = rig.call(9, &request).topics.remove(0).partitions;
+    let partitions = harness.call(9, &request).topics.remove(0).partitions;
     let codes: Vec<_> = partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(codes, [too_large, unknown, 0]);
 }
 
 #[test]
 fn commits_and_fetches_offsets_at_every_version() {
-    let rig = Rig::start(&[]);
+    let harness = Harness::start(&[]);
     for version in 2..=9 {
         let offset = i64::from(version);
         let mut request = commit_request(GROUP, TOPIC, &[(1, offset)]);
         request.topics[0].partitions[0].committed_leader_epoch = if version >= 6 { 3 } else { -1 };
-        assert_eq!(rig.call(version, &request).topics[0].partitions[0].error_code, 0);
-        assert_eq!(rig.fetch(GROUP, 1), offset);
+        assert_eq!(harness.call(version, &request).topics[0].partitions[0].error_code, 0);
+        assert_eq!(harness.fetch(GROUP, 1), offset);
     }
     for version in 1..=7 {
         let topic = OffsetFetchRequestTopic::default()
@@ -91,7 +91,7 @@ fn commits_and_fetches_offsets_at_every_version() {
         let request = OffsetFetchRequest::default()
             .with_group_id(group_id(GROUP))
             .with_topics(Some(vec![topic]));
-        let response = rig.call(version, &request);
+        let response = harness.call(version, &request);
         let offsets: Vec<_> = response.topics[0]
             .partitions
             .iter()
@@ -103,11 +103,11 @@ fn commits_and_fetches_offsets_at_every_version() {
 
 #[test]
 fn commits_and_fetches_offsets_by_topic_id() {
-    let rig = Rig::start(&[]);
-    let id = rig.context.node.image().topic(TOPIC).unwrap().id;
+    let harness = Harness::start(&[]);
+    let id = harness.context.node.image().topic(TOPIC).unwrap().id;
     let unknown = Uuid::from_u128(0xabcd);
     let topics = [(id, &[(1, 77)][..]), (unknown, &[(0, 1)][..])];
-    let committed: OffsetCommitResponse = call_v10(&rig, ApiKey::OffsetCommit, commit_v10(&topics));
+    let committed: OffsetCommitResponse = call_v10(&harness, ApiKey::OffsetCommit, commit_v10(&topics));
     let codes: Vec<_> = committed
         .topics
         .iter()
@@ -115,7 +115,7 @@ fn commits_and_fetches_offsets_by_topic_id() {
         .collect();
     assert_eq!(codes, [(id, 0), (unknown, ResponseError::UnknownTopicId.code())]);
 
-    let fetched: OffsetFetchResponse = call_v10(&rig, ApiKey::OffsetFetch, fetch_v10(Some(&[id, unknown])));
+    let fetched: OffsetFetchResponse = call_v10(&harness, ApiKey::OffsetFetch, fetch_v10(Some(&[id, unknown])));
     let partitions: Vec<_> = fetched.groups[0]
         .topics
         .iter()
@@ -132,19 +132,19 @@ fn commits_and_fetches_offsets_by_topic_id() {
         [(id, 77, 0), (unknown, -1, ResponseError::UnknownTopicId.code())]
     );
 
-    let all: OffsetFetchResponse = call_v10(&rig, ApiKey::OffsetFetch, fetch_v10(None));
+    let all: OffsetFetchResponse = call_v10(&harness, ApiKey::OffsetFetch, fetch_v10(None));
     assert_eq!(all.groups[0].topics.len(), 1);
     assert_eq!(all.groups[0].topics[0].topic_id, id);
 }
 
 /// Sends a request of version 10, which the codec cannot encode.
-fn call_v10<R: kafka_protocol::protocol::Decodable>(rig: &Rig, key: ApiKey, body: Bytes) -> R {
+fn call_v10<R: kafka_protocol::protocol::Decodable>(harness: &Harness, key: ApiKey, body: Bytes) -> R {
     let mut request = request(key as i16, 9, &OffsetFetchRequest::default());
     request.header.api_version = 10;
     request.body = body;
-    let mut pending = rig.send_raw(request);
-    while !rig.poll(&mut pending) {
-        rig.flush();
+    let mut pending = harness.send_raw(request);
+    while !harness.poll(&mut pending) {
+        harness.flush();
     }
     let mut bytes = pending.into_bytes();
     // Size, correlation id, tagged fields of the header.
@@ -202,37 +202,37 @@ fn put_text(body: &mut BytesMut, text: &str) {
 
 #[test]
 fn deleting_a_topic_deletes_its_offsets() {
-    let rig = Rig::start(&[]);
-    assert_eq!(rig.commit(GROUP, &[(0, 5)]), [0]);
+    let harness = Harness::start(&[]);
+    assert_eq!(harness.commit(GROUP, &[(0, 5)]), [0]);
     let delete = DeleteTopicsRequest::default()
         .with_topic_names(vec![topic_name(TOPIC)])
         .with_timeout_ms(10_000);
-    assert_eq!(rig.call(5, &delete).responses[0].error_code, 0);
-    rig.flush();
-    rig.context.coordinators.housekeep();
-    rig.create_topic(TOPIC, PARTITIONS);
-    assert_eq!(rig.fetch(GROUP, 0), -1);
+    assert_eq!(harness.call(5, &delete).responses[0].error_code, 0);
+    harness.flush();
+    harness.context.coordinators.housekeep();
+    harness.create_topic(TOPIC, PARTITIONS);
+    assert_eq!(harness.fetch(GROUP, 0), -1);
 }
 
 #[test]
 fn rejects_groups_beyond_the_limit() {
-    let rig = Rig::start(&[("weir.max.groups", "2")]);
+    let harness = Harness::start(&[("weir.max.groups", "2")]);
     assert_eq!(
-        (rig.commit("a", &[(0, 1)]), rig.commit("b", &[(0, 1)])),
+        (harness.commit("a", &[(0, 1)]), harness.commit("b", &[(0, 1)])),
         (vec![0], vec![0])
     );
-    assert_eq!(rig.commit("c", &[(0, 1)]), [ResponseError::PolicyViolation.code()]);
-    assert_eq!(rig.context.limits.get(Limit::MaxGroups), 1);
-    assert_eq!(rig.commit("a", &[(0, 2)]), [0]);
+    assert_eq!(harness.commit("c", &[(0, 1)]), [ResponseError::PolicyViolation.code()]);
+    assert_eq!(harness.context.limits.get(Limit::MaxGroups), 1);
+    assert_eq!(harness.commit("a", &[(0, 2)]), [0]);
 }
 
 #[test]
 fn repeated_offsets_are_fetched_until_response_limit() {
-    let rig = Rig::start(&[]);
+    let harness = Harness::start(&[]);
     let mut request = commit_request(GROUP, TOPIC, &[(0, 5)]);
     let metadata = "m".repeat(4_000);
     request.topics[0].partitions[0].committed_metadata = Some(text(&metadata));
-    assert_eq!(rig.call(9, &request).topics[0].partitions[0].error_code, 0);
+    assert_eq!(harness.call(9, &request).topics[0].partitions[0].error_code, 0);
     let group = |partitions: Option<Vec<i32>>| {
         let topics = partitions.map(|partitions| {
             vec![
@@ -245,7 +245,8 @@ fn repeated_offsets_are_fetched_until_response_limit() {
             .with_group_id(group_id(GROUP))
             .with_topics(topics)
     };
-    let fetch = |groups: Vec<OffsetFetchRequestGroup>| rig.call(8, &OffsetFetchRequest::default().with_groups(groups));
+    let fetch =
+        |groups: Vec<OffsetFetchRequestGroup>| harness.call(8, &OffsetFetchRequest::default().with_groups(groups));
     let response = fetch(vec![group(None), group(Some(vec![0; 3])), group(None)]);
     let counts = response.groups.iter().map(|group| group.topics[0].partitions.len());
     assert_eq!(counts.collect::<Vec<_>>(), [1, 3, 1]);
@@ -264,7 +265,7 @@ fn group_records_ignore_max_message_bytes() {
     use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
     let properties = [("message.max.bytes", "100")];
-    let rig = Rig::start(&properties);
+    let harness = Harness::start(&properties);
     let member = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group_id(GROUP))
         .with_member_id(text("one"));
@@ -273,9 +274,9 @@ fn group_records_ignore_max_message_bytes() {
         .with_rebalance_timeout_ms(60_000)
         .with_subscribed_topic_names(Some(vec![topic_name(TOPIC)]))
         .with_topic_partitions(Some(Vec::new()));
-    let joined = rig.call(1, &join);
+    let joined = harness.call(1, &join);
     assert_eq!(joined.error_code, 0, "{joined:?}");
     let assigned = joined.assignment.unwrap().topic_partitions;
     assert_eq!(assigned[0].partitions.len(), PARTITIONS as usize);
-    assert_eq!(rig.commit("other", &[(0, 1), (1, 1), (2, 1), (3, 1)]), [0; 4]);
+    assert_eq!(harness.commit("other", &[(0, 1), (1, 1), (2, 1), (3, 1)]), [0; 4]);
 }

@@ -84,7 +84,11 @@ async fn waits_for_uncommitted_records() {
         assert_eq!(deleted, [(0, start, 0)]);
     }
     node.context.node.append(&partition, &batch(b"value")).unwrap();
-    assert_eq!(delete(&node, "t", &[(0, 5)]).await, [(0, 5, 0)], "it needs no wait");
+    assert_eq!(
+        delete(&node, "t", &[(0, 5)]).await,
+        [(0, 5, 0)],
+        "deletion does not wait"
+    );
     assert_eq!(delete(&node, "t", &[(0, 7)]).await, [(0, -1, OUT_OF_RANGE)]);
 }
 

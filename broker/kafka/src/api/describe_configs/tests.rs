@@ -127,7 +127,7 @@ async fn repeated_resource_is_described_until_response_limit() {
         .with_include_synonyms(true)
         .with_include_documentation(true);
     let Outcome::Ready(response) = node.outcome(ApiKey::DescribeConfigs as i16, 4, &request).await else {
-        panic!("no answer")
+        panic!("expected a response")
     };
     assert!(response.len() < 66 << 20, "{} bytes", response.len());
     let errors = errors(&decode(response, 4));

@@ -134,7 +134,7 @@ async fn new_data_ends_the_wait_despite_unknown_partition() {
         append(&node).await;
     };
     let (response, ()) = tokio::join!(waiting, produce);
-    assert_eq!(errors(&response), [0, 3], "what does not exist stands last");
+    assert_eq!(errors(&response), [0, 3], "missing partitions come last");
     assert!(began.elapsed() < Duration::from_secs(10));
 }
 
@@ -204,7 +204,7 @@ async fn aborted_transactions_is_null_or_empty_as_in_kafka() {
     assert_eq!(
         aborted(("a", 0, 0), 0, -7).await,
         (0, None),
-        "any negative epoch is none"
+        "a negative epoch skips the check"
     );
     assert_eq!(aborted(("a", 0, 0), 1, 1_000).await, (75, None));
     assert_eq!(aborted(("a", 0, 99), 1, -1).await, (1, None));
@@ -283,7 +283,7 @@ async fn rejects_replica_fetches() {
     for version in [4, 12, 14, 15, 17] {
         assert_eq!(by(version, 1).await, (6, -1), "{version}");
         assert_eq!(by(version, 7).await, (6, -1), "{version}");
-        assert_eq!(by(version, -2).await, (0, 1), "{version}: a tool that looks");
+        assert_eq!(by(version, -2).await, (0, 1), "{version}: the debugging replica id");
     }
 }
 
@@ -374,7 +374,7 @@ async fn shutdown_interrupts_all_fetches_and_memory_pressure_large_ones() {
     let answered = async { (node.call(12, &small).await, Instant::now()) };
     let ((response, answered), drained) = tokio::join!(answered, end);
     assert_eq!(errors(&response), [0]);
-    assert!(answered >= drained, "a small fetch goes on waiting");
+    assert!(answered >= drained, "a small fetch keeps waiting");
     assert!(began.elapsed() < Duration::from_secs(10));
     // After the drain, new fetches do not wait either.
     node.call(12, &small).await;

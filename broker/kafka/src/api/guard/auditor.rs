@@ -181,7 +181,7 @@ impl Drop for Auditor {
     }
 }
 
-/// The response without its size and header.
+/// The response without its header: size, correlation id and, in flexible versions, empty tagged fields.
 fn body_of(response: &Response, header: &RequestHeader) -> Bytes {
     let frame = response_to_bytes(response);
     let head = 2 * size_of::<i32>() + usize::from(header.is_flexible());

@@ -36,7 +36,7 @@ pub(super) fn guarded_handler(context: &Context, key: i16, handler: Handler) -> 
 fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let key = request.header.api.key;
     let found = permissions::policy(key).zip(handlers().find(|(own, _)| *own == key));
-    let (policy, (_, handler)) = found.expect("it stands only in the place of a handler that has a row");
+    let (policy, (_, handler)) = found.expect("a guarded API has a policy and a handler");
     if let Some(deny) = policy.deny
         && context.authorizer(&request).check_cluster().is_err()
     {

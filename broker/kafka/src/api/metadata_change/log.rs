@@ -344,7 +344,7 @@ mod tests {
         }
         let long = "ö".repeat(5000);
         let Event::Set { value, .. } = event(Topic, "t", retention, Some(&long)) else {
-            panic!("it is set")
+            panic!("expected Event::Set")
         };
         assert_eq!(value.chars().count(), MAX_CHARACTERS + 1);
     }

@@ -52,7 +52,10 @@ async fn latest(node: &TestNode, partition: i32) -> (i16, i64) {
 async fn wait_until_online(node: &TestNode) {
     let began = Instant::now();
     while !node.context.node.out_of_service().is_empty() {
-        assert!(began.elapsed() < Duration::from_secs(60), "it does not heal");
+        assert!(
+            began.elapsed() < Duration::from_secs(60),
+            "timed out waiting for recovery"
+        );
         node.context.node.housekeep();
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -65,8 +68,13 @@ async fn unopenable_partition_reports_fault_and_recovers() {
         populate(&disk).await;
         disk.fail_next(fault, Path::new("/data/t-0"), u32::MAX);
         let node = TestNode::restart(disk.clone(), &[]);
-        let partition = node.context.node.topics().partition("t", 0).expect("it is shown");
-        let trouble = partition.trouble().expect("it cannot be opened");
+        let partition = node
+            .context
+            .node
+            .topics()
+            .partition("t", 0)
+            .expect("the partition is listed");
+        let trouble = partition.trouble().expect("opening the partition fails");
         assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
         assert!(trouble.reason.contains("/data/t-0"), "{trouble:?}");
         assert_eq!(reported_faults(&node).await, [(0, trouble)]);
@@ -135,7 +143,7 @@ async fn transient_metadata_read_error_is_not_corruption() {
         move || drop(TestNode::restart(disk, &[]))
     })
     .join();
-    let panic = started.expect_err("it cannot start");
+    let panic = started.expect_err("startup must fail");
     let text = panic.downcast_ref::<String>().cloned().unwrap_or_default();
     assert!(text.contains("Unavailable") && !text.contains("Damaged"), "{text}");
     disk.kill(false);
@@ -188,7 +196,7 @@ async fn failed_write_and_sync_take_the_partition_offline() {
     disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 1);
     disk.fail_next(Fault::SyncDataError, Path::new("/data/t-0"), 1);
     node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
-    let trouble = partition.trouble().expect("it takes no writes");
+    let trouble = partition.trouble().expect("the partition reports a fault");
     assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
     assert!(
         trouble.reason.contains("sync") && trouble.reason.contains("/data/t-0"),
@@ -209,7 +217,7 @@ async fn reports_failed_metadata_log() {
     disk.fail_next(Fault::SyncDataError, metadata, 1);
     let partition = &node.context.node.metadata_partition();
     node.context.node.append(partition, &batch(b"refused")).unwrap_err();
-    let trouble = metadata_fault(&node).await.expect("it takes no writes");
+    let trouble = metadata_fault(&node).await.expect("the partition reports a fault");
     assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
     assert_eq!(node.context.node.troubled().len(), 1);
 }
@@ -224,10 +232,10 @@ async fn reports_write_errors_until_the_disk_recovers() {
     disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 2);
     node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
     let [(0, trouble)] = &reported_faults(&node).await[..] else {
-        panic!("nothing is told")
+        panic!("expected one reported fault")
     };
     assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
-    assert_eq!(partition.out_of_service(), None, "what is there can be read");
+    assert_eq!(partition.out_of_service(), None, "existing records stay readable");
     node.context.node.retry_refused();
     assert_eq!(reported_faults(&node).await.len(), 1);
     // The node's own retry clears the fault, without a client write.
@@ -262,7 +270,10 @@ async fn retention_deletes_expired_segments_after_failed_write() {
     );
     let began = Instant::now();
     while partition.reader().start_offset() != 1 {
-        assert!(began.elapsed() < Duration::from_secs(60), "it does not go");
+        assert!(
+            began.elapsed() < Duration::from_secs(60),
+            "the log start did not advance"
+        );
         broker.run_retention();
         broker.housekeep();
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -285,7 +296,7 @@ async fn corruption_found_by_a_read_also_blocks_writes() {
     disk.flip_bit(path, reader.size() / 3 + 16, 0).unwrap();
     disk.drop_cache();
     reader.read(1, reader.high_watermark(), 1).unwrap_err();
-    assert_eq!(partition.out_of_service(), None, "nobody has verified it yet");
+    assert_eq!(partition.out_of_service(), None, "the error is not confirmed yet");
     node.context.node.retry_refused();
     assert!(partition.out_of_service().is_some() && reader.suspected().is_none());
     node.context.node.append(&partition, &batch(b"new")).unwrap_err();

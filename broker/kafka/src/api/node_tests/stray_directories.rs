@@ -39,7 +39,7 @@ fn start_error(disk: &SimulatedDisk) -> StartError {
         retention_interval_ms: 300_000,
         max_cached_bytes: 64 << 20,
     };
-    open.run().expect_err("it starts")
+    open.run().expect_err("startup must fail")
 }
 
 fn names(disk: &SimulatedDisk) -> Vec<String> {
@@ -65,7 +65,7 @@ async fn corrupt_metadata_prevents_startup() {
     let at = content
         .windows(2)
         .position(|window| window == [2, b't'])
-        .expect("its record")
+        .expect("the topic record")
         + 1;
     write_all_at(&*disk.open(path).unwrap(), &[b"u"], at as u64).unwrap();
     assert!(matches!(start_error(&disk), StartError::Metadata(_)));

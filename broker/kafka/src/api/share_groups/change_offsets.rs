@@ -47,7 +47,7 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
         });
         let mut response: AlterShareGroupOffsetsResponse = match await_result(answer).await {
             Ok(Response::AlterShareGroupOffsets(response)) => response,
-            Ok(other) => unreachable!("an AlterShareGroupOffsets is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to AlterShareGroupOffsets: {other:?}"),
             Err(error) => with_message(error).into(),
         };
         for (topic, error) in denied.into_iter().filter(|_| response.error_code == 0) {
@@ -86,7 +86,7 @@ pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcom
         });
         let mut response: DeleteShareGroupOffsetsResponse = match await_result(answer).await {
             Ok(Response::DeleteShareGroupOffsets(response)) => response,
-            Ok(other) => unreachable!("a DeleteShareGroupOffsets is not answered by {other:?}"),
+            Ok(other) => unreachable!("unexpected response to DeleteShareGroupOffsets: {other:?}"),
             Err(error) => with_message(error).into(),
         };
         for (topic, error) in denied.into_iter().filter(|_| response.error_code == 0) {

@@ -31,7 +31,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let answer = coordinator.and_then(|it| it.call_for_member(&body.group_id, body.member_epoch, handle));
     let response = heartbeat_response_builder(context, |answer| match answer {
         Response::ShareGroupHeartbeat(response) => (response.error_code, response),
-        other => unreachable!("a ShareGroupHeartbeat is not answered by {other:?}"),
+        other => unreachable!("unexpected response to ShareGroupHeartbeat: {other:?}"),
     });
     respond(without_client_id(&request.header), answer, response)
 }

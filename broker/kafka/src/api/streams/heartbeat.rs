@@ -43,7 +43,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let response = heartbeat_response_builder(context, |answer| match answer {
         Response::StreamsGroupHeartbeat(response) => (response.error_code, response),
-        other => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
+        other => unreachable!("unexpected response to StreamsGroupHeartbeat: {other:?}"),
     });
     if is_v0 {
         return respond_detached(&request.header, answer, response);

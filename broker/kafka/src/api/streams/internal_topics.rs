@@ -32,7 +32,7 @@ impl CreationRequest {
         let client_id = heartbeat.header.client_id.as_deref();
         Self {
             header: RequestHeader {
-                api: versions::by_key(CREATE_TOPICS_KEY).expect("it is served"),
+                api: versions::by_key(CREATE_TOPICS_KEY).expect("the API is supported"),
                 api_version: CREATE_TOPICS_VERSION,
                 correlation_id: 0,
                 client_id: client_id.map(|id| id.to_owned().into()),

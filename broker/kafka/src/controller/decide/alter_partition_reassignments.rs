@@ -94,7 +94,7 @@ fn check_table_colocation(image: &Image, topic: &str, moves: &Moves) -> Result<(
         return Ok(());
     };
     let after = image.after(moves.values().flatten(), image.offset(), image.epoch());
-    let after = after.expect("the records fit the image that they were decided on");
+    let after = after.expect("a decision's records apply to its image");
     Ok(assignment::check_listed_together(&after, topic.id)?)
 }
 

@@ -141,7 +141,9 @@ impl<S: Service> Connection<S> {
                 *version_requests += 1;
                 self.shared.service.call(request)
             } else {
-                session.take(&request).expect("it lets nothing pass before the login")
+                session
+                    .take(&request)
+                    .expect("the session handles every request before authentication")
             };
         let response = loop {
             outcome = match outcome {

@@ -87,8 +87,8 @@ mod tests {
             accepted.follows_lost_batch(partition(0), leader_epoch, &produce_batch(0, sequence).1, |_| true)
         };
         accepted.record(partition(0), 3, &produce_batch(0, 5).1);
-        assert!(!is_retried(3, 7), "within a lead nothing is lost");
-        assert!(!is_retried(5, 5), "it is the lost one itself");
+        assert!(!is_retried(3, 7), "no batch is lost within one leader epoch");
+        assert!(!is_retried(5, 5), "this is a retry of the lost batch");
         assert!(!accepted.follows_lost_batch(partition(0), 5, &produce_batch(0, 6).1, |_| false));
         assert_eq!(
             [6, 7, 8, 9, 10].map(|it| is_retried(5, it)),

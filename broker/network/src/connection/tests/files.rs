@@ -28,7 +28,7 @@ async fn fetch_file(prepare: impl FnOnce(&mut TestFile)) -> (Fixture, Arc<TestFi
 async fn cached_ranges_use_sendfile() {
     let (fixture, file, same) = fetch_file(|_| {}).await;
     assert!(same);
-    assert_eq!(file.reads.load(SeqCst), 0, "bytes passed through our memory");
+    assert_eq!(file.reads.load(SeqCst), 0, "the file was copied through memory");
     assert_eq!(fixture.metrics.network.count("weir_fetch_cold_reads_total"), 0);
 }
 

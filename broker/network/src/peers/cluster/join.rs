@@ -174,7 +174,7 @@ impl Cluster {
                 Err(error) => assert_eq!(
                     error,
                     RecvTimeoutError::Timeout,
-                    "registration ends only with an answer"
+                    "the registration thread ended without a result"
                 ),
             }
             if self.config.roles == Roles::Controller

@@ -172,7 +172,7 @@ impl Executor {
     /// Drives the reactor and tokio's own tasks until a task is ready. Returns `false` at shutdown.
     fn await_ready(&self) -> bool {
         let runtime = self.runtime.lock();
-        let runtime = runtime.as_ref().expect("only this thread ends it");
+        let runtime = runtime.as_ref().expect("only this thread takes the runtime");
         runtime.block_on(async {
             if !self.queue.lock().ready.is_empty() {
                 // Busy tasks must not starve the reactor.

@@ -29,7 +29,7 @@ fn reload_applies_only_valid_key_store() {
     };
     fs::write(&file, "-----BEGIN PRIVATE KEY-----\nMIG").unwrap();
     refused("truncated");
-    assert!(!server.reload().unwrap(), "it is said once");
+    assert!(!server.reload().unwrap(), "reported only once");
     put((2020, 2999), "c", &["localhost"]);
     refused("ssl.allow.dn.changes");
     put((2020, 2999), "b", &["b.example"]);

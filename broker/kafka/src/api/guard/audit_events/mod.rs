@@ -72,7 +72,7 @@ fn format_detail_list<T: Display>(prefix: impl Display, items: impl IntoIterator
         if text.len() > MAX_DETAIL_BYTES {
             break;
         }
-        write!(text, " {item}").expect("a String takes any text");
+        write!(text, " {item}").expect("writing to a String cannot fail");
     }
     Some(text)
 }

@@ -86,7 +86,11 @@ async fn topic_visibility_and_creation_follow_acls() {
             }),
         )
         .await;
-    assert_eq!(page.next_cursor.unwrap().topic_name, name("u"), "t lies between");
+    assert_eq!(
+        page.next_cursor.unwrap().topic_name,
+        name("u"),
+        "the cursor skips the denied topic"
+    );
 
     let state = |it| {
         message!(delete_topics_request::DeleteTopicState {

@@ -108,7 +108,7 @@ impl<'a> Client<'a> {
         request.connection = self.connection.clone();
         match self.node.settled(request).await {
             Outcome::Ready(response) => decode(response, version),
-            other => panic!("API {key} has no answer in version {version}, but {other:?}"),
+            other => panic!("API {key} version {version}: expected a response, got {other:?}"),
         }
     }
 }

@@ -112,5 +112,5 @@ async fn pool_enforces_memory_and_queue_limits() {
     pool.queued_bytes.store(0, Ordering::Relaxed);
     pool.close().await;
     let slot = pool.try_reserve(1).unwrap();
-    assert!(pool.run(1, slot, None, 1, step).await.is_err(), "it is closed");
+    assert!(pool.run(1, slot, None, 1, step).await.is_err(), "the pool is closed");
 }

@@ -48,7 +48,7 @@ impl Clock for ManualClock {
     }
 }
 
-pub(super) struct Rig {
+pub(super) struct Harness {
     pub(super) disk: SimulatedDisk,
     pub(super) context: Arc<Context>,
     api: Api,
@@ -63,7 +63,7 @@ impl Pending {
     /// The frame of a ready response.
     pub(super) fn into_bytes(self) -> Bytes {
         let Outcome::Ready(response) = self.0 else {
-            panic!("no answer but {:?}", self.0)
+            panic!("expected a response, got {:?}", self.0)
         };
         let mut parts = response.into_parts();
         match (parts.next(), parts.next()) {
@@ -73,13 +73,13 @@ impl Pending {
     }
 }
 
-impl Rig {
+impl Harness {
     /// A new node, with [`TOPIC`] and `__consumer_offsets`.
     pub(super) fn start(properties: &[(&str, &str)]) -> Self {
-        let rig = Self::open(SimulatedDisk::new(1), properties);
-        rig.create_topic(TOPIC, PARTITIONS);
-        assert_eq!(rig.find_coordinator(GROUP).coordinators[0].error_code, 0);
-        rig
+        let harness = Self::open(SimulatedDisk::new(1), properties);
+        harness.create_topic(TOPIC, PARTITIONS);
+        assert_eq!(harness.find_coordinator(GROUP).coordinators[0].error_code, 0);
+        harness
     }
 
     /// Opens a node on an existing disk.
@@ -115,15 +115,15 @@ impl Rig {
             .enable_time()
             .build()
             .unwrap();
-        let rig = Self {
+        let harness = Self {
             disk,
             api: Api::new(context.clone()),
             context,
             clock,
             runtime,
         };
-        rig.flush();
-        rig
+        harness.flush();
+        harness
     }
 
     /// Syncs all pending writes.
@@ -161,10 +161,10 @@ impl Rig {
 
     /// Decodes the response. Panics if it is not ready.
     pub(super) fn response<R: CodecRequest>(&self, mut pending: Pending, version: i16) -> R::Response {
-        assert!(self.poll(&mut pending), "the answer is not there yet");
+        assert!(self.poll(&mut pending), "the response is still pending");
         match pending.0 {
             Outcome::Ready(response) => decode(response, version),
-            other => panic!("no answer but {other:?}"),
+            other => panic!("expected a response, got {other:?}"),
         }
     }
 
@@ -177,7 +177,7 @@ impl Rig {
             }
             self.context.node.go_on();
         }
-        panic!("no answer");
+        panic!("expected a response");
     }
 
     pub(super) fn create_topic(&self, name: &str, partitions: i32) {
