@@ -142,6 +142,7 @@ impl Table {
     pub(crate) fn retire(&self) {
         let _gate = self.gate.lock();
         self.is_retired.store(true, Ordering::Release);
+        self.uniques.wake_waiters();
         self.transactions.wake();
         if let Some(participant) = &self.participant {
             participant.end_term();

@@ -47,6 +47,7 @@ impl Follower for PartitionGate {
     fn failed(&self) {
         if let Some(table) = self.0.upgrade() {
             table.has_failed.store(true, Ordering::Release);
+            table.uniques.wake_waiters();
             table.transactions.wake();
         }
     }

@@ -182,6 +182,13 @@ impl UniqueKeys {
 pub(crate) type RowUniqueValues = Vec<Vec<Vec<u8>>>;
 
 impl Constraints {
+    /// Makes those who wait for a constraint's state check their table again.
+    pub(crate) fn wake_waiters(&self) {
+        for constraint in self.0.load().iter() {
+            constraint.state.send_modify(|_| ());
+        }
+    }
+
     /// The constraints of a table that is being opened. Writes wait until they are enforced.
     pub(crate) fn for_opening_table(indexes: &[Index]) -> Self {
         let unique = indexes.iter().filter(|index| index.is_unique());

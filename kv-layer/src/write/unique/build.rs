@@ -84,14 +84,16 @@ impl Table {
         is_needed
     }
 
-    /// Waits for a constraint's state. Fails if the leadership is lost, because only the leader advances it.
+    /// Waits for a constraint's state. Fails if the table stops leading or serving, because then nothing advances it.
     pub(super) async fn await_constraint_state(
         &self,
         constraint: &Constraint,
         is_reached: impl Fn(&UniqueState) -> bool,
     ) -> Result<()> {
         let mut states = constraint.state.subscribe();
-        let state = states.wait_for(|state| is_reached(state) || self.is_follower()).await;
+        let state = states
+            .wait_for(|state| is_reached(state) || self.is_follower() || !self.serves())
+            .await;
         match state.is_ok_and(|state| is_reached(&state)) {
             true => Ok(()),
             false => Err(self.not_leader()),
@@ -101,9 +103,7 @@ impl Table {
     /// Makes [`Table::await_constraint_state`] notice a lost leadership. Call it periodically.
     pub(crate) fn wake_waiters_if_follower(&self) {
         if self.is_follower() {
-            for constraint in self.uniques.0.load().iter() {
-                constraint.state.send_modify(|_| ());
-            }
+            self.uniques.wake_waiters();
         }
     }
 

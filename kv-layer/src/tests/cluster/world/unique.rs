@@ -341,6 +341,18 @@ impl Client {
 
 #[test]
 fn wait_for_unique_index_ends_when_leadership_is_lost() {
+    assert_wait_ends_after(|world, table| {
+        world.make_leader(2, LEASES);
+        table.wake_waiters_if_follower();
+    });
+}
+
+#[test]
+fn wait_for_unique_index_ends_when_table_is_closed() {
+    assert_wait_ends_after(|_, table| table.retire());
+}
+
+fn assert_wait_ends_after(event: impl FnOnce(&mut World, &crate::Table)) {
     let mut world = World::new(0, false);
     world.make_leader(1, LEASES);
     world.run_client(1, |client| async move { client.tables.find(LEASES).await.map(drop) });
@@ -353,8 +365,7 @@ fn wait_for_unique_index_ends_when_leadership_is_lost() {
     let mut waiting = pin!(table.await_unique_indexes(&indexes));
     assert!(waiting.as_mut().now_or_never().is_none());
 
-    world.make_leader(2, LEASES);
-    table.wake_waiters_if_follower();
+    event(&mut world, &table);
     assert!(waiting.now_or_never().is_some());
     assert!(!table.unique_states()[0].1.is_finished());
 }
