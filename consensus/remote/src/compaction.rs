@@ -166,8 +166,10 @@ impl Compaction {
                 false => self.end = segment.extent.end,
             }
             if segment.extent.end >= self.end {
-                let skips_front = Defect::RemoteCompactionSkipsFront.is_planted();
-                self.rewritten_end = Some(if skips_front { manifest.clean_end } else { -1 });
+                self.rewritten_end = Some(-1);
+                if Defect::RemoteCompactionSkipsFront.is_planted() {
+                    self.rewritten_end = Some(manifest.clean_end);
+                }
                 break;
             }
         }

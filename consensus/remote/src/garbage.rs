@@ -26,11 +26,9 @@ impl Garbage {
     /// ignored.
     pub async fn find(bucket: &Bucket, group: GroupId, committed: &Manifest) -> Result<Self, RemoteError> {
         let mut ids = bucket.list_ids(group).await?;
-        let is_earlier = |id: &ObjectId| match Defect::RemoteSweepOfLaterRounds.is_planted() {
-            true => *id != committed.id,
-            false => id.round < committed.id.round,
-        };
-        ids.retain(is_earlier);
+        ids.retain(|id| {
+            id.round < committed.id.round || (*id != committed.id && Defect::RemoteSweepOfLaterRounds.is_planted())
+        });
         ids.sort_unstable();
         // If a live object were listed twice, one copy would stay unmarked and be deleted.
         ids.dedup();

@@ -141,11 +141,11 @@ impl<'a> Filter<'a> {
         let discards = may_discard && (!is_control || self.is_past_horizon(header));
         let retain_empty = header.next_offset() == self.round_end
             || (header.has_producer()
-                && !Bug::LastBatchOfProducerDropped.is_planted()
                 && self
                     .producers
                     .get(&header.producer_id)
-                    .is_some_and(|last| last.matches(header)));
+                    .is_some_and(|last| last.matches(header))
+                && !Bug::LastBatchOfProducerDropped.is_planted());
         let codec = header.attributes.codec()?;
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.runs.clear();
@@ -248,10 +248,9 @@ impl<'a> Filter<'a> {
         if !record.has_value && (is_past_horizon || Bug::TombstoneDroppedAtOnce.is_planted()) {
             return false;
         }
-        match self.map.get(key) {
-            Some(latest) if Bug::LatestRecordDropped.is_planted() => offset > latest,
-            latest => latest.is_none_or(|latest| offset >= latest),
-        }
+        self.map
+            .get(key)
+            .is_none_or(|latest| offset > latest || (offset == latest && !Bug::LatestRecordDropped.is_planted()))
     }
 
     /// Whether the batch's delete horizon has passed, so that its tombstones can be removed.

@@ -272,13 +272,11 @@ impl Journal {
 
     /// A group's state, as of the last append.
     pub fn group(&self, group: GroupId) -> Option<GroupState> {
-        let mut state = self.state.lock().image.groups.get(&group).cloned();
-        if Bug::CutBelowSyncedMark.is_planted()
-            && let Some(state) = &mut state
-        {
+        let mut state = self.state.lock().image.groups.get(&group)?.clone();
+        if Bug::CutBelowSyncedMark.is_planted() {
             state.synced_mark = None;
         }
-        state
+        Some(state)
     }
 
     /// Whether the journal has state for a group, as of the last append.

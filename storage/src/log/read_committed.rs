@@ -102,10 +102,10 @@ impl LogReader {
         let path = self.files.path(segment.base_offset(), TXN_INDEX);
         if let Some(tally) = unloaded.tally {
             let content = self.files.read_rebuildable_file(&path)?.unwrap_or_default();
-            let entries = match Bug::TxnIndexTrusted.is_planted() {
-                true => Some(txn_index::decode(&content).filter(|s| s.last_offset < until).collect()),
-                false => tally.find_in(&content),
-            };
+            let mut entries = tally.find_in(&content);
+            if Bug::TxnIndexTrusted.is_planted() {
+                entries = Some(txn_index::decode(&content).filter(|s| s.last_offset < until).collect());
+            }
             if let Some(entries) = entries {
                 segment.aborts.finish_load(unloaded, entries, true);
                 return Ok(());

@@ -76,18 +76,20 @@ impl Log {
             let end = segments
                 .get(position + 1)
                 .map_or(self.reader.end().offset, |next| next.base_offset());
-            let goes_along = count > 0 && Bug::RetentionDeletesActiveEnd.is_planted();
             let is_active = position + 1 == segments.len();
-            if (end > mark && !goes_along) || (segment.size() == 0 && is_active) {
+            if end > mark || (segment.size() == 0 && is_active) {
                 break;
             }
             // A segment emptied by compaction always qualifies.
-            let by_size = excess >= segment.size() || goes_along;
+            let by_size = excess >= segment.size();
             if !by_size && !self.is_too_old(segment, now_ms)? {
                 break;
             }
             excess = excess.saturating_sub(segment.size());
             count += 1;
+            if Bug::RetentionDeletesActiveEnd.is_planted() {
+                return Ok(segments.len() - usize::from(self.active.segment.size() == 0));
+            }
         }
         Ok(count)
     }
@@ -106,7 +108,7 @@ impl Log {
             let end = next.map_or(self.reader.end().offset, |next| next.base_offset());
             bytes_after = bytes_after.saturating_sub(segment.size());
             let is_uploaded = end <= local.uploaded_end
-                || (Defect::RemoteRemovalByBaseOffset.is_planted() && segment.base_offset() < local.uploaded_end);
+                || (segment.base_offset() < local.uploaded_end && Defect::RemoteRemovalByBaseOffset.is_planted());
             let is_too_old = || -> Result<bool, LogError> {
                 // A timestamp in the future would keep the segment, and all after it, on the disk.
                 let newest = self

@@ -363,7 +363,10 @@ impl IncomingLog {
     fn write_synced(&self, path: &Path, content: &[u8]) -> Result<(), LogError> {
         let written = create_or_truncate(&*self.files.disk, path).and_then(|file| {
             write_all_at(&*file, &[content], 0)?;
-            sync(&*file)
+            if !Bug::InstallBeforeSync.is_planted() {
+                file.sync_data()?;
+            }
+            Ok(())
         });
         written.map_err(|error| LogError::io("write", path, error))
     }
@@ -423,16 +426,12 @@ impl IncomingSegment {
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
-        sync(&*self.file).map_err(|error| LogError::io("sync", &self.path, error))?;
+        if !Bug::InstallBeforeSync.is_planted() {
+            let synced = self.file.sync_data();
+            synced.map_err(|error| LogError::io("sync", &self.path, error))?;
+        }
         self.synced = self.written;
         Ok(())
-    }
-}
-
-fn sync(file: &dyn DiskFile) -> io::Result<()> {
-    match Bug::InstallBeforeSync.is_planted() {
-        true => Ok(()),
-        false => file.sync_data(),
     }
 }
 

@@ -191,7 +191,7 @@ impl<'a> OffsetIndexView<'a> {
     /// The last entry at or before `offset`.
     pub fn entry_at_or_before(&self, offset: i64) -> Option<OffsetEntry> {
         let mut slot = self.entries_below(offset.saturating_add(1));
-        if Bug::IndexOffByOne.is_planted() && slot < self.len() {
+        if slot < self.len() && Bug::IndexOffByOne.is_planted() {
             slot += 1;
         }
         slot.checked_sub(1).map(|slot| self.entry(slot))

@@ -30,10 +30,10 @@ struct StoredBatch {
 impl RingBatches {
     /// The batch with this Raft index and term.
     pub fn get(&self, index: u64, term: u64) -> Option<(&BatchHeader, &[u8])> {
-        let found = match Defect::RingReplayIgnoresTerm.is_planted() {
-            true => self.0.range((index, 0)..(index + 1, 0)).next().map(|(_, batch)| batch),
-            false => self.0.get(&(index, term)),
-        };
+        let mut found = self.0.get(&(index, term));
+        if Defect::RingReplayIgnoresTerm.is_planted() {
+            found = self.0.range((index, 0)..(index + 1, 0)).next().map(|(_, batch)| batch);
+        }
         found.map(|b| (&b.header, &b.bytes[..]))
     }
 
@@ -175,11 +175,10 @@ fn scan_frames(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(Stored
 
 /// The first position from `tail` on that has no frame, although a later frame says that it was durable.
 fn first_missing_frame(frames: &[StoredFrame], tail: u64) -> Option<u64> {
-    let durable_end = |frame: &StoredFrame| match Defect::RingTornWriteTakenForCorruption.is_planted() {
-        true => frame.at.previous,
-        false => frame.at.durable,
-    };
-    let durable = frames.iter().map(durable_end).max()?;
+    let mut durable = frames.iter().map(|frame| frame.at.durable).max()?;
+    if Defect::RingTornWriteTakenForCorruption.is_planted() {
+        durable = frames.iter().map(|frame| frame.at.previous).max()?;
+    }
     let mut end = tail;
     for frame in frames {
         if frame.at.previous == end {

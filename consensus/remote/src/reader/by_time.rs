@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use storage::journal::GroupId;
 use storage::log::TimestampedOffset;
-use storage::planted::Defect;
 use storage::record_batch::Records;
 
 use super::{BlockRef, Reader};
@@ -152,10 +151,7 @@ impl Search {
     }
 
     fn scan_batches(&mut self, batches: &bytes::Bytes, from: i64) -> Result<(), storage::record_batch::BatchError> {
-        let offsets = match Defect::RemoteTimeLookupBelowStart.is_planted() {
-            true => 0..self.offsets.end,
-            false => self.offsets.start.max(from)..self.offsets.end,
-        };
+        let offsets = self.offsets.start.max(from)..self.offsets.end;
         for (header, bytes) in Footer::batches(batches) {
             if header.max_timestamp < self.timestamp || header.last_offset() < offsets.start {
                 continue;

@@ -13,7 +13,6 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
-use storage::planted::Defect;
 
 use super::loading::{IDLE_EVICTION_MS, Loading, MAX_PENDING_DOWNLOADS, PIN_TIMEOUT_MS};
 use super::{BlockRef, Downloader, Polled};
@@ -249,7 +248,7 @@ impl ChunkCache {
         let this = self.clone();
         let task = async move {
             let (source, len) = (&this.source, at.footer.len_of(blocks.clone()));
-            let (is_prefetched, began_ms) = (prefetch.is_some(), source.runtime.monotonic_ms());
+            let is_prefetched = prefetch.is_some();
             let (mut reservation, nominal_bytes) = match prefetch {
                 Some(prefetch) => prefetch,
                 None => (this.reserve_fifo(len).await, len.max(MAX_MISS_DOWNLOAD_BYTES / 2)),
@@ -286,9 +285,6 @@ impl ChunkCache {
                 },
                 now_ms,
             );
-            if Defect::RemoteDownloadCanceled.is_planted() && now_ms > began_ms + 500 {
-                state.remove(key);
-            }
             drop(state);
             wakers.into_iter().for_each(Waker::wake);
         };

@@ -8,7 +8,6 @@ use std::task::{Poll, Waker};
 use proptest::prelude::*;
 use remote::simulated::Faults;
 use remote::{Lane, Pointer, ReadRequest, RemoteError, Runtime, Writer};
-use storage::planted::Defect;
 use storage::txn_index::Aborted;
 
 use crate::fixture::{GROUP, Log, at_offset, batch, read, request};
@@ -99,13 +98,8 @@ proptest! {
 fn a_lookup_skips_records_below_the_log_start_in_the_same_batch() {
     let (log, pointer) = upload(&[vec![vec![30, 10, 20]]], 1);
     let reader = log.reader(MIB as usize);
-    let look_up = || {
-        let found = reader.offset_for_timestamp((GROUP, &pointer), 1..3, 15, 1_000);
-        log.runtime.block_on(found).unwrap().map(|it| it.offset)
-    };
-    assert_eq!(look_up(), Some(2));
-    Defect::plant(Some(Defect::RemoteTimeLookupBelowStart));
-    assert_eq!(look_up(), Some(0), "the planted defect shows");
+    let found = reader.offset_for_timestamp((GROUP, &pointer), 1..3, 15, 1_000);
+    assert_eq!(log.runtime.block_on(found).unwrap().map(|it| it.offset), Some(2));
 }
 
 #[test]
@@ -140,8 +134,6 @@ fn fetches_from_a_slow_store() -> Option<usize> {
 #[test]
 fn download_continues_after_fetch_times_out() {
     assert_eq!(fetches_from_a_slow_store(), Some(13));
-    Defect::plant(Some(Defect::RemoteDownloadCanceled));
-    assert_eq!(fetches_from_a_slow_store(), None);
 }
 
 #[test]

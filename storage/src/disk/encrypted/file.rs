@@ -163,10 +163,10 @@ impl EncryptedFile {
         cipher.encrypt(&mut chain, span.prefix_len)?;
         let header_bytes = header.encode();
         // Rewrite even a cached header: after a failed sync it may be missing from the device.
-        let mut done = match found.is_some() && Bug::HeaderWrittenOnce.is_planted() {
-            true => header_bytes.len(),
-            false => 0,
-        };
+        let mut done = 0;
+        if found.is_some() && Bug::HeaderWrittenOnce.is_planted() {
+            done = header_bytes.len();
+        }
         while done <= header_bytes.len() {
             let slices = [&header_bytes[done..], &chain[span.prefix_len..]].map(IoSlice::new);
             match self.inner.write_at(&slices, done as u64)? {
@@ -261,10 +261,10 @@ impl DiskFile for EncryptedFile {
     }
 
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        if position == 0
-            && !Bug::HeaderOfTheCacheTrusted.is_planted()
-            && self.read_header(READ_UNCACHED)? != self.header()?
-        {
+        if Bug::HeaderOfTheCacheTrusted.is_planted() {
+            return self.read(READ_UNCACHED, buf, position);
+        }
+        if position == 0 && self.read_header(READ_UNCACHED)? != self.header()? {
             return self.read_zeroes(buf, position);
         }
         self.read(READ_UNCACHED, buf, position)

@@ -14,15 +14,13 @@ use crate::planted::Defect;
 impl Recovery<'_> {
     /// Call before truncating the lost batches.
     pub(super) fn mark_failed_sync(&self) -> Result<(), LogError> {
-        let Some(term) = self
-            .write_caching_term()
-            .filter(|_| !Defect::FailedSyncCutUnmarked.is_planted())
-        else {
-            return Ok(());
-        };
-        let path = self.files.path(term, FAILED_SYNC);
-        let created = create_or_truncate(&*self.files.disk, &path);
-        created.map(drop).map_err(|error| LogError::io("create", path, error))
+        if let Some(term) = self.write_caching_term()
+            && !Defect::FailedSyncCutUnmarked.is_planted()
+        {
+            let path = self.files.path(term, FAILED_SYNC);
+            create_or_truncate(&*self.files.disk, &path).map_err(|error| LogError::io("create", path, error))?;
+        }
+        Ok(())
     }
 
     /// Returns whether the marker for `term` is still valid, and removes it if not.

@@ -25,35 +25,35 @@ impl Recovery<'_> {
     ) -> Result<(), LogError> {
         let (segment, from) = (log.active.segment.clone(), log.end());
         let path = || self.files.path(segment.base_offset(), LOG);
+        let (mut missing, mut offset) = (Vec::new(), from.offset);
+        terms.consume_entries_before(offset);
+        while let Some((header, bytes)) = ring.get(terms.index + 1, terms.term)
+            && header.base_offset == offset
+        {
+            missing.push((terms.consume_batch(), header, bytes));
+            offset = header.next_offset();
+            terms.consume_entries_before(offset);
+        }
+        if Defect::RingReplayIgnoresLogEnd.is_planted() {
+            missing.extend(
+                ring.iter()
+                    .map(|(.., header, bytes)| (terms.consume_batch(), header, bytes)),
+            );
+        }
         let mut end = from;
-        let mut stale = ring.iter().filter(|_| Defect::RingReplayIgnoresLogEnd.is_planted());
-        loop {
-            terms.consume_entries_before(end.offset);
-            let next = ring.get(terms.index + 1, terms.term);
-            let next = next.filter(|(header, _)| header.base_offset == end.offset);
-            let Some((header, bytes)) = next.or_else(|| stale.next().map(|(.., header, bytes)| (header, bytes))) else {
-                break;
-            };
+        for (index, &header, bytes) in missing {
             if let Err(error) = write_all_at(&**segment.file(), &[bytes], end.position) {
                 // A retry without a reboot would treat a partial batch as corruption. Remove complete batches too: on a
                 // full disk, the journal and metadata log need that space so that the operator can delete data.
                 let _ = segment.file().set_len(from.position);
                 return Err(LogError::io("write", path(), error));
             }
-            log.track_batch(
-                &segment,
-                (header, Marker::read(header, bytes)),
-                end.position,
-                self.now_ms,
-            );
+            let marker = Marker::read(&header, bytes);
+            log.track_batch(&segment, (&header, marker), end.position, self.now_ms);
             end.offset = header.next_offset();
             end.position += bytes.len() as u64;
             segment.set_size(end.position);
-            tail.push(TailBatch {
-                index: terms.consume_batch(),
-                header: *header,
-                end,
-            });
+            tail.push(TailBatch { index, header, end });
         }
         if end == from {
             return Ok(());

@@ -13,7 +13,6 @@ use super::terms::TermCursor;
 use super::{CorruptAt, Recovered, Recovery, StopKind, TailBatch};
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::SyncedMark;
-use crate::planted::Bug;
 use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 use crate::ring::RingBatches;
 
@@ -211,7 +210,7 @@ impl Recovery<'_> {
     fn truncate(&self, log: &mut Log, end: LogPosition, keep: usize, reason: String) -> Result<u64, LogError> {
         let marked = self.group.synced_mark.map_or(0, |mark| mark.next_offset);
         assert!(
-            end.offset >= marked || Bug::CutBelowSyncedMark.is_planted(),
+            end.offset >= marked,
             "the log was to be cut at offset {}, and is known to be synced up to {marked}",
             end.offset
         );
