@@ -111,13 +111,18 @@ impl ChunkCache {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
         if let Some(key) = state.find(at) {
             let entry = state.entries.get_mut(&key).expect("it was just found");
+            if entry.chunk.is_full() {
+                drop(state);
+                return self.source.retry_later(waker);
+            }
             match entry.chunk.poll(now_ms, waker) {
                 Some(polled) => return polled,
                 None => state.remove(key),
             }
         }
         if state.entries.len() - state.eviction_order.len() >= MAX_PENDING_DOWNLOADS {
-            return Poll::Pending;
+            drop(state);
+            return self.source.retry_later(waker);
         }
         let is_memory_low = self.available_bytes(&state) < self.capacity / 4
             || state.waiting * MAX_MISS_DOWNLOAD_BYTES > self.capacity / 2;

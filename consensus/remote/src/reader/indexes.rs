@@ -103,6 +103,10 @@ impl IndexCache {
         F: Future<Output = Result<(usize, T), RemoteError>> + Send + 'static,
     {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
+        if state.entries.get(&key).is_some_and(|it| it.index.is_full()) {
+            drop(state);
+            return self.source.retry_later(waker);
+        }
         if let Some(polled) = state.entries.get_mut(&key).and_then(|it| it.index.poll(now_ms, waker)) {
             if polled.is_ready() {
                 state.touch(key, now_ms).is_unread = false;
@@ -110,21 +114,19 @@ impl IndexCache {
             return polled.map_ok(|index| index.downcast().expect("an object has one kind of index"));
         }
         state.remove(key);
-        if state.entries.len() - state.lru.len() < MAX_PENDING_DOWNLOADS {
-            state.entries.insert(key, Entry::pending(vec![waker.clone()]));
+        if state.entries.len() - state.lru.len() >= MAX_PENDING_DOWNLOADS {
             drop(state);
-            let (this, download) = (self.clone(), download(self.source.clone()));
-            let task = async move {
-                let _request = this.source.index_requests.acquire().await;
-                let outcome = download.await;
-                this.finish_load(
-                    key,
-                    true,
-                    outcome.map(|(bytes, index)| (bytes, Arc::new(index) as Index)),
-                );
-            };
-            self.source.runtime.spawn(Lane::Read, Box::pin(task));
+            return self.source.retry_later(waker);
         }
+        state.entries.insert(key, Entry::pending(vec![waker.clone()]));
+        drop(state);
+        let (this, download) = (self.clone(), download(self.source.clone()));
+        let task = async move {
+            let _request = this.source.index_requests.acquire().await;
+            let outcome = download.await.map(|(bytes, index)| (bytes, Arc::new(index) as Index));
+            this.finish_load(key, true, outcome);
+        };
+        self.source.runtime.spawn(Lane::Read, Box::pin(task));
         Poll::Pending
     }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::txn_index::Aborted;
 use tokio::sync::Semaphore;
@@ -77,6 +78,8 @@ struct Downloader {
     index_requests: Semaphore,
     block_requests: Semaphore,
     throttle: Throttle,
+    /// See [`Downloader::retry_later`].
+    retries: Mutex<Vec<Waker>>,
 }
 
 /// Identifies a block of a remote segment.
@@ -97,6 +100,7 @@ impl Reader {
             index_requests: Semaphore::new(requests),
             block_requests: Semaphore::new(requests),
             throttle: Throttle::new(settings.bytes_per_second),
+            retries: Mutex::default(),
         });
         let index_bytes = settings.cache_bytes / INDEX_CACHE_DIVISOR;
         Reader {
