@@ -456,9 +456,13 @@ impl Clean {
                     continue;
                 }
                 Filtered::Whole => writer.add_batch(&header, &out[begin..]),
-                Filtered::Rewritten(header) => {
+                Filtered::Rewritten(new) => {
+                    assert!(
+                        (new.base_offset, new.last_offset()) == (header.base_offset, header.last_offset()),
+                        "compaction changed the offsets of a batch"
+                    );
                     self.stats.batches_rewritten += 1;
-                    writer.add_batch(&header, &out[begin..]);
+                    writer.add_batch(&new, &out[begin..]);
                 }
             }
             self.stats.bytes_written += (out.len() - begin) as u64;

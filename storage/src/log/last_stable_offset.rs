@@ -106,6 +106,11 @@ impl Log {
             Some((first, _)) => self.reader.unplaced(first.max(start)),
             None => committed,
         };
+        let limit = self.unstable.first_open().map_or(i64::MAX, |first| first.max(start));
+        assert!(
+            stable.offset <= limit.min(committed.offset),
+            "the last stable offset passed an open transaction or the high watermark"
+        );
         self.reader.set_watermarks(Watermarks { committed, stable });
     }
 }

@@ -450,6 +450,10 @@ impl LogReader {
             {
                 segment.read_positions.insert(next, to);
             }
+            assert!(
+                !segment.is_unverified(),
+                "a fetch returns data of an unverified segment"
+            );
             let slice = Slice {
                 file: segment.file().clone(),
                 position,

@@ -282,6 +282,10 @@ impl Log {
         let first = segments.partition_point(|segment| segment.base_offset() < base_offset);
         let new = std::iter::once(replacement.segment.clone());
         segments.splice(first..first + replacement.old.len(), new);
+        debug_assert!(
+            segments.get(first + 1).map(|next| next.base_offset()) == Some(end_offset),
+            "a compacted segment does not end where the next segment begins"
+        );
         let mut mark = self.reader.high_watermark();
         if (base_offset..end_offset).contains(&mark.segment_base) {
             assert!(

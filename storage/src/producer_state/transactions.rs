@@ -55,7 +55,28 @@ impl ProducerStates {
                 reason: "it has an open transaction in this partition, but the batch is not transactional",
             });
         }
+        if cfg!(debug_assertions) && checked == Ok(SequenceCheck::New) && !header.attributes.is_control() {
+            self.assert_appendable(header, admitted);
+        }
         checked
+    }
+
+    /// The postcondition of [`Self::admit`] for a new data batch.
+    fn assert_appendable(&self, header: &BatchHeader, admitted: Admitted) {
+        let (id, epoch) = (header.producer_id, header.producer_epoch);
+        let known = self.get(id).filter(|known| known.epoch == epoch);
+        let mut cached = known.into_iter().flat_map(|known| known.batches());
+        let sequences = (header.base_sequence, header.last_sequence());
+        assert!(
+            cached.all(|batch| (batch.first_sequence(), batch.last_sequence) != sequences),
+            "producer {id} would append the sequences {sequences:?} twice"
+        );
+        let is_allowed = match (header.is_of_transaction(), self.open_since(id)) {
+            (false, open) => open.is_none(),
+            (true, Some(_)) => known.is_some() || admitted == Admitted::Unchecked,
+            (true, None) => matches!(admitted, Admitted::Verified(_) | Admitted::Unchecked),
+        };
+        assert!(is_allowed, "producer {id} would write outside a verified transaction");
     }
 
     /// First offset of a producer's open transaction.

@@ -86,6 +86,9 @@ impl SpaceAllocator {
         } else {
             self.has_failed = true;
         }
+        let limit = self.reusable + self.size;
+        let positions = [self.reusable, self.tail, self.durable_position(), self.head, limit];
+        assert!(positions.is_sorted(), "ring positions are out of order: {positions:?}");
     }
 
     fn durable_position(&self) -> u64 {

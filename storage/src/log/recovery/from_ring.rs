@@ -30,6 +30,10 @@ impl Recovery<'_> {
         while let Some((header, bytes)) = ring.get(terms.index + 1, terms.term)
             && header.base_offset == offset
         {
+            assert!(
+                u64::try_from(header.leader_epoch) == Ok(terms.term),
+                "a batch of another term would be replayed from the ring"
+            );
             missing.push((terms.consume_batch(), header, bytes));
             offset = header.next_offset();
             terms.consume_entries_before(offset);
