@@ -17,7 +17,7 @@ use bytes::{BufMut, Bytes};
 use storage::journal::GroupId;
 use storage::planted::Defect;
 
-use crate::codec::{Encodable, Input};
+use crate::codec::Encodable;
 use crate::{
     Cipher, CpuYield, Extent, Footer, Kind, Listed, Manifest, OWNER, ObjectId, Owner, Page, RemoteError, Reply,
     Segment, Store, StoreError, TAG_LEN, partition_prefix,
@@ -306,7 +306,7 @@ fn decode_index<T: Encodable>(cipher: Option<&dyn Cipher>, name: &str, stored: &
     if cipher.is_some_and(|cipher| !cipher.open(name, INDEX_PART, &mut fields)) {
         return Err("it was changed, or has another key");
     }
-    T::get(&mut Input(&fields)).ok_or("its index is invalid")
+    T::get(&mut &fields[..]).ok_or("its index is invalid")
 }
 
 fn checksum(name: &str, bytes: &[u8]) -> u32 {

@@ -1,6 +1,6 @@
 //! The encoding of indexes: big-endian fields without padding. Lists have a u32 count prefix.
 
-use bytes::{Buf, BufMut};
+use bytes::BufMut;
 
 pub(crate) trait Encodable: Sized {
     fn put(&self, out: &mut Vec<u8>);
@@ -9,45 +9,46 @@ pub(crate) trait Encodable: Sized {
 }
 
 /// Bytes that are being decoded.
-pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
+pub(crate) type Input<'a> = &'a [u8];
 
-impl Input<'_> {
-    pub(crate) fn u8(&mut self) -> Option<u8> {
-        self.0.try_get_u8().ok()
-    }
+/// Implements [`Encodable`] for a struct. The listed order of the fields is the stored format.
+macro_rules! encode_fields {
+    ($name:ident: $($field:ident),+) => {
+        impl $crate::codec::Encodable for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                $($crate::codec::Encodable::put(&self.$field, out);)+
+            }
 
-    pub(crate) fn bool(&mut self) -> Option<bool> {
-        Some(self.u8()? != 0)
-    }
-
-    pub(crate) fn i16(&mut self) -> Option<i16> {
-        self.0.try_get_i16().ok()
-    }
-
-    pub(crate) fn i32(&mut self) -> Option<i32> {
-        self.0.try_get_i32().ok()
-    }
-
-    pub(crate) fn u32(&mut self) -> Option<u32> {
-        self.0.try_get_u32().ok()
-    }
-
-    pub(crate) fn i64(&mut self) -> Option<i64> {
-        self.0.try_get_i64().ok()
-    }
-
-    pub(crate) fn u64(&mut self) -> Option<u64> {
-        self.0.try_get_u64().ok()
-    }
+            fn get(input: &mut $crate::codec::Input<'_>) -> Option<Self> {
+                Some($name { $($field: $crate::codec::Encodable::get(input)?),+ })
+            }
+        }
+    };
 }
+pub(crate) use encode_fields;
 
-impl Encodable for u8 {
+macro_rules! encode_integers {
+    ($($integer:ty),+) => {
+        $(impl Encodable for $integer {
+            fn put(&self, out: &mut Vec<u8>) {
+                out.extend(self.to_be_bytes());
+            }
+
+            fn get(input: &mut Input<'_>) -> Option<Self> {
+                Some(Self::from_be_bytes(input.split_off(..size_of::<Self>())?.try_into().ok()?))
+            }
+        })+
+    };
+}
+encode_integers!(u8, i16, i32, u32, i64, u64);
+
+impl Encodable for bool {
     fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self);
+        out.push(u8::from(*self));
     }
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
-        input.u8()
+        Some(u8::get(input)? != 0)
     }
 }
 
@@ -58,6 +59,6 @@ impl<T: Encodable> Encodable for Vec<T> {
     }
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
-        (0..input.u32()?).map(|_| T::get(input)).collect()
+        (0..u32::get(input)?).map(|_| T::get(input)).collect()
     }
 }

@@ -1,8 +1,6 @@
 //! A summary of consecutive remote segments, which lets retention, compaction and lookups skip them unread.
 
-use bytes::BufMut;
-
-use crate::codec::{Encodable, Input};
+use crate::codec::encode_fields;
 
 /// An offset range with its size and timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,27 +49,4 @@ impl Extent {
     }
 }
 
-/// The fields in declaration order, 8 bytes each.
-impl Encodable for Extent {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_i64(self.start);
-        out.put_i64(self.end);
-        out.put_u64(self.bytes);
-        out.put_i64(self.max_timestamp);
-        out.put_i64(self.newest_ms);
-        out.put_u64(self.dirty_bytes);
-        out.put_i64(self.dirty_since_ms);
-    }
-
-    fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(Extent {
-            start: input.i64()?,
-            end: input.i64()?,
-            bytes: input.u64()?,
-            max_timestamp: input.i64()?,
-            newest_ms: input.i64()?,
-            dirty_bytes: input.u64()?,
-            dirty_since_ms: input.i64()?,
-        })
-    }
-}
+encode_fields!(Extent: start, end, bytes, max_timestamp, newest_ms, dirty_bytes, dirty_since_ms);

@@ -1,11 +1,10 @@
 //! The names of objects.
 
-use bytes::BufMut;
 use storage::journal::GroupId;
 use storage::planted::Defect;
 use uuid::Uuid;
 
-use crate::codec::{Encodable, Input};
+use crate::codec::{Encodable, Input, encode_fields};
 
 /// One attempt of a leader to change the remote log. Later rounds are greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,25 +85,16 @@ impl ObjectId {
     }
 }
 
-/// Epoch i32, counter u64, kind u8, offset i64, nonce u64.
-impl Encodable for ObjectId {
+encode_fields!(Round: epoch, counter);
+encode_fields!(ObjectId: round, kind, offset, nonce);
+
+impl Encodable for Kind {
     fn put(&self, out: &mut Vec<u8>) {
-        out.put_i32(self.round.epoch);
-        out.put_u64(self.round.counter);
-        out.put_u8(self.kind as u8);
-        out.put_i64(self.offset);
-        out.put_u64(self.nonce);
+        out.push(*self as u8);
     }
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(ObjectId {
-            round: Round {
-                epoch: input.i32()?,
-                counter: input.u64()?,
-            },
-            kind: *[Kind::Manifest, Kind::Page, Kind::Segment].get(usize::from(input.u8()?))?,
-            offset: input.i64()?,
-            nonce: input.u64()?,
-        })
+        let kinds = [Kind::Manifest, Kind::Page, Kind::Segment];
+        kinds.get(usize::from(u8::get(input)?)).copied()
     }
 }

@@ -6,9 +6,7 @@
 //!
 //! The round comes first, so a newer pointer compares greater bytewise.
 
-use bytes::BufMut;
-
-use crate::codec::{Encodable, Input};
+use crate::codec::{Encodable, encode_fields};
 use crate::{Extent, LastBatch, ObjectId};
 
 const VERSION: u8 = 1;
@@ -41,29 +39,14 @@ impl Pointer {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION];
-        self.manifest.put(&mut out);
-        out.put_u8(self.is_enabled.into());
-        out.put_u8(self.has_uploaded.into());
-        out.put_i64(self.log_start);
-        out.put_i32(self.log_start_epoch);
-        self.all.put(&mut out);
-        self.first.put(&mut out);
-        self.last_batch.put(&mut out);
+        self.put(&mut out);
         out
     }
 
     /// Returns `None` if `bytes` is not an encoded pointer.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let input = &mut Input(bytes.strip_prefix(&[VERSION])?);
-        Some(Pointer {
-            manifest: ObjectId::get(input)?,
-            is_enabled: input.bool()?,
-            has_uploaded: input.bool()?,
-            log_start: input.i64()?,
-            log_start_epoch: input.i32()?,
-            all: Extent::get(input)?,
-            first: Extent::get(input)?,
-            last_batch: LastBatch::get(input)?,
-        })
+        Self::get(&mut bytes.strip_prefix(&[VERSION])?)
     }
 }
+
+encode_fields!(Pointer: manifest, is_enabled, has_uploaded, log_start, log_start_epoch, all, first, last_batch);

@@ -7,7 +7,7 @@ mod edit;
 use bytes::BufMut;
 use storage::leader_epochs::LeaderEpochs;
 
-use crate::codec::{Encodable, Input};
+use crate::codec::{Encodable, Input, encode_fields};
 use crate::{Extent, ObjectId, Pointer, Segment};
 
 /// A partition's remote log. The fields are encoded in declaration order.
@@ -145,11 +145,11 @@ impl Encodable for Manifest {
         let manifest = Manifest {
             id: ObjectId::get(input)?,
             topic: String::from_utf8(Vec::get(input)?).ok()?,
-            is_enabled: input.bool()?,
-            has_uploaded: input.bool()?,
-            log_start: input.i64()?,
-            end: input.i64()?,
-            clean_end: input.i64()?,
+            is_enabled: bool::get(input)?,
+            has_uploaded: bool::get(input)?,
+            log_start: i64::get(input)?,
+            end: i64::get(input)?,
+            clean_end: i64::get(input)?,
             last_batch: LastBatch::get(input)?,
             epochs: LeaderEpochs::decode(&Vec::get(input)?).ok()?,
             open_transactions: Vec::get(input)?,
@@ -169,40 +169,11 @@ impl Encodable for LastBatch {
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
         Some(LastBatch {
-            epoch: input.i32()?,
-            crc: input.bool()?.then_some(input.u32()?),
+            epoch: i32::get(input)?,
+            crc: bool::get(input)?.then_some(u32::get(input)?),
         })
     }
 }
 
-impl Encodable for OpenTransaction {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_i64(self.producer_id);
-        out.put_i16(self.producer_epoch);
-        out.put_u8(self.commits.into());
-    }
-
-    fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(OpenTransaction {
-            producer_id: input.i64()?,
-            producer_epoch: input.i16()?,
-            commits: input.bool()?,
-        })
-    }
-}
-
-impl Encodable for Page {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.id.put(out);
-        self.extent.put(out);
-        self.first.put(out);
-    }
-
-    fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(Page {
-            id: ObjectId::get(input)?,
-            extent: Extent::get(input)?,
-            first: Extent::get(input)?,
-        })
-    }
-}
+encode_fields!(OpenTransaction: producer_id, producer_epoch, commits);
+encode_fields!(Page: id, extent, first);

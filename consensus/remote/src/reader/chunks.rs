@@ -18,6 +18,7 @@ use super::loading::{IDLE_EVICTION_MS, Loading, MAX_PENDING_DOWNLOADS, PIN_TIMEO
 use super::{BlockRef, Downloader, Polled};
 use crate::buffers::{Buffer, BufferPool};
 use crate::{Lane, ObjectId};
+use EvictionPriority::{Exhausted, Expected, Pinned};
 
 pub(super) const MAX_CHUNK_BYTES: usize = 8 << 20;
 /// Chunks in this size range, typical of sequential reads, get equal-sized buffers so that the buffers can be reused.
@@ -162,11 +163,7 @@ impl ChunkCache {
             return None;
         }
         let blocks = state.blocks_to_download(at, bytes);
-        let reservation = self.reserve(
-            &mut state,
-            at.footer.len_of(blocks.clone()),
-            EvictionPriority::Exhausted,
-        )?;
+        let reservation = self.reserve(&mut state, at.footer.len_of(blocks.clone()), Exhausted)?;
         state.insert(at, &blocks, Vec::new());
         drop(state);
         self.download(at.clone(), blocks.clone(), Some((reservation, bytes)));
@@ -178,15 +175,7 @@ impl ChunkCache {
         let (now_ms, key) = (self.source.runtime.monotonic_ms(), at.key(chunk.blocks.start));
         let mut state = self.state.lock();
         if state.entries.get(&key).is_some_and(|it| !it.chunk.is_pending()) {
-            state.set_eviction_priority(
-                key,
-                if is_exhausted {
-                    EvictionPriority::Exhausted
-                } else {
-                    EvictionPriority::Expected
-                },
-                now_ms,
-            );
+            state.set_eviction_priority(key, if is_exhausted { Exhausted } else { Expected }, now_ms);
         }
     }
 
@@ -215,8 +204,7 @@ impl ChunkCache {
         }
         while self.bytes() > 0 && self.bytes() + len > self.capacity {
             let (&(class, _), &key) = state.eviction_order.first_key_value()?;
-            let pin_expired =
-                evicts == EvictionPriority::Expected && state.entries[&key].used_ms + PIN_TIMEOUT_MS <= now_ms;
+            let pin_expired = evicts == Expected && state.entries[&key].used_ms + PIN_TIMEOUT_MS <= now_ms;
             if class > evicts && !pin_expired {
                 return None;
             }
@@ -239,7 +227,7 @@ impl ChunkCache {
         loop {
             {
                 let mut state = self.state.lock();
-                if let Some(reservation) = self.reserve(&mut state, len, EvictionPriority::Expected) {
+                if let Some(reservation) = self.reserve(&mut state, len, Expected) {
                     state.waiting -= 1;
                     return reservation;
                 }
@@ -281,15 +269,7 @@ impl ChunkCache {
                 entry.bytes = 0;
             }
             let wakers = entry.chunk.finish(now_ms, outcome);
-            state.set_eviction_priority(
-                key,
-                if wakers.is_empty() {
-                    EvictionPriority::Expected
-                } else {
-                    EvictionPriority::Pinned
-                },
-                now_ms,
-            );
+            state.set_eviction_priority(key, if wakers.is_empty() { Expected } else { Pinned }, now_ms);
             drop(state);
             wakers.into_iter().for_each(Waker::wake);
         };
@@ -332,7 +312,7 @@ impl State {
         let entry = self.entries.get_mut(&key).expect("it was just seen");
         (entry.rank, entry.used_ms) = (Some((class, self.sequence)), now_ms);
         self.eviction_order.insert((class, self.sequence), key);
-        if class == EvictionPriority::Exhausted {
+        if class == Exhausted {
             self.exhausted_bytes += entry.bytes;
         }
     }
@@ -341,7 +321,7 @@ impl State {
         let entry = self.entries.get_mut(&key).expect("it was just seen");
         let Some(rank) = entry.rank.take() else { return };
         self.eviction_order.remove(&rank);
-        if rank.0 == EvictionPriority::Exhausted {
+        if rank.0 == Exhausted {
             self.exhausted_bytes -= entry.bytes;
         }
     }

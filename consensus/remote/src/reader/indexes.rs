@@ -137,15 +137,8 @@ impl IndexCache {
         let wakers = entry.index.finish(now_ms, outcome.map(|(_, index)| index));
         (entry.bytes, entry.is_unread) = (bytes, is_unread);
         // A read needs up to three indexes at once, so a tiny cache exceeds its limit to keep the entries in use.
-        let is_in_use = |entry: &Entry| {
-            now_ms
-                < entry.used_ms
-                    + if entry.is_unread {
-                        PIN_TIMEOUT_MS
-                    } else {
-                        PIN_TIMEOUT_MS / 2
-                    }
-        };
+        let pin_ms = |entry: &Entry| PIN_TIMEOUT_MS / if entry.is_unread { 1 } else { 2 };
+        let is_in_use = |entry: &Entry| now_ms < entry.used_ms + pin_ms(entry);
         while state.bytes + bytes > self.capacity
             && let Some((_, &oldest)) = state.lru.first_key_value()
             && (!is_in_use(&state.entries[&oldest]) || state.bytes + bytes > MIN_CACHE_BYTES)

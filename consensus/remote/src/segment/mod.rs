@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 use storage::record_batch::BatchHeader;
 use storage::txn_index::Aborted;
 
-use crate::codec::{Encodable, Input};
+use crate::codec::{Encodable, Input, encode_fields};
 use crate::{Extent, ObjectId};
 
 pub use builder::SegmentBuilder;
@@ -86,59 +86,9 @@ impl Footer {
     }
 }
 
-impl Encodable for Segment {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.id.put(out);
-        self.extent.put(out);
-        out.put_u64(self.footer_position);
-        out.put_u32(self.footer_len);
-    }
-
-    fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(Segment {
-            id: ObjectId::get(input)?,
-            extent: Extent::get(input)?,
-            footer_position: input.u64()?,
-            footer_len: input.u32()?,
-        })
-    }
-}
-
-impl Encodable for Footer {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.extent.put(out);
-        self.blocks.put(out);
-        self.aborted.put(out);
-    }
-
-    fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(Footer {
-            extent: Extent::get(input)?,
-            blocks: Vec::get(input)?,
-            aborted: Vec::get(input)?,
-        })
-    }
-}
-
-impl Encodable for Block {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.put_i64(self.end);
-        out.put_u64(self.position);
-        out.put_u32(self.len);
-        out.put_i64(self.max_timestamp);
-        out.put_u32(self.crc);
-    }
-
-    fn get(input: &mut Input<'_>) -> Option<Self> {
-        Some(Block {
-            end: input.i64()?,
-            position: input.u64()?,
-            len: input.u32()?,
-            max_timestamp: input.i64()?,
-            crc: input.u32()?,
-        })
-    }
-}
+encode_fields!(Segment: id, extent, footer_position, footer_len);
+encode_fields!(Footer: extent, blocks, aborted);
+encode_fields!(Block: end, position, len, max_timestamp, crc);
 
 impl Encodable for Aborted {
     fn put(&self, out: &mut Vec<u8>) {
@@ -149,9 +99,9 @@ impl Encodable for Aborted {
 
     fn get(input: &mut Input<'_>) -> Option<Self> {
         Some(Aborted {
-            producer_id: input.i64()?,
-            first_offset: input.i64()?,
-            last_offset: input.i64()?,
+            producer_id: i64::get(input)?,
+            first_offset: i64::get(input)?,
+            last_offset: i64::get(input)?,
             // Not stored: only a search through later segments would need it.
             last_stable_offset: 0,
         })
