@@ -11,6 +11,7 @@ use super::idempotency_hold::has_held_record;
 use super::retain_records::{Filter, Filtered, LastBatch, PREFETCH_KEYS};
 use super::transactions::OpenTransactions;
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
+use crate::compression::{Codec, decompress};
 use crate::log::{
     BatchReader, CleanedWriter, Corruption, LogError, LogPosition, LogReader, NextBatch, Replacement, Segment,
 };
@@ -115,23 +116,19 @@ pub struct Clean {
     map: OffsetMap,
     mapped_until: i64,
     stopped_at_kept_record: bool,
-    phase: Phase,
+    /// `None` once the offset map is complete.
+    mapping: Option<MapCursor>,
+    /// The segment groups that remain to be rewritten, in reverse order.
+    groups: Vec<Range<usize>>,
+    current: Option<GroupRewrite>,
     stats: CleanStats,
 }
 
+/// How far the dirty range has been read into the offset map.
 #[derive(Debug)]
-enum Phase {
-    /// Builds the offset map from the dirty range.
-    Map {
-        index: usize,
-        batches: Option<BatchReader>,
-    },
-    /// Rewrites the remaining segment groups, which are stored in reverse order.
-    Write {
-        groups: Vec<Range<usize>>,
-        current: Option<Box<GroupRewrite>>,
-    },
-    Done,
+struct MapCursor {
+    index: usize,
+    batches: Option<BatchReader>,
 }
 
 /// State of the segment group being rewritten.
@@ -166,10 +163,12 @@ impl Clean {
             map,
             mapped_until: choice.first_dirty - 1,
             stopped_at_kept_record: false,
-            phase: Phase::Map {
+            mapping: Some(MapCursor {
                 index: index.saturating_sub(1),
                 batches: None,
-            },
+            }),
+            groups: Vec::new(),
+            current: None,
             stats: CleanStats::default(),
         }
     }
@@ -184,12 +183,8 @@ impl Clean {
 
     /// Upper bound on the bytes that the next step writes, unless a single batch exceeds `budget`.
     pub fn next_writes(&self, budget: u64) -> u64 {
-        match &self.phase {
-            Phase::Write {
-                current: Some(writing), ..
-            } => writing.out.len() as u64 + budget + writing.writer.index_bytes(),
-            _ => 0,
-        }
+        let Some(writing) = &self.current else { return 0 };
+        writing.out.len() as u64 + budget + writing.writer.index_bytes()
     }
 
     /// Whether the round ends early, at a record with [`KEEP_HEADER`](super::KEEP_HEADER). The log then stays dirty, and another round
@@ -210,41 +205,24 @@ impl Clean {
         budget: u64,
         producers: impl FnOnce() -> Option<BTreeMap<i64, LastBatch>>,
     ) -> Result<Progress, CleanError> {
-        match &mut self.phase {
-            Phase::Map { .. } => self.build_map(budget),
-            Phase::Write { current: None, groups } => match groups.pop() {
-                Some(group) => {
-                    let producers = producers().ok_or(CleanError::Gone)?;
-                    let writing = self.begin_group(group, producers)?;
-                    self.set_current_group(Box::new(writing));
-                    Ok(Progress::More)
-                }
-                None => {
-                    self.phase = Phase::Done;
-                    Ok(self.done_progress())
-                }
-            },
-            Phase::Write { current, .. } => match current.take() {
-                Some(writing) => self.advance_rewrite(writing, budget),
-                None => Ok(Progress::More),
-            },
-            Phase::Done => Ok(self.done_progress()),
+        if let Some(cursor) = self.mapping.take() {
+            return self.build_map(cursor, budget);
         }
+        if let Some(writing) = self.current.take() {
+            return self.advance_rewrite(writing, budget);
+        }
+        let Some(group) = self.groups.pop() else {
+            let dirty_from = self.mapped_until + 1;
+            return Ok(Progress::Done { dirty_from });
+        };
+        self.current = Some(self.begin_group(group, producers().ok_or(CleanError::Gone)?)?);
+        Ok(Progress::More)
     }
 
     /// Cancels the round and deletes its unfinished output.
     pub fn abandon(self) {
-        if let Phase::Write {
-            current: Some(writing), ..
-        } = self.phase
-        {
+        if let Some(writing) = self.current {
             writing.writer.discard();
-        }
-    }
-
-    fn done_progress(&self) -> Progress {
-        Progress::Done {
-            dirty_from: self.mapped_until + 1,
         }
     }
 
@@ -263,10 +241,8 @@ impl Clean {
         )?))
     }
 
-    fn build_map(&mut self, budget: u64) -> Result<Progress, CleanError> {
-        let Phase::Map { mut index, mut batches } = std::mem::replace(&mut self.phase, Phase::Done) else {
-            return Ok(Progress::More);
-        };
+    fn build_map(&mut self, cursor: MapCursor, budget: u64) -> Result<Progress, CleanError> {
+        let MapCursor { mut index, mut batches } = cursor;
         let mut left = budget;
         let mut is_full = false;
         while left > 0 && !is_full && index < self.segments.len() {
@@ -294,18 +270,7 @@ impl Clean {
                         self.stopped_at_kept_record = true;
                         break;
                     }
-                    is_full = !map_batch_keys(
-                        &mut self.map,
-                        &mut self.mapped_until,
-                        &header,
-                        bytes,
-                        first,
-                        self.options.max_decompressed,
-                    )
-                    .map_err(|source| CleanError::Batch {
-                        offset: header.base_offset,
-                        source,
-                    })?;
+                    is_full = !self.map_batch_keys(&header, bytes).map_err(unreadable(&header))?;
                 }
                 NextBatch::End => {
                     self.mapped_until = self.mapped_until.max(end - 1);
@@ -316,17 +281,14 @@ impl Clean {
             }
         }
         if index < self.segments.len() && !is_full && !self.stopped_at_kept_record {
-            self.phase = Phase::Map { index, batches };
+            self.mapping = Some(MapCursor { index, batches });
             return Ok(Progress::More);
         }
-        // Includes the segment in which the map filled up.
-        let until = self.mapped_until;
-        let mut groups = self.segment_groups(until);
-        if self.stopped_at_kept_record && self.map.is_empty() {
-            groups.clear();
+        if !(self.stopped_at_kept_record && self.map.is_empty()) {
+            // Includes the segment in which the map filled up.
+            self.groups = self.segment_groups(self.mapped_until);
+            self.groups.reverse();
         }
-        groups.reverse();
-        self.phase = Phase::Write { groups, current: None };
         Ok(Progress::More)
     }
 
@@ -377,10 +339,10 @@ impl Clean {
         )
     }
 
-    fn advance_rewrite(&mut self, mut writing: Box<GroupRewrite>, budget: u64) -> Result<Progress, CleanError> {
+    fn advance_rewrite(&mut self, mut writing: GroupRewrite, budget: u64) -> Result<Progress, CleanError> {
         match self.rewrite_batches(&mut writing, budget) {
             Ok(false) => {
-                self.set_current_group(writing);
+                self.current = Some(writing);
                 Ok(Progress::More)
             }
             Ok(true) => {
@@ -393,12 +355,6 @@ impl Clean {
                 writing.writer.discard();
                 Err(error)
             }
-        }
-    }
-
-    fn set_current_group(&mut self, writing: Box<GroupRewrite>) {
-        if let Phase::Write { current, .. } = &mut self.phase {
-            *current = Some(writing);
         }
     }
 
@@ -443,10 +399,7 @@ impl Clean {
                 writer.add_aborted(entry);
             }
             let filtered = filter.batch(&header, bytes, verdict.may_discard, out);
-            let filtered = filtered.map_err(|source| CleanError::Batch {
-                offset: header.base_offset,
-                source,
-            })?;
+            let filtered = filtered.map_err(unreadable(&header))?;
             self.stats.bytes_read += bytes.len() as u64;
             self.stats.batches_read += 1;
             left = left.saturating_sub((bytes.len() + out.len() - begin) as u64);
@@ -472,53 +425,51 @@ impl Clean {
         }
         Ok(false)
     }
-}
 
-/// Adds a batch's keys to the map and advances `mapped_until` to the last mapped offset. Returns `false` if the map is
-/// full.
-fn map_batch_keys(
-    map: &mut OffsetMap,
-    mapped_until: &mut i64,
-    header: &BatchHeader,
-    batch: &[u8],
-    first_dirty: i64,
-    max_decompressed: usize,
-) -> Result<bool, BatchError> {
-    use crate::compression::{Codec, decompress};
-    if header.last_offset() < first_dirty {
-        return Ok(true);
-    }
-    if !header.attributes.is_control() && header.record_count > 0 {
-        let plain;
-        let records = match header.attributes.codec()? {
-            Codec::None => &batch[HEADER_LEN..],
-            codec => {
-                plain = decompress(codec, &batch[HEADER_LEN..], max_decompressed)?;
-                &plain[..]
-            }
-        };
-        let mut all = KeyedRecords::new(header, records);
-        let mut chunk: Vec<(i64, Option<KeyHash>)> = Vec::with_capacity(PREFETCH_KEYS);
-        loop {
-            chunk.clear();
-            for record in all.by_ref().take(PREFETCH_KEYS) {
-                let record = record?;
-                let offset = header.base_offset + i64::from(record.offset_delta);
-                let key = record.key.filter(|_| offset >= first_dirty);
-                chunk.push((offset, key.map(|key| map.hash(key))));
-            }
-            if chunk.is_empty() {
-                break;
-            }
-            std::hint::black_box(map.bring_near(chunk.iter().filter_map(|(_, key)| *key)));
-            for &(offset, key) in &chunk {
-                if key.is_some_and(|key| !map.insert(key, offset)) {
-                    return Ok(false);
+    /// Adds a batch's keys to the map and advances `mapped_until` to the last mapped offset. Returns `false` if the map is
+    /// full.
+    fn map_batch_keys(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<bool, BatchError> {
+        let (map, first_dirty) = (&mut self.map, self.choice.first_dirty);
+        if header.last_offset() < first_dirty {
+            return Ok(true);
+        }
+        if !header.attributes.is_control() && header.record_count > 0 {
+            let plain;
+            let records = match header.attributes.codec()? {
+                Codec::None => &batch[HEADER_LEN..],
+                codec => {
+                    plain = decompress(codec, &batch[HEADER_LEN..], self.options.max_decompressed)?;
+                    &plain[..]
                 }
-                *mapped_until = (*mapped_until).max(offset);
+            };
+            let mut all = KeyedRecords::new(header, records);
+            let mut chunk: Vec<(i64, Option<KeyHash>)> = Vec::with_capacity(PREFETCH_KEYS);
+            loop {
+                chunk.clear();
+                for record in all.by_ref().take(PREFETCH_KEYS) {
+                    let record = record?;
+                    let offset = header.base_offset + i64::from(record.offset_delta);
+                    let key = record.key.filter(|_| offset >= first_dirty);
+                    chunk.push((offset, key.map(|key| map.hash(key))));
+                }
+                if chunk.is_empty() {
+                    break;
+                }
+                std::hint::black_box(map.bring_near(chunk.iter().filter_map(|(_, key)| *key)));
+                for &(offset, key) in &chunk {
+                    if key.is_some_and(|key| !map.insert(key, offset)) {
+                        return Ok(false);
+                    }
+                    self.mapped_until = self.mapped_until.max(offset);
+                }
             }
         }
+        self.mapped_until = self.mapped_until.max(header.last_offset());
+        Ok(true)
     }
-    *mapped_until = (*mapped_until).max(header.last_offset());
-    Ok(true)
+}
+
+fn unreadable(header: &BatchHeader) -> impl Fn(BatchError) -> CleanError {
+    let offset = header.base_offset;
+    move |source| CleanError::Batch { offset, source }
 }

@@ -165,7 +165,7 @@ impl<'a> Filter<'a> {
                 has_tombstone: false,
                 all_retained: header.record_count == 0,
             },
-            false => self.scan_records(header, records, is_control, &mut scratch.runs)?,
+            false => self.scan_records(header, records, &mut scratch.runs)?,
         };
         let sets_horizon =
             (summary.has_tombstone || (may_discard && is_control)) && !header.attributes.has_delete_horizon();
@@ -193,9 +193,9 @@ impl<'a> Filter<'a> {
         &self,
         header: &BatchHeader,
         records: &[u8],
-        is_control: bool,
         runs: &mut Vec<(usize, usize)>,
     ) -> Result<RecordSummary, BatchError> {
+        let is_control = header.attributes.is_control();
         let is_past_horizon = self.is_past_horizon(header);
         let mut summary = RecordSummary {
             count: 0,
@@ -295,18 +295,12 @@ fn rewrite_batch(
     let codec = header.attributes.codec()?;
     let begin = out.len();
     out.resize(begin + HEADER_LEN, 0);
+    let copy = |to: &mut Vec<u8>| copy_record_ranges(records, &scratch.runs, header, rewritten.base_timestamp, to);
     let result = if codec == Codec::None {
-        copy_record_ranges(records, &scratch.runs, header, rewritten.base_timestamp, out)
+        copy(out)
     } else {
         scratch.records.clear();
-        copy_record_ranges(
-            records,
-            &scratch.runs,
-            header,
-            rewritten.base_timestamp,
-            &mut scratch.records,
-        )
-        .and_then(|()| {
+        copy(&mut scratch.records).and_then(|()| {
             out.extend_from_slice(&compress(codec, None, &scratch.records)?);
             Ok(())
         })

@@ -219,11 +219,38 @@ pub fn write_all_at(file: &dyn DiskFile, parts: &[&[u8]], mut position: u64) -> 
     Ok(())
 }
 
+/// How much of a failed write may have reached the file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FailedWrite {
+    /// The disk was full, so the write is incomplete.
+    Partial,
+    /// The write may be complete. Its truncation must be synced, or a crash could bring it back in place of later data.
+    MaybeComplete,
+}
+
+impl FailedWrite {
+    pub(crate) fn of(error: &io::Error) -> Self {
+        match is_full(error) {
+            true => FailedWrite::Partial,
+            false => FailedWrite::MaybeComplete,
+        }
+    }
+}
+
 /// Fills `buf` from `position`, or fails with `UnexpectedEof` if the file is too short.
 pub fn read_exact_at(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io::Result<()> {
+    read_exact_with(|buf, position| file.read_at(buf, position), buf, position)
+}
+
+/// Like [`read_exact_at`], with any kind of read.
+pub(crate) fn read_exact_with(
+    read: impl Fn(&mut [u8], u64) -> io::Result<usize>,
+    buf: &mut [u8],
+    position: u64,
+) -> io::Result<()> {
     let mut done = 0;
     while done < buf.len() {
-        match file.read_at(&mut buf[done..], position + done as u64)? {
+        match read(&mut buf[done..], position + done as u64)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             n => done += n,
         }

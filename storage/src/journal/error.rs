@@ -50,8 +50,12 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    pub(super) fn io(operation: &'static str, path: &Path, source: io::Error) -> Self {
-        Self::Io {
+    pub(super) fn check_len(len: usize, limit: usize) -> Result<(), Self> {
+        (len <= limit).then_some(()).ok_or(Self::TooLarge { len, limit })
+    }
+
+    pub(super) fn io(operation: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Io {
             operation,
             path: path.to_owned(),
             source,

@@ -234,11 +234,11 @@ impl JournalImage {
                 state.anchors.len() * Anchor::SIZE + entries + cleaned
             }
             Record::SyncedMark(_) => state.synced_mark.map_or(0, |_| SyncedMark::SIZE),
-            Record::StartOffset { .. } => state.start_offset.map_or(0, |_| Record::START_OFFSET_SIZE),
-            Record::Installed { .. } => usize::from(state.is_installing) * Record::INSTALLED_SIZE,
-            Record::Member(_) => state.member.map_or(0, |_| Record::MEMBER_SIZE),
-            Record::Caching(_) => state.caching.map_or(0, |_| Record::CACHING_SIZE),
-            Record::Home(_) => state.home_record().map_or(0, |_| Record::HOME_SIZE),
+            Record::StartOffset { .. } => state.start_offset.map_or(0, |_| record.size()),
+            Record::Installed { .. } => usize::from(state.is_installing) * record.size(),
+            Record::Member(_) => state.member.map_or(0, |_| record.size()),
+            Record::Caching(_) => state.caching.map_or(0, |_| record.size()),
+            Record::Home(_) => state.home_record().map_or(0, |_| record.size()),
         };
         let before = measure(state);
         state.apply(record);
@@ -276,11 +276,8 @@ impl JournalImage {
     pub(super) fn encode_live(&self) -> Vec<Vec<u8>> {
         let mut bodies = Vec::new();
         let mut body = Vec::new();
-        if let Some(boot_id) = &self.boot_id {
-            NodeRecord::Started {
-                boot_id: boot_id.clone(),
-            }
-            .encode(&mut body);
+        if let Some(boot_id) = self.boot_id.clone() {
+            NodeRecord::Started { boot_id }.encode(&mut body);
         }
         for (group, state) in &self.groups {
             for record in state.live_records() {

@@ -74,7 +74,7 @@ pub use record::{
     RaftEntry, Record, SyncedMark,
 };
 
-use crate::disk::{Disk, DiskFile, is_full, write_all_at};
+use crate::disk::{Disk, DiskFile, FailedWrite, write_all_at};
 use crate::planted::Bug;
 use group_state::JournalImage;
 use record::NodeRecord;
@@ -145,15 +145,6 @@ struct OpenFile {
     synced: u64,
     /// A failed write may have left bytes after `len` that still have to be truncated.
     failed_write: Option<FailedWrite>,
-}
-
-/// How much of a failed write may have reached the file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FailedWrite {
-    /// The disk was full, so the frame is incomplete.
-    Partial,
-    /// The frame may be complete. The truncation must be synced, or a crash could bring the frame back.
-    MaybeComplete,
 }
 
 /// The data covered by a sync in progress.
@@ -318,12 +309,7 @@ impl Journal {
             record.check_size()?;
             record.encode(*group, &mut body);
         }
-        if body.len() > MAX_APPEND {
-            return Err(JournalError::TooLarge {
-                len: body.len(),
-                limit: MAX_APPEND,
-            });
-        }
+        JournalError::check_len(body.len(), MAX_APPEND)?;
         let mut state = self.state.lock();
         let position = state.append_frame(body, urgency)?;
         for (group, record) in records {
@@ -375,7 +361,7 @@ impl State {
 
     fn end_sync(&mut self, target: SyncTarget, result: io::Result<()>) -> Result<JournalPosition, JournalError> {
         if let Err(source) = result {
-            let error = JournalError::io("sync", &self.file.path, source);
+            let error = JournalError::io("sync", &self.file.path)(source);
             self.poison(&error);
             return Err(error);
         }
@@ -394,14 +380,11 @@ impl State {
         self.roll_back_failed_write()?;
         let head = frame::encode_frame_header(self.file.generation, self.file.len, self.file.synced, &body);
         if let Err(source) = write_all_at(&*self.file.file, &[&head, &body], self.file.len) {
-            self.file.failed_write = Some(match is_full(&source) {
-                true => FailedWrite::Partial,
-                false => FailedWrite::MaybeComplete,
-            });
+            self.file.failed_write = Some(FailedWrite::of(&source));
             if let Err(error) = self.roll_back_failed_write() {
                 tracing::warn!(%error, "cannot roll back a failed journal write; will retry");
             }
-            return Err(JournalError::io("write", &self.file.path, source));
+            return Err(JournalError::io("write", &self.file.path)(source));
         }
         self.file.len += (head.len() + body.len()) as u64;
         match urgency {
@@ -424,11 +407,11 @@ impl State {
         };
         let OpenFile { file, path, len, .. } = &self.file;
         file.set_len(*len)
-            .map_err(|error| JournalError::io("roll back a failed write to", path, error))?;
+            .map_err(JournalError::io("roll back a failed write to", path))?;
         if failed_write == FailedWrite::MaybeComplete
             && let Err(error) = file.sync_data()
         {
-            let error = JournalError::io("sync the rollback of a failed write to", path, error);
+            let error = JournalError::io("sync the rollback of a failed write to", path)(error);
             self.poison(&error);
             return Err(error);
         }

@@ -28,7 +28,7 @@
 //!
 //! An unknown record type is an error, because skipping it could lose a vote.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use uuid::Uuid;
 
 use super::error::JournalError;
@@ -278,25 +278,7 @@ impl SyncedMark {
     pub(super) const SIZE: usize = KEY_LEN + 32;
 }
 
-impl EpochStart {
-    pub(super) const SIZE: usize = KEY_LEN + 16;
-}
-
-impl CleanedSegment {
-    pub(super) const SIZE: usize = KEY_LEN + 28;
-    /// Encoded size of [`Record::CleanedInPlace`].
-    pub(super) const IN_PLACE_RECORD_SIZE: usize = KEY_LEN;
-    /// Encoded size of [`Record::DirtyFrom`].
-    pub(super) const DIRTY_FROM_RECORD_SIZE: usize = KEY_LEN + 8;
-}
-
 impl Record {
-    pub(super) const START_OFFSET_SIZE: usize = KEY_LEN + 8;
-    pub(super) const INSTALLED_SIZE: usize = KEY_LEN + 1;
-    pub(super) const MEMBER_SIZE: usize = KEY_LEN + 8;
-    pub(super) const CACHING_SIZE: usize = KEY_LEN + 9;
-    pub(super) const HOME_SIZE: usize = KEY_LEN + 33;
-
     /// Encoded size in bytes.
     pub(super) fn size(&self) -> usize {
         match self {
@@ -305,17 +287,14 @@ impl Record {
             Record::Checkpoint(checkpoint) => checkpoint.size(),
             Record::Anchor(_) => Anchor::SIZE,
             Record::SyncedMark(_) => SyncedMark::SIZE,
-            Record::Cut { .. } | Record::AnchorsDropped { .. } => KEY_LEN + 8,
-            Record::StartOffset { .. } => Record::START_OFFSET_SIZE,
-            Record::DirtyFrom { .. } => CleanedSegment::DIRTY_FROM_RECORD_SIZE,
-            Record::Epoch(_) => EpochStart::SIZE,
-            Record::Cleaned(_) => CleanedSegment::SIZE,
-            Record::CleanedInPlace => CleanedSegment::IN_PLACE_RECORD_SIZE,
-            Record::GroupRemoved => KEY_LEN,
-            Record::Installed { .. } => Record::INSTALLED_SIZE,
-            Record::Member(_) => Record::MEMBER_SIZE,
-            Record::Caching(_) => Record::CACHING_SIZE,
-            Record::Home(_) => Record::HOME_SIZE,
+            Record::Cut { .. } | Record::AnchorsDropped { .. } | Record::Member(_) => KEY_LEN + 8,
+            Record::StartOffset { .. } | Record::DirtyFrom { .. } => KEY_LEN + 8,
+            Record::Epoch(_) => KEY_LEN + 16,
+            Record::Cleaned(_) => KEY_LEN + 28,
+            Record::CleanedInPlace | Record::GroupRemoved => KEY_LEN,
+            Record::Installed { .. } => KEY_LEN + 1,
+            Record::Caching(_) => KEY_LEN + 9,
+            Record::Home(_) => KEY_LEN + 33,
         }
     }
 
@@ -326,112 +305,64 @@ impl Record {
             Record::Checkpoint(checkpoint) => checkpoint.membership.len(),
             _ => 0,
         };
-        if len > MAX_PAYLOAD {
-            return Err(JournalError::TooLarge {
-                len,
-                limit: MAX_PAYLOAD,
-            });
-        }
-        Ok(())
+        JournalError::check_len(len, MAX_PAYLOAD)
     }
 
     /// Appends the encoded record. [`Self::check_size`] must have passed.
     pub(super) fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
-        let mut key = |kind: u8| {
+        // Writes the type, the group and the leading 8-byte fields.
+        let mut head = |kind: u8, words: &[u64]| {
             out.push(kind);
-            out.extend_from_slice(group.topic_id.as_bytes());
-            out.extend_from_slice(&group.partition.to_be_bytes());
+            out.put_slice(group.topic_id.as_bytes());
+            out.put_i32(group.partition);
+            words.iter().for_each(|&word| out.put_u64(word));
         };
         match self {
-            Record::HardState(HardState { term, vote }) => {
-                key(1);
-                put_u64s(out, &[*term, *vote]);
-            }
+            Record::HardState(state) => head(1, &[state.term, state.vote]),
             Record::Entry(entry) => {
-                key(2);
-                put_u64s(out, &[entry.index, entry.term, entry.next_offset as u64]);
+                head(2, &[entry.index, entry.term, entry.next_offset as u64]);
                 out.push(match entry.kind {
                     EntryKind::Empty => 0,
                     EntryKind::ConfChange => 1,
                 });
                 put_bytes(out, &entry.payload);
             }
-            Record::Cut { from_index } => {
-                key(3);
-                put_u64s(out, &[*from_index]);
-            }
+            Record::Cut { from_index } => head(3, &[*from_index]),
             Record::Checkpoint(checkpoint) => {
-                key(4);
-                put_u64s(
-                    out,
-                    &[checkpoint.commit, checkpoint.applied, checkpoint.membership_index],
-                );
+                head(4, &[checkpoint.commit, checkpoint.applied, checkpoint.membership_index]);
                 put_bytes(out, &checkpoint.membership);
             }
             Record::Anchor(anchor) => {
-                key(5);
-                let Anchor {
-                    segment_base,
-                    index,
-                    term_before,
-                    commit,
-                    applied,
-                } = *anchor;
-                put_u64s(out, &[segment_base as u64, index, term_before, commit, applied]);
+                let (base, index) = (anchor.segment_base as u64, anchor.index);
+                head(5, &[base, index, anchor.term_before, anchor.commit, anchor.applied]);
             }
-            Record::AnchorsDropped { below } => {
-                key(6);
-                put_u64s(out, &[*below as u64]);
-            }
+            Record::AnchorsDropped { below } => head(6, &[*below as u64]),
             Record::SyncedMark(mark) => {
-                key(7);
-                put_u64s(
-                    out,
-                    &[
-                        mark.segment_base as u64,
-                        mark.position,
-                        mark.next_offset as u64,
-                        mark.last_index,
-                    ],
-                );
+                let base = mark.segment_base as u64;
+                head(7, &[base, mark.position, mark.next_offset as u64, mark.last_index]);
             }
-            Record::GroupRemoved => key(8),
-            Record::StartOffset { offset } => {
-                key(9);
-                put_u64s(out, &[*offset as u64]);
-            }
+            Record::GroupRemoved => head(8, &[]),
+            Record::StartOffset { offset } => head(9, &[*offset as u64]),
             Record::Cleaned(cleaned) => {
-                key(10);
-                put_u64s(
-                    out,
-                    &[cleaned.base_offset as u64, cleaned.end_offset as u64, cleaned.size],
-                );
-                out.extend_from_slice(&cleaned.stamps.to_be_bytes());
+                head(10, &[cleaned.base_offset as u64, cleaned.end_offset as u64]);
+                out.put_u64(cleaned.size);
+                out.put_u32(cleaned.stamps);
             }
-            Record::CleanedInPlace => key(11),
-            Record::DirtyFrom { offset } => {
-                key(12);
-                put_u64s(out, &[*offset as u64]);
-            }
-            Record::Epoch(epoch) => {
-                key(13);
-                put_u64s(out, &[epoch.term, epoch.start as u64]);
-            }
+            Record::CleanedInPlace => head(11, &[]),
+            Record::DirtyFrom { offset } => head(12, &[*offset as u64]),
+            Record::Epoch(epoch) => head(13, &[epoch.term, epoch.start as u64]),
             Record::Installed { is_in_place } => {
-                key(14);
+                head(14, &[]);
                 out.push(u8::from(*is_in_place));
             }
-            Record::Member(member) => {
-                key(15);
-                put_u64s(out, &[*member]);
-            }
+            Record::Member(member) => head(15, &[*member]),
             Record::Caching(caching) => {
-                key(19);
+                head(19, &[]);
                 out.push(u8::from(caching.is_on));
-                put_u64s(out, &[caching.lost_in]);
+                out.put_u64(caching.lost_in);
             }
             Record::Home(Home { dir, moving }) => {
-                key(20);
+                head(20, &[]);
                 let (kind, to) = match *moving {
                     Moving::No => (0, Uuid::nil()),
                     Moving::To(to) => (1, to),
@@ -449,10 +380,7 @@ impl NodeRecord {
     /// Checks the size limit.
     pub(super) fn check_size(&self) -> Result<(), JournalError> {
         match self {
-            NodeRecord::Started { boot_id } if boot_id.len() > usize::from(u8::MAX) => Err(JournalError::TooLarge {
-                len: boot_id.len(),
-                limit: usize::from(u8::MAX),
-            }),
+            NodeRecord::Started { boot_id } => JournalError::check_len(boot_id.len(), u8::MAX.into()),
             _ => Ok(()),
         }
     }
@@ -520,15 +448,12 @@ fn decode_fields(kind: u8, fields: &mut FieldReader<'_>) -> Result<Record, &'sta
         3 => Record::Cut {
             from_index: fields.u64()?,
         },
-        4 => {
-            let (commit, applied, membership_index) = (fields.u64()?, fields.u64()?, fields.u64()?);
-            Record::Checkpoint(Checkpoint {
-                commit,
-                applied,
-                membership: fields.payload()?,
-                membership_index,
-            })
-        }
+        4 => Record::Checkpoint(Checkpoint {
+            commit: fields.u64()?,
+            applied: fields.u64()?,
+            membership_index: fields.u64()?,
+            membership: fields.payload()?,
+        }),
         5 => Record::Anchor(Anchor {
             segment_base: fields.offset()?,
             index: fields.u64()?,
@@ -579,18 +504,8 @@ fn decode_fields(kind: u8, fields: &mut FieldReader<'_>) -> Result<Record, &'sta
     })
 }
 
-fn put_u64s(out: &mut Vec<u8>, words: &[u64]) {
-    for word in words {
-        out.extend_from_slice(&word.to_be_bytes());
-    }
-}
-
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    out.extend_from_slice(
-        &u32::try_from(bytes.len())
-            .expect("checked against the limit")
-            .to_be_bytes(),
-    );
+    out.put_u32(u32::try_from(bytes.len()).expect("check_size limits the length"));
     out.extend_from_slice(bytes);
 }
 
@@ -599,9 +514,7 @@ struct FieldReader<'a>(&'a [u8]);
 
 impl<'a> FieldReader<'a> {
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], &'static str> {
-        let (field, rest) = self.0.split_at_checked(len).ok_or("truncated record")?;
-        self.0 = rest;
-        Ok(field)
+        self.0.split_off(..len).ok_or("truncated record")
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {

@@ -36,13 +36,10 @@ pub(super) fn inspect(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Recover
 
 pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, RecoveredJournal), JournalError> {
     let dir = data_dir.join(DIRECTORY);
-    disk.create_dir_all(&dir)
-        .map_err(|error| JournalError::io("create", &dir, error))?;
-    disk.sync_dir(data_dir)
-        .map_err(|error| JournalError::io("sync", data_dir, error))?;
+    disk.create_dir_all(&dir).map_err(JournalError::io("create", &dir))?;
+    disk.sync_dir(data_dir).map_err(JournalError::io("sync", data_dir))?;
     // The first startup may have been killed after creating the file but before syncing the directory.
-    disk.sync_dir(&dir)
-        .map_err(|error| JournalError::io("sync", &dir, error))?;
+    disk.sync_dir(&dir).map_err(JournalError::io("sync", &dir))?;
     let generations = list_generations(&*disk, &dir)?;
     let mut is_new = false;
     let found = match newest_complete_generation(&*disk, &dir, &generations)? {
@@ -68,16 +65,14 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
         catch_up: None,
         poisoned: None,
     };
-    Ok((
-        Journal {
-            disk,
-            dir,
-            state: Mutex::new(state),
-            sync_lock: Mutex::default(),
-            sync_ended: parking_lot::Condvar::new(),
-        },
-        recovered,
-    ))
+    let journal = Journal {
+        disk,
+        dir,
+        state: Mutex::new(state),
+        sync_lock: Mutex::default(),
+        sync_ended: parking_lot::Condvar::new(),
+    };
+    Ok((journal, recovered))
 }
 
 /// A replayed journal file.
@@ -123,7 +118,7 @@ fn newest_complete_generation(
 
 /// The generations that have a file, in order.
 fn list_generations(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, JournalError> {
-    let entries = disk.list(dir).map_err(|error| JournalError::io("list", dir, error))?;
+    let entries = disk.list(dir).map_err(JournalError::io("list", dir))?;
     let number = |name: &str| {
         name.strip_suffix(SUFFIX)
             .filter(|digits| digits.len() == 20)?
@@ -139,10 +134,7 @@ fn list_generations(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, JournalErro
 /// lacks.
 fn replay_generation(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<ReplayedFile, JournalError> {
     let path = file_path(dir, generation);
-    let io = |operation| {
-        let path = path.clone();
-        move |error| JournalError::io(operation, &path, error)
-    };
+    let io = |operation| JournalError::io(operation, &path);
     let file = disk.open(&path).map_err(io("open"))?;
     file.sync_data().map_err(io("sync"))?;
     let len = file.len().map_err(io("measure"))?;
@@ -159,15 +151,7 @@ fn replay_generation(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<Rep
         }
     }
     let (image, end) = replay_frames(&path, generation, &content)?;
-    let file = OpenFile {
-        file,
-        path,
-        generation,
-        base: 0,
-        len: end as u64,
-        synced: end as u64,
-        failed_write: None,
-    };
+    let file = OpenFile::durable(file, path.clone(), generation, end as u64);
     Ok(ReplayedFile {
         file,
         len: content.len(),
@@ -247,10 +231,7 @@ pub(super) fn create_generation(
     writes: &[Vec<u8>],
 ) -> Result<OpenFile, JournalError> {
     let path = file_path(dir, generation);
-    let io = |operation| {
-        let path = path.clone();
-        move |error| JournalError::io(operation, &path, error)
-    };
+    let io = |operation| JournalError::io(operation, &path);
     let file: Arc<dyn DiskFile> = disk.create(&path).map_err(io("create"))?;
     write_all_at(&*file, &[&frame::encode_file_header(generation)], 0).map_err(io("write"))?;
     let mut len = FILE_HEADER_LEN as u64;
@@ -260,17 +241,23 @@ pub(super) fn create_generation(
         len += (FRAME_HEADER_LEN + body.len()) as u64;
     }
     file.sync_data().map_err(io("sync"))?;
-    disk.sync_dir(dir)
-        .map_err(|error| JournalError::io("sync", dir, error))?;
-    Ok(OpenFile {
-        file,
-        path,
-        generation,
-        base: 0,
-        len,
-        synced: len,
-        failed_write: None,
-    })
+    disk.sync_dir(dir).map_err(JournalError::io("sync", dir))?;
+    Ok(OpenFile::durable(file, path.clone(), generation, len))
+}
+
+impl OpenFile {
+    /// A file whose first `len` bytes are valid and synced.
+    fn durable(file: Arc<dyn DiskFile>, path: PathBuf, generation: u64, len: u64) -> Self {
+        OpenFile {
+            file,
+            path,
+            generation,
+            base: 0,
+            len,
+            synced: len,
+            failed_write: None,
+        }
+    }
 }
 
 /// Truncates the unsynced tail, if any.
@@ -279,10 +266,8 @@ fn truncate_tail(file: OpenFile, file_len: usize) -> Result<OpenFile, JournalErr
         tracing::warn!(path = %file.path.display(), from = file.len, to = file_len, "truncating the journal's unsynced tail");
         file.file
             .set_len(file.len)
-            .map_err(|error| JournalError::io("cut", &file.path, error))?;
-        file.file
-            .sync_data()
-            .map_err(|error| JournalError::io("sync", &file.path, error))?;
+            .map_err(JournalError::io("cut", &file.path))?;
+        file.file.sync_data().map_err(JournalError::io("sync", &file.path))?;
     }
     Ok(file)
 }
@@ -292,12 +277,11 @@ fn remove_generations(disk: &dyn Disk, dir: &Path, generations: &[u64], keep: Op
     let mut removed = false;
     for &generation in generations.iter().filter(|generation| Some(**generation) != keep) {
         let path = file_path(dir, generation);
-        remove_if_there(disk, &path).map_err(|error| JournalError::io("remove", &path, error))?;
+        remove_if_there(disk, &path).map_err(JournalError::io("remove", &path))?;
         removed = true;
     }
     if removed {
-        disk.sync_dir(dir)
-            .map_err(|error| JournalError::io("sync", dir, error))?;
+        disk.sync_dir(dir).map_err(JournalError::io("sync", dir))?;
     }
     Ok(())
 }

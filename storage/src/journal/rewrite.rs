@@ -151,11 +151,11 @@ impl Journal {
         let path = file_path(&self.dir, generation);
         match self.disk.remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(JournalError::io("remove", &path, error)),
+            Err(error) => Err(JournalError::io("remove", &path)(error)),
             Ok(()) => self
                 .disk
                 .sync_dir(&self.dir)
-                .map_err(|error| JournalError::io("sync", &self.dir, error)),
+                .map_err(JournalError::io("sync", &self.dir)),
         }
     }
 }
@@ -183,7 +183,7 @@ fn complete_generation(new: &mut OpenFile, catch_up: &BufferedAppends) -> Result
         bytes.extend_from_slice(&frame::encode_frame_header(new.generation, position, new.synced, body));
         bytes.extend_from_slice(body);
     }
-    write_all_at(&*new.file, &[&bytes], new.len).map_err(|error| JournalError::io("write", &new.path, error))?;
+    write_all_at(&*new.file, &[&bytes], new.len).map_err(JournalError::io("write", &new.path))?;
     new.len += bytes.len() as u64;
     Ok(true)
 }

@@ -28,7 +28,7 @@ impl Journal {
         let (recorded, file) = match read_file(&*self.disk, &path) {
             Ok(bytes) => (decode(&bytes), self.disk.open(&path)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => (None, self.disk.create(&path)),
-            Err(error) => return Err(JournalError::io("read", &path, error)),
+            Err(error) => return Err(JournalError::io("read", &path)(error)),
         };
         let mut end_file = self.sync_lock.lock();
         let current = &self.state.lock().file;
@@ -39,7 +39,7 @@ impl Journal {
                 synced_end,
             });
         }
-        *end_file = PositionFile(Some(file.map_err(|error| JournalError::io("open", &path, error))?));
+        *end_file = PositionFile(Some(file.map_err(JournalError::io("open", &path))?));
         Ok(())
     }
 }

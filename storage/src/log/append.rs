@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::error::LogError;
+use super::error::{LogError, io_error};
 use super::files::{INDEX, LOG};
 use super::reader::LogPosition;
 use super::segment::{LiveIndex, Segment};
 use super::{ActiveSegment, FailedWrite, Log};
-use crate::disk::{is_full, is_out_of_descriptors, write_all_at};
+use crate::disk::{is_out_of_descriptors, write_all_at};
 use crate::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 
 /// Indexes and producer state are checkpointed after this many bytes or batches, which bounds the replay per partition
@@ -81,23 +81,11 @@ impl Log {
         let segment = self.active.segment.clone();
         if let Err(error) = write_all_at(&**segment.file(), &[&stamp, &bytes[PREFIX_LEN..]], start.position) {
             self.handle_failed_write(&segment, &error);
-            return Err(LogError::io(
-                "write",
-                self.files.path(segment.base_offset(), LOG),
-                error,
-            ));
+            return Err(self.files.error("write", segment.base_offset())(error));
         }
-        let end = LogPosition {
-            offset: header.next_offset(),
-            segment_base: segment.base_offset(),
-            position: start.position + bytes.len() as u64,
-        };
-        self.track_batch(
-            &segment,
-            (&header, Marker::read(&header, bytes)),
-            start.position,
-            now_ms,
-        );
+        let end = segment.position_at(header.next_offset(), start.position + bytes.len() as u64);
+        let marker = Marker::read(&header, bytes);
+        self.track_batch(&segment, (&header, marker), start.position, now_ms);
         self.mark_dirty(&segment, bytes.len() as u64);
         segment.set_size(end.position);
         *self.reader.end.write() = end;
@@ -119,19 +107,11 @@ impl Log {
         now_ms: i64,
     ) {
         segment.with_live_index(|index| index.add_batch(header, position, self.config.index_interval_bytes));
-        if self.active.first_timestamp.is_none() {
-            self.active.first_timestamp = Some(header.max_timestamp);
-        }
+        self.active.first_timestamp.get_or_insert(header.max_timestamp);
         if header.has_producer() {
             self.track_producer(segment, (header, marker), position, now_ms);
         }
-        let newer = self
-            .reader
-            .epochs
-            .read()
-            .latest()
-            .is_none_or(|latest| latest.epoch < header.leader_epoch);
-        if newer {
+        if self.reader.latest_epoch() < Some(header.leader_epoch) {
             self.reader
                 .epochs
                 .write()
@@ -160,10 +140,7 @@ impl Log {
         if is_out_of_descriptors(failure) {
             return; // the file was never opened
         }
-        self.failed_write = Some(match is_full(failure) {
-            true => FailedWrite::Partial,
-            false => FailedWrite::MaybeComplete,
-        });
+        self.failed_write = Some(FailedWrite::of(failure));
         // The next flush must cover the truncation, or later appends could be lost with it.
         self.mark_dirty(segment, 0);
         if let Err(error) = self.roll_back_failed_write() {
@@ -177,7 +154,7 @@ impl Log {
         let segment = self.active.segment.clone();
         let path = self.files.path(segment.base_offset(), LOG);
         let cut = segment.file().set_len(segment.size());
-        cut.map_err(|error| LogError::io("roll back a failed write to", &path, error))?;
+        cut.map_err(io_error("roll back a failed write to", &path))?;
         if failed == FailedWrite::MaybeComplete
             && let Err(error) = segment.file().sync_data()
         {
@@ -265,17 +242,10 @@ impl Log {
             old.with_live_index(LiveIndex::push_time_entry);
             log.write_new_index_entries()
         };
-        let indexes = write(self).map_err(|error| {
-            let path = self.files.path(old.base_offset(), INDEX);
-            LogError::io("write", &path, error)
-        })?;
+        let indexes = write(self).map_err(io_error("write", &self.files.path(old.base_offset(), INDEX)))?;
         self.dirty.files.extend(indexes);
         let path = self.files.path(end.offset, LOG);
-        let file = self
-            .files
-            .disk
-            .create(&path)
-            .map_err(|error| LogError::io("create", &path, error))?;
+        let file = self.files.disk.create(&path).map_err(io_error("create", &path))?;
         self.create_index_files(end.offset);
         let segment = Arc::new(Segment::active(end.offset, file.clone(), 0));
         let mut segments = (**self.reader.segments.load()).clone();

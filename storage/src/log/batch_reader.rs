@@ -6,12 +6,11 @@
 use std::sync::Arc;
 
 use super::error::{Corruption, LogError};
-use super::files::LOG;
 use super::reader::{LogPosition, LogReader};
-use super::recovery::{BatchFault, read_batch};
+use super::recovery::read_batch;
 use super::segment::Segment;
 use crate::disk::read_exact_at;
-use crate::record_batch::{BatchHeader, HEADER_LEN, PREFIX_LEN, prefix, verify_crc};
+use crate::record_batch::{BatchHeader, HEADER_LEN, prefix, verify_crc};
 
 /// A cursor over the batches of one segment.
 #[derive(Debug)]
@@ -35,6 +34,23 @@ pub(crate) enum NextBatch<'a> {
     End,
     /// Corrupt data, and the end of the valid batches.
     Corrupt(Corruption, LogPosition),
+}
+
+impl<'a> NextBatch<'a> {
+    /// The batch, or `None` at the end of the segment. Corruption becomes an error, and is [suspected](LogReader::suspected).
+    pub(super) fn or_report(
+        self,
+        reader: &LogReader,
+        segment: &Segment,
+    ) -> Result<Option<(BatchHeader, &'a [u8])>, LogError> {
+        match self {
+            NextBatch::Batch { header, bytes } => Ok(Some((header, bytes))),
+            NextBatch::End => Ok(None),
+            NextBatch::Corrupt(found, at) => {
+                Err(reader.report_corruption(segment, at.position, at.offset, found.reason))
+            }
+        }
+    }
 }
 
 impl BatchReader {
@@ -96,25 +112,19 @@ impl BatchReader {
                 Some(reason) => Ok(self.corrupt_batch(reader, None, reason)),
             };
         }
-        let position = self.position;
-        let (header, from) = match self.load_batch(reader)? {
+        let checked = self.load_batch(reader)?.and_then(|(header, from)| {
+            verify_crc(&self.chunk[from..], &header).map_err(|error| error.to_string())?;
+            self.cursor
+                .check_header(&self.segment, reader, &header, self.end_offset)?;
+            Ok((header, from))
+        });
+        let (header, from) = match checked {
             Ok(loaded) => loaded,
             Err(_) if self.restart_partial_scan() => return self.next(reader),
             Err(reason) => return self.confirm_corruption(reader, reason),
         };
-        let bytes = &self.chunk[from..from + header.size()];
-        let checked = verify_crc(bytes, &header).map_err(|error| error.to_string());
-        let checked = checked.and_then(|()| {
-            self.cursor
-                .check_and_advance(&self.segment, reader, &header, bytes, self.end_offset)
-        });
-        if let Err(reason) = checked {
-            return match self.restart_partial_scan() {
-                true => self.next(reader),
-                false => self.confirm_corruption(reader, reason),
-            };
-        }
-        self.position = position + header.size() as u64;
+        self.cursor.advance(&header);
+        self.position += header.size() as u64;
         Ok(NextBatch::Batch {
             header,
             bytes: &self.chunk[from..from + header.size()],
@@ -147,9 +157,8 @@ impl BatchReader {
                     self.chunk.resize(wanted, 0);
                 }
                 let len = left.min(self.chunk.len() as u64) as usize;
-                let path = || reader.files().path(self.segment.base_offset(), LOG);
                 read_exact_at(&**self.segment.file(), &mut self.chunk[..len], self.position)
-                    .map_err(|error| LogError::io("read", path(), error))?;
+                    .map_err(reader.files.error("read", self.segment.base_offset()))?;
                 self.chunk_start = self.position;
                 self.chunk_len = len;
             }
@@ -166,29 +175,23 @@ impl BatchReader {
     }
 
     fn confirm_corruption(&mut self, reader: &LogReader, reason: String) -> Result<NextBatch<'_>, LogError> {
-        let path = || reader.files().path(self.segment.base_offset(), LOG);
-        let reread = read_batch(&self.segment, self.position, true);
-        let reread = reread.map_err(|error| LogError::io("read", path(), error))?;
-        let is_valid = match reread {
-            Ok(header) => self
-                .cursor
+        let io = reader.files.error("read", self.segment.base_offset());
+        let reread = read_batch(&self.segment, self.position, true).map_err(io)?.ok();
+        let check = |header| {
+            self.cursor
                 .check_header(&self.segment, reader, &header, self.end_offset)
-                .is_ok(),
-            Err(BatchFault::Torn(_) | BatchFault::Misplaced(_)) => false,
         };
-        if is_valid {
+        if reread.map(check) == Some(Ok(())) {
             let error = std::io::Error::other(format!("repeated reads return different data: {reason}"));
-            return Err(LogError::io("read", path(), error));
+            return Err(io(error));
         }
-        Ok(self.corrupt_batch(reader, reread.ok(), reason))
+        Ok(self.corrupt_batch(reader, reread, reason))
     }
 
     fn corrupt_batch(&self, reader: &LogReader, bad_header: Option<BatchHeader>, reason: String) -> NextBatch<'static> {
-        let path = reader.files().path(self.segment.base_offset(), LOG);
         let end = self.segment.position_at(self.cursor.offset, self.position);
         let end = bad_header.map_or(end, |header| self.cursor.end_of_valid_batches(&header, end));
-        let damage = Corruption::new(&path, end.position, end.offset, reason);
-        NextBatch::Corrupt(damage, end)
+        NextBatch::Corrupt(reader.files.corruption(end, reason), end)
     }
 }
 
@@ -210,11 +213,8 @@ pub(super) struct BatchCursor {
 impl BatchCursor {
     pub(super) fn at_start(segment: &Segment) -> Self {
         BatchCursor {
-            offset: segment.base_offset(),
-            stamps: 0,
-            offset_known: true,
             is_partial: false,
-            after_gap: None,
+            ..BatchCursor::at(segment.base_offset())
         }
     }
 
@@ -260,33 +260,14 @@ impl BatchCursor {
         }
     }
 
-    /// Checks a batch and advances past it.
-    pub(super) fn check_and_advance(
-        &mut self,
-        segment: &Segment,
-        reader: &LogReader,
-        header: &BatchHeader,
-        bytes: &[u8],
-        end_offset: i64,
-    ) -> Result<(), String> {
-        self.check_header(segment, reader, header, end_offset)?;
-        self.advance(header, bytes);
-        Ok(())
-    }
-
-    /// Advances past a batch without checking it. `bytes` must include its prefix.
-    pub(super) fn advance(&mut self, header: &BatchHeader, bytes: &[u8]) {
-        self.stamps = crc32c::crc32c_append(self.stamps, &bytes[..PREFIX_LEN]);
+    /// Advances past a batch without checking it.
+    pub(super) fn advance(&mut self, header: &BatchHeader) {
+        let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
+        self.stamps = crc32c::crc32c_append(self.stamps, &stamp);
         self.after_gap =
             (self.offset_known && header.base_offset > self.offset).then_some((self.offset, header.size() as u64));
         self.offset = header.next_offset();
         self.offset_known = true;
-    }
-
-    /// Like [`Self::advance`], given only the header.
-    pub(super) fn advance_header(&mut self, header: &BatchHeader) {
-        let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
-        self.advance(header, &stamp);
     }
 
     /// The end of the valid batches if `header`, at `at`, failed the check. If it overlaps a previous batch that

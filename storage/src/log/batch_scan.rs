@@ -3,8 +3,8 @@
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use super::batch_reader::{BatchReader, NextBatch};
-use super::error::{Corruption, LogError};
+use super::batch_reader::BatchReader;
+use super::error::LogError;
 use super::read_committed::segment_index;
 use super::reader::LogReader;
 use super::segment::Segment;
@@ -39,20 +39,16 @@ impl LogReader {
             let chunk = READ_BYTES.min(segment.size() as usize);
             let mut batches = BatchReader::from_offset(self, segment.clone(), next, end, chunk)?;
             let begin = batches.position();
-            while next < offsets.end {
-                match batches.next(self)? {
-                    NextBatch::Batch { header, .. } if header.last_offset() < next => {}
-                    NextBatch::Batch { header, bytes } => {
-                        if header.base_offset >= offsets.end || visit(&header, bytes).is_break() {
-                            return self.verify_stamps(segment, begin..batches.position());
-                        }
-                        next = header.next_offset();
-                    }
-                    NextBatch::End => break,
-                    NextBatch::Corrupt(Corruption { reason, .. }, at) => {
-                        return Err(self.report_corruption(segment, at.position, at.offset, reason));
-                    }
+            while next < offsets.end
+                && let Some((header, bytes)) = batches.next(self)?.or_report(self, segment)?
+            {
+                if header.last_offset() < next {
+                    continue;
                 }
+                if header.base_offset >= offsets.end || visit(&header, bytes).is_break() {
+                    return self.verify_stamps(segment, begin..batches.position());
+                }
+                next = header.next_offset();
             }
             self.verify_stamps(segment, begin..batches.position())?;
         }

@@ -10,14 +10,9 @@ use super::reader::LogPosition;
 impl LogFiles {
     /// Durably writes the corruption marker.
     pub(super) fn write_corruption_marker(&self, damage: &Corruption, end: LogPosition) -> io::Result<()> {
-        let Corruption { reason, .. } = damage;
-        let LogPosition {
-            offset,
-            segment_base,
-            position,
-        } = end;
+        let (segment_base, position, offset) = (end.segment_base, end.position, end.offset);
         // The format has one field per line.
-        let reason = reason.replace('\n', " ");
+        let reason = damage.reason.replace('\n', " ");
         let content =
             format!("segment={segment_base:020}.log\nposition={position}\noffset={offset}\nreason={reason}\n");
         self.put_in_place(&self.dir.join(DAMAGE), content.as_bytes())?;

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::files::display_name;
 use crate::disk::{NoSpace, is_lost};
 use crate::producer_state::SequenceError;
 
@@ -73,7 +72,7 @@ pub struct Corruption {
 impl Corruption {
     pub(super) fn new(file: &Path, position: u64, offset: i64, reason: String) -> Self {
         Corruption {
-            file: display_name(file),
+            file: file.display().to_string(),
             position,
             offset,
             reason,
@@ -109,4 +108,9 @@ impl LogError {
             source,
         }
     }
+}
+
+/// [`LogError::io`] as an argument of `map_err`.
+pub(super) fn io_error(operation: &'static str, path: &Path) -> impl Fn(io::Error) -> LogError + Copy {
+    move |error| LogError::io(operation, path, error)
 }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-use super::error::LogError;
+use super::error::{Corruption, LogError, io_error};
+use super::reader::LogPosition;
 use super::segment::create_or_truncate;
-use crate::disk::{Disk, DiskFile, is_lost, read_file, remove_if_there, write_all_at};
+use crate::disk::{Disk, DiskFile, Entry, is_lost, read_file, remove_if_there, write_all_at};
 
 /// Suffix of a segment's batches.
 pub const LOG: &str = "log";
@@ -86,6 +87,39 @@ impl LogFiles {
     /// The file of a segment (or snapshot) with this offset in its name.
     pub fn path(&self, offset: i64, suffix: &str) -> PathBuf {
         self.dir.join(format!("{offset:020}.{suffix}"))
+    }
+
+    /// The path under which the cleaner writes a segment's file.
+    pub(super) fn cleaned_path(&self, base: i64, suffix: &str) -> PathBuf {
+        self.path(base, &format!("{suffix}.{CLEANED}"))
+    }
+
+    /// Wraps the error of an operation on a segment's `.log` file.
+    pub(super) fn error(&self, operation: &'static str, base: i64) -> impl Fn(io::Error) -> LogError + Copy {
+        move |error| LogError::io(operation, self.path(base, LOG), error)
+    }
+
+    /// Describes corruption in the segment of `at`.
+    pub(super) fn corruption(&self, at: LogPosition, reason: impl Into<String>) -> Corruption {
+        Corruption::new(&self.path(at.segment_base, LOG), at.position, at.offset, reason.into())
+    }
+
+    pub(super) fn list(&self) -> Result<Vec<Entry>, LogError> {
+        self.disk.list(&self.dir).map_err(io_error("list", &self.dir))
+    }
+
+    /// Like [`Self::list`], but returns `None` if the directory does not exist.
+    pub(super) fn list_if_exists(&self) -> Result<Option<Vec<Entry>>, LogError> {
+        match self.list() {
+            Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+            listed => listed.map(Some),
+        }
+    }
+
+    /// Renames a file that the cleaner wrote to its final name.
+    pub(super) fn rename_cleaned(&self, base: i64, suffix: &str) -> Result<(), LogError> {
+        let (from, to) = (self.cleaned_path(base, suffix), self.path(base, suffix));
+        self.disk.rename(&from, &to).map_err(io_error("rename", &from))
     }
 
     /// Renames a segment file for delayed deletion, so that current readers can finish. The name is numbered if an
@@ -205,9 +239,4 @@ pub fn parse_name(name: &str) -> Option<(i64, &str)> {
         return None;
     }
     Some((digits.parse().ok()?, suffix))
-}
-
-/// Formats a path for messages.
-pub(crate) fn display_name(path: &Path) -> String {
-    path.display().to_string()
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};
 
-use super::error::LogError;
+use super::error::{LogError, io_error};
 use super::files::{INDEX, LEADER_EPOCH_CHECKPOINT, SNAPSHOT, TIME_INDEX, parse_name};
 use super::flush_state::FlushState;
 use super::reader::LogPosition;
@@ -62,7 +62,7 @@ impl LogFlush {
         for file in &self.dirty {
             file.sync_data()
                 .inspect_err(|_| self.shared.mark_sync_failed())
-                .map_err(|error| LogError::io("sync a file in", &self.files.dir, error))?;
+                .map_err(io_error("sync a file in", &self.files.dir))?;
         }
         if self.directory && !Bug::NewFileWithoutDirectorySync.is_planted() {
             self.files.sync_dirs()?;
@@ -72,11 +72,7 @@ impl LogFlush {
 
     /// Fails if the log is poisoned, since a sync after a failed one does not prove durability.
     pub fn check_sound(&self) -> Result<(), LogError> {
-        if self.shared.is_poisoned() {
-            let dir = self.files.dir.clone();
-            return Err(LogError::Poisoned { dir });
-        }
-        Ok(())
+        self.shared.check_poison(&self.files.dir)
     }
 
     /// Writes the checkpoint files under temporary names, unsynced. Call after the data is durable. Returns `None` if
@@ -328,12 +324,9 @@ impl Log {
         for (suffix, content) in [(INDEX, &offsets), (TIME_INDEX, &times)] {
             let path = self.files.path(base, suffix);
             let put = self.files.put_in_place(&path, content);
-            put.map_err(|error| LogError::io("write", &path, error))?;
+            put.map_err(io_error("write", &path))?;
         }
-        self.active.indexed = (
-            offsets.len() / offset_index::ENTRY_SIZE,
-            times.len() / time_index::ENTRY_SIZE,
-        );
+        self.active.indexed = entry_counts(&offsets, &times);
         Ok(())
     }
 
@@ -377,10 +370,13 @@ impl Log {
             written.push(file);
             self.dirty.directory |= have == 0;
         }
-        self.active.indexed = (
-            offsets.len() / offset_index::ENTRY_SIZE,
-            times.len() / time_index::ENTRY_SIZE,
-        );
+        self.active.indexed = entry_counts(&offsets, &times);
         Ok(written)
     }
+}
+
+/// The numbers of entries in an encoded offset index and time index.
+fn entry_counts(offsets: &[u8], times: &[u8]) -> (usize, usize) {
+    let offsets = offsets.len() / offset_index::ENTRY_SIZE;
+    (offsets, times.len() / time_index::ENTRY_SIZE)
 }

@@ -3,10 +3,13 @@
 //! Invariant: a flush that began before a truncation writes no snapshot after it, and no sync counts as durable once
 //! the log is poisoned.
 
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
+
+use super::error::LogError;
 
 /// Shared by a log and its flushes.
 #[derive(Debug, Default)]
@@ -29,6 +32,13 @@ impl FlushState {
 
     pub(super) fn is_poisoned(&self) -> bool {
         self.poisoned.get().is_some()
+    }
+
+    pub(super) fn check_poison(&self, dir: &Path) -> Result<(), LogError> {
+        match self.is_poisoned() {
+            true => Err(LogError::Poisoned { dir: dir.to_owned() }),
+            false => Ok(()),
+        }
     }
 
     /// The first failure that forbids writes.

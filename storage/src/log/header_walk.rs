@@ -121,27 +121,22 @@ impl HeaderWalk {
             return Ok(Step::End);
         }
         let left = self.data_end - position;
+        let bad = |reason| Ok(Step::Bad { position, reason });
         if left < HEADER_LEN as u64 {
-            return Ok(Step::Bad {
-                position,
-                reason: format!("only {left} bytes are left, but a batch header needs {HEADER_LEN}"),
-            });
+            return bad(format!(
+                "only {left} bytes are left, but a batch header needs {HEADER_LEN}"
+            ));
         }
         if position + HEADER_LEN as u64 > self.end {
             return Ok(Step::End);
         }
         let header = match BatchHeader::parse(self.header_bytes(position)?) {
             Ok(header) => header,
-            Err(error) => {
-                return Ok(Step::Bad {
-                    position,
-                    reason: error.to_string(),
-                });
-            }
+            Err(error) => return bad(error.to_string()),
         };
         if header.size() as u64 > left {
             let reason = format!("a batch of {} bytes starts with only {left} bytes left", header.size());
-            return Ok(Step::Bad { position, reason });
+            return bad(reason);
         }
         if position + header.size() as u64 > self.end {
             return Ok(Step::End);
@@ -149,6 +144,16 @@ impl HeaderWalk {
         self.position += header.size() as u64;
         self.is_sparse = header.size() >= READ_CHUNK_BYTES;
         Ok(Step::Batch { position, header })
+    }
+
+    /// Like [`Self::step`], and reads the whole batch into `bytes`.
+    pub(super) fn step_and_read(&mut self, bytes: &mut Vec<u8>) -> io::Result<Step> {
+        let step = self.step()?;
+        if let Step::Batch { position, header } = &step {
+            bytes.resize(header.size(), 0);
+            read_exact_at(&*self.file, bytes, *position)?;
+        }
+        Ok(step)
     }
 
     fn header_bytes(&mut self, position: u64) -> io::Result<&[u8]> {

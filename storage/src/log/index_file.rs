@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::segment::SealedIndex;
 use crate::disk::{DiskFile, read_exact_at};
-use crate::offset_index::{self, OffsetEntry, OffsetIndexView};
-use crate::time_index::{self, TimeEntry, TimeIndexView};
+use crate::offset_index::{OffsetEntry, OffsetIndexView};
+use crate::time_index::{TimeEntry, TimeIndexView};
 
 /// About one page, and a multiple of both index entry sizes.
 const BLOCK_BYTES: usize = 4080;
@@ -115,11 +115,9 @@ impl SealedIndex {
 }
 
 fn offset_view(base_offset: i64, entries: &[u8]) -> OffsetIndexView<'_> {
-    debug_assert!(entries.len().is_multiple_of(offset_index::ENTRY_SIZE));
     OffsetIndexView::new(base_offset, entries).expect("the length was checked when the file was read")
 }
 
 fn time_view(base_offset: i64, entries: &[u8]) -> TimeIndexView<'_> {
-    debug_assert!(entries.len().is_multiple_of(time_index::ENTRY_SIZE));
     TimeIndexView::new(base_offset, entries).expect("the length was checked when the file was read")
 }

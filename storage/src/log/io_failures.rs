@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use arc_swap::ArcSwapOption;
 
 use super::error::LogError;
-use super::files::LOG;
 use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogReader;
 use super::{FailedWrite, Log};
@@ -184,7 +183,7 @@ impl Log {
             self.mark_dirty(&segment, 0);
             self.roll_back_failed_write()?;
         }
-        written.map_err(|error| LogError::io("write", self.files.path(segment.base_offset(), LOG), error))
+        written.map_err(self.files.error("write", segment.base_offset()))
     }
 }
 

@@ -8,9 +8,9 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use super::error::LogError;
-use super::files::{LOG, LogFiles};
+use super::files::LogFiles;
 use super::header_walk::{HeaderWalk, Step};
-use super::segment::{SealedIndex, Segment};
+use super::segment::{LiveIndex, SealedIndex, Segment};
 use crate::offset_index::{OffsetEntry, OffsetIndexView};
 use crate::time_index::{TimeEntry, TimeIndexView};
 
@@ -20,33 +20,15 @@ const INDEX_LOOKUP_ATTEMPTS: usize = 2;
 impl Segment {
     /// A walk to byte `end` that begins at or before the batch that holds `offset`.
     pub(super) fn walk_to(&self, files: &LogFiles, offset: i64, end: u64) -> Result<HeaderWalk, LogError> {
-        for _ in 0..INDEX_LOOKUP_ATTEMPTS {
-            let rebuilds = self.rebuilds.load(Ordering::Acquire);
-            let Some(entry) = self.offset_entry(files, |offsets| offsets.entry_at_or_before(offset))? else {
-                break;
-            };
-            if let Some(walk) = self.walk_from(files, entry)? {
-                return Ok(walk.with_end(end));
-            }
-            self.rebuild_invalid_index(files, rebuilds)?;
-        }
-        Ok(HeaderWalk::new(self.file().clone(), 0, end))
+        let walk = self.walk_from_entry(files, |offsets| offsets.entry_at_or_before(offset))?;
+        Ok(walk.with_end(end))
     }
 
     /// The last indexed batch boundary at or before `position`; 0 without one.
     pub(super) fn boundary_at_or_before(&self, files: &LogFiles, position: u64) -> Result<u64, LogError> {
         let position = position.min(u64::from(u32::MAX)) as u32;
-        for _ in 0..INDEX_LOOKUP_ATTEMPTS {
-            let rebuilds = self.rebuilds.load(Ordering::Acquire);
-            let Some(entry) = self.offset_entry(files, |offsets| offsets.boundary(position))? else {
-                break;
-            };
-            if self.walk_from(files, entry)?.is_some() {
-                return Ok(u64::from(entry.position));
-            }
-            self.rebuild_invalid_index(files, rebuilds)?;
-        }
-        Ok(0)
+        let walk = self.walk_from_entry(files, |offsets| offsets.boundary(position))?;
+        Ok(walk.position())
     }
 
     /// An offset at or before the first record whose timestamp is at least `timestamp`.
@@ -64,13 +46,25 @@ impl Segment {
         Ok(self.base_offset())
     }
 
-    /// Starts a walk at `entry`. Returns `None` if the batch there does not match the entry.
-    fn walk_from(&self, files: &LogFiles, entry: OffsetEntry) -> Result<Option<HeaderWalk>, LogError> {
-        let mut walk = HeaderWalk::new(self.file().clone(), u64::from(entry.position), self.size());
-        let step = walk.peek();
-        let step = step.map_err(|error| LogError::io("read", files.path(self.base_offset(), LOG), error))?;
-        let is_valid = matches!(step, Step::Batch { header, .. } if header.last_offset() == entry.offset);
-        Ok(is_valid.then_some(walk))
+    /// Starts a walk at the index entry that `select` finds, or at the start of the segment if there is no valid entry.
+    fn walk_from_entry(
+        &self,
+        files: &LogFiles,
+        select: impl Fn(OffsetIndexView<'_>) -> Option<OffsetEntry>,
+    ) -> Result<HeaderWalk, LogError> {
+        for _ in 0..INDEX_LOOKUP_ATTEMPTS {
+            let rebuilds = self.rebuilds.load(Ordering::Acquire);
+            let Some(entry) = self.offset_entry(files, &select)? else {
+                break;
+            };
+            let mut walk = HeaderWalk::new(self.file().clone(), u64::from(entry.position), self.size());
+            let step = walk.peek().map_err(files.error("read", self.base_offset()))?;
+            if matches!(step, Step::Batch { header, .. } if header.last_offset() == entry.offset) {
+                return Ok(walk);
+            }
+            self.rebuild_invalid_index(files, rebuilds)?;
+        }
+        Ok(HeaderWalk::new(self.file().clone(), 0, self.size()))
     }
 
     /// Whether the batch that `walk` finds at the entry's offset matches the entry.
@@ -80,16 +74,12 @@ impl Segment {
         files: &LogFiles,
         entry: TimeEntry,
     ) -> Result<bool, LogError> {
-        loop {
-            let step = walk.step();
-            match step.map_err(|error| LogError::io("read", files.path(self.base_offset(), LOG), error))? {
-                Step::Batch { header, .. } if header.last_offset() >= entry.offset => {
-                    return Ok(header.last_offset() == entry.offset && header.max_timestamp == entry.timestamp);
-                }
-                Step::Batch { .. } => {}
-                Step::End | Step::Bad { .. } => return Ok(false),
+        while let Step::Batch { header, .. } = walk.step().map_err(files.error("read", self.base_offset()))? {
+            if header.last_offset() >= entry.offset {
+                return Ok(header.last_offset() == entry.offset && header.max_timestamp == entry.timestamp);
             }
         }
+        Ok(false)
     }
 
     fn offset_entry(
@@ -97,18 +87,12 @@ impl Segment {
         files: &LogFiles,
         select: impl Fn(OffsetIndexView<'_>) -> Option<OffsetEntry>,
     ) -> Result<Option<OffsetEntry>, LogError> {
-        if let Some(live) = &*self.live.read() {
-            let entry = select(live.offsets.view());
-            // Entries appended after the rebuild are valid, and exist only in the live index.
-            let rebuilt = self.rebuilt_index();
-            let Some(rebuilt) =
-                rebuilt.filter(|r| entry.is_some_and(|entry| u64::from(entry.position) < r.segment_size))
-            else {
-                return Ok(entry);
-            };
-            return self.lookup(files, &rebuilt, |index| index.offset_entry(self.base_offset(), &select));
-        }
-        self.lookup_sealed(files, |index| index.offset_entry(self.base_offset(), &select))
+        self.lookup(
+            files,
+            |live| select(live.offsets.view()),
+            |index| index.offset_entry(self.base_offset(), &select),
+            |rebuilt, entry| u64::from(entry.position) < rebuilt.segment_size,
+        )
     }
 
     fn time_entry(
@@ -116,37 +100,35 @@ impl Segment {
         files: &LogFiles,
         select: impl Fn(TimeIndexView<'_>) -> Option<TimeEntry>,
     ) -> Result<Option<TimeEntry>, LogError> {
-        if let Some(live) = &*self.live.read() {
-            let entry = select(live.times.view());
-            let rebuilt = self.rebuilt_index();
-            let Some(rebuilt) = rebuilt.filter(|r| entry.is_some_and(|entry| entry.offset < r.next_offset)) else {
-                return Ok(entry);
-            };
-            return self.lookup(files, &rebuilt, |index| index.time_entry(self.base_offset(), &select));
-        }
-        self.lookup_sealed(files, |index| index.time_entry(self.base_offset(), &select))
+        self.lookup(
+            files,
+            |live| select(live.times.view()),
+            |index| index.time_entry(self.base_offset(), &select),
+            |rebuilt, entry| entry.offset < rebuilt.next_offset,
+        )
     }
 
-    /// Runs a lookup on a sealed segment's indexes. After a read error (a deleted file or a bad sector), reopens them
-    /// and retries.
-    fn lookup_sealed<T>(
+    /// Runs a lookup on the live or the sealed indexes. If the live index was found invalid, its rebuilt copy serves the entries
+    /// that it `covers`. Entries appended after the rebuild are valid, and exist only in the live index.
+    fn lookup<T: Copy>(
         &self,
         files: &LogFiles,
-        lookup: impl Fn(&SealedIndex) -> io::Result<Option<T>>,
+        in_live: impl Fn(&LiveIndex) -> Option<T>,
+        in_sealed: impl Fn(&SealedIndex) -> io::Result<Option<T>>,
+        covers: impl Fn(&SealedIndex, T) -> bool,
     ) -> Result<Option<T>, LogError> {
-        if let Ok(found) = lookup(&*self.sealed_index(files)?) {
+        let io = files.error("read the index of", self.base_offset());
+        if let Some(live) = &*self.live.read() {
+            return match (in_live(live), self.rebuilt_index()) {
+                (Some(entry), Some(rebuilt)) if covers(&rebuilt, entry) => in_sealed(&rebuilt).map_err(io),
+                (entry, _) => Ok(entry),
+            };
+        }
+        if let Ok(found) = in_sealed(&*self.sealed_index(files)?) {
             return Ok(found);
         }
+        // After a read error (a deleted file or a bad sector), reopen the files and retry.
         self.unload_sealed_index();
-        self.lookup(files, &*self.sealed_index(files)?, lookup)
-    }
-
-    fn lookup<T>(
-        &self,
-        files: &LogFiles,
-        index: &SealedIndex,
-        lookup: impl Fn(&SealedIndex) -> io::Result<Option<T>>,
-    ) -> Result<Option<T>, LogError> {
-        lookup(index).map_err(|error| LogError::io("read the index of", files.path(self.base_offset(), LOG), error))
+        in_sealed(&*self.sealed_index(files)?).map_err(io)
     }
 }

@@ -80,10 +80,11 @@ pub use segment::Segment;
 pub use sibling_dirs::name_beside;
 pub use snapshot_install::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
 
-use crate::disk::DiskFile;
+use crate::disk::{DiskFile, FailedWrite};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{ProducerStates, SequenceCheck};
 use crate::record_batch::BatchHeader;
+use error::io_error;
 use flush_state::FlushState;
 use io_failures::IoFailures;
 use last_stable_offset::UnstableTxns;
@@ -152,16 +153,6 @@ impl ActiveSegment {
     }
 }
 
-/// How much of a failed write may have reached the segment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FailedWrite {
-    /// The disk was full, so the batch is incomplete.
-    Partial,
-    /// The batch may be complete. The truncation must be synced, or a crash could bring it back in place of a
-    /// replicated batch.
-    MaybeComplete,
-}
-
 /// Changes that the next flush must sync.
 #[derive(Debug, Default)]
 struct UnsyncedChanges {
@@ -178,27 +169,14 @@ struct UnsyncedChanges {
 impl Log {
     /// Creates an empty log with its directory and first segment. Nothing is durable before the first flush.
     pub fn create(files: LogFiles, config: Arc<LogConfig>, base_offset: i64, now_ms: i64) -> Result<Log, LogError> {
-        let dir = files.dir.clone();
-        files
-            .disk
-            .create_dir_all(&dir)
-            .map_err(|error| LogError::io("create the directory", &dir, error))?;
-        let path = files.path(base_offset, LOG);
-        let file = files
-            .disk
-            .create(&path)
-            .map_err(|error| LogError::io("create", &path, error))?;
+        let (disk, dir) = (&files.disk, &files.dir);
+        disk.create_dir_all(dir)
+            .map_err(io_error("create the directory", dir))?;
+        let file = disk.create(&files.path(base_offset, LOG));
+        let file = file.map_err(files.error("create", base_offset))?;
         let segment = Arc::new(Segment::active(base_offset, file.clone(), 0));
         let at = LogPosition::segment_start(base_offset);
-        let mut log = Log::assemble(
-            files,
-            config,
-            vec![segment],
-            base_offset,
-            at,
-            LeaderEpochs::default(),
-            now_ms,
-        );
+        let mut log = Log::assemble(files, config, vec![segment], at, LeaderEpochs::default(), now_ms);
         log.create_index_files(base_offset);
         log.dirty = UnsyncedChanges {
             files: vec![file],
@@ -213,7 +191,6 @@ impl Log {
         files: LogFiles,
         config: Arc<LogConfig>,
         segments: Vec<Arc<Segment>>,
-        start: i64,
         end: LogPosition,
         epochs: LeaderEpochs,
         now_ms: i64,
@@ -221,8 +198,8 @@ impl Log {
         let segment = segments.last().expect("a log has at least its active segment").clone();
         let reader = Arc::new(LogReader {
             files: files.clone(),
+            start: segments[0].base_offset().into(),
             segments: ArcSwap::from_pointee(segments),
-            start: start.into(),
             end: RwLock::new(end),
             watermarks: RwLock::default(),
             has_aborts: false.into(),
@@ -358,12 +335,7 @@ impl Log {
     }
 
     fn check_poison(&self) -> Result<(), LogError> {
-        match self.shared.is_poisoned() {
-            true => Err(LogError::Poisoned {
-                dir: self.files.dir.clone(),
-            }),
-            false => Ok(()),
-        }
+        self.shared.check_poison(&self.files.dir)
     }
 
     fn swap_segments(&self, segments: Vec<Arc<Segment>>) {

@@ -8,13 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::batch_reader::{BatchReader, NextBatch};
-use super::error::{Corruption, LogError};
-use super::files::{LOG, SNAPSHOT};
+use super::error::LogError;
+use super::files::SNAPSHOT;
 use super::header_walk::{HeaderWalk, Step};
 use super::last_stable_offset::UnstableTxns;
 use super::read_committed::{SCAN_CHUNK_BYTES, segment_index};
 use super::{Log, Segment};
-use crate::disk::read_exact_at;
 use crate::planted::{Bug, Defect};
 use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
@@ -175,12 +174,8 @@ impl Log {
 
     /// Installs snapshot state during recovery. The caller then replays the later batches.
     pub(super) fn restore_producers(&mut self, state: ReplayedState) -> Result<(), LogError> {
-        let ReplayedState {
-            producers,
-            appendix,
-            from,
-        } = state;
-        self.producers = producers;
+        let (appendix, from) = (state.appendix, state.from);
+        self.producers = state.producers;
         self.unstable = UnstableTxns::default();
         for &(marker, first) in &appendix.ended {
             self.unstable.end_txn(first, marker);
@@ -254,7 +249,11 @@ impl Log {
         } = self.newest_snapshot(end)?;
         let segments = self.reader.segments();
         for segment in &segments[segment_index(&segments, from)..] {
-            self.replay(segment, from, end, |header, _, marker| {
+            let position = match from > segment.base_offset() && segment.size() > 0 {
+                true => segment.walk_to(&self.files, from, segment.size())?.position(),
+                false => 0,
+            };
+            replay(&self.files, segment, position, (from, end), |header, _, marker| {
                 let known = self.producers.get(header.producer_id);
                 let last_seen = known.map_or(header.max_timestamp, |entry| entry.last_timestamp());
                 producers.record_with(header, marker, last_seen);
@@ -302,20 +301,6 @@ impl Log {
         }
         Ok(())
     }
-
-    fn replay(
-        &self,
-        segment: &Segment,
-        from: i64,
-        until: i64,
-        visit: impl FnMut(&BatchHeader, u64, Option<Marker>),
-    ) -> Result<(), LogError> {
-        let position = match from > segment.base_offset() && segment.size() > 0 {
-            true => segment.walk_to(&self.files, from, segment.size())?.position(),
-            false => 0,
-        };
-        replay(&self.files, segment, position, (from, until), visit)
-    }
 }
 
 /// Scans from byte `position`, and visits each batch in `from..until` that has a producer id, with its position and
@@ -327,9 +312,9 @@ fn replay(
     (from, until): (i64, i64),
     mut visit: impl FnMut(&BatchHeader, u64, Option<Marker>),
 ) -> Result<(), LogError> {
-    let path = files.path(segment.base_offset(), LOG);
-    let io = |error| LogError::io("read", &path, error);
-    let corrupt = |position, reason| LogError::Damaged(Corruption::new(&path, position, segment.base_offset(), reason));
+    let io = files.error("read", segment.base_offset());
+    let at = |position| segment.position_at(segment.base_offset(), position);
+    let corrupt = |position, reason: String| LogError::Damaged(files.corruption(at(position), reason));
     let mut walk = HeaderWalk::new(segment.file().clone(), position, segment.size());
     let mut next = segment.base_offset();
     while next < until {
@@ -357,8 +342,7 @@ pub(super) fn read_marker(
     if !header.attributes.is_control() {
         return Ok(Ok(None));
     }
-    let mut bytes = vec![0; header.size()];
-    read_exact_at(&**segment.file(), &mut bytes, position)?;
+    let bytes = segment.slice(position, header.size() as u64).read()?;
     let verified = verify_crc(&bytes, header).map_err(|error| error.to_string());
     Ok(verified.map(|()| Marker::read(header, &bytes)))
 }

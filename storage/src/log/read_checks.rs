@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::batch_reader::BatchCursor;
 use super::error::LogError;
-use super::header_walk::{HeaderWalk, Step};
-use super::reader::{Fetched, LogPosition, LogReader, Slice};
+use super::header_walk::HeaderWalk;
+use super::reader::{Fetched, LogPosition, LogReader};
 use super::segment::Segment;
 use crate::record_batch::{BatchHeader, prefix, verify_crc};
 
@@ -112,16 +112,11 @@ impl LogReader {
             .with_batch_size_hint(first)
             .with_data_end(bytes.end);
         let mut next = first.next_offset();
-        loop {
-            match walk.step().map_err(|error| self.read_error(segment, error))? {
-                Step::Batch { position, header } => {
-                    self.verify_header(segment, position, next, &header)?;
-                    next = header.next_offset();
-                }
-                Step::End => return Ok((walk.position(), next)),
-                Step::Bad { position, reason } => return Err(self.report_corruption(segment, position, next, reason)),
-            }
+        while let Some((position, header)) = self.next_header(segment, &mut walk, next)? {
+            self.verify_header(segment, position, next, &header)?;
+            next = header.next_offset();
         }
+        Ok((walk.position(), next))
     }
 
     /// Verifies the stamps in a byte range of any segment. The range begins at byte 0 or at an indexed batch.
@@ -165,13 +160,7 @@ impl LogReader {
             }
             // Check the CRC of the batch before the gap, since nothing else protects its last offset.
             if at + len == position {
-                let file = segment.file().clone();
-                let batch = Slice {
-                    file,
-                    position: at,
-                    len,
-                }
-                .read();
+                let batch = segment.slice(at, len).read();
                 let batch = batch.map_err(|error| self.read_error(segment, error))?;
                 self.verify_batches(segment, at, header.base_offset, &batch)?;
             }
@@ -237,20 +226,13 @@ impl LogReader {
         bytes: Range<u64>,
         mut visit: impl FnMut(u64, &BatchHeader) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
-        let (mut walk, mut offset) = (
-            HeaderWalk::full_scan(segment.file().clone(), bytes),
-            segment.base_offset(),
-        );
-        loop {
-            match walk.step().map_err(|error| self.read_error(segment, error))? {
-                Step::Batch { position, header } => {
-                    visit(position, &header)?;
-                    offset = header.next_offset();
-                }
-                Step::End => return Ok(()),
-                Step::Bad { position, reason } => return Err(self.report_corruption(segment, position, offset, reason)),
-            }
+        let mut walk = HeaderWalk::full_scan(segment.file().clone(), bytes);
+        let mut offset = segment.base_offset();
+        while let Some((position, header)) = self.next_header(segment, &mut walk, offset)? {
+            visit(position, &header)?;
+            offset = header.next_offset();
         }
+        Ok(())
     }
 
     fn report_checksum_mismatch(&self, segment: &Segment) -> LogError {

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::batch_reader::{BatchReader, NextBatch};
-use super::error::{Corruption, LogError};
+use super::batch_reader::BatchReader;
+use super::error::LogError;
 use super::files::TXN_INDEX;
 use super::read_checks::VerifyLevel;
 use super::reader::{Fetched, LogPosition, LogReader};
@@ -60,11 +60,7 @@ impl LogReader {
         }
         let indexes = segment_index(segments, from)..segments.len();
         for index in indexes.filter(|&index| segments[index].aborts.any_txn_starts_below(until)) {
-            while segments[index]
-                .aborts
-                .collect_overlapping(from, until, &mut found)
-                .is_err()
-            {
+            while !segments[index].aborts.collect_overlapping(from, until, &mut found) {
                 self.load_aborts(segments, index, i64::MAX)?;
             }
         }
@@ -136,14 +132,10 @@ impl LogReader {
             let end = segments.get(at + 1).map_or(until, |next| next.base_offset());
             let mut batches = BatchReader::from_start(segment.clone(), end, SCAN_CHUNK_BYTES);
             let mut next = segment.base_offset();
-            while next < until && batches.position() < segment.size() {
-                let (header, bytes) = match batches.next(self)? {
-                    NextBatch::Batch { header, bytes } => (header, bytes),
-                    NextBatch::End => break,
-                    NextBatch::Corrupt(Corruption { reason, .. }, bad) => {
-                        return Err(self.report_corruption(segment, bad.position, bad.offset, reason));
-                    }
-                };
+            while next < until
+                && batches.position() < segment.size()
+                && let Some((header, bytes)) = batches.next(self)?.or_report(self, segment)?
+            {
                 next = header.next_offset();
                 let aborted = finder.see(&header, Marker::read(&header, bytes));
                 // Transactions opened before the scan's start are unknown, so use a conservative last stable offset.
@@ -162,18 +154,13 @@ impl LogReader {
             return Ok(next);
         }
         let slice = &fetched.slice;
-        let index = segments.iter().rposition(|s| Arc::ptr_eq(s.file(), &slice.file));
-        let index = index.expect("it was found in one of them");
+        let segment = &segments[segment_index(segments, fetched.start.segment_base)];
         // The header after the slice is not verified, and too low an offset would hide aborted transactions.
         let mut next = i64::MAX;
-        self.visit_headers(
-            &segments[index],
-            slice.position..slice.position + slice.len,
-            |_, header| {
-                next = header.next_offset();
-                Ok(())
-            },
-        )?;
+        self.visit_headers(segment, slice.position..slice.position + slice.len, |_, header| {
+            next = header.next_offset();
+            Ok(())
+        })?;
         Ok(next)
     }
 }

@@ -19,6 +19,7 @@ use super::files::{LOG, LogFiles};
 use super::header_walk::{HeaderWalk, Step};
 use super::io_failures::IoFailures;
 use super::read_checks::VerifyLevel;
+use super::read_committed::segment_index;
 use super::segment::Segment;
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::{EpochStart, SyncedMark};
@@ -205,7 +206,7 @@ impl LogReader {
     /// A read limit at the batch boundary `offset`. Its byte position is resolved on use.
     pub fn unplaced(&self, offset: i64) -> LogPosition {
         let segments = self.segments.load();
-        segments[super::read_committed::segment_index(&segments, offset)].position_at(offset, UNKNOWN_POSITION)
+        segments[segment_index(&segments, offset)].position_at(offset, UNKNOWN_POSITION)
     }
 
     /// The offset of [`Self::high_watermark`].
@@ -219,7 +220,8 @@ impl LogReader {
     }
 
     pub(super) fn corruption_in(&self, segment: &Segment) -> Option<Arc<Corruption>> {
-        self.damage().filter(|c| c.file == file_name(&self.files, segment))
+        let path = || self.files.path(segment.base_offset(), LOG);
+        self.damage().filter(|c| c.file == path().to_string_lossy())
     }
 
     /// Unconfirmed corruption reported by a reader. Reads continue until [`super::Scrub::of_segment`] confirms it: the
@@ -235,12 +237,7 @@ impl LogReader {
 
     /// Records confirmed corruption, unless some is already known at a lower offset.
     pub fn set_damage(&self, damage: Corruption) {
-        let worse = self
-            .corruption
-            .load()
-            .as_ref()
-            .is_none_or(|known| damage.offset < known.offset);
-        if worse {
+        if self.damage().is_none_or(|known| damage.offset < known.offset) {
             self.corruption.store(Some(Arc::new(damage)));
         }
     }
@@ -299,7 +296,7 @@ impl LogReader {
             return false;
         }
         let segments = self.segments.load();
-        let index = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
+        let index = segment_index(&segments, from);
         let segment = &segments[index];
         let Some(position) = segment.position_in_memory(from).filter(|_| !segment.is_unverified()) else {
             return true;
@@ -402,7 +399,7 @@ impl LogReader {
         if from >= limit.offset {
             return Ok(None);
         }
-        let first = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
+        let first = segment_index(segments, from);
         for segment in &segments[first..] {
             if segment.base_offset() > limit.segment_base {
                 break;
@@ -454,13 +451,8 @@ impl LogReader {
                 !segment.is_unverified(),
                 "a fetch returns data of an unverified segment"
             );
-            let slice = Slice {
-                file: segment.file().clone(),
-                position,
-                len: to - position,
-            };
             return Ok(Some(Fetched {
-                slice,
+                slice: segment.slice(position, to - position),
                 available: end - position,
                 is_older: segment.base_offset() < limit.segment_base,
                 aborted: Vec::new(),
@@ -538,26 +530,33 @@ impl LogReader {
         if walk.position() == 0 && !has_gaps {
             expected = Some(segment.base_offset());
         }
-        loop {
-            match walk.step().map_err(|error| self.read_error(segment, error))? {
-                Step::Batch { position, header } => {
-                    let is_found = header.last_offset() >= offset;
-                    let is_misplaced = expected.is_some_and(|expected| expected != header.base_offset);
-                    if !has_gaps && (is_misplaced || is_found && header.base_offset > offset) {
-                        let wanted = expected.unwrap_or(offset);
-                        let reason = format!("found offset {}, expected {wanted}", header.base_offset);
-                        return Err(self.report_corruption(segment, position, wanted, reason));
-                    }
-                    if is_found {
-                        return Ok(Some((position, header)));
-                    }
-                    expected = Some(header.next_offset());
-                }
-                Step::End => return Ok(None),
-                Step::Bad { position, reason } => {
-                    return Err(self.report_corruption(segment, position, expected.unwrap_or(offset), reason));
-                }
+        while let Some((position, header)) = self.next_header(segment, walk, expected.unwrap_or(offset))? {
+            let is_found = header.last_offset() >= offset;
+            let is_misplaced = expected.is_some_and(|expected| expected != header.base_offset);
+            if !has_gaps && (is_misplaced || is_found && header.base_offset > offset) {
+                let wanted = expected.unwrap_or(offset);
+                let reason = format!("found offset {}, expected {wanted}", header.base_offset);
+                return Err(self.report_corruption(segment, position, wanted, reason));
             }
+            if is_found {
+                return Ok(Some((position, header)));
+            }
+            expected = Some(header.next_offset());
+        }
+        Ok(None)
+    }
+
+    /// The position and header of the next batch, or `None` at the end. An invalid header is reported as corruption at `offset`.
+    pub(super) fn next_header(
+        &self,
+        segment: &Segment,
+        walk: &mut HeaderWalk,
+        offset: i64,
+    ) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        match walk.step().map_err(|error| self.read_error(segment, error))? {
+            Step::Batch { position, header } => Ok(Some((position, header))),
+            Step::End => Ok(None),
+            Step::Bad { position, reason } => Err(self.report_corruption(segment, position, offset, reason)),
         }
     }
 
@@ -647,25 +646,13 @@ impl LogReader {
 
     /// Records suspected corruption and returns an error for this read only: see [`Self::suspected`].
     pub(super) fn report_corruption(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
-        let error = self.corruption_error(segment, position, offset, reason);
-        if let LogError::Damaged(damage) = &error
-            && self.suspected.load().is_none()
-        {
+        let at = segment.position_at(offset, position);
+        let damage = self.files.corruption(at, reason);
+        if self.suspected.load().is_none() {
             tracing::warn!(%damage, "a read found possible corruption; rereading from disk to verify");
-            self.suspected.store(Some(Arc::new(Suspected {
-                damage: damage.clone(),
-                at: segment.position_at(offset, position),
-            })));
+            let damage = damage.clone();
+            self.suspected.store(Some(Arc::new(Suspected { damage, at })));
         }
-        error
+        LogError::Damaged(damage)
     }
-
-    fn corruption_error(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
-        let path = self.files.path(segment.base_offset(), LOG);
-        LogError::Damaged(Corruption::new(&path, position, offset, reason))
-    }
-}
-
-fn file_name(files: &LogFiles, segment: &Segment) -> String {
-    super::files::display_name(&files.path(segment.base_offset(), LOG))
 }

@@ -19,17 +19,16 @@ mod unused_offset;
 use bytes::Bytes;
 
 use super::batch_reader::BatchCursor;
-use super::error::{Corruption, LogError};
+use super::error::{Corruption, LogError, io_error};
 use super::files::{
-    CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR_FILE, SNAPSHOT, TIME_INDEX, TXN_INDEX,
-    parse_name,
+    DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR_FILE, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_name,
 };
 use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogPosition;
-use super::recovery::{has_synced_data, is_raft_log_trimmed, log_start, raft_start, synced_mark, term_at};
+use super::recovery::{has_synced_data, is_raft_log_trimmed, log_start, raft_start, synced_mark};
 use super::segment::create_or_truncate;
-use super::verify::{ExpectedOffsets, check_synced_mark, file_offsets_with_suffix, verify_batch};
-use crate::disk::{read_exact_at, read_file, write_all_at};
+use super::verify::{check_synced_mark, check_term, file_offsets_with_suffix, verify_batch};
+use crate::disk::{read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::Defect;
@@ -153,18 +152,13 @@ impl RepairPlan {
     /// Truncates the files and writes the filler batches. Everything is synced on return.
     pub fn apply(&self, files: &LogFiles) -> Result<(), LogError> {
         let (offset, segment_base) = (self.from.offset, self.from.segment_base);
-        let io = |operation: &'static str, path: &std::path::Path| {
-            let path = path.to_path_buf();
-            move |error| LogError::io(operation, path, error)
-        };
         files
             .disk
             .create_dir_all(&files.dir)
-            .map_err(io("create the directory", &files.dir))?;
+            .map_err(io_error("create the directory", &files.dir))?;
         unused_offset::save(files, self.end.offset, self.is_end_certain)?;
         files.sync_dirs()?;
-        let entries = files.disk.list(&files.dir).map_err(io("list", &files.dir))?;
-        for entry in entries {
+        for entry in files.list()? {
             // Also remove the truncated segment's indexes, which are rebuilt later.
             let is_obsolete = match parse_name(&entry.name) {
                 Some((end, SNAPSHOT)) => end > offset,
@@ -184,7 +178,7 @@ impl RepairPlan {
                 cut.map_or(Ok(()), |cut| file.set_len(cut.size))?;
                 file.sync_data()
             });
-            synced.map_err(io("sync", &path))?;
+            synced.map_err(io_error("sync", &path))?;
         }
         for &base in self.remove.iter().rev() {
             files.remove(&files.path(base, LOG))?;
@@ -195,12 +189,12 @@ impl RepairPlan {
         let filler = self.filler.concat();
         let position = self.end.position - filler.len() as u64;
         let file = match position {
-            0 => create_or_truncate(&*files.disk, &path).map_err(io("create", &path))?,
-            _ => files.disk.open(&path).map_err(io("open", &path))?,
+            0 => create_or_truncate(&*files.disk, &path).map_err(io_error("create", &path))?,
+            _ => files.disk.open(&path).map_err(io_error("open", &path))?,
         };
-        file.set_len(position).map_err(io("truncate", &path))?;
-        write_all_at(&*file, &[&filler], position).map_err(io("write", &path))?;
-        file.sync_data().map_err(io("sync", &path))?;
+        file.set_len(position).map_err(io_error("truncate", &path))?;
+        write_all_at(&*file, &[&filler], position).map_err(io_error("write", &path))?;
+        file.sync_data().map_err(io_error("sync", &path))?;
         files.sync_dirs()?;
         for marker in [DAMAGE, REPAIR_FILE] {
             files.remove(&files.dir.join(marker))?;
@@ -217,7 +211,7 @@ impl RepairPlan {
             Ok(mut epochs) => {
                 epochs.truncate_from_end(self.from.offset);
                 let written = files.put_in_place(&path, &epochs.encode());
-                written.map_err(|error| LogError::io("write", &path, error))
+                written.map_err(io_error("write", &path))
             }
             Err(_) => files.remove(&path),
         }
@@ -227,7 +221,7 @@ impl RepairPlan {
 /// Fails if a cleaned segment is waiting to be swapped in. Startup recovery must finish that first.
 fn check_no_pending_swap(files: &LogFiles, group: &GroupState) -> Result<(), LogError> {
     let Some(base) = group.replacing else { return Ok(()) };
-    let path = files.path(base, &format!("{LOG}.{CLEANED}"));
+    let path = files.cleaned_path(base, LOG);
     match files.disk.open(&path) {
         Ok(_) => Err(LogError::Io {
             operation: "cannot repair a log with the pending compacted segment",
@@ -240,15 +234,12 @@ fn check_no_pending_swap(files: &LogFiles, group: &GroupState) -> Result<(), Log
 
 /// The segments' base offsets and sizes.
 fn list_segment_sizes(files: &LogFiles) -> Result<Vec<(i64, u64)>, LogError> {
-    let entries = match files.disk.list(&files.dir) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        listed => listed.map_err(|error| LogError::io("list", &files.dir, error))?,
-    };
+    let entries = files.list_if_exists()?.unwrap_or_default();
     let mut segments = Vec::new();
     for base in file_offsets_with_suffix(&entries, LOG) {
         let path = files.path(base, LOG);
         let size = files.disk.open(&path).and_then(|file| file.len());
-        segments.push((base, size.map_err(|error| LogError::io("measure", &path, error))?));
+        segments.push((base, size.map_err(io_error("measure", &path))?));
     }
     Ok(segments)
 }
@@ -317,31 +308,21 @@ fn first_corruption(
             return Ok((end, Some(format!("the next segment begins at offset {base}"))));
         }
         end = LogPosition::segment_start(base);
-        let path = files.path(base, LOG);
-        let io = |error| LogError::io("read", &path, error);
-        let file = files.disk.open(&path).map_err(io)?;
-        let mut walk = HeaderWalk::new(file.clone(), 0, size);
+        let io = files.error("read", base);
+        let mut walk = HeaderWalk::new(files.disk.open(&files.path(base, LOG)).map_err(io)?, 0, size);
         let mut bytes = Vec::new();
         let cleaned = group.cleaned.get(&base);
         let mut stamps = BatchCursor::at(base);
         loop {
-            let (position, header) = match walk.step().map_err(io)? {
+            let (position, header) = match walk.step_and_read(&mut bytes).map_err(io)? {
                 Step::End => break,
                 Step::Bad { reason, .. } => return Ok((end, Some(reason))),
                 Step::Batch { position, header } => (position, header),
             };
-            bytes.resize(header.size(), 0);
-            read_exact_at(&*file, &mut bytes, position).map_err(io)?;
-            let expected = ExpectedOffsets {
-                offset: end.offset,
-                gap_until: cleaned.map(|cleaned| cleaned.end_offset),
-            };
-            if let Err(reason) = verify_batch(&bytes, &header, expected, epoch) {
+            if let Err(reason) = verify_batch(&bytes, &header, (end.offset, epoch), cleaned.copied()) {
                 return Ok((stamps.end_of_valid_batches(&header, end), Some(reason)));
             }
-            let term = term_at(group, header.base_offset).filter(|&term| i64::from(header.leader_epoch) != term as i64);
-            if let Some(term) = term {
-                let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
+            if let Err(reason) = check_term(group, &header) {
                 return Ok((end, Some(reason)));
             }
             let batch_end = position + header.size() as u64;
@@ -354,7 +335,7 @@ fn first_corruption(
             epoch = header.leader_epoch;
             end.offset = header.next_offset();
             end.position = batch_end;
-            stamps.advance_header(&header);
+            stamps.advance(&header);
         }
         if let Some(cleaned) = cleaned {
             if size != cleaned.size || !cleaned.accepts_stamps(stamps.prefix_checksum()) {
@@ -386,11 +367,11 @@ fn truncate_cleaned(
         return Ok((end, None));
     };
     let path = files.path(end.segment_base, LOG);
-    let io = |error| LogError::io("read", &path, error);
+    let io = io_error("read", &path);
     let mut walk = HeaderWalk::new(files.disk.open(&path).map_err(io)?, 0, end.position);
     let mut stamps = BatchCursor::at(end.segment_base);
     while let Step::Batch { header, .. } = walk.step().map_err(io)? {
-        stamps.advance_header(&header);
+        stamps.advance(&header);
     }
     let cut = CleanedSegment {
         end_offset: end.offset,

@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use super::Log;
 use super::batch_reader::BatchCursor;
-use super::error::LogError;
-use super::files::{CLEANED, INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX, TXN_INDEX};
+use super::error::{LogError, io_error};
+use super::files::{INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX, TXN_INDEX};
 use super::reader::LogPosition;
 use super::segment::{LiveIndex, Segment, create_or_truncate};
 use super::segment_txn_index::Aborts;
@@ -69,9 +69,9 @@ impl CleanedWriter {
         index_interval: u64,
         sync_bytes: u64,
     ) -> Result<Option<Self>, LogError> {
-        let path = files.path(base_offset, &format!("{LOG}.{CLEANED}"));
+        let path = files.cleaned_path(base_offset, LOG);
         let Some(_guard) = files.hold() else { return Ok(None) };
-        let file = create_or_truncate(&*files.disk, &path).map_err(|error| LogError::io("create", &path, error))?;
+        let file = create_or_truncate(&*files.disk, &path).map_err(io_error("create", &path))?;
         Ok(Some(CleanedWriter {
             files: files.clone(),
             base_offset,
@@ -91,7 +91,7 @@ impl CleanedWriter {
     pub(crate) fn add_batch(&mut self, header: &BatchHeader, bytes: &[u8]) {
         self.index.add_batch(header, self.added, self.index_interval);
         self.added += bytes.len() as u64;
-        self.cursor.advance(header, bytes);
+        self.cursor.advance(header);
     }
 
     /// Adds an aborted transaction whose marker is the next batch.
@@ -101,7 +101,7 @@ impl CleanedWriter {
 
     /// Writes the buffered batches and clears `out`.
     pub(crate) fn write(&mut self, out: &mut Vec<u8>) -> Result<(), LogError> {
-        let path = || self.files.path(self.base_offset, &format!("{LOG}.{CLEANED}"));
+        let path = || self.files.cleaned_path(self.base_offset, LOG);
         write_all_at(&*self.file, &[out], self.written).map_err(|error| LogError::io("write", path(), error))?;
         self.written += out.len() as u64;
         out.clear();
@@ -120,7 +120,7 @@ impl CleanedWriter {
 
     fn sync(&mut self) -> Result<(), LogError> {
         if !Bug::CleanedWithoutSync.is_planted() {
-            let path = || self.files.path(self.base_offset, &format!("{LOG}.{CLEANED}"));
+            let path = || self.files.cleaned_path(self.base_offset, LOG);
             self.file
                 .sync_data()
                 .map_err(|error| LogError::io("sync", path(), error))?;
@@ -166,12 +166,12 @@ impl CleanedWriter {
         let aborted = txn_index::encode(&self.aborted);
         let aborted = (!aborted.is_empty()).then_some((TXN_INDEX, &aborted));
         for (suffix, content) in [(INDEX, &offsets), (TIME_INDEX, &times)].into_iter().chain(aborted) {
-            let path = self.files.path(self.base_offset, &format!("{suffix}.{CLEANED}"));
+            let path = self.files.cleaned_path(self.base_offset, suffix);
             let written = create_or_truncate(&*self.files.disk, &path).and_then(|file| {
                 write_all_at(&*file, &[content], 0)?;
                 file.sync_data()
             });
-            written.map_err(|error| LogError::io("write", &path, error))?;
+            written.map_err(io_error("write", &path))?;
         }
         Ok(())
     }
@@ -186,7 +186,7 @@ impl CleanedWriter {
 fn remove_cleaned_files(files: &LogFiles, base_offset: i64) {
     let Some(_guard) = files.hold() else { return };
     for suffix in RENAME_ORDER {
-        let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
+        let path = files.cleaned_path(base_offset, suffix);
         if let Err(error) = files.remove(&path) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot remove the cleaner's unfinished files");
         }
@@ -271,12 +271,7 @@ impl Log {
             }
         }
         for suffix in suffixes_to_rename(&replacement.segment) {
-            let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
-            let to = files.path(base_offset, suffix);
-            files
-                .disk
-                .rename(&path, &to)
-                .map_err(|error| LogError::io("rename", &path, error))?;
+            files.rename_cleaned(base_offset, suffix)?;
         }
         let mut segments = (**self.reader.segments.load()).clone();
         let first = segments.partition_point(|segment| segment.base_offset() < base_offset);

@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use super::batch_reader::BatchCursor;
 use super::error::{Corruption, LogError};
-use super::files::LOG;
 use super::read_committed::segment_index;
 use super::reader::{LogPosition, LogReader};
-use super::recovery::{BatchFault, read_batch};
+use super::recovery::read_batch;
 use super::segment::Segment;
 
 /// The progress of a scrub.
@@ -67,7 +66,6 @@ impl Scrub {
             };
             let following = segments.get(index + 1).map(|next| next.base_offset());
             let end_offset = following.unwrap_or(i64::MAX);
-            let path = || reader.files().path(segment.base_offset(), LOG);
             while self.next.position < end {
                 if bytes >= budget {
                     return Ok(Scrubbed::More(bytes));
@@ -76,24 +74,18 @@ impl Scrub {
                 let read = || read_batch(segment, self.next.position, true);
                 // Reread an invalid batch, to rule out a transient misread.
                 let header = read().and_then(|header| if header.is_ok() { Ok(header) } else { read() });
-                let header = header.map_err(|error| LogError::io("read", path(), error))?;
+                let header = header.map_err(reader.files.error("read", segment.base_offset()))?;
                 let valid_end = header
                     .as_ref()
                     .map_or(self.next, |h| cursor.end_of_valid_batches(h, self.next));
-                let checked = match header {
-                    Err(BatchFault::Torn(reason) | BatchFault::Misplaced(reason)) => Err(reason),
-                    Ok(header) => cursor
-                        .check_header(segment, reader, &header, end_offset)
-                        .map(|()| header),
-                };
-                match checked {
+                match header.and_then(|h| cursor.check_header(segment, reader, &h, end_offset).map(|()| h)) {
                     Ok(header) => {
-                        cursor.advance_header(&header);
+                        cursor.advance(&header);
                         self.next.offset = header.next_offset();
                         self.next.position += header.size() as u64;
                         bytes += header.size() as u64;
                     }
-                    Err(reason) => return Ok(Scrubbed::Damaged(corruption(&path(), valid_end, reason), valid_end)),
+                    Err(reason) => return Ok(Scrubbed::Damaged(reader.files.corruption(valid_end, reason), valid_end)),
                 }
             }
             if segment.base_offset() == limit.segment_base && segment.cleaned().is_none() {
@@ -104,20 +96,12 @@ impl Scrub {
                 return Ok(Scrubbed::End(bytes));
             };
             if let Some(reason) = cursor.check_segment_end(segment, following) {
-                let (base, is_cleaned) = (segment.base_offset(), segment.cleaned().is_some());
-                let (path, at) = match is_cleaned {
+                let at = match segment.cleaned() {
                     // The checksum does not show which batch is corrupt.
-                    true => (path(), LogPosition::segment_start(base)),
-                    false => (
-                        reader.files().path(following, LOG),
-                        LogPosition {
-                            offset: self.next.offset,
-                            segment_base: following,
-                            position: 0,
-                        },
-                    ),
+                    Some(_) => LogPosition::segment_start(segment.base_offset()),
+                    None => segments[index + 1].position_at(self.next.offset, 0),
                 };
-                return Ok(Scrubbed::Damaged(corruption(&path, at, reason), at));
+                return Ok(Scrubbed::Damaged(reader.files.corruption(at, reason), at));
             }
             if segment.is_unverified() {
                 reader.mark_verified(segment);
@@ -164,8 +148,4 @@ impl Scrub {
         }
         Some(index)
     }
-}
-
-fn corruption(path: &std::path::Path, at: LogPosition, reason: String) -> Corruption {
-    Corruption::new(path, at.position, at.offset, reason)
 }

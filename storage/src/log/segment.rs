@@ -11,13 +11,13 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
-use super::error::LogError;
+use super::error::{LogError, io_error};
 use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::header_walk::{HeaderWalk, Step};
 use super::index_file::IndexFile;
 use super::read_checks::ChecksumCheckpoint;
 use super::read_positions::ReadPositions;
-use super::reader::LogPosition;
+use super::reader::{LogPosition, Slice};
 use super::segment_txn_index::Aborts;
 use crate::disk::{Disk, DiskFile, is_lost, read_exact_at};
 use crate::journal::CleanedSegment;
@@ -162,6 +162,11 @@ impl Segment {
             segment_base: self.base_offset,
             position,
         }
+    }
+
+    pub(super) fn slice(&self, position: u64, len: u64) -> Slice {
+        let file = self.file.clone();
+        Slice { file, position, len }
     }
 
     pub(super) fn sealed(
@@ -390,7 +395,7 @@ impl Segment {
                     tracing::warn!(path = %path.display(), %error, "cannot read an index from disk");
                     Ok(None)
                 }
-                read => read.map_err(|error| LogError::io("read", &path, error)),
+                read => read.map_err(io_error("read", &path)),
             }
         };
         let Some((offsets_file, offsets)) = read(INDEX, offset_index::ENTRY_SIZE)? else {
@@ -436,7 +441,7 @@ impl Segment {
     /// Whether the first batch has no timestamp. Otherwise an empty time index is one that was never written.
     fn first_batch_lacks_timestamp(&self, files: &LogFiles, segment_size: u64) -> Result<bool, LogError> {
         let step = HeaderWalk::new(self.file.clone(), 0, segment_size).step();
-        let step = step.map_err(|error| LogError::io("read", files.path(self.base_offset, LOG), error))?;
+        let step = step.map_err(files.error("read", self.base_offset))?;
         Ok(!matches!(step, Step::Batch { header, .. } if header.max_timestamp >= 0))
     }
 
@@ -462,17 +467,15 @@ impl Segment {
         };
         // Validate the last entry, so that a bad index is not mistaken for log corruption.
         let step = HeaderWalk::new(self.file.clone(), u64::from(last.position), end).step();
-        let step = step.map_err(|error| LogError::io("read", files.path(self.base_offset, LOG), error))?;
+        let step = step.map_err(files.error("read", self.base_offset))?;
         let begins_there = matches!(step, Step::Batch { header, .. } if header.last_offset() == last.offset);
         Ok(begins_there.then_some(index))
     }
 
     /// Decodes the entries of both indexes below `offset` and byte `end`. Returns `None` if they are invalid.
     fn entries_below(&self, offsets: &[u8], times: &[u8], offset: i64, end: u64) -> Option<LiveIndex> {
-        let (offsets, times) = (
-            whole_entries(offsets, offset_index::ENTRY_SIZE),
-            whole_entries(times, time_index::ENTRY_SIZE),
-        );
+        let offsets = whole_entries(offsets, offset_index::ENTRY_SIZE);
+        let times = whole_entries(times, time_index::ENTRY_SIZE);
         let mut index = LiveIndex::new(self.base_offset);
         let below = OffsetIndexView::new(self.base_offset, offsets).ok()?;
         for entry in below.iter().take_while(|entry| entry.offset < offset) {
@@ -492,10 +495,8 @@ impl Segment {
     /// Rebuilds the indexes from the batch headers. The files are replaced atomically, and only if the scan reached the
     /// segment's end, because a truncated index could go undetected. A failed write only costs another rebuild.
     fn rebuild_index(&self, files: &LogFiles, segment_size: u64) -> Result<SealedIndex, LogError> {
-        let path = files.path(self.base_offset, LOG);
-        let (mut index, end) = self
-            .index_from_headers(segment_size, REBUILD_INDEX_INTERVAL_BYTES)
-            .map_err(|error| LogError::io("read", &path, error))?;
+        let built = self.index_from_headers(segment_size, REBUILD_INDEX_INTERVAL_BYTES);
+        let (mut index, end) = built.map_err(files.error("read", self.base_offset))?;
         index.push_time_entry();
         let (offsets, times) = index.encode();
         if end.0 == segment_size {

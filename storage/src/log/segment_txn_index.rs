@@ -76,30 +76,27 @@ impl Aborts {
         self.lowest_first.load(Ordering::Acquire) < offset
     }
 
-    /// Adds to `found` the entries that start below `until` and end at or after `from`. Fails if they are not loaded.
-    pub(super) fn collect_overlapping(
-        &self,
-        from: i64,
-        until: i64,
-        found: &mut Vec<Aborted>,
-    ) -> Result<(), UnloadedAborts> {
+    /// Adds to `found` the entries that start below `until` and end at or after `from`. Returns `false` if they are not loaded.
+    pub(super) fn collect_overlapping(&self, from: i64, until: i64, found: &mut Vec<Aborted>) -> bool {
         let state = &mut *self.state.lock();
         state.is_used = true;
-        let Some(entries) = &state.entries else {
-            return Err(self.to_unloaded(state));
-        };
+        let Some(entries) = &state.entries else { return false };
         let later = &entries[entries.partition_point(|entry| entry.last_offset < from)..];
         let near = later
             .iter()
             .take_while(|entry| entry.last_offset.saturating_sub(state.max_span) < until);
         found.extend(near.filter(|entry| entry.first_offset < until));
-        Ok(())
+        true
     }
 
     /// Returns the summary if the entries need loading.
     pub(super) fn summary_if_unloaded(&self) -> Option<UnloadedAborts> {
         let state = self.state.lock();
-        state.entries.is_none().then(|| self.to_unloaded(&state))
+        state.entries.is_none().then(|| UnloadedAborts {
+            lowest_first: self.lowest_first.load(Ordering::Acquire),
+            tally: state.tally,
+            version: state.version,
+        })
     }
 
     /// Installs loaded entries, unless the writer has made changes since. `is_saved` means that the file matches them.
@@ -234,14 +231,6 @@ impl Aborts {
         let state = &mut *self.state.lock();
         if !std::mem::take(&mut state.is_used) && state.stale_from.is_none() && !state.is_pinned {
             state.entries = None;
-        }
-    }
-
-    fn to_unloaded(&self, state: &State) -> UnloadedAborts {
-        UnloadedAborts {
-            lowest_first: self.lowest_first.load(Ordering::Acquire),
-            tally: state.tally,
-            version: state.version,
         }
     }
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch_reader::BatchCursor;
-use super::error::LogError;
+use super::error::{LogError, io_error};
 use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TXN_INDEX, parse_name};
 use super::segment::create_or_truncate;
 use super::sibling_dirs::name_beside;
@@ -144,7 +144,7 @@ impl IncomingLog {
             }
         }
         let dir = install_dir(&files.dir);
-        reset_staging_dir(&*files.disk, &dir, kept).map_err(|error| LogError::io("clear", &dir, error))?;
+        reset_staging_dir(&*files.disk, &dir, kept).map_err(io_error("clear", &dir))?;
         Ok(IncomingLog {
             files: LogFiles::new(files.disk.clone(), dir),
             segments: Vec::new(),
@@ -176,7 +176,7 @@ impl IncomingLog {
         let current = self.open_segment(outline, kept, false)?;
         let (file, path) = (current.file.clone(), current.path.clone());
         for chunk in read_chunks(&*file, kept) {
-            self.write(&chunk.map_err(|error| LogError::io("read", &path, error))?)?;
+            self.write(&chunk.map_err(io_error("read", &path))?)?;
         }
         Ok(())
     }
@@ -196,7 +196,7 @@ impl IncomingLog {
             0 if !preexisting => create_or_truncate(&*self.files.disk, &path),
             _ => self.files.disk.open(&path),
         };
-        let file = file.map_err(|error| LogError::io("create", &path, error))?;
+        let file = file.map_err(io_error("create", &path))?;
         Ok(self.current.insert(IncomingSegment {
             outline,
             file,
@@ -344,17 +344,10 @@ impl IncomingLog {
         if !is_complete && !Bug::PartialInstall.is_planted() {
             return Err(invalid("too few segments"));
         }
-        let others = [
-            (self.files.path(end, LOG), Vec::new()),
-            (
-                self.files.path(end, SNAPSHOT),
-                self.producers.encode_snapshot_with(&self.appendix),
-            ),
-            (self.files.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode()),
-        ];
-        for (path, content) in others {
-            self.write_synced(&path, &content)?;
-        }
+        let snapshot = self.producers.encode_snapshot_with(&self.appendix);
+        self.write_synced(&self.files.path(end, LOG), &[])?;
+        self.write_synced(&self.files.path(end, SNAPSHOT), &snapshot)?;
+        self.write_synced(&self.files.dir.join(LEADER_EPOCH_CHECKPOINT), &self.epochs.encode())?;
         self.files.sync_dirs()?;
         Ok(self.segments)
     }
@@ -396,7 +389,7 @@ impl IncomingSegment {
             return Ok(None);
         };
         verify_crc(batch, &header).map_err(|_| bad_batch())?;
-        self.cursor.advance(&header, batch);
+        self.cursor.advance(&header);
         self.checked += batch.len() as u64;
         Ok(Some(header))
     }
@@ -405,7 +398,7 @@ impl IncomingSegment {
     fn write(&mut self, batches: &[u8]) -> Result<(), LogError> {
         let missing = self.checked.saturating_sub(self.written) as usize;
         let written = write_all_at(&*self.file, &[&batches[batches.len() - missing..]], self.written);
-        written.map_err(|error| LogError::io("write", &self.path, error))?;
+        written.map_err(io_error("write", &self.path))?;
         let bursts = self.written / WRITEBACK_BYTES;
         self.written += missing as u64;
         if self.written / WRITEBACK_BYTES > bursts {
@@ -419,7 +412,7 @@ impl IncomingSegment {
 
     fn check_length(&self) -> Result<(), IncomingError> {
         let len = self.file.len();
-        match len.map_err(|error| LogError::io("measure", &self.path, error))? == self.checked {
+        match len.map_err(io_error("measure", &self.path))? == self.checked {
             true => Ok(()),
             false => Err(invalid("batches that differ from those in the file")),
         }
@@ -428,7 +421,7 @@ impl IncomingSegment {
     fn sync(&mut self) -> Result<(), LogError> {
         if !Bug::InstallBeforeSync.is_planted() {
             let synced = self.file.sync_data();
-            synced.map_err(|error| LogError::io("sync", &self.path, error))?;
+            synced.map_err(io_error("sync", &self.path))?;
         }
         self.synced = self.written;
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::error::LogError;
+use super::error::{LogError, io_error};
 use super::files::{LOG, SNAPSHOT, parse_name};
 use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogPosition;
@@ -49,9 +49,7 @@ impl Log {
         *self.reader.end.write() = to;
         let resume = self.reopen_index(&segment, was_active, to)?;
         segment.set_size(to.position);
-        self.visit_headers(&segment, resume, to.position, |header, position| {
-            segment.with_live_index(|index| index.add_batch(header, position, self.config.index_interval_bytes));
-        })?;
+        self.reindex_from(&segment, resume)?;
         self.swap_segments(segments[..keep].to_vec());
         if self.reader.high_watermark().segment_base > to.segment_base {
             self.publish_watermarks(to);
@@ -91,7 +89,13 @@ impl Log {
         }
         segment.disown_index_files();
         let loaded = segment.load_index(&self.files, to.offset, to.position);
-        let index = match loaded.unwrap_or_default() {
+        self.activate_index(segment, loaded.unwrap_or_default())
+    }
+
+    /// Makes `loaded`, or else an empty index, the segment's live index. Returns the byte position from which batches must be
+    /// reindexed.
+    pub(super) fn activate_index(&mut self, segment: &Segment, loaded: Option<LiveIndex>) -> Result<u64, LogError> {
+        let index = match loaded {
             Some(index) => index,
             None => {
                 self.drop_index(segment.base_offset())?;
@@ -118,11 +122,9 @@ impl Log {
     /// Removes all producer snapshots above `offset`, including those that a flush was about to remove. The caller must
     /// sync the directory: a snapshot that reappeared would describe a divergent log.
     pub(super) fn drop_snapshots_above(&mut self, offset: i64) -> Result<(), LogError> {
-        let dir = &self.files.dir;
-        let entries = self.files.disk.list(dir);
-        for entry in entries.map_err(|error| LogError::io("list", dir, error))? {
+        for entry in self.files.list()? {
             if matches!(parse_name(&entry.name), Some((end, SNAPSHOT)) if end > offset) {
-                self.files.remove(&dir.join(&entry.name))?;
+                self.files.remove(&self.files.dir.join(&entry.name))?;
                 self.dirty.checkpoint_due = true;
             }
         }
@@ -134,14 +136,8 @@ impl Log {
     /// Truncates and syncs a segment's file.
     pub(super) fn truncate_file(&self, segment: &Segment, len: u64) -> Result<(), LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
-        segment
-            .file()
-            .set_len(len)
-            .map_err(|error| LogError::io("truncate", &path, error))?;
-        segment
-            .file()
-            .sync_data()
-            .map_err(|error| LogError::io("sync", &path, error))
+        segment.file().set_len(len).map_err(io_error("truncate", &path))?;
+        segment.file().sync_data().map_err(io_error("sync", &path))
     }
 
     /// The maximum timestamp of the active segment's first batch.
@@ -155,22 +151,19 @@ impl Log {
         }
     }
 
-    pub(super) fn visit_headers(
-        &self,
-        segment: &Segment,
-        from: u64,
-        to: u64,
-        mut visit: impl FnMut(&crate::record_batch::BatchHeader, u64),
-    ) -> Result<(), LogError> {
-        let mut walk = HeaderWalk::new(segment.file().clone(), from, to);
+    /// Adds the batches from byte `from` on to the segment's live index.
+    fn reindex_from(&self, segment: &Segment, from: u64) -> Result<(), LogError> {
+        let mut walk = HeaderWalk::new(segment.file().clone(), from, segment.size());
+        let (base, interval) = (segment.base_offset(), self.config.index_interval_bytes);
         loop {
-            let path = || self.files.path(segment.base_offset(), LOG);
-            match walk.step().map_err(|error| LogError::io("read", path(), error))? {
-                Step::Batch { position, header } => visit(&header, position),
+            match walk.step().map_err(self.files.error("read", base))? {
+                Step::Batch { position, header } => {
+                    segment.with_live_index(|index| index.add_batch(&header, position, interval));
+                }
                 Step::End => return Ok(()),
                 Step::Bad { position, reason } => {
-                    let damage = super::Corruption::new(&path(), position, segment.base_offset(), reason);
-                    return Err(LogError::Damaged(damage));
+                    let at = segment.position_at(base, position);
+                    return Err(LogError::Damaged(self.files.corruption(at, reason)));
                 }
             }
         }

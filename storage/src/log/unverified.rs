@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::batch_reader::{BatchReader, NextBatch};
+use super::batch_reader::BatchReader;
 use super::error::{Corruption, LogError};
-use super::files::{LOG, VERIFIED_OFFSET_FILE, display_name};
+use super::files::VERIFIED_OFFSET_FILE;
 use super::reader::LogReader;
 use super::segment::Segment;
 use crate::journal::CleanedSegment;
@@ -46,21 +46,12 @@ impl LogReader {
         let Some(cleaned) = segment.cleaned().filter(|_| segment.is_unverified()) else {
             return Ok(());
         };
-        let name = display_name(&self.files.path(segment.base_offset(), LOG));
-        if let Some(damage) = self.damage().filter(|damage| damage.file == name) {
+        if let Some(damage) = self.corruption_in(segment) {
             return Err(LogError::Damaged(Corruption::clone(&damage)));
         }
         let chunk = READ_CHUNK_BYTES.min(segment.size()) as usize;
         let mut batches = BatchReader::from_start(segment.clone(), cleaned.end_offset, chunk);
-        loop {
-            match batches.next(self)? {
-                NextBatch::Batch { .. } => {}
-                NextBatch::End => break,
-                NextBatch::Corrupt(Corruption { reason, .. }, at) => {
-                    return Err(self.report_corruption(segment, at.position, at.offset, reason));
-                }
-            }
-        }
+        while batches.next(self)?.or_report(self, segment)?.is_some() {}
         self.mark_verified(segment);
         Ok(())
     }

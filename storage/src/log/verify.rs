@@ -6,12 +6,11 @@ mod aborted;
 mod indexes;
 mod journaled;
 
-use std::io::ErrorKind;
 use std::path::Path;
 
 use super::batch_reader::BatchCursor;
-use super::error::{Corruption, LogError};
-use super::files::{CLEANED, LOG, LogFiles, SNAPSHOT, display_name, parse_name};
+use super::error::{Corruption, LogError, io_error};
+use super::files::{CLEANED, LOG, LogFiles, SNAPSHOT, parse_name};
 use super::header_walk::{HeaderWalk, Step};
 use super::recovery::StopKind;
 use super::recovery::still_damaged;
@@ -23,7 +22,7 @@ use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 use aborted::TxnIndexChecker;
 use indexes::IndexChecker;
 use journaled::JournaledState;
-pub(super) use journaled::check_synced_mark;
+pub(super) use journaled::{check_synced_mark, check_term};
 
 const MAX_FINDINGS: usize = 100;
 
@@ -75,14 +74,12 @@ pub fn verify_journaled(files: &LogFiles, group: &GroupState, stop: StopKind) ->
 }
 
 fn run(files: &LogFiles, journaled: Option<JournaledState<'_>>) -> Result<Verified, LogError> {
-    let entries = match files.disk.list(&files.dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound && journaled.is_some() => Vec::new(),
-        listed => listed.map_err(|error| LogError::io("list", &files.dir, error))?,
+    let entries = match journaled {
+        Some(_) => files.list_if_exists()?.unwrap_or_default(),
+        None => files.list()?,
     };
-    let (mut bases, snapshots) = (
-        file_offsets_with_suffix(&entries, LOG),
-        file_offsets_with_suffix(&entries, SNAPSHOT),
-    );
+    let mut bases = file_offsets_with_suffix(&entries, LOG);
+    let snapshots = file_offsets_with_suffix(&entries, SNAPSHOT);
     let waiting = journaled.and_then(|j| j.apply_pending_swap(&entries, &mut bases));
     let mut start = bases.first().copied().unwrap_or(0);
     if let Some(journaled) = &journaled {
@@ -107,8 +104,8 @@ fn run(files: &LogFiles, journaled: Option<JournaledState<'_>>) -> Result<Verifi
         };
         let path = files.path(base, &format!("{LOG}{staged}"));
         let file = files.disk.open(&path);
-        let file = file.map_err(|error| LogError::io("open", &path, error))?;
-        let size = file.len().map_err(|error| LogError::io("measure", &path, error))?;
+        let file = file.map_err(io_error("open", &path))?;
+        let size = file.len().map_err(io_error("measure", &path))?;
         let cleaned = journaled.and_then(|j| j.group.cleaned.get(&base).copied());
         let segment = Segment::sealed(base, file, size, cleaned);
         if base != walk.report.next_offset {
@@ -176,7 +173,7 @@ impl Verifier<'_> {
         let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
         let mut bytes = Vec::new();
         loop {
-            let (position, header) = match walk.step().map_err(io)? {
+            let (position, header) = match walk.step_and_read(&mut bytes).map_err(io)? {
                 Step::End => {
                     if let Some(cleaned) = segment.cleaned() {
                         self.finish_cleaned_segment(path, &cleaned, segment.size(), &cursor);
@@ -190,14 +187,9 @@ impl Verifier<'_> {
                 }
                 Step::Batch { position, header } => (position, header),
             };
-            bytes.resize(header.size(), 0);
-            read_exact_at(&**segment.file(), &mut bytes, position).map_err(io)?;
             let end = position + header.size() as u64;
-            let expected = ExpectedOffsets {
-                offset: self.report.next_offset,
-                gap_until: segment.cleaned().map(|cleaned| cleaned.end_offset),
-            };
-            let checked = verify_batch(&bytes, &header, expected, self.epoch);
+            let previous = (self.report.next_offset, self.epoch);
+            let checked = verify_batch(&bytes, &header, previous, segment.cleaned());
             let checked = checked.and_then(|()| {
                 let journaled = self.journaled.as_ref();
                 journaled.map_or(Ok(()), |j| j.check_batch(&header, base, position, end))
@@ -206,7 +198,7 @@ impl Verifier<'_> {
                 self.report_invalid(path, position, reason, false);
                 return Ok(());
             }
-            cursor.advance_header(&header);
+            cursor.advance(&header);
             indexes.check_batch(self.files, base, &header, position, &mut self.report);
             self.aborted.check_batch(&header, &bytes, &mut self.report);
             self.report.batches += 1;
@@ -264,26 +256,18 @@ fn ends_mid_batch(segment: &Segment, position: u64) -> std::io::Result<bool> {
     Ok(BatchHeader::parse(&head).is_ok_and(|header| header.size() as u64 > left))
 }
 
-/// The offsets allowed for the next batch.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct ExpectedOffsets {
-    /// The offset after the previous batch.
-    pub(super) offset: i64,
-    /// Set to the end offset of a compacted segment, in which gaps are allowed.
-    pub(super) gap_until: Option<i64>,
-}
-
 /// Verifies a batch's CRC, and checks its offset and epoch, which the CRC does not cover, against the previous batch.
+/// Only a `cleaned` segment may have gaps.
 pub(super) fn verify_batch(
     bytes: &[u8],
     header: &BatchHeader,
-    expected: ExpectedOffsets,
-    epoch: i32,
+    (next_offset, epoch): (i64, i32),
+    cleaned: Option<CleanedSegment>,
 ) -> Result<(), String> {
     verify_crc(bytes, header).map_err(|error| error.to_string())?;
-    let (found, next_offset) = (header.base_offset, expected.offset);
-    let is_in_order = match expected.gap_until {
-        Some(end) => next_offset <= found && header.next_offset() <= end,
+    let found = header.base_offset;
+    let is_in_order = match cleaned {
+        Some(cleaned) => next_offset <= found && header.next_offset() <= cleaned.end_offset,
         None => found == next_offset,
     };
     if !is_in_order {
@@ -328,7 +312,7 @@ impl Verified {
     fn add_finding(&mut self, path: &Path, reason: String) {
         if self.findings.len() < MAX_FINDINGS {
             self.findings.push(Finding {
-                file: display_name(path),
+                file: path.display().to_string(),
                 reason,
             });
         }

@@ -19,6 +19,8 @@
 #[cfg(test)]
 mod tests;
 
+use bytes::Buf;
+
 use crate::planted::Bug;
 
 /// Bytes of one entry.
@@ -82,12 +84,8 @@ impl OffsetIndexBuilder {
             offset: last_offset,
             position,
         };
-        let Some(relative) = to_relative_offset(base_offset, last_offset) else {
-            return Err(too_far);
-        };
-        if position > i32::MAX as u32 {
-            return Err(too_far);
-        }
+        let relative = to_relative_offset(base_offset, last_offset).filter(|_| position <= i32::MAX as u32);
+        let relative = relative.ok_or(too_far)?;
         if let Some(last) = self.last()
             && (last_offset <= last.offset || position <= last.position)
         {
@@ -140,7 +138,7 @@ impl OffsetIndexBuilder {
     pub fn view(&self) -> OffsetIndexView<'_> {
         OffsetIndexView {
             base_offset: self.base_offset,
-            bytes: &self.bytes,
+            entries: self.bytes.as_chunks().0,
         }
     }
 }
@@ -149,19 +147,17 @@ impl OffsetIndexBuilder {
 #[derive(Debug, Clone, Copy)]
 pub struct OffsetIndexView<'a> {
     base_offset: i64,
-    bytes: &'a [u8],
+    entries: &'a [[u8; ENTRY_SIZE]],
 }
 
 impl<'a> OffsetIndexView<'a> {
     /// Wraps a file's content, checking only its length. Call [`Self::sanity_check`] after an unclean shutdown.
     pub fn new(base_offset: i64, bytes: &'a [u8]) -> Result<Self, OffsetIndexError> {
-        if !bytes.len().is_multiple_of(ENTRY_SIZE) {
-            return Err(OffsetIndexError::Length {
-                base_offset,
-                len: bytes.len(),
-            });
+        let len = bytes.len();
+        match bytes.as_chunks() {
+            (entries, []) => Ok(Self { base_offset, entries }),
+            _ => Err(OffsetIndexError::Length { base_offset, len }),
         }
-        Ok(Self { base_offset, bytes })
     }
 
     /// Checks that entries increase strictly and lie inside a segment of `segment_size` bytes.
@@ -218,11 +214,11 @@ impl<'a> OffsetIndexView<'a> {
     }
 
     pub fn len(&self) -> usize {
-        self.bytes.len() / ENTRY_SIZE
+        self.entries.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+        self.entries.is_empty()
     }
 
     fn entries_below(&self, offset: i64) -> usize {
@@ -230,15 +226,18 @@ impl<'a> OffsetIndexView<'a> {
     }
 
     fn first_slot(&self, is_past: impl Fn(OffsetEntry) -> bool) -> usize {
-        partition_point(self.len(), |slot| is_past(self.entry(slot)))
+        self.entries.partition_point(|entry| !is_past(self.decode(entry)))
     }
 
     fn entry(&self, slot: usize) -> OffsetEntry {
-        let at = slot * ENTRY_SIZE;
-        let word = |at: usize| u32::from_be_bytes(self.bytes[at..at + 4].try_into().expect("4 bytes"));
+        self.decode(&self.entries[slot])
+    }
+
+    fn decode(&self, entry: &[u8; ENTRY_SIZE]) -> OffsetEntry {
+        let mut fields = &entry[..];
         OffsetEntry {
-            offset: self.base_offset.wrapping_add(i64::from(word(at) as i32)),
-            position: word(at + 4),
+            offset: self.base_offset.wrapping_add(fields.get_i32().into()),
+            position: fields.get_u32(),
         }
     }
 }
@@ -248,18 +247,4 @@ pub(crate) fn to_relative_offset(base_offset: i64, offset: i64) -> Option<i32> {
     i32::try_from(offset.checked_sub(base_offset)?)
         .ok()
         .filter(|relative| *relative >= 0)
-}
-
-/// Binary search for the first slot in `0..len` that satisfies `is_past`; `len` if there is none.
-pub(crate) fn partition_point(len: usize, is_past: impl Fn(usize) -> bool) -> usize {
-    let (mut low, mut high) = (0, len);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        if is_past(middle) {
-            high = middle;
-        } else {
-            low = middle + 1;
-        }
-    }
-    low
 }

@@ -26,10 +26,10 @@
 //!         · to the end: (segment's base offset i64 · lowest first offset i64 · entries u32 · their CRC32C u32)
 //! ```
 
-use crate::txn_index::{Tally, Witness};
+use bytes::Buf;
 
 use super::{BATCHES_KEPT, BatchMetadata, NO_SEQUENCE, ProducerEntry, ProducerStates};
-use crate::record_batch::FieldReader;
+use crate::txn_index::{Tally, Witness};
 
 const VERSION: i16 = 1;
 const CRC_START: usize = 6;
@@ -78,12 +78,10 @@ impl Appendix {
         }
         let (count, rest) = bytes.strip_prefix(APPENDIX_MAGIC)?.split_first_chunk()?;
         let (ended, aborted) = rest.split_at_checked(u32::from_be_bytes(*count) as usize * ENDED_TXN_SIZE)?;
-        let pair =
-            |fields: &mut FieldReader<'_>| (i64::from_be_bytes(fields.take()), i64::from_be_bytes(fields.take()));
-        let summary = |bytes| {
-            let mut fields = FieldReader(bytes);
-            let (segment_base, lowest_first) = pair(&mut fields);
-            let (count, crc) = (u32::from_be_bytes(fields.take()), u32::from_be_bytes(fields.take()));
+        let pair = |mut fields: &[u8]| (fields.get_i64(), fields.get_i64());
+        let summary = |mut fields: &[u8]| {
+            let (segment_base, lowest_first) = (fields.get_i64(), fields.get_i64());
+            let (count, crc) = (fields.get_u32(), fields.get_u32());
             Witness {
                 segment_base,
                 lowest_first,
@@ -91,10 +89,7 @@ impl Appendix {
             }
         };
         aborted.len().is_multiple_of(ABORT_SUMMARY_SIZE).then(|| Appendix {
-            ended: ended
-                .chunks_exact(ENDED_TXN_SIZE)
-                .map(|b| pair(&mut FieldReader(b)))
-                .collect(),
+            ended: ended.chunks_exact(ENDED_TXN_SIZE).map(pair).collect(),
             aborted: aborted.chunks_exact(ABORT_SUMMARY_SIZE).map(summary).collect(),
         })
     }
@@ -168,19 +163,18 @@ impl ProducerStates {
 
     /// Like [`Self::decode_snapshot`], and also returns the appendix.
     pub fn decode_snapshot_with(bytes: &[u8], max_producers: usize) -> Result<(Self, Appendix), SnapshotError> {
-        let Some((head, entries)) = bytes.split_at_checked(HEADER_LEN) else {
+        let Some((mut head, entries)) = bytes.split_at_checked(HEADER_LEN) else {
             return Err(SnapshotError::Length {
                 len: bytes.len(),
                 count: -1,
             });
         };
-        let mut head = FieldReader(head);
-        let version = i16::from_be_bytes(head.take());
+        let version = head.get_i16();
         if version != VERSION {
             return Err(SnapshotError::Version { found: version });
         }
-        let found = u32::from_be_bytes(head.take());
-        let count = i32::from_be_bytes(head.take());
+        let found = head.get_u32();
+        let count = head.get_i32();
         let parts = usize::try_from(count).ok().and_then(|count| {
             let (entries, rest) = entries.split_at_checked(count.checked_mul(ENTRY_SIZE)?)?;
             Some((entries, Appendix::decode(rest)?))
@@ -243,16 +237,15 @@ fn encode_entry(bytes: &mut Vec<u8>, producer_id: i64, entry: &ProducerEntry, ba
 }
 
 /// Returns the producer id, the entry, and whether its values are valid.
-fn decode_entry(bytes: &[u8]) -> (i64, ProducerEntry, bool) {
-    let mut fields = FieldReader(bytes);
-    let producer_id = i64::from_be_bytes(fields.take());
-    let mut entry = ProducerEntry::new(i16::from_be_bytes(fields.take()));
-    let last_sequence = i32::from_be_bytes(fields.take());
-    let last_offset = i64::from_be_bytes(fields.take());
-    let offset_delta = i32::from_be_bytes(fields.take());
-    entry.last_timestamp = i64::from_be_bytes(fields.take());
-    entry.coordinator_epoch = i32::from_be_bytes(fields.take());
-    entry.transaction_first_offset = Some(i64::from_be_bytes(fields.take())).filter(|offset| *offset >= 0);
+fn decode_entry(mut fields: &[u8]) -> (i64, ProducerEntry, bool) {
+    let producer_id = fields.get_i64();
+    let mut entry = ProducerEntry::new(fields.get_i16());
+    let last_sequence = fields.get_i32();
+    let last_offset = fields.get_i64();
+    let offset_delta = fields.get_i32();
+    entry.last_timestamp = fields.get_i64();
+    entry.coordinator_epoch = fields.get_i32();
+    entry.transaction_first_offset = Some(fields.get_i64()).filter(|offset| *offset >= 0);
     let mut is_valid = producer_id >= 0;
     if last_offset >= 0 {
         is_valid &= last_sequence >= 0 && offset_delta >= 0 && i64::from(offset_delta) <= last_offset;

@@ -1,6 +1,6 @@
 //! Parsing, validation and encoding of batch headers.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 
 use super::{Attributes, BatchError, HEADER_LEN, LOG_OVERHEAD, PREFIX_LEN};
 
@@ -56,21 +56,21 @@ impl BatchHeader {
                 found: bytes.len(),
             });
         };
-        let mut fields = FieldReader(header);
+        let mut fields = &header[..];
         let header = Self {
-            base_offset: i64::from_be_bytes(fields.take()),
-            batch_length: i32::from_be_bytes(fields.take()),
-            leader_epoch: i32::from_be_bytes(fields.take()),
-            magic: i8::from_be_bytes(fields.take()),
-            crc: u32::from_be_bytes(fields.take()),
-            attributes: Attributes(i16::from_be_bytes(fields.take())),
-            last_offset_delta: i32::from_be_bytes(fields.take()),
-            base_timestamp: i64::from_be_bytes(fields.take()),
-            max_timestamp: i64::from_be_bytes(fields.take()),
-            producer_id: i64::from_be_bytes(fields.take()),
-            producer_epoch: i16::from_be_bytes(fields.take()),
-            base_sequence: i32::from_be_bytes(fields.take()),
-            record_count: i32::from_be_bytes(fields.take()),
+            base_offset: fields.get_i64(),
+            batch_length: fields.get_i32(),
+            leader_epoch: fields.get_i32(),
+            magic: fields.get_i8(),
+            crc: fields.get_u32(),
+            attributes: Attributes(fields.get_i16()),
+            last_offset_delta: fields.get_i32(),
+            base_timestamp: fields.get_i64(),
+            max_timestamp: fields.get_i64(),
+            producer_id: fields.get_i64(),
+            producer_epoch: fields.get_i16(),
+            base_sequence: fields.get_i32(),
+            record_count: fields.get_i32(),
         };
         check_magic(header.magic)?;
         if header.batch_length < MIN_BATCH_LENGTH {
@@ -117,38 +117,23 @@ impl BatchHeader {
     }
 
     /// Builds a batch from this header and encoded records, computing the length and CRC.
-    pub(super) fn with_records(mut self, records: &[u8]) -> Result<(Self, Bytes), BatchError> {
-        let size = HEADER_LEN + records.len();
-        self.batch_length = i32::try_from(size - LOG_OVERHEAD).map_err(|_| BatchError::NotABatch {
-            record_count: self.record_count.unsigned_abs() as usize,
-            size,
-        })?;
-        let mut batch = Vec::with_capacity(size);
-        batch.extend_from_slice(&self.encode());
-        batch.extend_from_slice(records);
-        self.crc = stamp_crc(&mut batch);
-        Ok((self, batch.into()))
+    pub(super) fn with_records(self, records: &[u8]) -> Result<(Self, Bytes), BatchError> {
+        let mut batch = [&[0; HEADER_LEN], records].concat();
+        Ok((self.write_into(&mut batch)?, batch.into()))
     }
 
-    fn encode(&self) -> [u8; HEADER_LEN] {
-        let mut header = [0; HEADER_LEN];
-        let mut at = 0;
-        let mut put = |field: &[u8]| {
-            header[at..at + field.len()].copy_from_slice(field);
-            at += field.len();
-        };
-        put(&prefix(self.base_offset, self.batch_length, self.leader_epoch));
-        put(&self.magic.to_be_bytes());
-        put(&self.crc.to_be_bytes());
-        put(&self.attributes.0.to_be_bytes());
-        put(&self.last_offset_delta.to_be_bytes());
-        put(&self.base_timestamp.to_be_bytes());
-        put(&self.max_timestamp.to_be_bytes());
-        put(&self.producer_id.to_be_bytes());
-        put(&self.producer_epoch.to_be_bytes());
-        put(&self.base_sequence.to_be_bytes());
-        put(&self.record_count.to_be_bytes());
-        header
+    fn encode(&self, mut out: &mut [u8]) {
+        out.put_slice(&prefix(self.base_offset, self.batch_length, self.leader_epoch));
+        out.put_i8(self.magic);
+        out.put_u32(self.crc);
+        out.put_i16(self.attributes.0);
+        out.put_i32(self.last_offset_delta);
+        out.put_i64(self.base_timestamp);
+        out.put_i64(self.max_timestamp);
+        out.put_i64(self.producer_id);
+        out.put_i16(self.producer_epoch);
+        out.put_i32(self.base_sequence);
+        out.put_i32(self.record_count);
     }
 
     /// Writes this header into the space reserved before the records in `batch`, computing the length and CRC. Returns
@@ -159,20 +144,9 @@ impl BatchHeader {
             size: batch.len(),
         };
         self.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD).map_err(|_| error)?;
-        batch[..HEADER_LEN].copy_from_slice(&self.encode());
+        self.encode(batch);
         self.crc = stamp_crc(batch);
         Ok(self)
-    }
-}
-
-/// Takes big-endian fields off the front of a slice whose length was checked.
-pub(crate) struct FieldReader<'a>(pub(crate) &'a [u8]);
-
-impl FieldReader<'_> {
-    pub(crate) fn take<const N: usize>(&mut self) -> [u8; N] {
-        let (field, rest) = self.0.split_first_chunk().expect("the length was checked");
-        self.0 = rest;
-        *field
     }
 }
 

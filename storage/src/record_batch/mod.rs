@@ -43,7 +43,6 @@ mod validate;
 pub use attributes::{Attributes, TimestampType};
 pub use builder::{BatchBuilder, skipping, without_records};
 pub use error::{BatchError, ErrorClass, RecordRejection};
-pub(crate) use header::FieldReader;
 pub use header::{BatchHeader, MAGIC, prefix, verify_crc};
 pub use keyed::{KeyedRecord, KeyedRecords};
 pub use marker::Marker;

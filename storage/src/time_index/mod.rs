@@ -20,7 +20,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::offset_index::{partition_point, to_relative_offset};
+use bytes::Buf;
+
+use crate::offset_index::to_relative_offset;
 
 /// Bytes of one entry.
 pub const ENTRY_SIZE: usize = 12;
@@ -131,7 +133,7 @@ impl TimeIndexBuilder {
     pub fn view(&self) -> TimeIndexView<'_> {
         TimeIndexView {
             base_offset: self.base_offset,
-            bytes: &self.bytes,
+            entries: self.bytes.as_chunks().0,
         }
     }
 }
@@ -140,19 +142,17 @@ impl TimeIndexBuilder {
 #[derive(Debug, Clone, Copy)]
 pub struct TimeIndexView<'a> {
     base_offset: i64,
-    bytes: &'a [u8],
+    entries: &'a [[u8; ENTRY_SIZE]],
 }
 
 impl<'a> TimeIndexView<'a> {
     /// Wraps a file's content, checking only its length. Call [`Self::sanity_check`] after an unclean shutdown.
     pub fn new(base_offset: i64, bytes: &'a [u8]) -> Result<Self, TimeIndexError> {
-        if !bytes.len().is_multiple_of(ENTRY_SIZE) {
-            return Err(TimeIndexError::Length {
-                base_offset,
-                len: bytes.len(),
-            });
+        let len = bytes.len();
+        match bytes.as_chunks() {
+            (entries, []) => Ok(Self { base_offset, entries }),
+            _ => Err(TimeIndexError::Length { base_offset, len }),
         }
-        Ok(Self { base_offset, bytes })
     }
 
     /// Checks that entries are in order and below the segment's end, `next_offset`.
@@ -203,25 +203,27 @@ impl<'a> TimeIndexView<'a> {
     }
 
     pub fn len(&self) -> usize {
-        self.bytes.len() / ENTRY_SIZE
+        self.entries.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+        self.entries.is_empty()
     }
 
     /// Binary search for the first entry that satisfies `past`; `len()` if there is none.
     fn first_slot(&self, past: impl Fn(TimeEntry) -> bool) -> usize {
-        partition_point(self.len(), |slot| past(self.entry(slot)))
+        self.entries.partition_point(|entry| !past(self.decode(entry)))
     }
 
     fn entry(&self, slot: usize) -> TimeEntry {
-        let bytes = &self.bytes[slot * ENTRY_SIZE..(slot + 1) * ENTRY_SIZE];
-        let timestamp = i64::from_be_bytes(bytes[..8].try_into().expect("8 bytes"));
-        let relative = i32::from_be_bytes(bytes[8..].try_into().expect("4 bytes"));
+        self.decode(&self.entries[slot])
+    }
+
+    fn decode(&self, entry: &[u8; ENTRY_SIZE]) -> TimeEntry {
+        let mut fields = &entry[..];
         TimeEntry {
-            timestamp,
-            offset: self.base_offset.wrapping_add(i64::from(relative)),
+            timestamp: fields.get_i64(),
+            offset: self.base_offset.wrapping_add(fields.get_i32().into()),
         }
     }
 }

@@ -14,6 +14,8 @@ mod tests;
 
 use std::collections::{BTreeSet, HashMap};
 
+use bytes::BufMut;
+
 use crate::record_batch::{BatchHeader, Marker};
 
 /// Bytes of an entry.
@@ -52,16 +54,12 @@ impl Aborted {
 
     fn encode(&self) -> [u8; ENTRY_SIZE] {
         let mut entry = [0; ENTRY_SIZE];
-        entry[..2].copy_from_slice(&VERSION.to_be_bytes());
-        let fields = [
-            self.producer_id,
-            self.first_offset,
-            self.last_offset,
-            self.last_stable_offset,
-        ];
-        for (out, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
-            out.copy_from_slice(&field.to_be_bytes());
-        }
+        let mut out = &mut entry[..];
+        out.put_i16(VERSION);
+        out.put_i64(self.producer_id);
+        out.put_i64(self.first_offset);
+        out.put_i64(self.last_offset);
+        out.put_i64(self.last_stable_offset);
         entry
     }
 }

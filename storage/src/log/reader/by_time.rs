@@ -1,6 +1,8 @@
 //! Offset lookup by timestamp.
 
-use super::{LogPosition, LogReader, Slice};
+use std::sync::Arc;
+
+use super::{LogPosition, LogReader};
 use crate::log::error::LogError;
 use crate::log::files::LOG;
 use crate::log::header_walk::{HeaderWalk, Step};
@@ -39,10 +41,7 @@ impl LogReader {
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, LogError> {
         let start = start.max(self.start_offset());
-        for segment in self.segments.load().iter() {
-            if segment.base_offset() > limit.segment_base {
-                break;
-            }
+        for segment in segments_up_to(&self.segments.load(), limit) {
             if segment
                 .newest(&self.files)?
                 .is_none_or(|(newest, _)| newest < timestamp)
@@ -54,24 +53,15 @@ impl LogReader {
             let end = self.segment_end(segment, limit)?;
             let mut walk = self.track_io_error(segment, segment.walk_to(&self.files, scan_from, end))?;
             let begin = walk.position();
-            loop {
-                match walk.step().map_err(|error| self.read_error(segment, error))? {
-                    Step::Batch { position, header } => {
-                        if header.max_timestamp < timestamp || header.last_offset() < start {
-                            continue;
-                        }
-                        let mut records = self.record_times(segment, position, header, start, max_decompressed)?;
-                        let is_older =
-                            |r: &Result<TimestampedOffset, _>| r.as_ref().is_ok_and(|r| r.timestamp < timestamp);
-                        if let Some(found) = records.find(|r| !is_older(r)).transpose()? {
-                            self.verify_offsets(segment, begin..walk.position())?;
-                            return Ok(Some(found));
-                        }
-                    }
-                    Step::End => break,
-                    Step::Bad { position, reason } => {
-                        return Err(self.report_corruption(segment, position, segment.base_offset(), reason));
-                    }
+            while let Some((position, header)) = self.next_header(segment, &mut walk, segment.base_offset())? {
+                if header.max_timestamp < timestamp || header.last_offset() < start {
+                    continue;
+                }
+                let mut records = self.record_times(segment, position, header, start, max_decompressed)?;
+                let is_older = |r: &Result<TimestampedOffset, _>| r.as_ref().is_ok_and(|r| r.timestamp < timestamp);
+                if let Some(found) = records.find(|r| !is_older(r)).transpose()? {
+                    self.verify_offsets(segment, begin..walk.position())?;
+                    return Ok(Some(found));
                 }
             }
         }
@@ -95,15 +85,9 @@ impl LogReader {
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, LogError> {
         let (start, mut newest) = (start.max(self.start_offset()), None);
-        for segment in self.segments.load().iter() {
-            if segment.base_offset() > limit.segment_base {
-                break;
-            }
-            if let Some((timestamp, _)) = self.track_io_error(segment, segment.newest(&self.files))?
-                && newest.is_none_or(|known| timestamp > known)
-            {
-                newest = Some(timestamp);
-            }
+        for segment in segments_up_to(&self.segments.load(), limit) {
+            let in_segment = self.track_io_error(segment, segment.newest(&self.files))?;
+            newest = newest.max(in_segment.map(|(timestamp, _)| timestamp));
         }
         match newest {
             // The batch with the largest timestamp may be above the limit, or empty. Fall back to a scan.
@@ -122,10 +106,7 @@ impl LogReader {
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, LogError> {
         let mut newest: Option<i64> = None;
-        for segment in self.segments.load().iter() {
-            if segment.base_offset() > limit.segment_base {
-                break;
-            }
+        for segment in segments_up_to(&self.segments.load(), limit) {
             let mut walk = HeaderWalk::new(segment.file().clone(), 0, self.segment_end(segment, limit)?);
             while let Step::Batch { position, header } = walk.step().map_err(|error| self.read_error(segment, error))? {
                 // A batch emptied by compaction keeps its old maximum timestamp.
@@ -157,11 +138,7 @@ impl LogReader {
         start: i64,
         max_decompressed: usize,
     ) -> Result<impl Iterator<Item = Result<TimestampedOffset, LogError>>, LogError> {
-        let slice = Slice {
-            file: segment.file().clone(),
-            position,
-            len: header.size() as u64,
-        };
+        let slice = segment.slice(position, header.size() as u64);
         let bytes = slice.read().map_err(|error| {
             let error = LogError::io("read", self.files.path(segment.base_offset(), LOG), error);
             self.record_batch_error(segment.file(), position, slice.len, &error);
@@ -169,12 +146,8 @@ impl LogReader {
         })?;
         self.verify_batches(segment, position, header.base_offset, &bytes)?;
         let corrupt = move |error: &dyn std::fmt::Display| {
-            self.corruption_error(
-                segment,
-                position,
-                header.base_offset,
-                format!("unreadable records: {error}"),
-            )
+            let at = segment.position_at(header.base_offset, position);
+            LogError::Damaged(self.files.corruption(at, format!("unreadable records: {error}")))
         };
         let records = Records::new(&bytes.into(), max_decompressed).map_err(|error| corrupt(&error))?;
         Ok(records.filter_map(move |record| match record {
@@ -186,4 +159,8 @@ impl LogReader {
             Err(error) => Some(Err(corrupt(&error))),
         }))
     }
+}
+
+fn segments_up_to(segments: &[Arc<Segment>], limit: LogPosition) -> &[Arc<Segment>] {
+    &segments[..segments.partition_point(|segment| segment.base_offset() <= limit.segment_base)]
 }

@@ -7,11 +7,10 @@ use super::super::files::{DAMAGE, LOG, LogFiles};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
 use super::super::scrub::{Scrub, Scrubbed};
-use super::super::verify::{ExpectedOffsets, file_offsets_with_suffix, verify_batch};
+use super::super::verify::{file_offsets_with_suffix, verify_batch};
 use super::super::{Log, LogConfig, LogReader, Segment};
 use super::missing_segment::MissingFile;
 use super::{CorruptAt, LogDirListing, Recovered, Recovery, StopKind};
-use crate::disk::read_exact_at;
 use crate::journal::GroupState;
 use crate::leader_epochs::LeaderEpochs;
 
@@ -39,16 +38,13 @@ impl Recovery<'_> {
     /// Returns a quarantined placeholder for an entirely unreadable log, such as one that contradicts the journal.
     pub fn unreadable(self, reason: String) -> Recovered {
         let damage = Corruption::new(&self.files.dir, 0, 0, reason);
-        let mut log = self.placeholder_log();
-        log.quarantine(damage.clone(), LogPosition::default());
-        self.finish_read_only(log, damage)
+        self.finish_read_only(self.placeholder_log(), damage, LogPosition::default())
     }
 
     /// Returns a placeholder reader for a log that temporarily cannot be opened. Its reads fail with `reason`.
     pub fn unavailable(self, reason: String) -> Arc<LogReader> {
         let log = self.placeholder_log();
-        let set = log.reader.unavailable.set(reason);
-        debug_assert!(set.is_ok(), "it was just made");
+        log.reader.unavailable.get_or_init(|| reason);
         log.reader
     }
 
@@ -62,52 +58,24 @@ impl Recovery<'_> {
         }
         let (files, config) = (self.files.clone(), self.config.clone());
         let end = LogPosition::default();
-        Log::assemble(files, config, vec![segment], 0, end, epochs, self.now_ms)
+        Log::assemble(files, config, vec![segment], end, epochs, self.now_ms)
     }
 
     /// Quarantines the log after its last valid batch. The segment is verified from its start, because if two headers
     /// conflict, the earlier one may be corrupt.
-    pub(super) fn quarantine_at(&self, mut log: Log, at: CorruptAt) -> Result<Recovered, LogError> {
+    pub(super) fn quarantine_at(&self, log: Log, at: CorruptAt) -> Result<Recovered, LogError> {
         let segments = log.reader.segments();
         let segment = &segments[at.segment];
         let base = segment.base_offset();
         let mut end = LogPosition::segment_start(base);
-        let mut epoch = -1;
-        let mut bytes = Vec::new();
-        let mut walk = HeaderWalk::new(segment.file().clone(), 0, at.position.min(segment.size()));
+        let scanned = skip_valid_batches(segment, at.position.min(segment.size()), &mut end);
         // Propagate transient errors, so that valid data is not quarantined.
-        let path = self.files.path(base, LOG);
-        let fail_if_transient = |error| match LogError::io("read", &path, error) {
-            error if error.says_nothing() => Err(error),
-            _ => Ok(false),
-        };
-        loop {
-            let (position, header) = match walk.step() {
-                Ok(Step::Batch { position, header }) => (position, header),
-                Ok(_) => break,
-                Err(error) => {
-                    fail_if_transient(error)?;
-                    break;
-                }
-            };
-            bytes.resize(header.size(), 0);
-            let expected = ExpectedOffsets {
-                offset: end.offset,
-                gap_until: segment.cleaned().map(|cleaned| cleaned.end_offset),
-            };
-            let is_read =
-                read_exact_at(&**segment.file(), &mut bytes, position).map_or_else(fail_if_transient, |()| Ok(true))?;
-            let is_valid = is_read && verify_batch(&bytes, &header, expected, epoch).is_ok();
-            if !is_valid {
-                break;
-            }
-            epoch = header.leader_epoch;
-            end.offset = header.next_offset();
-            end.position = position + header.size() as u64;
+        if let Err(error) = scanned.map_err(self.files.error("read", base))
+            && error.says_nothing()
+        {
+            return Err(error);
         }
-        let damage = Corruption::new(&self.files.path(base, LOG), end.position, end.offset, at.reason);
-        log.quarantine(damage.clone(), end);
-        Ok(self.finish_read_only(log, damage))
+        Ok(self.finish_read_only(log, self.files.corruption(end, at.reason), end))
     }
 
     /// Returns the corruption recorded by a previous run, or removes the marker if the data is valid again.
@@ -125,10 +93,8 @@ impl Recovery<'_> {
 
     /// Whether the batch at `at` is valid again, or the segment that was missing there has reappeared.
     fn is_corruption_resolved(&self, at: LogPosition) -> Result<bool, LogError> {
-        let entries = self.files.disk.list(&self.files.dir);
-        let entries = entries.map_err(|error| LogError::io("list", &self.files.dir, error))?;
         let listing = LogDirListing {
-            segments: file_offsets_with_suffix(&entries, LOG),
+            segments: file_offsets_with_suffix(&self.files.list()?, LOG),
             ..LogDirListing::default()
         };
         let is_gap = at.position == 0 && at.segment_base != at.offset;
@@ -175,11 +141,11 @@ impl Recovery<'_> {
         }
         let mut log = self.assemble_log(segments, at)?;
         log.snapshots.clone_from(&listing.snapshots);
-        log.quarantine(damage.clone(), at);
-        Ok(self.finish_read_only(log, damage))
+        Ok(self.finish_read_only(log, damage, at))
     }
 
-    fn finish_read_only(&self, mut log: Log, damage: Corruption) -> Recovered {
+    fn finish_read_only(&self, mut log: Log, damage: Corruption, end: LogPosition) -> Recovered {
+        log.quarantine(damage.clone(), end);
         log.restore_txns_below_corruption(damage.offset, self.now_ms);
         self.restore_start(&mut log, damage.offset);
         Recovered {
@@ -193,6 +159,19 @@ impl Recovery<'_> {
             is_replaced: false,
         }
     }
+}
+
+/// Moves `end` from the start of the segment past each valid batch below byte `limit`.
+fn skip_valid_batches(segment: &Segment, limit: u64, end: &mut LogPosition) -> std::io::Result<()> {
+    let (mut walk, mut epoch) = (HeaderWalk::new(segment.file().clone(), 0, limit), -1);
+    let mut bytes = Vec::new();
+    while let Step::Batch { position, header } = walk.step_and_read(&mut bytes)?
+        && verify_batch(&bytes, &header, (end.offset, epoch), segment.cleaned()).is_ok()
+    {
+        epoch = header.leader_epoch;
+        *end = segment.position_at(header.next_offset(), position + header.size() as u64);
+    }
+    Ok(())
 }
 
 impl Log {

@@ -21,7 +21,7 @@ mod terms;
 
 use std::sync::Arc;
 
-use super::error::{Corruption, LogError};
+use super::error::{Corruption, LogError, io_error};
 use super::files::{
     CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TIME_INDEX,
     TMP_SUFFIX, TXN_INDEX, parse_name,
@@ -35,7 +35,7 @@ use crate::planted::Bug;
 use crate::record_batch::BatchHeader;
 use crate::ring::RingBatches;
 pub use corrupt::still_damaged;
-pub(super) use tail::{BatchFault, read_batch};
+pub(super) use tail::read_batch;
 pub(super) use terms::{TermCursor, has_synced_data, is_raft_log_trimmed, log_start, raft_start, synced_mark, term_at};
 
 /// How the broker stopped before this start.
@@ -113,12 +113,7 @@ impl Recovery<'_> {
         if self.stop == StopKind::Clean {
             return Ok(());
         }
-        let dir = &self.files.dir;
-        let entries = match self.files.disk.list(dir) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(LogError::io("list", dir, error)),
-        };
+        let entries = self.files.list_if_exists()?.unwrap_or_default();
         let marked = synced_mark(self.group).map_or(0, |mark| mark.segment_base);
         let segments = entries.iter().filter_map(|entry| parse_name(&entry.name));
         for (base, _) in segments.filter(|&(base, suffix)| suffix == LOG && base >= marked) {
@@ -127,7 +122,7 @@ impl Recovery<'_> {
                 let file = self.files.disk.open(&path)?;
                 file.set_len(file.len()?)
             };
-            reset_len().map_err(|error| LogError::io("truncate", &path, error))?;
+            reset_len().map_err(io_error("truncate", &path))?;
         }
         Ok(())
     }
@@ -183,10 +178,8 @@ impl Recovery<'_> {
     fn list_log_files(&self) -> Result<LogDirListing, LogError> {
         let dir = &self.files.dir;
         let mut listing = LogDirListing::default();
-        let entries = match self.files.disk.list(dir) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(listing),
-            Err(error) => return Err(LogError::io("list", dir, error)),
+        let Some(entries) = self.files.list_if_exists()? else {
+            return Ok(listing);
         };
         let mut indexes = Vec::new();
         let mut cleaned = Vec::new();
@@ -242,9 +235,7 @@ impl Recovery<'_> {
             if !found.iter().any(|(of, found)| *of == base && *found == staged) {
                 continue;
             }
-            let path = self.files.path(base, &staged);
-            let renamed = self.files.disk.rename(&path, &self.files.path(base, suffix));
-            renamed.map_err(|error| LogError::io("rename", path, error))?;
+            self.files.rename_cleaned(base, suffix)?;
             if suffix == TXN_INDEX {
                 listing.txn_indexes.push(base);
             }
@@ -319,15 +310,10 @@ impl Recovery<'_> {
         let is_wrong =
             |segment: &&Arc<Segment>| segment.cleaned().is_some_and(|cleaned| cleaned.size != segment.size());
         let segment = segments.iter().find(is_wrong)?;
-        let (base, cleaned) = (segment.base_offset(), segment.cleaned()?);
-        let damage = Corruption::new(
-            &self.files.path(base, LOG),
-            0,
-            base,
-            format!("found {} bytes, but the cleaner wrote {}", segment.size(), cleaned.size),
-        );
-        let end = LogPosition::segment_start(base);
-        Some((damage, end))
+        let (size, expected) = (segment.size(), segment.cleaned()?.size);
+        let reason = format!("found {size} bytes, but the cleaner wrote {expected}");
+        let end = LogPosition::segment_start(segment.base_offset());
+        Some((self.files.corruption(end, reason), end))
     }
 
     /// Checks that the segments before the start of the Raft log are exactly the compacted ones in the journal.
@@ -344,12 +330,7 @@ impl Recovery<'_> {
         let unknown = present.filter(|base| !self.group.cleaned.contains_key(base)).min();
         let unknown = unknown.map(|&base| (base, "the journal records that the cleaner replaced this segment"));
         let (base, reason) = lost.into_iter().chain(unknown).min()?;
-        Some(Corruption::new(
-            &self.files.path(base, LOG),
-            0,
-            base,
-            reason.to_string(),
-        ))
+        Some(self.files.corruption(LogPosition::segment_start(base), reason))
     }
 
     /// Reports a missing segment. The one with the synced mark must exist, and unsynced ones can vanish only in a power
@@ -370,9 +351,8 @@ impl Recovery<'_> {
                 "the segment is missing, but later segments exist",
             ),
         };
-        let reason = reason.to_string();
         let exists = listing.segments.binary_search(&base).is_ok();
-        (!exists).then(|| Corruption::new(&self.files.path(base, LOG), 0, base, reason))
+        (!exists).then(|| self.files.corruption(LogPosition::segment_start(base), reason))
     }
 
     /// Opens all segments, the last as the active segment.
@@ -382,8 +362,8 @@ impl Recovery<'_> {
         for base in &listing.segments {
             let path = self.files.path(*base, LOG);
             let file = self.files.disk.open(&path);
-            let file = file.map_err(|error| LogError::io("open", &path, error))?;
-            let len = file.len().map_err(|error| LogError::io("measure", &path, error))?;
+            let file = file.map_err(io_error("open", &path))?;
+            let len = file.len().map_err(io_error("measure", &path))?;
             let segment = match Some(base) == last {
                 true => Segment::active(*base, file, len),
                 false => Segment::sealed(*base, file, len, self.group.cleaned.get(base).copied()),
@@ -397,10 +377,9 @@ impl Recovery<'_> {
     }
 
     fn assemble_log(&self, segments: Vec<Arc<Segment>>, end: LogPosition) -> Result<Log, LogError> {
-        let start = segments[0].base_offset();
         let (files, config) = (self.files.clone(), self.config.clone());
         let epochs = self.leader_epochs()?;
-        Ok(Log::assemble(files, config, segments, start, end, epochs, self.now_ms))
+        Ok(Log::assemble(files, config, segments, end, epochs, self.now_ms))
     }
 
     /// Loads older leader epochs from `leader-epoch-checkpoint`, and the rest from the journal.

@@ -5,13 +5,13 @@
 use std::sync::Arc;
 
 use super::super::Log;
-use super::super::error::LogError;
+use super::super::error::{LogError, io_error};
 use super::super::files::{INDEX, LOG, TIME_INDEX};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::producer_replay::read_marker;
 use super::super::read_committed::segment_index;
-use super::super::segment::{LiveIndex, Segment};
-use super::tail::{BatchFault, corrupt_at, read_batch};
+use super::super::segment::Segment;
+use super::tail::{corrupt_at, read_batch};
 use super::{CorruptAt, Recovery, StopKind};
 use crate::journal::SyncedMark;
 
@@ -60,10 +60,9 @@ impl Recovery<'_> {
         };
         for i in first..=marked {
             let segment = &segments[i];
-            let (end, next) = match segments.get(i + 1) {
-                _ if i == marked => (mark.position, mark.next_offset),
-                Some(next) => (segment.size(), next.base_offset()),
-                None => (segment.size(), mark.next_offset),
+            let (end, next) = match i == marked {
+                true => (mark.position, mark.next_offset),
+                false => (segment.size(), segments[i + 1].base_offset()),
             };
             if i > first {
                 self.seal(log, &segments[i - 1]);
@@ -93,9 +92,10 @@ impl Recovery<'_> {
         expected: &mut ExpectedBatch,
     ) -> Result<Option<(u64, String)>, LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
+        let io = io_error("read", &path);
         let mut walk = HeaderWalk::new(segment.file().clone(), range.start, range.end);
         loop {
-            let (position, header) = match walk.step().map_err(|error| LogError::io("read", &path, error))? {
+            let (position, header) = match walk.step().map_err(io)? {
                 Step::Batch { position, header } => (position, header),
                 Step::End => return Ok(None),
                 Step::Bad { position, reason } => return Ok(Some((position, reason))),
@@ -112,13 +112,13 @@ impl Recovery<'_> {
             expected.epoch = header.leader_epoch;
             if header.base_offset >= from {
                 // Even a negative id may be a corrupted producer id.
-                if self.group.member.is_some() && header.producer_id != -1 {
-                    let read = read_batch(segment, position, false).map_err(|error| LogError::io("read", &path, error));
-                    if let Err(BatchFault::Torn(reason) | BatchFault::Misplaced(reason)) = read? {
-                        return Ok(Some((position, reason)));
-                    }
+                if self.group.member.is_some()
+                    && header.producer_id != -1
+                    && let Err(reason) = read_batch(segment, position, false).map_err(io)?
+                {
+                    return Ok(Some((position, reason)));
                 }
-                match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
+                match read_marker(segment, &header, position).map_err(io)? {
                     Ok(marker) => log.track_batch(segment, (&header, marker), position, self.now_ms),
                     Err(reason) => return Ok(Some((position, reason))),
                 }
@@ -135,17 +135,7 @@ impl Recovery<'_> {
             true => segment.load_index(&self.files, from, end)?,
             false => None,
         };
-        let index = match loaded {
-            Some(index) => index,
-            None => {
-                log.drop_index(base)?;
-                LiveIndex::new(base)
-            }
-        };
-        let start = index.replay_position();
-        log.active.indexed = (index.offsets.len(), index.times.len());
-        segment.unseal(index);
-        Ok(start)
+        log.activate_index(segment, loaded)
     }
 
     /// Seals a replayed segment. After an unclean stop its index files may be incomplete, so they are removed and

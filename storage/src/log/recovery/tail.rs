@@ -4,14 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use super::super::Log;
-use super::super::error::LogError;
+use super::super::error::{LogError, io_error};
 use super::super::files::LOG;
 use super::super::producer_replay::read_marker;
 use super::super::reader::LogPosition;
 use super::super::segment::Segment;
 use super::terms::TermCursor;
 use super::{CorruptAt, Recovered, Recovery, StopKind, TailBatch};
-use crate::disk::{DiskFile, read_exact_at};
+use crate::disk::{read_exact_at, read_exact_with};
 use crate::journal::SyncedMark;
 use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 use crate::ring::RingBatches;
@@ -33,14 +33,6 @@ enum TailStatus {
         position: u64,
         reason: String,
     },
-}
-
-/// Why a batch is invalid.
-pub(in crate::log) enum BatchFault {
-    /// Incomplete, malformed, or with a bad CRC.
-    Torn(String),
-    /// Intact, but with the wrong offset or epoch.
-    Misplaced(String),
 }
 
 impl Recovery<'_> {
@@ -135,16 +127,20 @@ impl Recovery<'_> {
         while end.position < segment.size() {
             let position = end.position;
             terms.consume_entries_before(end.offset);
-            let found = read_batch(segment, position, true).map_err(|error| LogError::io("read", &path, error))?;
-            let header = match found.and_then(|header| check_offset_and_term(header, end.offset, terms.term)) {
-                Ok(header) => header,
-                Err(fault) => return self.classify_fault(segment, is_last, *end, terms.term, fault),
+            let found = read_batch(segment, position, true).map_err(io_error("read", &path))?;
+            let header = match found.map(|header| check_offset_and_term(header, end.offset, terms.term)) {
+                Ok(Ok(header)) => header,
+                Ok(Err(reason)) | Err(reason) if self.stop == StopKind::Rebooted => {
+                    return Ok(TailStatus::Torn { reason });
+                }
+                // The batch is intact, but has the wrong offset or epoch.
+                Ok(Err(reason)) => return Ok(TailStatus::Corrupt { position, reason }),
+                Err(reason) => return self.classify_fault(segment, is_last, *end, terms.term, reason),
             };
-            let marker =
-                match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
-                    Ok(marker) => marker,
-                    Err(reason) => return Ok(TailStatus::Corrupt { position, reason }),
-                };
+            let marker = match read_marker(segment, &header, position).map_err(io_error("read", &path))? {
+                Ok(marker) => marker,
+                Err(reason) => return Ok(TailStatus::Corrupt { position, reason }),
+            };
             end.offset = header.next_offset();
             end.position += header.size() as u64;
             let index = terms.consume_batch();
@@ -158,28 +154,17 @@ impl Recovery<'_> {
         Ok(TailStatus::Valid)
     }
 
-    /// Classifies an invalid batch above the mark as torn, lost to a failed sync, or corrupt.
+    /// Classifies an unreadable batch above the mark as torn, lost to a failed sync, or corrupt, if the page cache has survived.
     fn classify_fault(
         &self,
         segment: &Segment,
         is_last: bool,
         at: LogPosition,
         term: u64,
-        fault: BatchFault,
+        reason: String,
     ) -> Result<TailStatus, LogError> {
         let position = at.position;
-        let reason = match fault {
-            BatchFault::Torn(reason) => reason,
-            BatchFault::Misplaced(reason) if self.stop != StopKind::Rebooted => {
-                return Ok(TailStatus::Corrupt { position, reason });
-            }
-            BatchFault::Misplaced(reason) => reason,
-        };
-        if self.stop == StopKind::Rebooted {
-            return Ok(TailStatus::Torn { reason });
-        }
-        let path = self.files.path(segment.base_offset(), LOG);
-        let io = |error| LogError::io("read", &path, error);
+        let io = self.files.error("read", segment.base_offset());
         Ok(match read_batch(segment, position, false).map_err(io)? {
             // The batch is valid in the page cache but not on the device.
             Ok(header) if check_offset_and_term(header, at.offset, term).is_ok() => TailStatus::Lost { reason },
@@ -242,30 +227,32 @@ pub(super) fn corrupt_at(segment: usize, position: u64, reason: String) -> Corru
     }
 }
 
-/// Reads and CRC-checks the batch at `position`, bypassing the page cache if `is_uncached`.
+/// Reads and CRC-checks the batch at `position`, bypassing the page cache if `is_uncached`. The inner error says why the
+/// batch is incomplete or invalid.
 pub(in crate::log) fn read_batch(
     segment: &Segment,
     position: u64,
     is_uncached: bool,
-) -> io::Result<Result<BatchHeader, BatchFault>> {
+) -> io::Result<Result<BatchHeader, String>> {
+    let file = &**segment.file();
     let read = |bytes: &mut [u8]| match is_uncached {
-        true => read_exact_uncached(&**segment.file(), bytes, position),
-        false => read_exact_at(&**segment.file(), bytes, position),
+        true => read_exact_with(|buf, at| file.read_uncached_at(buf, at), bytes, position),
+        false => read_exact_at(file, bytes, position),
     };
     let left = segment.size().saturating_sub(position);
     if left < HEADER_LEN as u64 {
         let reason = format!("only {left} bytes are left, but a batch header needs {HEADER_LEN}");
-        return Ok(Err(BatchFault::Torn(reason)));
+        return Ok(Err(reason));
     }
     let mut bytes = vec![0; HEADER_LEN];
     read(&mut bytes)?;
     let header = match BatchHeader::parse(&bytes) {
         Ok(header) if header.size() as u64 > left => {
             let reason = format!("a batch of {} bytes starts with only {left} bytes left", header.size());
-            return Ok(Err(BatchFault::Torn(reason)));
+            return Ok(Err(reason));
         }
         Ok(header) => header,
-        Err(error) => return Ok(Err(BatchFault::Torn(error.to_string()))),
+        Err(error) => return Ok(Err(error.to_string())),
     };
     bytes.resize(header.size(), 0);
     read(&mut bytes)?;
@@ -273,21 +260,10 @@ pub(in crate::log) fn read_batch(
     Ok(match BatchHeader::parse(&bytes) {
         Ok(again) if again.size() == bytes.len() => match verify_crc(&bytes, &again) {
             Ok(()) => Ok(again),
-            Err(error) => Err(BatchFault::Torn(error.to_string())),
+            Err(error) => Err(error.to_string()),
         },
-        _ => Err(BatchFault::Torn("its header changed between two reads".to_string())),
+        _ => Err("its header changed between two reads".to_string()),
     })
-}
-
-fn read_exact_uncached(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io::Result<()> {
-    let mut done = 0;
-    while done < buf.len() {
-        match file.read_uncached_at(&mut buf[done..], position + done as u64)? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            n => done += n,
-        }
-    }
-    Ok(())
 }
 
 /// Searches the cached file from `position` on for a valid batch with this base offset.
@@ -308,19 +284,17 @@ fn has_valid_batch_from(segment: &Segment, mut position: u64, base_offset: i64) 
 }
 
 /// Checks that an intact batch has the expected offset and the journal's term.
-fn check_offset_and_term(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, BatchFault> {
+fn check_offset_and_term(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, String> {
     if header.base_offset != offset {
         let reason = format!("found offset {}, expected {offset}", header.base_offset);
-        return Err(BatchFault::Misplaced(reason));
+        return Err(reason);
     }
     if i64::from(header.leader_epoch) != term as i64 {
         let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
-        return Err(BatchFault::Misplaced(reason));
+        return Err(reason);
     }
     if header.last_offset_delta < 0 {
-        return Err(BatchFault::Misplaced(
-            "its last offset is below its base offset".to_string(),
-        ));
+        return Err("its last offset is below its base offset".to_string());
     }
     Ok(header)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::super::error::LogError;
+use super::super::error::{LogError, io_error};
 use super::super::files::{LOG, LogFiles};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
@@ -22,7 +22,7 @@ pub(super) fn open_transactions(
     let mut open = BTreeMap::new();
     for &(base, size) in segments.iter().filter(|(base, _)| *base <= end.segment_base) {
         let path = files.path(base, LOG);
-        let io = |error| LogError::io("read", &path, error);
+        let io = io_error("read", &path);
         let until = if base == end.segment_base { end.position } else { size };
         let mut walk = HeaderWalk::full_scan(files.disk.open(&path).map_err(io)?, 0..until);
         while let Step::Batch { header, .. } = walk.step().map_err(io)? {

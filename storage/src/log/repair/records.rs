@@ -1,6 +1,6 @@
 //! The journal records for a repaired log.
 
-use super::super::error::LogError;
+use super::super::error::{LogError, io_error};
 use super::super::files::{LOG, LogFiles};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
@@ -116,7 +116,7 @@ pub(super) fn last_entry_before(
         .filter(|&&(base, _)| base >= from && base <= end.segment_base)
     {
         let path = files.path(base, LOG);
-        let io = |error| LogError::io("read", &path, error);
+        let io = io_error("read", &path);
         let until = if base == end.segment_base { end.position } else { size };
         let mut walk = HeaderWalk::new(files.disk.open(&path).map_err(io)?, 0, until);
         while let Step::Batch { header, .. } = walk.step().map_err(io)? {

@@ -1,10 +1,9 @@
 //! The first offset that was never assigned to a record, as far as the journal and the data after a corruption show it.
 
-use super::super::error::LogError;
+use super::super::error::{LogError, io_error};
 use super::super::files::{LOG, LogFiles, REPAIR_FILE};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
-use crate::disk::read_exact_at;
 use crate::journal::GroupState;
 use crate::record_batch::verify_crc;
 
@@ -44,57 +43,44 @@ pub(super) fn read(
     group: &GroupState,
     from: LogPosition,
 ) -> Result<UnusedOffset, LogError> {
-    let found = compute(files, segments, group, from)?;
-    // A lower saved offset is left over from an earlier, completed repair.
-    let saved = load_saved(files)?.filter(|saved| saved.next_offset >= found.next_offset);
-    Ok(saved.unwrap_or(found))
-}
-
-fn compute(
-    files: &LogFiles,
-    segments: &[(i64, u64)],
-    group: &GroupState,
-    from: LogPosition,
-) -> Result<UnusedOffset, LogError> {
     let entries = group.entries.last().map(|entry| entry.next_offset);
     let anchors = group.anchors.keys().next_back().copied();
     let marked = group.synced_mark.map(|mark| mark.next_offset);
     let known = [entries, anchors, marked].into_iter().flatten();
     let known = known.fold(from.offset, i64::max);
-    let Some(&(base, size)) = segments.last() else {
-        return Ok(UnusedOffset {
-            next_offset: known,
-            is_certain: false,
-        });
+    let mut found = UnusedOffset {
+        next_offset: known,
+        is_certain: false,
     };
-    let begin = match base == from.segment_base {
-        true => from,
-        false => LogPosition::segment_start(base),
-    };
-    let (next_offset, reached_end) = scan_offsets(files, begin, size)?;
-    Ok(UnusedOffset {
-        next_offset: next_offset.max(known),
-        is_certain: reached_end && group.synced_mark.is_none_or(|mark| mark.segment_base <= base),
-    })
+    if let Some(&(base, size)) = segments.last() {
+        let begin = match base == from.segment_base {
+            true => from,
+            false => LogPosition::segment_start(base),
+        };
+        let (next_offset, reached_end) = scan_offsets(files, begin, size)?;
+        found.next_offset = next_offset.max(known);
+        found.is_certain = reached_end && group.synced_mark.is_none_or(|mark| mark.segment_base <= base);
+    }
+    // A lower saved offset is left over from an earlier, completed repair.
+    let saved = load_saved(files)?.filter(|saved| saved.next_offset >= found.next_offset);
+    Ok(saved.unwrap_or(found))
 }
 
 /// Counts offsets from `begin` on, including those of corrupt batches. Returns the next offset and whether the scan
 /// reached the end of the file.
 fn scan_offsets(files: &LogFiles, begin: LogPosition, size: u64) -> Result<(i64, bool), LogError> {
     let path = files.path(begin.segment_base, LOG);
-    let io = |error| LogError::io("read", &path, error);
+    let io = io_error("read", &path);
     let file = files.disk.open(&path).map_err(io)?;
-    let mut walk = HeaderWalk::new(file.clone(), begin.position, size);
+    let mut walk = HeaderWalk::new(file, begin.position, size);
     let (mut next, mut is_known) = (begin.offset, true);
     let mut bytes = Vec::new();
     loop {
-        let (position, header) = match walk.step().map_err(io)? {
-            Step::Batch { position, header } => (position, header),
+        let header = match walk.step_and_read(&mut bytes).map_err(io)? {
+            Step::Batch { header, .. } => header,
             Step::End => return Ok((next, is_known)),
             Step::Bad { .. } => return Ok((next, false)),
         };
-        bytes.resize(header.size(), 0);
-        read_exact_at(&*file, &mut bytes, position).map_err(io)?;
         let is_valid = verify_crc(&bytes, &header).is_ok() && header.last_offset_delta >= 0;
         // The CRC does not cover the base offset, so use it only after a batch with an unknown offset count.
         let max = next.saturating_add(i64::from(i32::MAX));

@@ -65,13 +65,7 @@ impl IndexChecker {
         report: &mut Verified,
     ) {
         self.newest = self.newest.max(header.max_timestamp);
-        while let Some(entry) = self
-            .offsets
-            .last()
-            .copied()
-            .filter(|e| u64::from(e.position) <= position)
-        {
-            self.offsets.pop();
+        while let Some(entry) = self.offsets.pop_if(|e| u64::from(e.position) <= position) {
             if u64::from(entry.position) != position || entry.offset != header.last_offset() {
                 let reason = format!(
                     "it maps offset {} to the batch at byte {}, which does not match the segment",
@@ -80,8 +74,7 @@ impl IndexChecker {
                 report.add_finding(&files.path(base, INDEX), reason);
             }
         }
-        while let Some(entry) = self.times.last().copied().filter(|e| e.offset <= header.last_offset()) {
-            self.times.pop();
+        while let Some(entry) = self.times.pop_if(|e| e.offset <= header.last_offset()) {
             if entry.offset < header.base_offset || entry.timestamp != self.newest {
                 let TimeEntry { timestamp, offset } = entry;
                 let reason = format!(

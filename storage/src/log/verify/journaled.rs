@@ -53,14 +53,7 @@ impl JournaledState<'_> {
 
     /// Checks the batch at bytes `begin..end` of segment `base` against the journal's term and synced mark.
     pub(super) fn check_batch(&self, header: &BatchHeader, base: i64, begin: u64, end: u64) -> Result<(), String> {
-        if let Some(term) = term_at(self.group, header.base_offset)
-            && i64::from(header.leader_epoch) != term as i64
-        {
-            return Err(format!(
-                "found epoch {}, but the journal has {term}",
-                header.leader_epoch
-            ));
-        }
+        check_term(self.group, header)?;
         self.nonempty_synced_mark()
             .map_or(Ok(()), |mark| check_synced_mark(&mark, header, base, begin, end))
     }
@@ -90,6 +83,15 @@ impl JournaledState<'_> {
                 StopKind::Killed => ends_mid_batch,
                 StopKind::Rebooted => true,
             }
+    }
+}
+
+/// Checks a batch's epoch against its term in the journal, if the journal still has that term.
+pub(in crate::log) fn check_term(group: &GroupState, header: &BatchHeader) -> Result<(), String> {
+    let epoch = i64::from(header.leader_epoch);
+    match term_at(group, header.base_offset) {
+        Some(term) if term as i64 != epoch => Err(format!("found epoch {epoch}, but the journal has {term}")),
+        _ => Ok(()),
     }
 }
 
