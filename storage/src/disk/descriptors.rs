@@ -251,11 +251,7 @@ impl DescriptorCache {
         }
         let descriptor = Arc::new(descriptor);
         slot.recently_used.store(true, Ordering::Relaxed);
-        let closed = if ring.open.len() >= self.limit {
-            ring.evict_down_to(self.limit - 1)
-        } else {
-            Vec::new()
-        };
+        let closed = ring.evict_down_to(self.limit - 1);
         slot.descriptor.store(Some(descriptor.clone()));
         ring.open.insert(slot.id, slot.clone());
         drop(ring);
@@ -265,14 +261,7 @@ impl DescriptorCache {
 
     /// Evicts descriptors above the limit. Call after files have been synced.
     pub(super) fn evict_to_limit(&self) {
-        let closed = {
-            let mut ring = self.ring.lock();
-            if ring.open.len() > self.limit {
-                ring.evict_down_to(self.limit)
-            } else {
-                Vec::new()
-            }
-        };
+        let closed = self.ring.lock().evict_down_to(self.limit);
         drop(closed);
     }
 
@@ -304,21 +293,14 @@ impl EvictionClock {
                 break;
             }
             let after_hand = (Bound::Excluded(self.hand), Bound::Unbounded);
-            let Some(slot) = self
-                .open
-                .range(after_hand)
-                .chain(self.open.iter())
-                .next()
-                .map(|(_, slot)| slot.clone())
-            else {
-                break;
-            };
+            let next = self.open.range(after_hand).chain(&self.open).next();
+            let Some((_, slot)) = next else { break };
             self.hand = slot.id;
             if slot.recently_used.swap(false, Ordering::Relaxed) {
                 continue;
             }
             if let Some(descriptor) = slot.evict() {
-                self.open.remove(&slot.id);
+                self.open.remove(&self.hand);
                 closed.push(descriptor);
             }
         }
@@ -332,7 +314,5 @@ fn open_spare_descriptor() -> Option<OwnedFd> {
 
 /// Whether the error is `EMFILE` or `ENFILE`, in which case the file was neither opened nor modified.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
-    [Errno::MFILE, Errno::NFILE]
-        .iter()
-        .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }

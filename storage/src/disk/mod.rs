@@ -47,6 +47,8 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use rustix::io::Errno;
+
 pub use descriptors::is_out_of_descriptors;
 pub use lock::{DirLock, LOCK_FILE, LockError};
 pub use no_space::NoSpace;
@@ -167,9 +169,7 @@ pub fn is_full(error: &io::Error) -> bool {
 /// data loss.
 pub fn is_lost(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof
-        || system::DATA_LOSS_ERRNOS
-            .iter()
-            .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+        || Errno::from_io_error(error).is_some_and(|errno| system::DATA_LOSS_ERRNOS.contains(&errno))
 }
 
 /// Renames a directory. Falls back to moving files one by one, because overlayfs cannot rename a directory in a lower
@@ -193,27 +193,16 @@ pub fn move_dir(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
 /// Writes all of `parts` at `position`. An error may leave a partial write, unless it satisfies
 /// [`is_out_of_descriptors`].
 pub fn write_all_at(file: &dyn DiskFile, parts: &[&[u8]], mut position: u64) -> io::Result<()> {
-    let mut skip = 0;
-    let total: usize = parts.iter().map(|part| part.len()).sum();
-    while skip < total {
-        let mut left = skip;
-        let mut slices = Vec::with_capacity(parts.len());
-        for part in parts {
-            let cut = left.min(part.len());
-            left -= cut;
-            if cut < part.len() {
-                slices.push(IoSlice::new(&part[cut..]));
-            }
-        }
-        let n = file.write_at(&slices, position).map_err(|error| match skip {
-            0 => error,
-            _ if is_out_of_descriptors(&error) => io::Error::other(error),
-            _ => error,
-        })?;
-        if n == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        skip += n;
+    let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
+    slices.retain(|slice| !slice.is_empty());
+    let (mut left, start) = (&mut slices[..], position);
+    while !left.is_empty() {
+        let n = match file.write_at(left, position) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Err(error) if position > start && is_out_of_descriptors(&error) => return Err(io::Error::other(error)),
+            written => written?,
+        };
+        IoSlice::advance_slices(&mut left, n);
         position += n as u64;
     }
     Ok(())

@@ -194,11 +194,8 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
-        self.record_device(
-            fs::metadata(dir)
-                .map_err(|error| explain_dangling_link(dir, error))?
-                .dev(),
-        );
+        let metadata = fs::metadata(dir).map_err(|error| explain_dangling_link(dir, error))?;
+        self.record_device(metadata.dev());
         let mut entries = Vec::new();
         for entry in self.shared.descriptors.retry_after_evicting(|| fs::read_dir(dir))? {
             let entry = entry?;
@@ -292,21 +289,12 @@ impl Disk for RealDisk {
             true => Err(Errno::IO),
             false => filesystem.sync().and_then(|()| check_writable(filesystem.as_fd())),
         };
-        match synced {
-            Ok(()) => {
-                for (slot, covered) in dirty.iter().zip(covered) {
-                    slot.mark_synced_by_syncfs(covered);
-                }
-                self.shared.descriptors.evict_to_limit();
-                Ok(())
-            }
-            Err(errno) => {
-                for slot in &dirty {
-                    slot.mark_syncfs_failed();
-                }
-                Err(errno.into())
-            }
+        synced.inspect_err(|_| dirty.iter().for_each(|slot| slot.mark_syncfs_failed()))?;
+        for (slot, covered) in dirty.iter().zip(covered) {
+            slot.mark_synced_by_syncfs(covered);
         }
+        self.shared.descriptors.evict_to_limit();
+        Ok(())
     }
 
     fn boot_id(&self, dir: &Path) -> io::Result<String> {
@@ -506,18 +494,12 @@ impl DiskFile for RealFile {
             None => self.shared.descriptors.open_for_sync(|| self.reopen())?,
         };
         let descriptor = borrow_fd(&guard);
-        match system::sync_data(descriptor).and_then(|()| self.check_filesystem_writable(descriptor)) {
-            Ok(()) => {
-                self.slot.mark_synced(covered);
-                self.shared.descriptors.evict_to_limit();
-                self.shared.descriptors.restore_spare_descriptor();
-                Ok(())
-            }
-            Err(errno) => {
-                self.slot.mark_sync_failed();
-                Err(errno.into())
-            }
-        }
+        let synced = system::sync_data(descriptor).and_then(|()| self.check_filesystem_writable(descriptor));
+        synced.inspect_err(|_| self.slot.mark_sync_failed())?;
+        self.slot.mark_synced(covered);
+        self.shared.descriptors.evict_to_limit();
+        self.shared.descriptors.restore_spare_descriptor();
+        Ok(())
     }
 
     fn start_writeback(&self, end: u64) {
@@ -629,9 +611,7 @@ fn unsupported(reason: &str) -> io::Error {
 
 fn is_unsupported(error: &io::Error) -> bool {
     let errnos = [Errno::INVAL, Errno::OPNOTSUPP, Errno::NOSYS];
-    errnos
-        .iter()
-        .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+    Errno::from_io_error(error).is_some_and(|errno| errnos.contains(&errno))
 }
 
 fn removed_error() -> io::Error {

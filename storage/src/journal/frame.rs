@@ -1,5 +1,7 @@
 //! The header of a journal file and the frame around each write (layout: see the journal's module page).
 
+use bytes::Buf;
+
 pub(super) const FILE_HEADER_LEN: usize = 24;
 pub(super) const FRAME_HEADER_LEN: usize = 24;
 /// The length and CRC fields, which a frame's length excludes.
@@ -40,7 +42,7 @@ pub(super) fn read_header(file: &[u8], generation: u64) -> HeaderStatus {
     if header[..8] != *MAGIC || header[12..20] != generation.to_be_bytes() || header[20..] != crc.to_be_bytes() {
         return HeaderStatus::Invalid;
     }
-    match u32_at(header, 8) {
+    match (&header[8..]).get_u32() {
         VERSION => HeaderStatus::Valid,
         other => HeaderStatus::Version(other),
     }
@@ -77,17 +79,17 @@ pub(super) struct Frame<'a> {
 /// Returns the frame at byte `at`, if it is valid.
 pub(super) fn read(file: &[u8], at: usize, generation: u64) -> Option<Frame<'_>> {
     let bytes = file.get(at..)?;
-    let head = bytes.first_chunk::<FRAME_HEADER_LEN>()?;
-    let synced_end = u64_at(head, 16);
-    if u64_at(head, 8) != at as u64 || synced_end > at as u64 {
+    let mut head = bytes.get(..FRAME_HEADER_LEN)?;
+    let (length, stored_crc) = (head.get_u32() as usize, head.get_u32());
+    let (position, synced_end) = (head.get_u64(), head.get_u64());
+    if position != at as u64 || synced_end > position {
         return None;
     }
-    let length = u32_at(head, 0) as usize;
     if !(FRAME_HEADER_LEN - PREFIX_LEN..=FRAME_HEADER_LEN - PREFIX_LEN + MAX_BODY).contains(&length) {
         return None;
     }
     let counted = bytes.get(PREFIX_LEN..PREFIX_LEN + length)?;
-    if u32_at(head, 4) != crc(generation, &[counted]) {
+    if stored_crc != crc(generation, &[counted]) {
         return None;
     }
     Some(Frame {
@@ -100,12 +102,4 @@ pub(super) fn read(file: &[u8], at: usize, generation: u64) -> Option<Frame<'_>>
 fn crc(generation: u64, parts: &[&[u8]]) -> u32 {
     let start = crc32c::crc32c(&generation.to_be_bytes());
     parts.iter().fold(start, |crc, part| crc32c::crc32c_append(crc, part))
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_be_bytes(bytes[at..at + 4].try_into().expect("4 bytes"))
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_be_bytes(bytes[at..at + 8].try_into().expect("8 bytes"))
 }

@@ -118,14 +118,11 @@ impl Log {
                     }
                 }
                 NextBatch::End => break,
-                // An earlier batch has a wrong offset or epoch, and it may be any of them.
-                NextBatch::Corrupt(damage, at) if at.position >= segment.size() || at.offset >= end => {
-                    return Err(self.reader.report_corruption(segment, 0, base, damage.reason));
-                }
                 NextBatch::Corrupt(damage, at) => {
-                    return Err(self
-                        .reader
-                        .report_corruption(segment, at.position, at.offset, damage.reason));
+                    // At the end, an earlier batch has a wrong offset or epoch, and it may be any of them.
+                    let is_at_end = at.position >= segment.size() || at.offset >= end;
+                    let (position, offset) = if is_at_end { (0, base) } else { (at.position, at.offset) };
+                    return Err(self.reader.report_corruption(segment, position, offset, damage.reason));
                 }
             }
         }

@@ -277,14 +277,16 @@ impl ProducerStates {
             return Ok(SequenceCheck::New);
         }
         let producer_id = header.producer_id;
-        let Some(known) = self.producers.get(&producer_id) else {
-            if header.producer_epoch < NO_EPOCH {
-                return Err(SequenceError::InvalidProducerEpoch {
-                    producer_id,
-                    found: header.producer_epoch,
-                    last: NO_EPOCH,
-                });
-            }
+        let known = self.producers.get(&producer_id);
+        let last = known.map_or(NO_EPOCH, |known| known.epoch);
+        if header.producer_epoch < last {
+            return Err(SequenceError::InvalidProducerEpoch {
+                producer_id,
+                found: header.producer_epoch,
+                last,
+            });
+        }
+        let Some(known) = known else {
             if header.attributes.is_control() {
                 return Ok(SequenceCheck::New); // markers are accepted even at the limit
             }
@@ -302,13 +304,6 @@ impl ProducerStates {
             }
             return Ok(SequenceCheck::New);
         };
-        if header.producer_epoch < known.epoch {
-            return Err(SequenceError::InvalidProducerEpoch {
-                producer_id,
-                found: header.producer_epoch,
-                last: known.epoch,
-            });
-        }
         if header.attributes.is_control() || is_coordinator_batch(header) {
             return Ok(SequenceCheck::New); // these carry no sequence
         }

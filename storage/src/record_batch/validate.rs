@@ -142,22 +142,18 @@ pub fn validate_produced_within(
             max_record_bytes,
         )?,
     }
-    let RecordValidator {
-        max_timestamp,
-        sequential,
-        ..
-    } = scan.finish()?;
-    if !sequential && source != Codec::None {
+    let scan = scan.finish()?;
+    if !scan.sequential && source != Codec::None {
         return Err(BatchError::OffsetsInCompressed);
     }
 
     // A batch that claims `LogAppendTime` on a `CreateTime` topic was validated with that timestamp for all records, so
     // rewrite them with it.
-    let rewrite = !sequential || header.attributes.timestamp_type() == TimestampType::LogAppendTime;
+    let rewrite = !scan.sequential || header.attributes.timestamp_type() == TimestampType::LogAppendTime;
     let update = HeaderUpdate {
         attributes: header.attributes.with_timestamp_type(rules.timestamp_type),
         max_timestamp: match rules.timestamp_type {
-            TimestampType::CreateTime => max_timestamp,
+            TimestampType::CreateTime => scan.max_timestamp,
             TimestampType::LogAppendTime => now_ms,
         },
     };
@@ -175,7 +171,11 @@ pub fn validate_produced_within(
         };
         update.recompressed(header, &records, target, level)?
     };
-    check_size(produced.bytes.len(), rules)?;
+    let (size, limit) = (produced.bytes.len(), rules.segment_bytes);
+    check_message_size(size, rules)?;
+    if size > limit {
+        return Err(BatchError::LargerThanSegment { size, limit });
+    }
     Ok(produced)
 }
 
@@ -228,12 +228,7 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Batch
     if base_offset != 0 {
         return Err(BatchError::BaseOffset { found: base_offset });
     }
-    if batch.len() > rules.max_message_bytes {
-        return Err(BatchError::TooLarge {
-            size: batch.len(),
-            limit: rules.max_message_bytes,
-        });
-    }
+    check_message_size(batch.len(), rules)?;
     let header = header.map_err(|error| match error {
         BatchError::Truncated { .. } => BatchError::InvalidLength {
             found: (batch.len() - LOG_OVERHEAD) as i32,
@@ -243,13 +238,7 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Batch
     })?;
     verify_crc(batch, &header)?;
     header.attributes.codec()?;
-    let BatchHeader {
-        record_count,
-        last_offset_delta,
-        producer_id,
-        base_sequence,
-        ..
-    } = header;
+    let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
     if record_count <= 0 || last_offset_delta != record_count - 1 {
         return Err(BatchError::InvalidCount {
             record_count,
@@ -259,29 +248,21 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Batch
     if header.attributes.is_control() {
         return Err(BatchError::Control);
     }
-    if header.has_producer() && base_sequence < 0 {
+    if header.has_producer() && header.base_sequence < 0 {
         return Err(BatchError::InvalidSequence {
-            producer_id,
-            base_sequence,
+            producer_id: header.producer_id,
+            base_sequence: header.base_sequence,
         });
     }
     Ok(header)
 }
 
-fn check_size(size: usize, rules: &ProduceRules) -> Result<(), BatchError> {
-    if size > rules.max_message_bytes {
-        return Err(BatchError::TooLarge {
-            size,
-            limit: rules.max_message_bytes,
-        });
+fn check_message_size(size: usize, rules: &ProduceRules) -> Result<(), BatchError> {
+    let limit = rules.max_message_bytes;
+    match size > limit {
+        true => Err(BatchError::TooLarge { size, limit }),
+        false => Ok(()),
     }
-    if size > rules.segment_bytes {
-        return Err(BatchError::LargerThanSegment {
-            size,
-            limit: rules.segment_bytes,
-        });
-    }
-    Ok(())
 }
 
 /// The header fields that the broker sets.

@@ -32,6 +32,7 @@ pub const KEY_LEN: usize = 32;
 
 const MAGIC: &[u8; 8] = b"WEIRKEYS";
 const VERSION: u8 = 1;
+const KEYRING_LABEL: &[u8] = b"weir keyring";
 const HEAD_LEN: usize = MAGIC.len() + 2 + 8;
 const ENTRY_LEN: usize = size_of::<KeyId>() + KEY_LEN;
 const TAG_LEN: usize = 16;
@@ -62,14 +63,19 @@ impl MasterKey {
     /// Encrypts and authenticates a secret with AES-256-GCM-SIV, under a key that is derived for `purpose`. The result is this key's
     /// fingerprint, a random nonce, and the ciphertext with its tag.
     pub fn seal(&self, purpose: &str, secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
-        let (id, mut nonce) = (self.id(), [0; NONCE_LEN]);
+        self.seal_after(&self.id(), purpose.as_bytes(), secret, entropy)
+    }
+
+    /// Returns `head`, a random nonce, and the sealed secret. The tag also authenticates `head`.
+    fn seal_after(&self, head: &[u8], label: &[u8], secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
+        let mut nonce = [0; NONCE_LEN];
         entropy.fill(&mut nonce)?;
         let mut sealed = Zeroizing::new(Vec::with_capacity(secret.len() + TAG_LEN));
         sealed.extend_from_slice(secret);
-        self.key_for(purpose.as_bytes())?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(id), &mut *sealed)
+        self.key_for(label)?
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(head), &mut *sealed)
             .map_err(cipher_error)?;
-        Ok([&id[..], &nonce[..], &sealed[..]].concat())
+        Ok([head, &nonce, &sealed].concat())
     }
 
     /// Decrypts what [`Self::seal`] returned. `None` if it has another key or purpose, or was changed.
@@ -89,10 +95,6 @@ impl MasterKey {
     fn id(&self) -> [u8; 8] {
         let derived = self.derive(b"weir key fingerprint");
         *derived.as_ref().first_chunk().expect("SHA-256 gives 32 bytes")
-    }
-
-    fn keyring_key(&self) -> io::Result<LessSafeKey> {
-        self.key_for(b"weir keyring")
     }
 
     fn key_for(&self, label: &[u8]) -> io::Result<LessSafeKey> {
@@ -216,7 +218,7 @@ impl Keyring {
         };
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>().ok_or_else(corrupt)?;
         let mut entries = Zeroizing::new(sealed.to_vec());
-        let key = key.keyring_key().map_err(EncryptionError::io("open", &path))?;
+        let key = key.key_for(KEYRING_LABEL).map_err(EncryptionError::io("open", &path))?;
         let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(head), &mut entries);
         let len = opened.map_err(|_| corrupt())?.len();
         if len == 0 || !len.is_multiple_of(ENTRY_LEN) {
@@ -233,15 +235,7 @@ impl Keyring {
 
     fn encode(&self, master: &MasterKey, entropy: &Entropy) -> io::Result<Vec<u8>> {
         let head = [&MAGIC[..], &[VERSION, u8::from(self.is_converting)], &master.id()].concat();
-        let mut nonce = [0; NONCE_LEN];
-        entropy.fill(&mut nonce)?;
-        let mut sealed = Zeroizing::new(Vec::with_capacity(self.entries.len() + TAG_LEN));
-        sealed.extend_from_slice(&self.entries);
-        master
-            .keyring_key()?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(&head), &mut *sealed)
-            .map_err(cipher_error)?;
-        let mut bytes = [&head[..], &nonce, &sealed].concat();
+        let mut bytes = master.seal_after(&head, KEYRING_LABEL, &self.entries, entropy)?;
         bytes.extend(crc32c(&bytes).to_be_bytes());
         Ok([&bytes[..], &[0; PADDING_BETWEEN_COPIES], &bytes].concat())
     }

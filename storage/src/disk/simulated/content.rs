@@ -166,24 +166,15 @@ impl Content {
 
     /// Flips one bit on the device. Returns `false` if `position` is beyond the durable length.
     pub(super) fn flip_bit(&mut self, position: u64, bit: u8) -> bool {
-        match usize::try_from(position)
-            .ok()
-            .and_then(|position| self.durable.get_mut(position))
-        {
-            Some(byte) => {
-                *byte ^= 1 << (bit % 8);
-                true
-            }
-            None => false,
-        }
+        let Some(byte) = self.durable.get_mut(position as usize) else {
+            return false;
+        };
+        *byte ^= 1 << (bit % 8);
+        true
     }
 
     pub(super) fn durable(&self) -> &[u8] {
         &self.durable
-    }
-
-    pub(super) fn durable_len(&self) -> u64 {
-        self.durable.len() as u64
     }
 
     /// Applies the pending changes that survive a failure to the device, and drops the rest.

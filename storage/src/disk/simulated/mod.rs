@@ -23,6 +23,7 @@ mod tests;
 mod trace;
 
 use std::collections::BTreeMap;
+use std::hash::Hasher;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -82,7 +83,7 @@ impl SimulatedDisk {
 
     /// The hash of all operations since [`SimulatedDisk::record_trace`], equal for two runs of one seed.
     pub fn trace_hash(&self) -> Option<u64> {
-        self.state.lock().trace.as_ref().map(Trace::hash)
+        self.state.lock().trace.as_ref().map(Trace::finish)
     }
 
     /// Operations so far, failed ones included.
@@ -202,7 +203,7 @@ impl SimulatedDisk {
     pub fn flip_any_bit(&self, path: &Path) -> io::Result<Option<u64>> {
         let mut state = self.state.lock();
         let node = state.names.find_file(path)?;
-        let len = state.names.content(node)?.durable_len();
+        let len = state.names.content(node)?.durable().len() as u64;
         let (position, bit) = (state.random.below(len), state.random.below(8) as u8);
         drop(state);
         if len == 0 {

@@ -26,11 +26,14 @@ const GC_AFTER_UNLINKS: usize = 256;
 #[derive(Debug)]
 enum Node {
     Dir(Dir),
-    File {
-        content: Content,
-        handles: u32,
-        is_linked: bool,
-    },
+    File(File),
+}
+
+#[derive(Debug, Default)]
+struct File {
+    content: Content,
+    handles: u32,
+    is_unlinked: bool,
 }
 
 #[derive(Debug, Default)]
@@ -42,17 +45,12 @@ struct Dir {
 /// A directory entry: the parent's inode and the name.
 type EntryKey = (NodeId, String);
 
-/// An unsynced directory change.
+/// An unsynced directory change. A rename both unlinks and links an entry.
 #[derive(Debug)]
-enum Change {
-    Link { key: EntryKey, node: NodeId },
-    Unlink { key: EntryKey },
-    Move { from: EntryKey, to: EntryKey, node: NodeId },
-}
+struct Change {
+    unlink: Option<EntryKey>,
+    link: Option<(EntryKey, NodeId)>,
 
-#[derive(Debug)]
-struct PendingChange {
-    change: Change,
     /// Later syncs skip this change, unless they persist a later change to the same name.
     sync_failed: bool,
 }
@@ -61,7 +59,7 @@ struct PendingChange {
 #[derive(Debug)]
 pub(super) struct Namespace {
     nodes: BTreeMap<NodeId, Node>,
-    pending: Vec<PendingChange>,
+    pending: Vec<Change>,
     next: NodeId,
     removed: usize,
 }
@@ -82,12 +80,7 @@ impl Namespace {
         if self.dir(key.0)?.live.contains_key(&key.1) {
             return Err(Errno::EXIST.into());
         }
-        let node = Node::File {
-            content: Content::default(),
-            handles: 0,
-            is_linked: true,
-        };
-        self.link(key, node)
+        self.link(key, Node::File(File::default()))
     }
 
     pub(super) fn create_dir_all(&mut self, path: &Path) -> io::Result<()> {
@@ -105,26 +98,26 @@ impl Namespace {
     pub(super) fn find_file(&self, path: &Path) -> io::Result<NodeId> {
         let id = self.find(path)?;
         match self.nodes.get(&id) {
-            Some(Node::File { .. }) => Ok(id),
+            Some(Node::File(_)) => Ok(id),
             _ => Err(Errno::ISDIR.into()),
         }
     }
 
     pub(super) fn content(&mut self, id: NodeId) -> io::Result<&mut Content> {
         match self.nodes.get_mut(&id) {
-            Some(Node::File { content, .. }) => Ok(content),
+            Some(Node::File(file)) => Ok(&mut file.content),
             _ => Err(Errno::BADF.into()),
         }
     }
 
     /// Whether the file is still linked in the in-memory tree.
     pub(super) fn is_linked(&self, id: NodeId) -> bool {
-        matches!(self.nodes.get(&id), Some(Node::File { is_linked: true, .. }))
+        matches!(self.nodes.get(&id), Some(Node::File(file)) if !file.is_unlinked)
     }
 
     pub(super) fn contents(&mut self) -> impl Iterator<Item = &mut Content> {
         self.nodes.values_mut().filter_map(|node| match node {
-            Node::File { content, .. } => Some(content),
+            Node::File(file) => Some(&mut file.content),
             Node::Dir(_) => None,
         })
     }
@@ -132,25 +125,21 @@ impl Namespace {
     /// Total size of all linked files.
     pub(super) fn used_bytes(&self) -> u64 {
         let len = |node: &Node| match node {
-            Node::File {
-                content,
-                is_linked: true,
-                ..
-            } => content.len(),
+            Node::File(file) if !file.is_unlinked => file.content.len(),
             _ => 0,
         };
         self.nodes.values().map(len).sum()
     }
 
     pub(super) fn add_handle(&mut self, id: NodeId) {
-        if let Some(Node::File { handles, .. }) = self.nodes.get_mut(&id) {
-            *handles += 1;
+        if let Some(Node::File(file)) = self.nodes.get_mut(&id) {
+            file.handles += 1;
         }
     }
 
     pub(super) fn release_handle(&mut self, id: NodeId) {
-        if let Some(Node::File { handles, .. }) = self.nodes.get_mut(&id) {
-            *handles = handles.saturating_sub(1);
+        if let Some(Node::File(file)) = self.nodes.get_mut(&id) {
+            file.handles = file.handles.saturating_sub(1);
         }
     }
 
@@ -182,7 +171,7 @@ impl Namespace {
         }
         self.dir_mut(from.0)?.live.remove(&from.1);
         self.dir_mut(to.0)?.live.insert(to.1.clone(), node);
-        self.push_pending(Change::Move { from, to, node });
+        self.push_pending(Some(from), Some((to, node)));
         Ok(())
     }
 
@@ -206,7 +195,7 @@ impl Namespace {
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
-        self.persist_changes(|pending| !pending.sync_failed && pending.change.touches_dir(id))?;
+        self.persist_changes(|pending| !pending.sync_failed && pending.touches_dir(id))?;
         Ok(())
     }
 
@@ -214,7 +203,7 @@ impl Namespace {
     pub(super) fn fail_sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
-        for pending in self.pending.iter_mut().filter(|pending| pending.change.touches_dir(id)) {
+        for pending in self.pending.iter_mut().filter(|pending| pending.touches_dir(id)) {
             pending.sync_failed = true;
         }
         Ok(())
@@ -260,14 +249,10 @@ impl Namespace {
         for node in self.nodes.values_mut() {
             match node {
                 Node::Dir(dir) => dir.live.clone_from(&dir.durable),
-                Node::File {
-                    content,
-                    handles,
-                    is_linked,
-                } => {
-                    *handles = 0;
-                    *is_linked = true; // unlinked files are garbage-collected below
-                    content.crash(data, random, faults);
+                Node::File(file) => {
+                    file.handles = 0;
+                    file.is_unlinked = false; // unlinked files are garbage-collected below
+                    file.content.crash(data, random, faults);
                 }
             }
         }
@@ -278,27 +263,26 @@ impl Namespace {
     /// Closes all handles after a simulated process kill.
     pub(super) fn close_all(&mut self) {
         for node in self.nodes.values_mut() {
-            if let Node::File { handles, .. } = node {
-                *handles = 0;
+            if let Node::File(file) = node {
+                file.handles = 0;
             }
         }
     }
 
     /// Makes the chosen changes, and earlier changes to the same names, durable. Returns how many remain pending.
-    fn persist_changes(&mut self, mut chosen: impl FnMut(&PendingChange) -> bool) -> io::Result<usize> {
+    fn persist_changes(&mut self, mut chosen: impl FnMut(&Change) -> bool) -> io::Result<usize> {
         let mut commits: Vec<bool> = self.pending.iter().map(&mut chosen).collect();
         let mut needed: BTreeSet<&EntryKey> = BTreeSet::new();
         for (commit, pending) in commits.iter_mut().zip(&self.pending).rev() {
-            let keys = pending.change.keys();
-            *commit = *commit || keys.iter().flatten().any(|key| needed.contains(key));
+            *commit = *commit || pending.keys().any(|key| needed.contains(key));
             if *commit {
-                needed.extend(keys.into_iter().flatten());
+                needed.extend(pending.keys());
             }
         }
         let pending = std::mem::take(&mut self.pending);
         for (commit, pending) in commits.into_iter().zip(pending) {
             if commit {
-                self.make_durable(pending.change)?;
+                self.make_durable(pending)?;
             } else {
                 self.pending.push(pending);
             }
@@ -310,17 +294,11 @@ impl Namespace {
     }
 
     fn make_durable(&mut self, change: Change) -> io::Result<()> {
-        match change {
-            Change::Link { key, node } => {
-                self.dir_mut(key.0)?.durable.insert(key.1, node);
-            }
-            Change::Unlink { key } => {
-                self.dir_mut(key.0)?.durable.remove(&key.1);
-            }
-            Change::Move { from, to, node } => {
-                self.dir_mut(from.0)?.durable.remove(&from.1);
-                self.dir_mut(to.0)?.durable.insert(to.1, node);
-            }
+        if let Some((dir, name)) = change.unlink {
+            self.dir_mut(dir)?.durable.remove(&name);
+        }
+        if let Some(((dir, name), node)) = change.link {
+            self.dir_mut(dir)?.durable.insert(name, node);
         }
         Ok(())
     }
@@ -338,7 +316,7 @@ impl Namespace {
             }
         }
         self.nodes.retain(|id, node| match node {
-            Node::File { handles, .. } => *handles > 0 || reached.contains(id),
+            Node::File(file) => file.handles > 0 || reached.contains(id),
             Node::Dir(_) => reached.contains(id),
         });
         self.removed = 0;
@@ -358,27 +336,28 @@ impl Namespace {
         self.dir_mut(key.0)?.live.insert(key.1.clone(), id);
         self.next += 1;
         self.nodes.insert(id, node);
-        self.push_pending(Change::Link { key, node: id });
+        self.push_pending(None, Some((key, id)));
         Ok(id)
     }
 
     fn unlink(&mut self, key: EntryKey, node: NodeId) -> io::Result<()> {
         self.dir_mut(key.0)?.live.remove(&key.1);
         self.mark_unlinked(node);
-        self.push_pending(Change::Unlink { key });
+        self.push_pending(Some(key), None);
         Ok(())
     }
 
     fn mark_unlinked(&mut self, id: NodeId) {
         self.removed += 1;
-        if let Some(Node::File { is_linked, .. }) = self.nodes.get_mut(&id) {
-            *is_linked = false;
+        if let Some(Node::File(file)) = self.nodes.get_mut(&id) {
+            file.is_unlinked = true;
         }
     }
 
-    fn push_pending(&mut self, change: Change) {
-        self.pending.push(PendingChange {
-            change,
+    fn push_pending(&mut self, unlink: Option<EntryKey>, link: Option<(EntryKey, NodeId)>) {
+        self.pending.push(Change {
+            unlink,
+            link,
             sync_failed: false,
         });
     }
@@ -402,7 +381,7 @@ impl Namespace {
     fn dir(&self, id: NodeId) -> io::Result<&Dir> {
         match self.nodes.get(&id) {
             Some(Node::Dir(dir)) => Ok(dir),
-            Some(Node::File { .. }) => Err(Errno::NOTDIR.into()),
+            Some(Node::File(_)) => Err(Errno::NOTDIR.into()),
             None => Err(Errno::NOENT.into()),
         }
     }
@@ -410,22 +389,19 @@ impl Namespace {
     fn dir_mut(&mut self, id: NodeId) -> io::Result<&mut Dir> {
         match self.nodes.get_mut(&id) {
             Some(Node::Dir(dir)) => Ok(dir),
-            Some(Node::File { .. }) => Err(Errno::NOTDIR.into()),
+            Some(Node::File(_)) => Err(Errno::NOTDIR.into()),
             None => Err(Errno::NOENT.into()),
         }
     }
 }
 
 impl Change {
-    fn keys(&self) -> [Option<&EntryKey>; 2] {
-        match self {
-            Change::Link { key, .. } | Change::Unlink { key } => [Some(key), None],
-            Change::Move { from, to, .. } => [Some(from), Some(to)],
-        }
+    fn keys(&self) -> impl Iterator<Item = &EntryKey> {
+        self.unlink.iter().chain(self.link.iter().map(|(key, _)| key))
     }
 
     fn touches_dir(&self, dir: NodeId) -> bool {
-        self.keys().iter().flatten().any(|key| key.0 == dir)
+        self.keys().any(|key| key.0 == dir)
     }
 }
 

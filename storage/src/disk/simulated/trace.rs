@@ -1,5 +1,6 @@
 //! A running hash of the simulated disk's operations and results, to check that a seed replays identically.
 
+use std::hash::{Hash, Hasher};
 use std::io;
 use std::path::Path;
 
@@ -24,50 +25,41 @@ pub(super) enum Operation {
     IsResident { position: u64, len: usize },
 }
 
-/// The hash so far.
+/// FNV-1a over eight bytes at a time: fast, and the same everywhere.
 #[derive(Debug)]
-pub(super) struct Trace(Fnv);
+pub(super) struct Trace(u64);
 
 impl Default for Trace {
     fn default() -> Self {
-        Trace(Fnv::new())
+        Trace(0xcbf2_9ce4_8422_2325)
     }
 }
 
 impl Trace {
-    pub(super) fn hash(&self) -> u64 {
-        self.0.0
-    }
-
     pub(super) fn record_operation(&mut self, operation: Operation, path: &Path, error: Option<&io::Error>) {
-        use std::hash::Hash;
-        operation.hash(&mut self.0);
+        operation.hash(self);
         self.record_path(path);
         let outcome = error.map_or(0, |error| error.raw_os_error().unwrap_or(-1));
-        self.0.add(&outcome.to_le_bytes());
+        self.write(&outcome.to_le_bytes());
     }
 
     pub(super) fn record_path(&mut self, path: &Path) {
-        self.0.add(path.as_os_str().as_encoded_bytes());
+        self.write(path.as_os_str().as_encoded_bytes());
     }
 }
 
 pub(super) fn hash_of(bytes: &[u8]) -> u64 {
-    let mut hash = Fnv::new();
-    hash.add(bytes);
+    let mut hash = Trace::default();
+    hash.write(bytes);
     hash.0
 }
 
-/// FNV-1a over eight bytes at a time: fast, and the same everywhere.
-#[derive(Debug)]
-struct Fnv(u64);
-
-impl Fnv {
-    fn new() -> Self {
-        Fnv(0xcbf2_9ce4_8422_2325)
+impl Hasher for Trace {
+    fn finish(&self) -> u64 {
+        self.0
     }
 
-    fn add(&mut self, bytes: &[u8]) {
+    fn write(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
             word[..chunk.len()].copy_from_slice(chunk);
@@ -75,15 +67,5 @@ impl Fnv {
             self.0 ^= self.0 >> 32;
         }
         self.0 = (self.0 ^ bytes.len() as u64).wrapping_mul(0x0000_0100_0000_01b3);
-    }
-}
-
-impl std::hash::Hasher for Fnv {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        self.add(bytes);
     }
 }
