@@ -125,7 +125,7 @@ fn offset_map_keeps_latest_offset_and_reports_full() {
     assert!((map.utilization() - 1.0).abs() < 1e-9);
     assert!(
         map.insert(map.hash(&7i64.to_be_bytes()), 500),
-        "a key that is there takes no room"
+        "an existing key needs no new slot"
     );
     assert_eq!(map.get(map.hash(&7i64.to_be_bytes())), Some(500));
     assert_eq!(map.get(map.hash(&8i64.to_be_bytes())), Some(8));

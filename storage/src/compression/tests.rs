@@ -128,7 +128,7 @@ fn rejects_lz4_frames_that_java_rejects() {
     };
     assert!(header(0x60, 0x40).is_ok());
     assert!(header(0x60, 0x70).is_ok());
-    assert!(header(0x64, 0x40).is_ok(), "a content checksum is not looked at");
+    assert!(header(0x64, 0x40).is_ok(), "the content checksum is ignored");
     for (flg, bd) in [
         (0x40, 0x40),
         (0xa0, 0x40),

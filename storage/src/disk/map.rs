@@ -243,7 +243,7 @@ mod tests {
         // Truncate a page that the map still assumes to be resident.
         file.set_len(100_000).unwrap();
         assert!(!map.copy(&mut buf, 200_000));
-        assert!(!map.copy(&mut buf, 0), "a map that has lost a page is used again");
+        assert!(!map.copy(&mut buf, 0), "a poisoned map was used again");
         assert!(other.copy(&mut buf, 0) && buf == content[..100]);
         assert!(!other.copy(&mut buf, 200_000));
     }

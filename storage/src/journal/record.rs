@@ -518,7 +518,7 @@ impl<'a> FieldReader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
-        Ok(self.bytes(N)?.try_into().expect("as long as asked"))
+        Ok(self.bytes(N)?.try_into().expect("the slice has N bytes"))
     }
 
     fn u8(&mut self) -> Result<u8, &'static str> {

@@ -50,7 +50,7 @@ fn rejects_malformed_checkpoints() {
 #[test]
 fn assign_drops_conflicting_epochs() {
     let mut list = epochs(&[(1, 0), (2, 10), (4, 20)]);
-    assert!(!list.assign(4, 25), "the epoch goes on");
+    assert!(!list.assign(4, 25), "the epoch continues");
     assert!(list.assign(5, 20), "epoch 4 wrote nothing");
     assert_eq!(pairs(&list), [(1, 0), (2, 10), (5, 20)]);
     assert!(list.assign(6, 5));

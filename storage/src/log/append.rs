@@ -73,7 +73,7 @@ impl Log {
         };
         assert!(
             header.next_offset() > start.offset,
-            "a batch at offset {} that ends at {}: the next one would get its offsets",
+            "the batch at offset {} ends at {}, so offsets would be assigned twice",
             start.offset,
             header.next_offset()
         );

@@ -103,10 +103,7 @@ impl Log {
         mut visit: impl FnMut(&BatchHeader, Option<Marker>),
     ) -> Result<(), LogError> {
         let base = segment.base_offset();
-        let end = segment
-            .cleaned()
-            .expect("it precedes the first uncleaned segment")
-            .end_offset;
+        let end = segment.cleaned().expect("the segment is compacted").end_offset;
         let mut batches = BatchReader::from_start(segment.clone(), end, SCAN_CHUNK_BYTES);
         let mut next = base;
         while end <= until || next < until {

@@ -4,6 +4,7 @@
 //! corruption.
 
 mod by_time;
+mod position;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,6 +13,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::{Mutex, RwLock};
 
 pub use by_time::TimestampedOffset;
+pub use position::{LogPosition, Watermarks};
 
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
@@ -22,64 +24,13 @@ use super::read_checks::VerifyLevel;
 use super::read_committed::segment_index;
 use super::segment::Segment;
 use crate::disk::{DiskFile, read_exact_at};
-use crate::journal::{EpochStart, SyncedMark};
+use crate::journal::EpochStart;
 use crate::leader_epochs::LeaderEpochs;
 use crate::record_batch::{BatchHeader, HEADER_LEN};
 use crate::txn_index::Aborted;
 
-/// A batch boundary, as both an offset and a file position.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LogPosition {
-    /// The offset of the batch that begins here.
-    pub offset: i64,
-    /// Base offset of the segment.
-    pub segment_base: i64,
-    /// Byte position in the segment.
-    pub position: u64,
-}
-
-impl From<SyncedMark> for LogPosition {
-    fn from(mark: SyncedMark) -> Self {
-        LogPosition {
-            offset: mark.next_offset,
-            segment_base: mark.segment_base,
-            position: mark.position,
-        }
-    }
-}
-
-impl LogPosition {
-    /// The journal's mark for a log that is synced up to here, with `last_index` as its last Raft index.
-    pub fn synced_mark(self, last_index: u64) -> SyncedMark {
-        SyncedMark {
-            segment_base: self.segment_base,
-            position: self.position,
-            next_offset: self.offset,
-            last_index,
-        }
-    }
-
-    /// The start of the segment with this base offset.
-    pub const fn segment_start(base: i64) -> Self {
-        LogPosition {
-            offset: base,
-            segment_base: base,
-            position: 0,
-        }
-    }
-}
-
 /// Byte position of a [`LogPosition`] of which only the offset is known. Readers resolve it on demand.
 const UNKNOWN_POSITION: u64 = u64::MAX;
-
-/// A consistent snapshot of the high watermark and the last stable offset.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Watermarks {
-    /// The high watermark.
-    pub committed: LogPosition,
-    /// The last stable offset. Use it only as a read limit: its byte position may be unresolved.
-    pub stable: LogPosition,
-}
 
 /// A file range of whole batches, which can be sent unmodified.
 #[derive(Debug, Clone)]
@@ -346,7 +297,7 @@ impl LogReader {
     pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<i64, LogError> {
         let Slice { file, position, len } = slice;
         let index = segments.iter().rposition(|s| Arc::ptr_eq(s.file(), file));
-        let index = index.expect("it was found in one of them");
+        let index = index.expect("the slice comes from these segments");
         let end_offset = segments.get(index + 1).map_or(i64::MAX, |next| next.base_offset());
         let (segment, chunk) = (&segments[index], VERIFY_CHUNK_BYTES.min(*len) as usize);
         let mut batches = BatchReader::from_position(segment.clone(), *position, end_offset, chunk);
@@ -436,7 +387,7 @@ impl LogReader {
             } else {
                 (first_end, Some(header.next_offset()))
             };
-            debug_assert!(to <= end, "a reader that may see up to byte {end} would see up to {to}");
+            debug_assert!(to <= end, "a fetch ends at byte {to}, past its limit {end}");
             if checks != VerifyLevel::Nothing {
                 self.verify_gap(segment, position, from..header.base_offset)?;
                 self.verify_stamps(segment, position..to)?;

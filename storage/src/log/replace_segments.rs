@@ -261,7 +261,7 @@ impl Log {
         let mark = self.reader.high_watermark().offset;
         assert!(
             end_offset <= mark,
-            "what was cleaned ends at offset {end_offset}, above the high watermark {mark}"
+            "a compacted segment ends at offset {end_offset}, above the high watermark {mark}"
         );
         let mut to_delete = Vec::new();
         for old in &replacement.old {

@@ -195,7 +195,7 @@ impl Log {
             .partition(|segment| segment.base_offset() < base);
         assert!(
             kept.first().is_some_and(|first| first.base_offset() == base),
-            "{base} is no segment's base"
+            "no segment has the base offset {base}"
         );
         self.store_start_offset(base.max(self.reader.start_offset()));
         if kept.len() == 1 {

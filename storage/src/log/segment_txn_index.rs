@@ -140,7 +140,7 @@ impl Aborts {
     /// Writer only.
     pub(super) fn truncate_to(&self, end: i64) {
         let state = &mut *self.state.lock();
-        let mut entries = state.entries.take().expect("the writer has brought them into memory");
+        let mut entries = state.entries.take().expect("the writer has loaded the entries");
         entries.retain(|entry| entry.last_offset < end);
         if state.has_file || state.stale_from.is_some() {
             state.stale_from = Some(entries.len().min(state.stale_from.unwrap_or(usize::MAX)));
@@ -152,10 +152,7 @@ impl Aborts {
     /// Appends an entry. Writer only.
     pub(super) fn push(&self, entry: Aborted) {
         let state = &mut *self.state.lock();
-        let entries = state
-            .entries
-            .as_mut()
-            .expect("those of the active segment are in memory");
+        let entries = state.entries.as_mut().expect("the active index is in memory");
         state.stale_from.get_or_insert(entries.len());
         entries.push(entry);
         state.tally = state.tally.map(|tally| tally.and(&entry));

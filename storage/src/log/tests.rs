@@ -1,8 +1,7 @@
 //! Tests of the log on the simulated disk. `model` compares it with an in-memory reference.
 
 mod compaction;
-mod damage;
-mod incoming;
+mod corruption;
 mod io_failures;
 mod lookup;
 mod model;
@@ -11,6 +10,7 @@ mod reader;
 mod recovery;
 mod retention;
 mod scenario;
+mod snapshot_install;
 mod transactions;
 mod truncate;
 mod write;

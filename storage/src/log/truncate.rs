@@ -25,7 +25,7 @@ impl Log {
         self.check_poison()?;
         assert!(
             to.offset >= self.reader.high_watermark().offset,
-            "a cut below the high watermark"
+            "truncation below the high watermark"
         );
         self.truncate_suffix(to)
             .inspect_err(|error| self.poison(error.to_string()))

@@ -74,7 +74,7 @@ fn sanity_check_detects_corruption() {
     assert!(OffsetIndexView::new(1000, &good[..9]).is_err());
     let check = |bytes: &[u8], size| OffsetIndexView::new(1000, bytes).unwrap().sanity_check(size);
     assert_eq!(check(&good, 9001), Ok(()));
-    assert!(check(&good, 9000).is_err(), "a position behind the segment's end");
+    assert!(check(&good, 9000).is_err(), "a position past the segment's end");
     let mut zeroed = good.clone();
     zeroed.extend_from_slice(&[0; 8]);
     assert!(check(&zeroed, 9001).is_err(), "a tail of zeroes");

@@ -397,7 +397,7 @@ impl ProducerStates {
         let last = entry.cached.checked_sub(1).map(|last| entry.batches[last].last_offset);
         debug_assert!(
             last.is_none_or(|last| last < header.last_offset()),
-            "a producer's batch at offset {} is remembered after the one at {last:?}",
+            "a producer's batch at offset {} is recorded after its batch at {last:?}",
             header.last_offset()
         );
         entry.push(BatchMetadata {

@@ -96,7 +96,7 @@ fn duplicate_returns_original_offsets() {
     );
     assert!(
         states.check(&header(7, 0, 0, 9, 0)).is_err(),
-        "another range is no repeat"
+        "another sequence range is not a duplicate"
     );
     assert!(states.check(&header(7, 0, 0, 15, 0)).is_err());
     for n in 0..4 {
@@ -133,7 +133,7 @@ fn new_epoch_starts_at_sequence_zero_and_fences_old_epoch() {
     assert_eq!(
         states.check(&header(8, 3, 77, 1, 0)),
         Ok(SequenceCheck::New),
-        "an unknown producer begins anywhere"
+        "an unknown producer may start at any sequence"
     );
     assert_eq!(states.check(&header(7, 4, 0, 1, 0)), Ok(SequenceCheck::New));
     assert!(matches!(

@@ -149,8 +149,7 @@ impl BatchBuilder {
 
     /// Builds the batch. Panics if it is empty or reaches 2 GiB; see [`BatchBuilder::try_build`].
     pub fn build(&self) -> Bytes {
-        self.try_build()
-            .expect("there are records, and less than 2 GiB of them")
+        self.try_build().expect("the batch has records and is below 2 GiB")
     }
 
     /// Builds the batch, or fails with [`BatchError::NotABatch`] if it is empty or reaches 2 GiB.
@@ -179,16 +178,15 @@ impl BatchBuilder {
 /// An empty batch that covers `base_offset..next_offset`, at most 2³¹ − 1 offsets. Consumers skip it, like the empty
 /// batches that compaction leaves.
 pub fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) -> Bytes {
-    let last_offset_delta =
-        i32::try_from(next_offset - base_offset - 1).expect("no more offsets than a batch can have");
-    assert!(last_offset_delta >= 0, "a batch has an offset at least");
+    let last_offset_delta = i32::try_from(next_offset - base_offset - 1).expect("the offset delta fits in an i32");
+    assert!(last_offset_delta >= 0, "a batch must cover at least one offset");
     let header = BatchHeader {
         base_offset,
         leader_epoch,
         last_offset_delta,
         ..BatchBuilder::new(Codec::None).header
     };
-    header.with_records(&[]).expect("a header has a size").1
+    header.with_records(&[]).expect("an empty batch is below 2 GiB").1
 }
 
 /// The base sequence that marks a batch of [`skipping`]. Readers ignore the sequence of a batch without a producer.
@@ -196,7 +194,7 @@ const SKIP_BATCH_SEQUENCE: i32 = -2;
 
 /// A batch that uses up `count` offsets. Unlike those of [`without_records`], they never had records.
 pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
-    assert!(count > 0, "a batch has an offset at least");
+    assert!(count > 0, "a batch must cover at least one offset");
     let header = BatchHeader {
         last_offset_delta: count - 1,
         base_timestamp: now_ms,
@@ -204,7 +202,7 @@ pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
         base_sequence: SKIP_BATCH_SEQUENCE,
         ..BatchBuilder::new(Codec::None).header
     };
-    header.with_records(&[]).expect("a header has a size")
+    header.with_records(&[]).expect("an empty batch is below 2 GiB")
 }
 
 impl BatchHeader {

@@ -37,7 +37,10 @@ impl Marker {
             .transactional()
             .control();
         let bytes = batch.push(now_ms, Some(&key), Some(&value), &[]).build();
-        ProducedBatch::new(BatchHeader::parse(&bytes).expect("it was just built"), bytes)
+        ProducedBatch::new(
+            BatchHeader::parse(&bytes).expect("the builder writes valid headers"),
+            bytes,
+        )
     }
 
     /// Decodes a marker. Returns `None` for other batches, and for a control batch emptied by compaction.

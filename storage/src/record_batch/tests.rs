@@ -219,7 +219,7 @@ fn header_reports_offsets_sequences_and_flags() {
     }
     let header = BatchHeader::parse(&builder.build()).unwrap();
     assert_eq!((header.last_offset(), header.next_offset()), (103, 104));
-    assert_eq!(header.last_sequence(), 1, "after the largest comes 0");
+    assert_eq!(header.last_sequence(), 1, "the sequence wraps to 0");
     assert!(header.has_producer() && header.attributes.is_transactional() && !header.attributes.is_control());
     let header = BatchHeader::parse(
         &BatchBuilder::new(Codec::None)

@@ -68,7 +68,7 @@ fn sanity_check_detects_corruption() {
     assert!(TimeIndexView::new(50, &good[..13]).is_err());
     let check = |bytes: &[u8], next| TimeIndexView::new(50, bytes).unwrap().sanity_check(next);
     assert_eq!(check(&good, 100), Ok(()));
-    assert!(check(&good, 99).is_err(), "an offset behind the segment's end");
+    assert!(check(&good, 99).is_err(), "an offset past the segment's end");
     let mut zeroed = good.clone();
     zeroed.extend_from_slice(&[0; 12]);
     assert!(check(&zeroed, 100).is_err(), "a tail of zeroes");

@@ -118,7 +118,7 @@ async fn run_credential_process(command: &str) -> io::Result<Vec<u8>> {
             .stdout(Stdio::piped())
             .spawn()?,
     );
-    let mut stdout = process.0.stdout.take().expect("it is piped").take(MAX_OUTPUT_BYTES);
+    let mut stdout = process.0.stdout.take().expect("stdout is piped").take(MAX_OUTPUT_BYTES);
     let reader = std::thread::Builder::new().spawn(move || {
         let mut output = Vec::new();
         stdout.read_to_end(&mut output).map(|_| output)

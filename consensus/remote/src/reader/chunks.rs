@@ -111,7 +111,7 @@ impl ChunkCache {
     pub(super) fn get_or_download(self: &Arc<Self>, at: &BlockRef, wanted_bytes: u64, waker: &Waker) -> Polled<Chunk> {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
         if let Some(key) = state.find(at) {
-            let entry = state.entries.get_mut(&key).expect("it was just found");
+            let entry = state.entries.get_mut(&key).expect("the key is in the cache");
             if entry.chunk.is_full() {
                 drop(state);
                 return self.source.retry_later(waker);
@@ -309,7 +309,7 @@ impl State {
     fn set_eviction_priority(&mut self, key: Key, class: EvictionPriority, now_ms: u64) {
         self.remove_from_eviction_order(key);
         self.sequence += 1;
-        let entry = self.entries.get_mut(&key).expect("it was just seen");
+        let entry = self.entries.get_mut(&key).expect("the key is in the cache");
         (entry.rank, entry.used_ms) = (Some((class, self.sequence)), now_ms);
         self.eviction_order.insert((class, self.sequence), key);
         if class == Exhausted {
@@ -318,7 +318,7 @@ impl State {
     }
 
     fn remove_from_eviction_order(&mut self, key: Key) {
-        let entry = self.entries.get_mut(&key).expect("it was just seen");
+        let entry = self.entries.get_mut(&key).expect("the key is in the cache");
         let Some(rank) = entry.rank.take() else { return };
         self.eviction_order.remove(&rank);
         if rank.0 == Exhausted {

@@ -158,7 +158,7 @@ const MIN_CACHE_BYTES: usize = 2 << 20;
 
 impl State {
     fn touch(&mut self, key: Key, now_ms: u64) -> &mut Entry {
-        let entry = self.entries.get_mut(&key).expect("it was just seen");
+        let entry = self.entries.get_mut(&key).expect("the key is in the cache");
         self.lru.remove(&entry.sequence);
         self.sequence += 1;
         (entry.sequence, entry.used_ms) = (self.sequence, now_ms);

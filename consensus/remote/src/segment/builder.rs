@@ -82,7 +82,7 @@ impl SegmentBuilder {
     pub fn finish(mut self, end: i64, aborted: Vec<Aborted>, is_dirty: bool, fallback_ms: i64) -> (Segment, Bytes) {
         assert!(
             end >= self.extent.end && end > self.extent.start,
-            "a segment has its batches"
+            "a segment must cover its batches and at least one offset"
         );
         self.close_block();
         let mut extent = Extent { end, ..self.extent };

@@ -155,7 +155,7 @@ impl EncryptedFile {
                 Header { key, salt }
             }
         };
-        let data_key = self.keys.keyring.find(header.key).expect("the keyring has it");
+        let data_key = self.keys.keyring.find(header.key).expect("the keyring has the key");
         let cipher = Cipher::for_file(data_key, &header.salt)?;
         let span = ChainPrefix::before(0);
         let mut chain = span.new_chain_buffer(&cipher, total.min(MAX_WRITE));

@@ -274,14 +274,9 @@ fn direct_read_handles_unaligned_range() {
     let shared = RealDisk::new(4);
     let path = dir.path().join("a");
     create_synced(&shared, &path, b"0123456789");
-    let file = RealFile {
-        is_tmpfs: OnceLock::new(),
-        direct: OnceLock::new(),
-        maps: OnceLock::new(),
-        slot: Arc::new(Slot::new(99, 0)),
-        shared: shared.shared.clone(),
-    };
-    shared.shared.paths.write().insert(path, file.slot.clone());
+    let slot = Arc::new(Slot::new(99, 0));
+    let file = RealFile::new(slot.clone(), shared.shared.clone());
+    shared.shared.paths.write().insert(path, slot);
     let mut buf = [0; 4];
     assert_eq!(
         file.read_direct(&mut buf, 3).unwrap(),

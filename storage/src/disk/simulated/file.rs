@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::faults::Fault;
-use super::names::NodeId;
+use super::namespace::NodeId;
 use super::state::State;
 use super::trace::{self, Operation};
 use super::{MAX_FILE_LEN, SimulatedDisk};

@@ -15,7 +15,7 @@
 mod content;
 mod faults;
 mod file;
-mod names;
+mod namespace;
 mod random;
 mod state;
 #[cfg(test)]
@@ -34,7 +34,7 @@ use rustix::io::Errno;
 use self::content::Content;
 pub use self::faults::Fault;
 use self::file::SimulatedFile;
-use self::names::NodeId;
+use self::namespace::NodeId;
 use self::random::Random;
 use self::state::State;
 use self::trace::{Operation, Trace};
@@ -142,7 +142,7 @@ impl SimulatedDisk {
         state
             .names
             .crash(options.data, options.names, &mut state.random, &mut state.faults)
-            .expect("changes of names refer to directories that exist");
+            .expect("pending changes refer to existing directories");
         state.boots += 1;
         state.end_process();
     }

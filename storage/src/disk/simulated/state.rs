@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use super::content::{Content, LastWrite};
 use super::faults::{Fault, Faults};
-use super::names::{Namespace, NodeId};
+use super::namespace::{Namespace, NodeId};
 use super::random::Random;
 use super::trace::Trace;
 use super::{Keep, MAX_FILE_LEN};

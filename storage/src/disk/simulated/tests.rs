@@ -108,7 +108,7 @@ fn failed_sync_leaves_data_in_cache_but_not_on_device() {
     disk.fail_next(Fault::SyncDataError, &dir, 1);
     assert_eq!(file.sync_data().unwrap_err().raw_os_error(), Some(5));
     file.sync_data().unwrap();
-    assert!(other.sync_data().is_err(), "each open handle is told");
+    assert!(other.sync_data().is_err(), "each open handle gets the error");
     disk.open(&dir.join("a")).unwrap().sync_data().unwrap();
     let mut buf = [9; 5];
     read_exact_at(&*file, &mut buf, 0).unwrap();
@@ -138,7 +138,11 @@ fn failed_syncfs_reports_error_on_affected_files() {
         assert!(files.iter().all(|file| file.sync_data().is_ok()));
         disk.sync_dir(&dir).unwrap();
         disk.crash(KEEP_NOTHING);
-        assert_eq!(disk.list(&dir).unwrap(), [], "names in doubt stay in doubt");
+        assert_eq!(
+            disk.list(&dir).unwrap(),
+            [],
+            "entries stay unsynced after a failed sync"
+        );
     }
     assert_eq!(outcomes.len(), 7);
 }

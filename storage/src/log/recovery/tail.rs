@@ -196,7 +196,7 @@ impl Recovery<'_> {
         let marked = self.group.synced_mark.map_or(0, |mark| mark.next_offset);
         assert!(
             end.offset >= marked,
-            "the log was to be cut at offset {}, and is known to be synced up to {marked}",
+            "recovery would truncate at offset {}, below the synced mark {marked}",
             end.offset
         );
         let segments = log.reader.segments();

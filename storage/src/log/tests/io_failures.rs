@@ -122,7 +122,7 @@ fn write_failure_is_reported_until_retry_succeeds() {
             reader.refused()
         );
         scenario.log.retry_write(0);
-        assert!(reader.refuses_writes(), "the disk refuses it still");
+        assert!(reader.refuses_writes(), "the disk still fails");
         scenario.log.retry_write(0);
         assert_eq!(reader.refused(), None);
         scenario.append_some(1);
@@ -163,7 +163,7 @@ fn read_failure_is_reported_until_retry_succeeds() {
     assert!(reader.read(0, reader.end(), 1 << 20).is_err());
     assert!(reader.refused().is_some_and(|it| it.contains("reads are failing")));
     reader.retry_read();
-    assert!(reader.refused().is_some(), "the disk refuses it still");
+    assert!(reader.refused().is_some(), "the disk still fails");
     reader.retry_read();
     assert_eq!(reader.refused(), None);
 }

@@ -104,7 +104,7 @@ fn truncation_durably_removes_later_snapshots() {
 }
 
 #[test]
-#[should_panic(expected = "a cut below the high watermark")]
+#[should_panic(expected = "truncation below the high watermark")]
 fn truncation_below_high_watermark_panics() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.commit(7);

@@ -167,7 +167,7 @@ fn rejects_markers_with_stale_producer_or_coordinator_epoch() {
     leader.append(&marker(2, 5), Admitted::InLaterEpoch).unwrap();
     leader
         .append(&marker(2, 5), Admitted::InLaterEpoch)
-        .expect("it may come twice");
+        .expect("a marker may be repeated");
     let fenced = leader.append(&marker(2, 4), Admitted::InLaterEpoch);
     assert!(matches!(
         fenced,

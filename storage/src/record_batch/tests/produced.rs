@@ -16,11 +16,7 @@ fn valid_batch_is_not_copied() {
     let batch = frame.slice(100..);
     let produced = validate(&batch, &rules()).unwrap();
     assert!(shares_buffer(&produced, &batch));
-    assert_eq!(
-        produced.bytes.len(),
-        batch.len() - 11,
-        "what cannot be a batch behind it is left off"
-    );
+    assert_eq!(produced.bytes.len(), batch.len() - 11, "trailing garbage is ignored");
     for (codec, batch) in golden() {
         assert!(shares_buffer(&validate(&batch, &rules()).unwrap(), &batch), "{codec}");
         assert!(
@@ -42,7 +38,7 @@ fn accepts_exactly_one_v2_batch() {
     assert_eq!(rejection(&joined(&batch), &rules()), BatchError::SeveralBatches);
     assert!(
         validate(&joined(&batch[..60]), &rules()).is_ok(),
-        "a partial batch behind it is left off"
+        "a trailing partial batch is ignored"
     );
     let error = rejection(&joined(&[0; 12]), &rules());
     assert_eq!(

@@ -49,7 +49,7 @@ impl World {
             let horizon = self.horizons.get(&record.offset).copied();
             assert!(
                 horizon.is_some_and(|horizon| horizon <= self.scenario.now_ms),
-                "the tombstone at {} went at {}, before {horizon:?}",
+                "the tombstone at {} was removed at {}, before {horizon:?}",
                 record.offset,
                 self.scenario.now_ms
             );

@@ -56,7 +56,7 @@ fn reader_of_replaced_segment_does_not_overwrite_new_index() {
         let mut world = World::new(seed, 1 << 20);
         world.append_many(80);
         let mut old = world.scenario.log.reader().segments().to_vec();
-        let active = old.pop().expect("there is an active one");
+        let active = old.pop().expect("a log has an active segment");
         assert_eq!(world.clean(None), Round::Done);
         let before = indexes(&world);
         rebuild_indexes(&world, &old);
@@ -80,7 +80,7 @@ fn reader_of_expired_or_truncated_segment_creates_no_files() {
     let is_there = |segment: &&Arc<Segment>| before.contains_key(&format!("{:020}.{INDEX}", segment.base_offset()));
     let gone: Vec<_> = old.iter().filter(|it| !is_there(it)).cloned().collect();
     let expired = gone.len() - 1;
-    assert!(expired > 0, "the active one has no files yet");
+    assert!(expired > 0, "the active segment has no files yet");
     rebuild_indexes(&world, &gone[..expired]);
     assert_eq!(indexes(&world), before);
     for _ in 0..3 {

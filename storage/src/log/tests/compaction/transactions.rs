@@ -72,11 +72,7 @@ fn markers_and_txn_index_entries_expire_after_their_records() {
     let before = left(&world, &markers);
     assert_eq!(world.clean(None), Round::Done);
     assert_eq!((left(&world, &aborted), before > 0), (0, true));
-    assert_eq!(
-        left(&world, &markers),
-        before,
-        "no marker goes in the round that meets it first"
-    );
+    assert_eq!(left(&world, &markers), before, "a marker survives its first compaction");
     for _ in 0..5 {
         world.scenario.now_ms += 1_000;
         world.append_many(80);

@@ -224,7 +224,7 @@ impl World {
             |_| Ok(-1),
         );
         choice
-            .expect("nothing is asked of the disk")
+            .expect("no I/O is needed")
             .filter(|it| it.is_due(&self.scenario.config.compaction))
     }
 
@@ -497,7 +497,7 @@ impl World {
         let files = files(&self.scenario.disk);
         let plan = repair::plan(&files, &group, None)
             .expect("readable")
-            .expect("there is damage");
+            .expect("the log is corrupt");
         plan.apply(&files).expect("a healthy disk");
         let records: Vec<_> = plan.records.iter().cloned().map(|record| (GROUP, record)).collect();
         journal

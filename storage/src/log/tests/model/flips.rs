@@ -1,7 +1,7 @@
 //! The model test's final step: corrupts a batch and repairs the log.
 
 use super::super::super::*;
-use super::super::damage::repair;
+use super::super::corruption::repair;
 use super::super::scenario::{Batch, GROUP, files, open};
 use super::check;
 use super::run::Run;
@@ -71,7 +71,10 @@ impl Run {
             self.count("flips: damage at the start");
             self.repair(Some(&damage), index, assigned);
         } else if last < index {
-            assert!(index > mark, "entry {index} was cut, and {mark} were marked");
+            assert!(
+                index > mark,
+                "entry {index} was truncated, although the synced mark is at {mark}"
+            );
             assert!(
                 last >= floor.min(index - 1),
                 "ends at {last}, at least {floor} were durable, {index} flipped"
@@ -85,7 +88,7 @@ impl Run {
             self.scenario.reopen(opened);
             self.scenario.disk.drop_cache();
             let verified = verify::verify(&files(&self.scenario.disk)).expect("readable");
-            let damage = verified.damage.expect("a verification finds it");
+            let damage = verified.damage.expect("verification finds the corruption");
             assert_eq!(damage.offset, offset, "{damage}");
             self.count("flips: found by a verification");
             self.scenario.disk.kill(false);
@@ -101,12 +104,12 @@ impl Run {
             assert_eq!(
                 last,
                 index - 1 + (plan.filler.len() as u64).max(plan.is_end_certain.into()),
-                "everything below the damage stays, and the filler stands for the rest"
+                "the valid prefix is kept, and the filler covers the lost offsets"
             );
         }
         assert!(
             plan.end.offset >= assigned || !plan.is_end_certain,
-            "offsets from {} on are given twice: {assigned} were given",
+            "offsets from {} on are reused: {assigned} were assigned",
             plan.end.offset
         );
         // An emptied log whose journal has no entries continues in the current term, which may be later than its last batch's.

@@ -347,7 +347,7 @@ impl Run {
                     return self.compare(opened, floor.unwrap_or(0).min(durable));
                 }
                 Err(error) => {
-                    assert!(attempt < FAULTY_STARTS, "a start on a healthy disk failed: {error}");
+                    assert!(attempt < FAULTY_STARTS, "recovery failed on a healthy disk: {error}");
                     self.count("starts that failed");
                 }
             }

@@ -75,7 +75,7 @@ fn aborted_records_stay_hidden_without_index_and_without_snapshots() {
             Ok(vec![1, 5]),
             "without {suffixes:?}"
         );
-        assert_eq!(scenario.names(TXN_INDEX).len(), 1, "it is made anew");
+        assert_eq!(scenario.names(TXN_INDEX).len(), 1, "the file is recreated");
         assert_eq!(verify::verify(&files(&scenario.disk)).unwrap().findings, []);
     }
 }
@@ -100,7 +100,7 @@ fn a_repair_aborts_the_transactions_whose_markers_it_discards() {
         let path = scenario.path(start.segment_base, LOG);
         scenario.disk.flip_bit(&path, start.position + 65, 0).unwrap();
         scenario.disk.drop_cache();
-        let plan = super::super::damage::repair(&mut scenario, None);
+        let plan = super::super::corruption::repair(&mut scenario, None);
         scenario.begin_epoch().unwrap();
         append_in_txn(&mut scenario, A);
         end_txn(&mut scenario, A, true);

@@ -52,7 +52,9 @@ fn plan(scenario: &Scenario, damage: Option<&Corruption>) -> repair::RepairPlan 
         .get(&GROUP)
         .cloned()
         .unwrap_or_default();
-    repair::plan(&files, &group, damage).unwrap().expect("there is damage")
+    repair::plan(&files, &group, damage)
+        .unwrap()
+        .expect("the log is corrupt")
 }
 
 fn apply_repair(scenario: &Scenario, plan: &repair::RepairPlan) -> Opened {
@@ -473,14 +475,14 @@ fn the_scrub_reads_all_below_its_limit_and_finds_a_flipped_bit() {
             }
         }
     }
-    assert!(found >= 10, "the start finds most of it: {found}");
+    assert!(found >= 10, "recovery detects most corruption: {found}");
 }
 
 #[test]
 fn corruption_marker_persists_until_data_is_valid_again() {
     let mut scenario = with_flipped_bit(2, 60);
     let opened = open(&scenario.disk, &scenario.config, scenario.now_ms).unwrap();
-    assert_eq!(opened.recovered.damage, None, "the start does not read there");
+    assert_eq!(opened.recovered.damage, None, "recovery does not read that range");
     scenario.reopen(opened);
     let reader = scenario.log.reader().clone();
     let (_, Scrubbed::Damaged(damage, end)) = scrub(&reader, reader.end(), 100) else {
@@ -535,7 +537,7 @@ fn corrupt_epoch_stays_quarantined_after_restart() {
             scenario.reopen(opened);
             let reader = scenario.log.reader().clone();
             let (_, Scrubbed::Damaged(damage, end)) = scrub(&reader, reader.end(), 100) else {
-                forgotten.push((at, index, "the scrub does not see it".to_string()));
+                forgotten.push((at, index, "the scrub misses the corruption".to_string()));
                 continue;
             };
             scenario.log.quarantine_noted(damage.clone(), end);
