@@ -13,9 +13,9 @@ pub(super) const PIN_TIMEOUT_MS: u64 = 5_000;
 /// An entry is freed after this long without use.
 pub(super) const IDLE_EVICTION_MS: u64 = 60_000;
 /// Downloads that may be queued or in flight, in each cache. Further readers retry later.
-pub(super) const MAX_PENDING_DOWNLOADS: usize = 20_000;
+pub(super) const MAX_PENDING_DOWNLOADS: usize = if cfg!(test) { 4 } else { 20_000 };
 /// Maximum waiters per download. Further readers retry later.
-const MAX_WAKERS: usize = 4_096;
+pub(super) const MAX_WAKERS: usize = if cfg!(test) { 4 } else { 4_096 };
 /// How long a reader waits after it has hit one of these two limits.
 const RETRY_MS: u64 = 100;
 /// Readers that wait for a retry. Further readers are woken at once.

@@ -7,6 +7,8 @@ mod by_time;
 mod chunks;
 mod indexes;
 mod loading;
+#[cfg(test)]
+mod tests;
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -13,8 +13,6 @@ use storage::txn_index::Aborted;
 use crate::fixture::{GROUP, Log, at_offset, batch, read, request};
 
 const MIB: u64 = 1 << 20;
-/// The limit of each of the reader's caches.
-const MAX_PENDING_DOWNLOADS: usize = 20_000;
 
 /// Record timestamps, grouped by batch and segment.
 fn any_log() -> impl Strategy<Value = Vec<Vec<Vec<i64>>>> {
@@ -106,43 +104,10 @@ fn a_lookup_skips_records_below_the_log_start_in_the_same_batch() {
 
 #[test]
 fn concurrent_readers_share_downloads() {
-    assert_readers_share_downloads(100, 151);
-}
-
-#[test]
-fn readers_beyond_the_waiter_limit_are_woken() {
-    assert_readers_share_downloads(4_100, 500);
-}
-
-#[test]
-fn reader_beyond_the_limit_of_index_downloads_is_woken() {
-    let (log, pointer) = uniform(1, 1, 1, 1);
-    let (reader, mut other) = (log.reader(64 << 20), pointer);
-    for nonce in 0..MAX_PENDING_DOWNLOADS {
-        other.manifest.nonce = nonce as u64;
-        assert!(reader.poll_manifest(GROUP, &other, Waker::noop()).is_pending());
-    }
-    log.runtime.block_on(reader.manifest(GROUP, &pointer)).unwrap();
-}
-
-#[test]
-fn reader_beyond_the_limit_of_block_downloads_is_woken() {
-    let (log, pointer) = uniform(1, MAX_PENDING_DOWNLOADS + 2, 1, 1);
-    let (reader, last) = (log.reader(64 << 20), MAX_PENDING_DOWNLOADS as i64 + 1);
-    // Loads the indexes. Nothing follows the last block, so nothing is prefetched.
-    log.runtime.block_on(read(&reader, &pointer, last, 1)).unwrap();
-    for offset in 1..last {
-        let polled = reader.poll_read(GROUP, &pointer, request(offset, 1), Waker::noop());
-        assert!(polled.is_pending());
-    }
-    assert!(log.runtime.block_on(read(&reader, &pointer, 0, 1)).unwrap().is_some());
-}
-
-fn assert_readers_share_downloads(readers: usize, within_ms: u64) {
     let (log, pointer) = uniform(1, 1, 100, 1);
     log.set_latency(50);
     let (reader, served) = (log.reader(MIB as usize), Arc::new(AtomicUsize::new(0)));
-    for _ in 0..readers {
+    for _ in 0..100 {
         let (reader, served) = (reader.clone(), served.clone());
         let task = async move {
             let batches = read(&reader, &pointer, 0, MIB).await.unwrap().unwrap();
@@ -150,8 +115,8 @@ fn assert_readers_share_downloads(readers: usize, within_ms: u64) {
         };
         log.runtime.spawn(Lane::Read, Box::pin(task));
     }
-    log.runtime.run_for(within_ms);
-    assert_eq!((served.load(Relaxed), log.gets()), (readers, 3));
+    log.runtime.run_for(151);
+    assert_eq!((served.load(Relaxed), log.gets()), (100, 3));
 }
 
 /// The fetches that a consumer needs for its first record, if each gives up after 500 ms.
