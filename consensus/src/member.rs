@@ -21,12 +21,10 @@ pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
         Ok(id) => id,
         Err(_) => unreachable!("a node.id is at least 0, and the controller refuses replicas on others"),
     };
-    let epoch = if Bug::MemberIdReused.is_planted() {
-        FOUNDER
-    } else {
-        replica_epoch
-    };
-    u64::from(epoch) << 32 | u64::from(node)
+    if Bug::MemberIdReused.is_planted() {
+        return u64::from(node);
+    }
+    u64::from(replica_epoch) << 32 | u64::from(node)
 }
 
 /// Returns a member's `node.id`, or `None` for Raft's invalid id 0.

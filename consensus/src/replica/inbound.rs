@@ -5,7 +5,6 @@ use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use storage::journal::Record;
 use storage::log::{LogError, LogPosition};
-use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, verify_crc};
 
 use super::log_start::is_start_entry;
@@ -226,10 +225,6 @@ impl Core {
         while !self.queued.is_empty() && self.is_journal_synced(self.barrier) {
             let Some(queued) = self.queued.front() else { break };
             let (header, index) = (queued.header, queued.entry);
-            let received_ms = match Bug::ProducersByRecordTime.is_planted() {
-                true => header.max_timestamp,
-                false => queued.received_ms,
-            };
             let before = self.node.store().log.end().segment_base;
             let log = &mut self.node.mut_store().log;
             if log.end().offset != header.base_offset {
@@ -239,7 +234,7 @@ impl Core {
                     "received a batch for offset {base}, but the log ends at {end}"
                 )));
             }
-            let appended = match log.append(&header, &queued.bytes, header.leader_epoch, received_ms) {
+            let appended = match log.append(&header, &queued.bytes, header.leader_epoch, queued.received_ms) {
                 Ok(appended) => appended,
                 Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !log.is_poisoned() => {
                     tracing::debug!(target: LOG_TARGET, group = %self.group, %error, "a batch is waiting for the disk");

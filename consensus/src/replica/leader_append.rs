@@ -177,8 +177,8 @@ impl Core {
         Ok(match check? {
             SequenceCheck::New => None,
             SequenceCheck::Duplicate { last_offset, .. }
-                if Bug::DedupeLostAtFailover.is_planted()
-                    && log.reader().epoch_of(last_offset) != self.leadership.own_epoch() =>
+                if log.reader().epoch_of(last_offset) != self.leadership.own_epoch()
+                    && Bug::DedupeLostAtFailover.is_planted() =>
             {
                 None
             }

@@ -87,7 +87,7 @@ impl Replica {
 impl Core {
     /// Applies a committed entry that is neither a batch nor a membership change.
     pub(super) fn apply_log_start_entry(&mut self, entry: &Entry) {
-        if Bug::DeletionKeptToItself.is_planted() && self.node.raft.state != StateRole::Leader {
+        if self.node.raft.state != StateRole::Leader && Bug::DeletionKeptToItself.is_planted() {
             return;
         }
         if let Some(offset) = decode(&entry.data) {

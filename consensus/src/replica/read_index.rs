@@ -66,16 +66,11 @@ impl Replica {
     /// Starts a ReadIndex round. Round numbers must increase. If a round's message is lost, a later round covers it.
     pub fn begin_reading(&mut self, round: u64) -> Result<(), ReplicaError> {
         self.with_core(|core| {
-            let context = core.read_rounds.context(round);
-            if Bug::ReadWithoutMajority.is_planted() && core.leadership.established_epoch().is_some() {
-                let index = core.applied;
-                core.read_rounds.record(vec![ReadState {
-                    index,
-                    request_ctx: context,
-                }]);
+            if core.leadership.established_epoch().is_some() && Bug::ReadWithoutMajority.is_planted() {
+                core.read_rounds.confirmed.push((round, core.applied));
                 return Ok(());
             }
-            core.node.read_index(context);
+            core.node.read_index(core.read_rounds.context(round));
             core.drive_raft()
         })
     }

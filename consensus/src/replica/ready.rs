@@ -7,7 +7,7 @@ use storage::log::LogPosition;
 use storage::planted::{Bug, Defect};
 
 use super::inbound::is_batch;
-use super::membership::strip_protobuf;
+use super::membership::{encode_membership, strip_protobuf};
 use super::{Core, Durability, UnpersistedReady};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
@@ -295,18 +295,22 @@ impl Core {
     /// at least the one written with the last journal entry, even if that entry is not synced yet.
     pub(super) fn checkpoint_record(&self, applied: u64) -> Record {
         let raft_log = &self.node.raft.raft_log;
-        let commit = raft_log.committed.min(raft_log.persisted);
-        match Bug::CommitTakenBack.is_planted() {
-            true => self.checkpoint_up_to(commit, applied),
-            false => self.checkpoint_up_to(commit.max(self.journaled_commit), applied),
+        let mut commit = raft_log.committed.min(raft_log.persisted);
+        if commit < self.journaled_commit && !Bug::CommitTakenBack.is_planted() {
+            commit = self.journaled_commit;
         }
+        self.checkpoint_up_to(commit, applied)
     }
 
     fn checkpoint_up_to(&self, commit: u64, applied: u64) -> Record {
+        let mut membership = self.encode_replicated_state();
+        if Defect::RemotePointerNotJournaled.is_planted() {
+            membership = encode_membership(&self.node.store().conf_state);
+        }
         Record::Checkpoint(Checkpoint {
             commit,
             applied,
-            membership: self.encode_replicated_state(Defect::RemotePointerNotJournaled).into(),
+            membership: membership.into(),
             membership_index: applied.max(self.node.store().members_index),
         })
     }

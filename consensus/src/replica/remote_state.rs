@@ -132,11 +132,11 @@ impl Core {
     }
 
     /// Encodes the membership and remote state for a checkpoint or snapshot offer.
-    pub(super) fn encode_replicated_state(&self, is_remote_dropped: Defect) -> Vec<u8> {
+    pub(super) fn encode_replicated_state(&self) -> Vec<u8> {
         let members = encode_membership(&self.node.store().conf_state);
         match self.leadership.remote().get() {
-            Some(state) if !is_remote_dropped.is_planted() => state.with_membership(&members),
-            _ => members,
+            Some(state) => state.with_membership(&members),
+            None => members,
         }
     }
 }

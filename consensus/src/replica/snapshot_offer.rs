@@ -9,6 +9,7 @@ use storage::journal::EpochStart;
 use storage::log::{LogPosition, LogReader, Outline};
 use storage::planted::Defect;
 
+use super::membership::encode_membership;
 use super::{Core, Replica, State};
 use crate::error::ReplicaError;
 
@@ -92,12 +93,16 @@ impl Core {
                 return None;
             }
         };
+        let mut members = self.encode_replicated_state();
+        if Defect::RemoteInstallWithoutPointer.is_planted() {
+            members = encode_membership(&raft_log.conf_state);
+        }
         Some(Offer {
             needed,
             end,
             index,
             term,
-            members: self.encode_replicated_state(Defect::RemoteInstallWithoutPointer),
+            members,
             members_index: self.applied.max(raft_log.members_index),
             segments: segments_below(reader, position),
             reader: reader.clone(),

@@ -3,7 +3,6 @@
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
-use storage::planted::Bug;
 
 use super::{Core, ELECTION_TICKS, Replica};
 use crate::error::ReplicaError;
@@ -88,7 +87,7 @@ impl Core {
             tracing::warn!(target: LOG_TARGET, group = %self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
             self.resign();
         }
-        if self.stall_timeout.leaderless > ELECTION_TICKS && !Bug::RefusedBatchesKept.is_planted() {
+        if self.stall_timeout.leaderless > ELECTION_TICKS {
             let reason = "the last leader's batches cannot be written to disk, and there is no new leader";
             return Err(ReplicaError::Unavailable(reason.to_owned()));
         }

@@ -6,7 +6,6 @@
 //! Offset gaps at the source are filled with empty batches, because the Raft log cannot have gaps.
 
 use bytes::Bytes;
-use storage::planted::Bug;
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, ProducedBatch, verify_crc, without_records};
 
 const MAX_BATCH_OFFSETS: i64 = i32::MAX as i64;
@@ -57,9 +56,7 @@ impl Cursor {
     pub(crate) fn new(end: i64, last: Option<BatchHeader>) -> Self {
         Cursor {
             end,
-            last: last
-                .map(LastBatch::Local)
-                .filter(|_| !Bug::LinkResumesUnseen.is_planted()),
+            last: last.map(LastBatch::Local),
             is_compared: false,
             must_match: false,
             source_start: 0,

@@ -177,9 +177,14 @@ fn mirror_matches_source_or_detects_divergence() {
 }
 
 #[test]
-fn simulation_catches_resume_without_divergence_check() {
-    storage::planted::plant(Some(storage::planted::Bug::LinkResumesUnseen));
-    assert!((0..100).any(|seed| std::panic::catch_unwind(|| run(seed)).is_err()));
+fn new_cursor_refetches_last_batch_and_detects_divergence() {
+    let [last, other] = [1, 2].map(|number| at_offset(&records(number, 2, None), 0, 2));
+    let mut cursor = Cursor::new(2, Some(last.header));
+    assert_eq!(cursor.offset(), 1);
+    assert_eq!(
+        cursor.advance(other.bytes, 2, Vec::new).unwrap_err(),
+        CursorError::Diverged(2)
+    );
 }
 
 #[test]

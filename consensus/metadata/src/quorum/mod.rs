@@ -16,7 +16,6 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::{member_of, node_of};
-use storage::planted::Defect;
 
 pub use change::{VoterChange, VoterChangeError, change_voters};
 pub use choose::Health;
@@ -69,7 +68,7 @@ impl<'a> Quorum<'a> {
             .filter(|(_, value)| *value == ADDED);
         let listed: BTreeSet<i32> = explicit.filter_map(|(node, _)| node.parse().ok()).collect();
         if listed.is_empty() {
-            return Some(Self::from_voter_lists(image, |_| true));
+            return Some(Self::from_voter_lists(image));
         }
         let size = QuorumSize::Exact(listed.len());
         Some(Quorum { image, listed, size })
@@ -77,7 +76,7 @@ impl<'a> Quorum<'a> {
 
     /// Uses the voter list that is declared by the most nodes on it, breaking ties by length. A node that is not on its
     /// own list may have listed only contact addresses, so such nodes only break remaining ties.
-    fn from_voter_lists(image: &'a Image, counts: impl Fn(i32) -> bool) -> Self {
+    fn from_voter_lists(image: &'a Image) -> Self {
         let peer = |broker: &Broker| {
             let endpoint = broker.endpoint(PEER_LISTENER)?;
             Some((declaration::address(&endpoint.host, endpoint.port), broker.id))
@@ -85,7 +84,7 @@ impl<'a> Quorum<'a> {
         let by_address: BTreeMap<String, i32> = image.brokers().filter_map(peer).collect();
         let mut support: BTreeMap<(usize, BTreeSet<i32>), (usize, usize)> = BTreeMap::new();
         for (node, list) in image.state_entries(VOTER_LISTS) {
-            let Some(node) = node.parse().ok().filter(|node| counts(*node)) else {
+            let Ok(node) = node.parse() else {
                 continue;
             };
             let resolve = |entry: &str| entry.parse().ok().or_else(|| by_address.get(entry).copied());
@@ -141,13 +140,6 @@ impl<'a> Quorum<'a> {
 
     /// The voters after the next change, sorted; the current ones if there is nothing to improve.
     pub fn next_voters(&self, state: &QuorumState) -> Vec<u64> {
-        if Defect::QuorumFollowsOwnList.is_planted() && matches!(self.size, QuorumSize::Odd(_)) {
-            return Self::from_voter_lists(self.image, |node| node_of(state.leader) == Some(node)).choose_voters(state);
-        }
-        self.choose_voters(state)
-    }
-
-    fn choose_voters(&self, state: &QuorumState) -> Vec<u64> {
         let known = self.image.brokers().filter_map(|broker| self.candidate(broker, state));
         let mut candidates: Vec<Candidate<'_>> = known.collect();
         for &member in &state.voters {
@@ -163,14 +155,13 @@ impl<'a> Quorum<'a> {
         let directory = broker.directory.filter(|directory| !directory.is_given_up())?;
         let member = member_of(broker.id, directory.epoch);
         let is_voter = state.voters.contains(&member);
-        let keeps_vote = is_voter && Defect::SubstituteKeepsVote.is_planted();
         // The roles of a node that is fenced, or has not declared them yet, may be about to change.
         let is_unknown = !is_voter && (broker.fenced || !self.has_declared_voter_list(broker.id));
         let preference = if self.is_barred_from_voting(broker.id) || is_unknown {
             VoterPreference::Barred
         } else if self.is_drained(broker.id) {
             VoterPreference::Cordoned
-        } else if self.listed.contains(&broker.id) || keeps_vote {
+        } else if self.listed.contains(&broker.id) {
             VoterPreference::Listed
         } else {
             VoterPreference::Unlisted

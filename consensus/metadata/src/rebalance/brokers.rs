@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::planted::Defect;
 use weir_balance::BrokerState;
 
 use super::Facts;
@@ -50,10 +49,7 @@ impl Brokers {
         // If a third of the brokers are down, assume an outage, e.g. of a rack. Copying their data would overload the
         // rest.
         let is_outage = 3 * down.len() >= up + down.len();
-        let is_dead = |id| {
-            facts.liveness.down_for_ms(id, facts.now_ms) >= facts.settings.dead_broker_ms
-                || Defect::RebalanceSkipsGracePeriod.is_planted()
-        };
+        let is_dead = |id| facts.liveness.down_for_ms(id, facts.now_ms) >= facts.settings.dead_broker_ms;
         let state = |id: i32, is_fenced: bool| {
             let is_unwanted = image.is_cordoned(id) || !image.hosts_replicas(id);
             match is_fenced {

@@ -1,7 +1,6 @@
 //! Describes the cluster to the planner, and reads its plan.
 
 use storage::journal::GroupId;
-use storage::planted::Defect;
 use weir_balance::{Broker, BrokerState, Cluster, Goal, Partition, Plan, Topic};
 
 use super::Facts;
@@ -84,8 +83,7 @@ fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Di
                 || (current.adding_replicas.contains(id) && brokers.has_state(*id, BrokerState::Leaving))
         };
         let needs_retarget = || replicas.nodes.iter().any(is_unwanted) && is_moving(image, group);
-        let is_busy =
-            current.is_changing() && !needs_retarget() && !Defect::RebalanceOverridesReassignment.is_planted();
+        let is_busy = current.is_changing() && !needs_retarget();
         // Only a leader can change the members.
         let is_offline = brokers.any_down(&current.replicas) && (facts.leader_of)(group).is_none();
         Partition {

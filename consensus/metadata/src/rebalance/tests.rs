@@ -273,6 +273,17 @@ fn operator_reassignment_overrides_rebalance() {
 }
 
 #[test]
+fn rebalance_skips_partition_that_operator_is_reassigning() {
+    let mut rig = Rig::new(3);
+    let group = rig.create("orders", 1, &[1]);
+    rig.apply(move_replicas(&rig.image, group, &[2], None));
+    rig.cordon(2);
+    rig.start();
+    rig.run(2_000);
+    assert_eq!(rig.targets(), [[2]]);
+}
+
+#[test]
 fn a_deleted_topic_ends_its_moves() {
     let mut rig = Rig::new(2);
     let topic_id = rig.create("orders", 20, &[1]).topic_id;

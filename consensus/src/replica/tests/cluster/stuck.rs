@@ -9,7 +9,7 @@ use storage::disk::simulated::Fault;
 use storage::disk::{Disk, SimulatedDisk};
 use storage::journal::Journal;
 use storage::log::{LogFiles, Recovery, StopKind};
-use storage::planted::{Bug, Defect, plant};
+use storage::planted::Defect;
 use storage::record_batch::{BatchBuilder, BatchHeader};
 
 use super::node::PARTITION;
@@ -35,9 +35,9 @@ fn leader_with_stalled_disk_is_replaced() {
     assert!(world.nodes[next as usize - 1].high_watermark() > before);
 }
 
-/// Whether a new leader is elected after the old one is isolated, while one follower has no space for the batches it
-/// received.
-fn elects_despite_full_disk() -> bool {
+/// A new leader must be elected even if one follower has no space for the batches that it has received.
+#[test]
+fn leaderless_follower_drops_unwritable_batches() {
     let (mut world, leader) = three_nodes();
     let (full, behind) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let disk = &world.nodes[full as usize - 1].disk;
@@ -47,14 +47,7 @@ fn elects_despite_full_disk() -> bool {
     world.heal();
     world.isolate(leader);
     world.run_until(world.now + 5_000);
-    [full, behind].iter().any(|id| world.is_leader(*id))
-}
-
-#[test]
-fn leaderless_follower_drops_unwritable_batches() {
-    assert!(elects_despite_full_disk());
-    plant(Some(Bug::RefusedBatchesKept));
-    assert!(!elects_despite_full_disk(), "the bug shows");
+    assert!(world.is_leader(full) || world.is_leader(behind));
 }
 
 #[test]
@@ -72,8 +65,9 @@ fn full_disk_does_not_cause_flush_loop() {
     assert!(!node.replica().expect("it is up").needs_flush());
 }
 
-/// Whether the next leader recognizes the retry of a batch with old timestamps as a duplicate.
-fn dedupes_backfill_after_failover() -> bool {
+/// The next leader must recognize the retry of a batch with old timestamps as a duplicate.
+#[test]
+fn follower_expires_producers_by_arrival_time() {
     let (mut world, leader) = three_nodes();
     let mut batch = BatchBuilder::new(Codec::None).producer(77, 0, 0);
     batch.push(1_000, None, Some(b"of long ago"), &[]);
@@ -99,14 +93,7 @@ fn dedupes_backfill_after_failover() -> bool {
     world.run_until(world.now + 500);
     assert!(world.is_leader(next));
     let again = world.nodes[next as usize - 1].append(&header, &bytes, now_ms + 1_000);
-    matches!(again, Ok(Append::Duplicate { .. }))
-}
-
-#[test]
-fn follower_expires_producers_by_arrival_time() {
-    assert!(dedupes_backfill_after_failover());
-    plant(Some(Bug::ProducersByRecordTime));
-    assert!(!dedupes_backfill_after_failover(), "the bug shows");
+    assert!(matches!(again, Ok(Append::Duplicate { .. })), "{again:?}");
 }
 
 /// Whether a follower catches up after losing batches that it acknowledged before their sync.
