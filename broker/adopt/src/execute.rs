@@ -141,6 +141,11 @@ impl Partition {
         let (mut rest, mut epoch) = (&replica.segments[..], 0);
         if let Some((unread, sharing)) = unread.zip(sharing) {
             for (segment, aborted_from) in rest.iter().zip(&unread.aborted_from) {
+                assert!(
+                    segment.is_immutable && !segment.is_torn,
+                    "{} would be shared unread, although Kafka may write it again",
+                    segment.path.display()
+                );
                 let extent = (segment.base..segment.end, segment.size);
                 log.add_unread(extent, &unread.epochs, *aborted_from, |to| {
                     let is_shared = sharing.share_or_copy(segment, to)?;

@@ -44,7 +44,19 @@ pub enum Goal {
 pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
     let mut layout = Layout::new(cluster);
     let before = layout.loads();
-    until_stable(&mut layout, |layout| {
+    search(&mut layout, goal);
+    let plan = Plan::new(&layout, before);
+    if cfg!(debug_assertions) {
+        layout.recount(Role::Replica);
+        search(&mut layout, goal);
+        let again = Plan::new(&layout, Vec::new());
+        assert_eq!(again.moves, plan.moves, "planning again found further moves");
+    }
+    plan
+}
+
+fn search(layout: &mut Layout, goal: Goal) {
+    until_stable(layout, |layout| {
         racks::evacuate_leaving_brokers(layout);
         if goal == Goal::Balance {
             racks::spread_across_racks(layout);
@@ -53,16 +65,15 @@ pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
             bytes::balance_bytes(layout);
         }
     });
-    leaders::demote_leaving_brokers(&mut layout);
+    leaders::demote_leaving_brokers(layout);
     if goal == Goal::Balance {
         layout.recount(Role::Leader);
-        until_stable(&mut layout, |layout| {
+        until_stable(layout, |layout| {
             counts::balance_totals(layout, Role::Leader);
             leaders::balance_by_transfer_chains(layout);
             counts::balance_topics(layout, Role::Leader);
         });
     }
-    Plan::new(&layout, before)
 }
 
 fn until_stable(layout: &mut Layout, round: impl Fn(&mut Layout)) {

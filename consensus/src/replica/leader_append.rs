@@ -71,6 +71,11 @@ impl Replica {
         // The inner error goes to the caller. Only the outer error takes the replica out of service.
         self.run_or_take_offline(|core| match core.write_and_propose(header, bytes, now_ms) {
             Ok(appended) => {
+                assert!(
+                    !matches!(admitted, Admitted::Copied { .. }) || appended.header.base_offset == header.base_offset,
+                    "a mirrored batch did not keep its source offset {}",
+                    header.base_offset
+                );
                 if !core.is_sole_member() || core.durability == Durability::Written {
                     core.drive_raft()?;
                 }

@@ -47,6 +47,11 @@ impl Core {
             let stored = &self.node.store().hard_state;
             if state.term != stored.term || state.vote != stored.vote {
                 let (term, vote) = (state.term, state.vote);
+                assert!(
+                    term != stored.term || stored.vote == raft::INVALID_ID,
+                    "the vote in term {term} would change from member {} to {vote}",
+                    stored.vote
+                );
                 records.push((self.group, Record::HardState(HardState { term, vote })));
             }
             self.raft_log().hard_state = state.clone();
@@ -165,6 +170,11 @@ impl Core {
     fn store_batch(&mut self, entry: Entry) -> Result<(), ReplicaError> {
         match self.proposed.front() {
             Some(&(index, end)) if index == entry.index => {
+                debug_assert_eq!(
+                    Descriptor::decode(&entry.data).map(|it| (entry.term, it.last_offset + 1)),
+                    Some((self.node.raft.term, end.offset)),
+                    "entry {index} is not the batch whose epoch and end offset its producer waits for"
+                );
                 self.proposed.pop_front();
                 self.raft_log().push(entry, end);
                 self.written_index = index;

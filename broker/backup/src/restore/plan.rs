@@ -135,6 +135,13 @@ impl Plan {
                 break duplicates;
             }
         };
+        for range in topics.iter().flat_map(|topic| &topic.ranges) {
+            assert!(
+                range.end <= range.max_end,
+                "{} would be restored past a missing record or a unique index conflict",
+                range.name()
+            );
+        }
         let expired = topics
             .iter()
             .filter(|topic| retention::has_expired(topic, &first.others, now_ms));

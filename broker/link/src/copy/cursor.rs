@@ -162,6 +162,10 @@ impl Cursor {
         if has_seen || fetch_offset >= self.end {
             (self.last, self.is_compared) = (None, true);
         }
+        assert!(
+            batches.is_empty() || (self.is_compared && self.last.is_none()),
+            "batches would be mirrored before the log is compared with the source"
+        );
         Ok(batches)
     }
 

@@ -70,6 +70,10 @@ impl LocalPartition {
     /// Appends batches at their own offsets, up to the first error, and returns the bytes appended. Does not wait for
     /// the commit.
     pub(super) fn append(&self, node: &Node, batches: Vec<ProducedBatch>) -> (u64, Result<(), AppendError>) {
+        debug_assert!(
+            batches.is_sorted_by(|a, b| a.header.next_offset() == b.header.base_offset),
+            "the batches for a mirror overlap or leave an offset gap"
+        );
         let (mut bytes, mut end) = (0, None);
         let appended = batches.into_iter().try_for_each(|mut batch| {
             batch.admitted = Admitted::Copied {

@@ -23,7 +23,7 @@ impl Liveness {
         self.0 = fenced.collect();
     }
 
-    fn down_for_ms(&self, broker: i32, now_ms: u64) -> u64 {
+    pub(super) fn down_for_ms(&self, broker: i32, now_ms: u64) -> u64 {
         let since = self.0.get(&broker);
         since.map_or(0, |(_, since_ms)| now_ms.saturating_sub(*since_ms))
     }

@@ -53,6 +53,9 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
         }
     };
     let mut steps: Vec<_> = plan.moves.iter().map(planned).collect();
+    if cfg!(debug_assertions) {
+        steps.iter().for_each(|step| assert_move_allowed(image, facts, step));
+    }
     // Lost replicas are restored first.
     steps.sort_by_key(|step| !brokers.any_down(&step.change.from.nodes));
     let stuck = plan.stuck.iter().map(|(topic, index)| group_of(*topic, *index));
@@ -61,6 +64,25 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
         plan,
         steps,
         awaited,
+    }
+}
+
+fn assert_move_allowed(image: &Image, facts: &Facts<'_>, PlannedMove { group, change, .. }: &PlannedMove) {
+    let (from, to) = (&change.from.nodes, &change.to.nodes);
+    assert_eq!(from.len(), to.len(), "{group} would change its replication factor");
+    let is_changing = image.partition(*group).is_some_and(|it| it.is_changing());
+    assert!(
+        !is_changing || is_moving(image, *group),
+        "{group} would move while an operator is reassigning it"
+    );
+    let removed = image
+        .replica_hosts()
+        .filter(|it| from.contains(&it.id) && !to.contains(&it.id));
+    for id in removed.filter(|it| it.fenced).map(|it| it.id) {
+        assert!(
+            image.is_cordoned(id) || facts.liveness.down_for_ms(id, facts.now_ms) >= facts.settings.dead_broker_ms,
+            "{group} would leave fenced broker {id} within its grace period"
+        );
     }
 }
 
