@@ -8,6 +8,8 @@
 use bytes::Bytes;
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, ProducedBatch, verify_crc, without_records};
 
+use super::lookahead::Lookahead;
+
 const MAX_BATCH_OFFSETS: i64 = i32::MAX as i64;
 /// About 17 trillion offsets. A gap occupies one segment per [`MAX_BATCH_OFFSETS`] until the log start offset passes
 /// it.
@@ -41,6 +43,7 @@ pub(crate) struct Cursor {
     /// The source's log start offset, learned after OFFSET_OUT_OF_RANGE.
     source_start: i64,
     required_start: i64,
+    lookahead: Lookahead,
 }
 
 /// Identifies the last batch of the local log.
@@ -61,6 +64,7 @@ impl Cursor {
             must_match: false,
             source_start: 0,
             required_start: 0,
+            lookahead: Lookahead::default(),
         }
     }
 
@@ -82,7 +86,8 @@ impl Cursor {
 
     /// The next fetch offset.
     pub(crate) fn offset(&self) -> i64 {
-        (self.end - i64::from(self.last.is_some())).max(self.source_start)
+        let next = (self.end - i64::from(self.last.is_some())).max(self.source_start);
+        self.lookahead.offset.map_or(next, |ahead| ahead.max(next))
     }
 
     /// Whether the local log has been verified to be a prefix of the source's.
@@ -106,8 +111,13 @@ impl Cursor {
         if start <= self.offset() {
             return Err(CursorError::Shorter(self.end));
         }
-        self.source_start = start;
+        (self.source_start, self.lookahead) = (start, Lookahead::default());
         Ok(())
+    }
+
+    /// Call after [`Cursor::on_out_of_range`], with the producers that have an open transaction at the source.
+    pub(crate) fn expect_markers_of(&mut self, producers: impl IntoIterator<Item = i64>) {
+        self.lookahead.continuing.extend(producers);
     }
 
     /// Moves back to `end` after only some of the returned batches were appended.
@@ -115,17 +125,24 @@ impl Cursor {
         self.end = end;
     }
 
-    /// Turns fetched records into the batches to append. `aborts` supplies abort markers for the open local
-    /// transactions, which are used if the source may have deleted their real markers. After an error, the cursor must
-    /// be discarded.
+    /// Turns fetched records into the batches to append. `open_transactions` supplies an abort marker for each open
+    /// local transaction, for use if the source may have deleted the real one. After an error, the cursor must be
+    /// discarded.
     pub(crate) fn advance(
         &mut self,
         mut records: Bytes,
         high_watermark: i64,
-        aborts: impl FnOnce() -> Vec<Marker>,
+        open_transactions: impl FnOnce() -> Vec<Marker>,
     ) -> Result<Vec<ProducedBatch>, CursorError> {
         let fetch_offset = self.offset();
-        let mut aborts = if fetch_offset > self.end { aborts() } else { Vec::new() };
+        let mut aborts = Vec::new();
+        if fetch_offset > self.end {
+            aborts = open_transactions();
+            let gap = self.end..self.source_start;
+            if !self.lookahead.scan(gap, records.clone(), high_watermark, &mut aborts) {
+                return Ok(Vec::new());
+            }
+        }
         let (mut batches, mut has_seen) = (Vec::new(), false);
         loop {
             let batch = match next_batch(&mut records) {
@@ -214,7 +231,7 @@ impl Cursor {
 }
 
 /// Splits off and validates the first batch. Returns `None` if it is incomplete.
-fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
+pub(super) fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     if let Some(&magic @ (0 | 1)) = records.get(MAGIC_AT) {
         return Err(format!(
             "it has message format {magic}, older than Kafka 0.11: delete these records, or use MirrorMaker"

@@ -6,6 +6,7 @@
 pub(crate) mod cursor;
 mod fetcher;
 mod local;
+mod lookahead;
 mod partition;
 pub(crate) mod session;
 mod settle;
@@ -16,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::admin::{ConfigChange, OffsetSpec, Resource};
+use client::admin::{ConfigChange, OffsetSpec, OpenTransaction, Resource};
 use client::{Cluster, ErrorCode};
 use kafka_protocol::messages::MetadataResponse;
 use node::metadata::image::{Overrides, ResourceType};
@@ -248,18 +249,31 @@ impl Copier {
             return;
         }
         let starts = source.offsets_at_hand(&queries).await;
+        // Asked second, so that the markers of these transactions follow the log start offsets.
+        let open = self.open_source_transactions(source).await;
         let mut mirrored = self.mirrors.borrow_mut();
         for (at, _) in &queries {
             let key = (at.0.as_str().into(), at.1);
             let Some(mirrored) = mirrored.get_mut(&key).filter(|it| it.needs_log_start) else {
                 continue;
             };
+            let producers = open.iter().filter(|it| it.partition == *at).map(|it| it.producer_id);
             match starts.as_ref().map(|starts| starts.get(at)) {
-                Ok(Some(Ok(Some(start)))) => mirrored.on_log_start(*start),
+                Ok(Some(Ok(Some(start)))) => mirrored.on_log_start(*start, producers),
                 Ok(Some(Err(problem))) | Err(problem) => mirrored.fail(problem.to_string()),
                 Ok(_) => mirrored.fail("the source did not return its log start offset".to_owned()),
             }
         }
+    }
+
+    /// The source's open transactions in the partitions that may need a [`lookahead`]. Empty if the request fails,
+    /// because older Kafka releases lack DescribeProducers.
+    async fn open_source_transactions(&self, source: &Cluster) -> Vec<OpenTransaction> {
+        let if_ambiguous = |(key, it): (&PartitionKey, &MirroredPartition)| {
+            (it.needs_log_start && it.local.abort_markers().len() > 1).then(|| (key.0.to_string(), key.1))
+        };
+        let partitions: Vec<_> = self.mirrors.borrow().iter().filter_map(if_ambiguous).collect();
+        source.open_transactions(&partitions).await.unwrap_or_default()
     }
 
     /// Advances the local log start offsets to the source's. Failures are retried on the next call.

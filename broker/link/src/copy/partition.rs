@@ -113,11 +113,13 @@ impl MirroredPartition {
         !self.is_backlogged && !self.needs_log_start && !awaits_deletion
     }
 
-    /// Handles the result of a log start offset lookup at the source.
-    pub(super) fn on_log_start(&mut self, start: i64) {
+    /// Handles the source's log start offset. `open` lists the producers with an open transaction at the source.
+    pub(super) fn on_log_start(&mut self, start: i64, open: impl IntoIterator<Item = i64>) {
         self.needs_log_start = false;
-        if let Some(Err(fault)) = self.state.as_mut().map(|(_, cursor, _)| cursor.on_out_of_range(start)) {
-            self.on_cursor_error(&fault);
+        let Some((_, cursor, _)) = &mut self.state else { return };
+        match cursor.on_out_of_range(start) {
+            Ok(()) => cursor.expect_markers_of(open),
+            Err(error) => self.on_cursor_error(&error),
         }
     }
 
@@ -170,3 +172,6 @@ impl MirroredPartition {
         bytes
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,4 +2,4 @@
 
 mod decisions;
 mod simulation;
-mod source;
+pub(crate) mod source;

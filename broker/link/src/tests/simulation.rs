@@ -63,7 +63,10 @@ impl Simulation {
         let mut cursor = self.cursor.take().unwrap_or_else(|| Cursor::new(self.end(), last));
         let taken = match self.source.fetch(cursor.offset(), self.random.random_range(0..600)) {
             Some(bytes) => cursor.advance(bytes, self.source.end, || self.abort_markers().into_values().collect()),
-            None => cursor.on_out_of_range(self.source.start).map(|()| Vec::new()),
+            None => cursor.on_out_of_range(self.source.start).map(|()| {
+                cursor.expect_markers_of(self.source.open.clone());
+                Vec::new()
+            }),
         };
         match taken {
             Ok(mut batches) => {
@@ -150,13 +153,16 @@ fn run(seed: u64) -> bool {
     while sim.source.end < sim.end() {
         sim.source.produce(&mut sim.random);
     }
-    (0..sim.source.batches.len() + 4).for_each(|_| sim.fetch(false));
+    // A lookahead may read each batch a second time.
+    (0..2 * sim.source.batches.len() + 4).for_each(|_| sim.fetch(false));
     assert!(
         sim.has_diverged || sim.is_prefix(),
         "a source that was cut back is not noticed"
     );
     if !sim.has_diverged {
         assert_eq!(sim.end(), sim.source.end);
+        let is_open_at_source = |it: &Marker| sim.source.open.contains(&it.producer_id);
+        assert!(sim.truncates || sim.abort_markers().values().all(is_open_at_source));
         assert!(sim.cursor.is_some_and(|cursor| cursor.is_verified_against_source()));
         let is_here = |theirs: &NumberedBatch| sim.log.iter().any(|ours| ours.number == theirs.number);
         assert!(sim.source.batches.iter().all(is_here));
@@ -223,6 +229,23 @@ fn requires_deletion_if_gap_is_too_small_for_all_abort_markers() {
             );
         }
     }
+}
+
+#[test]
+fn looks_ahead_to_find_transaction_whose_marker_was_deleted() {
+    let mut cursor = Cursor::new(10, None);
+    cursor.on_out_of_range(11).unwrap();
+    // Producer 7 has a later batch, and 8 is still open at the source, so offset 10 was the marker of 9.
+    cursor.expect_markers_of([8]);
+    let mut fetch = |offset, producer| {
+        assert_eq!(cursor.offset(), offset);
+        let batch = at_offset(&records(1, 1, producer), offset, 1);
+        let taken = cursor.advance(batch.bytes, 20, || [7, 8, 9].map(abort).into()).unwrap();
+        Vec::from_iter(taken.iter().map(|it| (it.header.base_offset, it.header.producer_id)))
+    };
+    assert_eq!(fetch(11, None), []);
+    assert_eq!(fetch(12, Some(7)), []);
+    assert_eq!(fetch(11, None), [(10, 9), (11, -1)]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A simulated source partition that is appended to, compacted, expired and truncated.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -25,11 +27,13 @@ pub(super) struct Source {
     pub(super) end: i64,
     /// The base offset and number of every batch that was not truncated, including deleted batches.
     pub(super) history: Vec<(i64, i64)>,
+    /// The producers with an open transaction. Truncation does not update this.
+    pub(super) open: BTreeSet<i64>,
     produced: i64,
 }
 
 /// Rewrites a batch to start at `base_offset` and span `offsets` offsets.
-pub(super) fn at_offset(bytes: &[u8], base_offset: i64, offsets: i32) -> ProducedBatch {
+pub(crate) fn at_offset(bytes: &[u8], base_offset: i64, offsets: i32) -> ProducedBatch {
     let mut bytes = bytes.to_vec();
     bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
     bytes[DELTA_AT..DELTA_AT + 4].copy_from_slice(&(offsets - 1).to_be_bytes());
@@ -39,7 +43,7 @@ pub(super) fn at_offset(bytes: &[u8], base_offset: i64, offsets: i32) -> Produce
 }
 
 /// Builds a batch of `count` records with timestamp `number`. It is transactional if `producer` is set.
-pub(super) fn records(number: i64, count: i32, producer: Option<i64>) -> Bytes {
+pub(crate) fn records(number: i64, count: i32, producer: Option<i64>) -> Bytes {
     let mut builder = match producer {
         Some(id) => BatchBuilder::new(Codec::None)
             .producer(id, 0, number as i32)
@@ -82,6 +86,11 @@ impl Source {
             ),
             _ => at_offset(&records(number, count, None), self.end, count),
         };
+        if batch.header.attributes.is_control() {
+            self.open.remove(&batch.header.producer_id);
+        } else if batch.header.is_of_transaction() {
+            self.open.insert(batch.header.producer_id);
+        }
         self.history.push((self.end, number));
         self.end = batch.header.next_offset();
         self.batches.push(NumberedBatch { batch, number });
