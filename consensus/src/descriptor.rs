@@ -1,5 +1,6 @@
 //! The payload that a Raft entry carries instead of the record batch.
 
+use bytes::Buf;
 use storage::record_batch::BatchHeader;
 
 /// Locates a batch in the log and verifies its identity.
@@ -37,15 +38,12 @@ impl Descriptor {
     }
 
     /// Returns `None` if `bytes` is not an encoded descriptor.
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let bytes: &[u8; LEN] = bytes.try_into().ok()?;
-        let i64_at = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
-        let u32_at = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("4 bytes"));
-        Some(Descriptor {
-            base_offset: i64_at(0),
-            last_offset: i64_at(8),
-            size: u32_at(16),
-            crc: u32_at(20),
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        (bytes.len() == LEN).then(|| Descriptor {
+            base_offset: bytes.get_i64(),
+            last_offset: bytes.get_i64(),
+            size: bytes.get_u32(),
+            crc: bytes.get_u32(),
         })
     }
 }

@@ -75,11 +75,7 @@ impl RaftLog {
         last_index: u64,
     ) -> Result<Self, ReplicaError> {
         let segments = log.reader().segments();
-        let has_segment = |base: i64| {
-            segments
-                .binary_search_by_key(&base, |segment| segment.base_offset())
-                .is_ok()
-        };
+        let has_segment = |base: i64| segments.binary_search_by_key(&base, |it| it.base_offset()).is_ok();
         let anchors: BTreeMap<i64, u64> = state
             .anchors
             .iter()
@@ -116,12 +112,8 @@ impl RaftLog {
         }
         let storage::journal::HardState { term, vote } = state.hard_state;
         // Each anchor carries a commit index as well, which may be newer than the checkpoint's.
-        let commit = state.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.commit);
-        let commit = state
-            .anchors
-            .values()
-            .map(|anchor| anchor.commit)
-            .fold(commit, u64::max);
+        let commits = state.anchors.values().map(|anchor| anchor.commit);
+        let commit = commits.fold(state.checkpoint.as_ref().map_or(0, |it| it.commit), u64::max);
         let hard_state = HardState {
             term,
             vote,
@@ -251,12 +243,9 @@ impl RaftLog {
             return;
         };
         let from = (from as usize).min(self.cached.len());
-        let mut is_first = true;
-        for slot in self.cached.range_mut(from..) {
-            if !is_first && !self.journal_entries.contains_key(&slot.entry.index) {
-                return;
-            }
-            is_first = false;
+        let is_at_end =
+            |it: &&mut CachedEntry| it.entry.index == index || self.journal_entries.contains_key(&it.entry.index);
+        for slot in self.cached.range_mut(from..).take_while(is_at_end) {
             slot.end = end;
         }
     }
@@ -285,12 +274,8 @@ impl RaftLog {
 
     /// The term of the newest journal entry, if that entry is at the log end offset.
     pub(crate) fn epoch_at_end(&self) -> Option<u64> {
-        let end = self.log.end().offset;
-        self.journal_entries
-            .values()
-            .next_back()
-            .filter(|entry| entry.next_offset == end)
-            .map(|entry| entry.term)
+        let (_, entry) = self.journal_entries.last_key_value()?;
+        (entry.next_offset == self.log.end().offset).then_some(entry.term)
     }
 
     pub(crate) fn push_journal_entry(&mut self, entry: RaftEntry) {

@@ -17,8 +17,6 @@ use crate::descriptor::Descriptor;
 const MAX_ENTRIES: usize = u16::MAX as usize;
 /// Bytes of an entry before its data.
 const ENTRY_HEADER_LEN: usize = 8 + 1 + 4;
-/// Bytes of the fields before the context.
-const FIXED_LEN: usize = 2 + 9 * 8;
 
 /// Wire codes of the message types that nodes exchange. Other types are local or use a different channel.
 const TYPE_CODES: [(MessageType, u8); 11] = [
@@ -85,52 +83,43 @@ impl PeerMessage {
     /// Decodes the output of [`encode`](Self::encode) and splits `batches` among its entries. Returns `None` for
     /// malformed input.
     pub fn decode(mut head: Bytes, mut batches: Bytes) -> Option<Self> {
-        if head.len() < FIXED_LEN + 1 {
-            return None;
-        }
-        let code = head.get_u8();
+        let code = head.try_get_u8().ok()?;
         let (msg_type, _) = *TYPE_CODES.iter().find(|(_, known)| *known == code)?;
-        let reject = head.get_u8() != 0;
+        let reject = head.try_get_u8().ok()? != 0;
         let mut message = Message {
             msg_type,
             reject,
-            from: head.get_u64(),
-            to: head.get_u64(),
-            term: head.get_u64(),
-            log_term: head.get_u64(),
-            index: head.get_u64(),
-            commit: head.get_u64(),
-            commit_term: head.get_u64(),
-            reject_hint: head.get_u64(),
-            priority: head.get_i64(),
+            from: head.try_get_u64().ok()?,
+            to: head.try_get_u64().ok()?,
+            term: head.try_get_u64().ok()?,
+            log_term: head.try_get_u64().ok()?,
+            index: head.try_get_u64().ok()?,
+            commit: head.try_get_u64().ok()?,
+            commit_term: head.try_get_u64().ok()?,
+            reject_hint: head.try_get_u64().ok()?,
+            priority: head.try_get_i64().ok()?,
             ..Message::default()
         };
-        let context = usize::from(head.get_u8());
-        if head.len() < context + 2 {
+        let context = usize::from(head.try_get_u8().ok()?);
+        if head.len() < context {
             return None;
         }
         message.context = head.split_to(context);
-        let count = usize::from(head.get_u16());
+        let count = usize::from(head.try_get_u16().ok()?);
         if count * ENTRY_HEADER_LEN > head.len() {
             return None;
         }
         let (mut entries, mut entry_batches) = (Vec::with_capacity(count), Vec::new());
         for number in 1..=count as u64 {
-            if head.len() < ENTRY_HEADER_LEN {
-                return None;
-            }
-            let term = head.get_u64();
-            let entry_type = match head.get_u8() {
+            let term = head.try_get_u64().ok()?;
+            let entry_type = match head.try_get_u8().ok()? {
                 ENTRY_NORMAL => EntryType::EntryNormal,
                 ENTRY_CONF_CHANGE => EntryType::EntryConfChangeV2,
                 _ => return None,
             };
-            let len = head.get_u32() as usize;
-            if head.len() < len {
-                return None;
-            }
+            let len = head.try_get_u32().ok()? as usize;
             // Copy the data: the entry is long-lived, and a slice would keep the whole frame allocated.
-            let data = Bytes::copy_from_slice(&head[..len]);
+            let data = Bytes::copy_from_slice(head.get(..len)?);
             head.advance(len);
             let descriptor = Descriptor::decode(&data).filter(|_| entry_type == EntryType::EntryNormal);
             if let Some(descriptor) = descriptor {

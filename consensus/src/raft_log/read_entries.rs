@@ -74,18 +74,12 @@ impl Scan {
         let mut slots = Vec::new();
         for segment in &self.segments {
             if segment.base_offset() != end.segment_base {
-                end = LogPosition {
-                    segment_base: segment.base_offset(),
-                    position: 0,
-                    ..end
-                };
+                (end.segment_base, end.position) = (segment.base_offset(), 0);
             }
             let mut walk = HeaderWalk::new(segment.file().clone(), end.position, segment.size());
             loop {
-                while let Some(stored) = self
-                    .journal_entries
-                    .get(&(index + 1))
-                    .filter(|stored| stored.index < high)
+                while index + 1 < high
+                    && let Some(stored) = self.journal_entries.get(&(index + 1))
                 {
                     index = stored.index;
                     if index >= low {

@@ -77,8 +77,7 @@ impl Replica {
             }
             let mut records = core.take_synced_mark_records();
             if end > core.node.store().first_segment() {
-                let raft_log = &core.node.raft.raft_log;
-                let committed = raft_log.committed.min(raft_log.persisted);
+                let committed = core.durable_commit();
                 core.raft_log().clamp_anchor_to_commit(end, committed);
                 match core.anchor_record(end) {
                     Some(anchor) => records.push(anchor),
@@ -94,8 +93,7 @@ impl Replica {
             let is_start_new = core.node.store().log.plan_start(start)?;
             records.extend(is_start_new.then_some(Record::StartOffset { offset: start }));
             records.push(Record::Cleaned(replacement.cleaned()));
-            let records: Vec<_> = records.into_iter().map(|record| (core.group, record)).collect();
-            if let Err(error) = core.journal.append(&records) {
+            if let Err(error) = core.append_to_journal(records) {
                 tracing::warn!(target: LOG_TARGET, group = %core.group, %error, "cannot record that a segment was compacted");
                 core.invalidate_synced_mark();
                 return Ok(Readiness::Later);

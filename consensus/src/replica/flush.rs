@@ -1,6 +1,6 @@
 //! Flushes written batches and records the progress in the journal.
 
-use storage::journal::{Anchor, JournalPosition, Record};
+use storage::journal::{Anchor, JournalError, JournalPosition, Record};
 use storage::log::{LocalRetention, LogError, LogFlush, LogPosition};
 
 use super::{Core, Replica, State};
@@ -39,10 +39,7 @@ impl Replica {
     /// flush must be reported, because flushes take effect in order.
     pub fn flushed(&mut self, flush: &ReplicaFlush, result: Result<(), &LogError>) -> Result<(), ReplicaError> {
         match result {
-            Ok(()) => self.with_core(|core| {
-                core.complete_flush(flush.id);
-                core.drive_raft()
-            }),
+            Ok(()) => self.drive_after(|core| core.complete_flush(flush.id)),
             Err(error) => {
                 self.poison(error.to_string());
                 self.with_core(|_| Ok(()))
@@ -83,18 +80,13 @@ impl Replica {
                 return Ok(Some(Vec::new()));
             }
             // The journaled mark may be in a segment to be deleted, so a new mark is synced with the anchor.
-            let records: Vec<_> = core
-                .take_synced_mark_records()
-                .into_iter()
-                .map(|record| (core.group, record))
-                .collect();
-            if let Err(error) = core.journal.append(&records) {
+            let records = core.take_synced_mark_records();
+            if let Err(error) = core.append_to_journal(records) {
                 tracing::warn!(group = %core.group, %error, "cannot record the partition's synced offset");
                 core.invalidate_synced_mark();
                 return Ok(None);
             }
-            let raft_log = &core.node.raft.raft_log;
-            let committed = raft_log.committed.min(raft_log.persisted);
+            let committed = core.durable_commit();
             core.raft_log().clamp_anchor_to_commit(base, committed);
             Ok(core.anchor_record(base).map(|anchor| vec![anchor]))
         })
@@ -160,6 +152,20 @@ impl Core {
         self.needs_journal_sync() || (!self.unpersisted.is_empty() && !self.write_failed)
     }
 
+    /// The highest index that is both committed and persisted on this replica.
+    pub(super) fn durable_commit(&self) -> u64 {
+        self.node.raft.raft_log.committed.min(self.node.raft.raft_log.persisted)
+    }
+
+    /// Unlike [`Core::write_journal`], does not make later batches wait for the journal's sync.
+    pub(super) fn append_to_journal(
+        &self,
+        records: impl IntoIterator<Item = Record>,
+    ) -> Result<JournalPosition, JournalError> {
+        self.journal
+            .append(&Vec::from_iter(records.into_iter().map(|record| (self.group, record))))
+    }
+
     pub(super) fn needs_journal_sync(&self) -> bool {
         let required = self.barrier.max(self.cache.journaled_at);
         self.journal_synced < required && self.journal.synced() < required
@@ -192,8 +198,7 @@ impl Core {
         if let Some(flush) = self.flushes.iter_mut().find(|flush| flush.number == number) {
             flush.is_done = true;
         }
-        while self.flushes.front().is_some_and(|flush| flush.is_done) {
-            let flush = self.flushes.pop_front().expect("just seen");
+        while let Some(flush) = self.flushes.pop_front_if(|flush| flush.is_done) {
             if flush.written >= self.synced.0 {
                 self.synced = (flush.written, flush.end);
             }
@@ -246,8 +251,7 @@ impl Core {
             return Ok(());
         }
         let (index, start) = self.node.store().segment_start(to.segment_base);
-        self.journal
-            .append(&[(self.group, Record::SyncedMark(start.synced_mark(index)))])?;
+        self.append_to_journal([Record::SyncedMark(start.synced_mark(index))])?;
         self.journal.sync()?;
         self.mark_index = index;
         self.last_mark = None;
@@ -271,12 +275,11 @@ impl Core {
 
     pub(super) fn anchor_record(&self, base: i64) -> Option<Record> {
         let (index, term_before) = self.node.store().anchor_of(base)?;
-        let raft_log = &self.node.raft.raft_log;
         Some(Record::Anchor(Anchor {
             segment_base: base,
             index,
             term_before,
-            commit: raft_log.committed.min(raft_log.persisted),
+            commit: self.durable_commit(),
             applied: self.applied,
         }))
     }

@@ -1,5 +1,7 @@
 //! The leader's view of its followers' progress.
 
+use std::collections::BTreeSet;
+
 use raft::StateRole;
 
 use super::{Core, HEARTBEAT_TICKS, Membership, MembershipChange, Replica, State};
@@ -19,7 +21,7 @@ pub struct Follower {
 impl Replica {
     /// Returns the other members, or nothing if this replica is not the leader.
     pub fn followers(&self) -> Vec<Follower> {
-        let Some(core) = self.core().filter(|core| core.node.raft.state == StateRole::Leader) else {
+        let Some(core) = self.leader_core() else {
             return Vec::new();
         };
         let raft = &core.node.raft;
@@ -46,7 +48,7 @@ impl Replica {
     /// Returns the last known log end offset of every member, including this one, or −1 if unreadable. Empty if this
     /// replica is not the leader.
     pub fn ends(&self) -> Vec<(u64, i64)> {
-        let Some(core) = self.core().filter(|core| core.node.raft.state == StateRole::Leader) else {
+        let Some(core) = self.leader_core() else {
             return Vec::new();
         };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
@@ -65,7 +67,7 @@ impl Replica {
 
     /// As [`Replica::is_held_by`], among the members for which `counts` is true.
     pub fn is_held_by_some(&self, offset: i64, count: usize, counts: impl Fn(u64) -> bool) -> bool {
-        let State::Up(core) = &self.state else { return false };
+        let Some(core) = self.leader_core() else { return false };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
         let has_offset = |matched: u64| match raft_log.cached_entry(matched) {
             Some(slot) => slot.end.offset >= offset,
@@ -75,7 +77,7 @@ impl Replica {
         let (all, held) = members.fold((0, 0), |(all, held), (_, progress)| {
             (all + 1, held + usize::from(has_offset(progress.matched)))
         });
-        raft.state == StateRole::Leader && held >= count.min(all)
+        held >= count.min(all)
     }
 
     /// Whether this replica is the group's only member, and so needs neither messages nor ticks.
@@ -85,10 +87,7 @@ impl Replica {
 
     /// Reports that messages to `member` were lost, so that Raft resends them.
     pub fn report_unreachable(&mut self, member: u64) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
-            core.node.report_unreachable(member);
-            core.drive_raft()
-        })
+        self.drive_after(|core| core.node.report_unreachable(member))
     }
 }
 
@@ -101,11 +100,8 @@ impl Core {
             return;
         }
         let last = raft.raft_log.last_index();
-        if raft
-            .prs()
-            .iter()
-            .any(|(member, progress)| *member != raft.id && progress.committed_index < last)
-        {
+        let lags = |(member, progress): (&u64, &raft::Progress)| *member != raft.id && progress.committed_index < last;
+        if raft.prs().iter().any(lags) {
             self.node.ping();
         }
     }
@@ -124,21 +120,14 @@ impl Membership {
     /// Returns the nodes without which the remaining live voters have no majority.
     pub fn indispensable(&self, is_alive: impl Fn(u64) -> bool) -> Vec<i32> {
         let halves = [&self.voters, &self.outgoing];
-        let mut nodes: Vec<i32> = halves
-            .iter()
-            .flat_map(|half| half.iter())
-            .filter_map(|id| node_of(*id))
-            .collect();
-        nodes.sort_unstable();
-        nodes.dedup();
+        let nodes = BTreeSet::from_iter(halves.into_iter().flatten().filter_map(|id| node_of(*id)));
         let has_quorum_without = |node: i32| {
             halves.iter().filter(|half| !half.is_empty()).all(|half| {
                 let left = half.iter().filter(|id| node_of(**id) != Some(node) && is_alive(**id));
                 2 * left.count() > half.len()
             })
         };
-        nodes.retain(|node| !has_quorum_without(*node));
-        nodes
+        nodes.into_iter().filter(|node| !has_quorum_without(*node)).collect()
     }
 
     /// Returns the next change towards `target` as voters and `followers` as learners, both sorted. Returns `None` if

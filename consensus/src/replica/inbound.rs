@@ -88,18 +88,12 @@ impl Replica {
 
     /// Steps down without choosing a successor. Needs no disk I/O.
     pub fn resign(&mut self) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
-            core.resign();
-            core.drive_raft()
-        })
+        self.drive_after(Core::resign)
     }
 
     /// Asks Raft to hand leadership to `peer`.
     pub fn transfer_leader(&mut self, peer: u64) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
-            core.node.transfer_leader(peer);
-            core.drive_raft()
-        })
+        self.drive_after(|core| core.node.transfer_leader(peer))
     }
 }
 
@@ -283,8 +277,7 @@ impl Core {
                 self.raft_log().log.truncate_to(to)?;
             }
         }
-        let raft_log = self.raft_log();
-        raft_log.truncate(index);
+        self.raft_log().truncate(index);
         if self.queued.is_empty() {
             let raft_log = self.raft_log();
             let epoch = raft_log.epoch_at_end().map(|term| term as i32);
@@ -297,17 +290,11 @@ impl Core {
             waiting.last_batch = waiting.last_batch.min(index - 1);
             waiting.is_truncated |= waiting.last_entry >= index;
         }
-        self.journal_truncation(index)
-    }
-
-    fn journal_truncation(&mut self, index: u64) -> Result<(), ReplicaError> {
-        let mut records = vec![(self.group, Record::Cut { from_index: index })];
+        let mut records = vec![Record::Cut { from_index: index }];
         // The truncation invalidates a synced mark that covers it, so write a new mark with it.
         self.last_mark = None;
-        let mark = self.take_synced_mark_records();
-        records.extend(mark.into_iter().map(|record| (self.group, record)));
-        self.write_journal(&records)?;
-        Ok(())
+        records.extend(self.take_synced_mark_records());
+        self.write_journal(records).map(drop)
     }
 }
 

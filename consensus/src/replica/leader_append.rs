@@ -138,6 +138,14 @@ impl Core {
         Ok(())
     }
 
+    /// Like `check_writable`, for an entry without a batch, which adds nothing to the backlog.
+    pub(super) fn check_can_propose(&mut self) -> Result<(), AppendError> {
+        match self.check_writable() {
+            Err(AppendError::Backlog { .. }) => Ok(()),
+            result => result,
+        }
+    }
+
     /// Rejects a mirrored batch unless it would keep its source offset.
     fn check_mirrored_offset(&self, header: &BatchHeader, leader_epoch: i32) -> Result<(), AppendError> {
         let current = (self.node.raft.term as i32, self.node.store().log.end().offset);

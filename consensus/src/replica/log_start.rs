@@ -58,24 +58,13 @@ impl Replica {
             if core.node.raft.state == StateRole::Leader && term == core.node.raft.term && last >= offset {
                 return Ok(());
             }
-            match core.check_writable() {
-                // The entry adds nothing to the backlog.
-                Ok(()) | Err(AppendError::Backlog { .. }) => {}
-                Err(error) => return Err(error),
-            }
+            core.check_can_propose()?;
         }
-        let is_accepted = self.with_core(|core| {
-            let is_accepted = core.node.propose(Vec::new(), encode(offset)).is_ok();
-            if is_accepted {
-                core.log_start.proposed = (core.node.raft.term, offset);
-            }
-            core.drive_raft()?;
-            Ok(is_accepted)
+        let proposed = self.drive_after(|core| {
+            let proposed = core.node.propose(Vec::new(), encode(offset));
+            proposed.map(|()| core.log_start.proposed = (core.node.raft.term, offset))
         })?;
-        match is_accepted {
-            true => Ok(()),
-            false => Err(AppendError::NotLeader),
-        }
+        proposed.map_err(|_| AppendError::NotLeader)
     }
 
     /// The committed log start offset, or 0 if none was committed.
@@ -102,9 +91,7 @@ pub(super) fn is_start_entry(entry: &Entry) -> bool {
 }
 
 fn encode(offset: i64) -> Vec<u8> {
-    let mut bytes = vec![START_TAG];
-    bytes.extend_from_slice(&offset.to_be_bytes());
-    bytes
+    [&[START_TAG][..], &offset.to_be_bytes()].concat()
 }
 
 fn decode(bytes: &[u8]) -> Option<i64> {

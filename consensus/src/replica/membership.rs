@@ -7,6 +7,7 @@
 //! Changes use Weir's own encoding on disk and on the wire. Raft's protobuf is parsed only if this node has just
 //! encoded it.
 
+use bytes::Buf;
 use raft::StateRole;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
@@ -88,7 +89,10 @@ impl Replica {
     /// Proposes a membership change, which takes effect when committed: see [`Replica::membership`].
     pub fn propose_membership(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
         if let State::Up(core) = &mut self.state {
-            core.check_membership(change)?;
+            core.check_can_change_membership()?;
+            if let Some(reason) = validation_error(change, &core.node.store().conf_state) {
+                return Err(MembershipError::Misfit(reason));
+            }
         }
         self.propose_change(change)
     }
@@ -150,25 +154,20 @@ impl Replica {
         if let State::Up(core) = &mut self.state {
             core.check_can_change_membership()?;
         }
-        self.with_core(|core| {
-            let index = core.node.raft.raft_log.last_index() + 1;
+        let proposed = self.drive_after(|core| {
+            let (term, index) = (core.node.raft.term, core.node.raft.raft_log.last_index() + 1);
             let proposed = core.node.propose(Vec::new(), Vec::new());
-            let term = core.node.raft.term;
-            core.drive_raft()?;
-            Ok(proposed
-                .map(|()| Confirmation { term, index })
-                .map_err(|_| MembershipError::NotLeader))
-        })?
+            proposed.map(|()| Confirmation { term, index })
+        })?;
+        proposed.map_err(|_| MembershipError::NotLeader)
     }
 
     /// Whether the confirmation entry is committed. Returns `None` if the leadership or membership has changed since;
     /// the caller must then request a new confirmation.
     pub fn confirmed(&self, confirmation: Confirmation) -> Option<bool> {
-        let State::Up(core) = &self.state else { return None };
+        let core = self.leader_core()?;
         let raft = &core.node.raft;
-        let can_tell = raft.state == StateRole::Leader
-            && raft.term == confirmation.term
-            && raft.pending_conf_index < confirmation.index;
+        let can_tell = raft.term == confirmation.term && raft.pending_conf_index < confirmation.index;
         can_tell.then_some(core.applied >= confirmation.index || Bug::SettledWithoutConfirmation.is_planted())
     }
 
@@ -183,24 +182,12 @@ impl Replica {
 }
 
 impl Core {
-    fn check_membership(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
-        self.check_can_change_membership()?;
-        match validation_error(change, &self.node.store().conf_state) {
-            Some(reason) => Err(MembershipError::Misfit(reason)),
-            None => Ok(()),
-        }
-    }
-
     /// Fails unless this replica is the leader and no change is in progress.
     fn check_can_change_membership(&mut self) -> Result<(), MembershipError> {
-        match self.check_writable() {
-            Ok(()) | Err(AppendError::Backlog { .. }) => {}
-            Err(AppendError::NotLeader) => return Err(MembershipError::NotLeader),
-            Err(_) => return Err(MembershipError::NotReady),
-        }
-        match self.node.raft.has_pending_conf() {
-            true => Err(MembershipError::NotReady),
-            false => Ok(()),
+        match self.check_can_propose() {
+            Ok(()) if !self.node.raft.has_pending_conf() => Ok(()),
+            Err(AppendError::NotLeader) => Err(MembershipError::NotLeader),
+            _ => Err(MembershipError::NotReady),
         }
     }
 
@@ -228,7 +215,7 @@ impl Core {
         tracing::info!(group = %self.group, %change, "the Raft group's membership changed");
         self.resign_if_removed();
         let record = self.checkpoint_record(entry.index);
-        self.write_journal(&[(self.group, record)])?;
+        self.write_journal(vec![record])?;
         Ok(())
     }
 
@@ -275,17 +262,11 @@ fn expand_unclean_recovery(change: &MembershipChange, members: &ConfState) -> Ve
     let Refound(only) = *change else {
         return vec![change.clone()];
     };
-    let leave = (!members.voters_outgoing.is_empty()).then_some(Leave);
-    let learners = members
-        .learners
-        .iter()
-        .filter(|id| **id != only)
-        .map(|id| RemoveLearner(*id));
-    leave
-        .into_iter()
-        .chain([Enter(vec![only]), Leave])
-        .chain(learners)
-        .collect()
+    let mut steps = Vec::from_iter((!members.voters_outgoing.is_empty()).then_some(Leave));
+    steps.extend([Enter(vec![only]), Leave]);
+    let learners = members.learners.iter().filter(|id| **id != only);
+    steps.extend(learners.map(|id| RemoveLearner(*id)));
+    steps
 }
 
 /// Converts a change of `members` to raft-rs's type.
@@ -336,9 +317,7 @@ pub(super) fn encode(change: &MembershipChange) -> Vec<u8> {
         MembershipChange::Refound(id) => (5, std::slice::from_ref(id)),
     };
     let mut bytes = vec![tag];
-    members
-        .iter()
-        .for_each(|member| bytes.extend_from_slice(&member.to_be_bytes()));
+    bytes.extend(members.iter().flat_map(|id| id.to_be_bytes()));
     bytes
 }
 
@@ -384,17 +363,8 @@ pub(super) fn decode_membership(bytes: &[u8]) -> Result<ConfState, ReplicaError>
 /// Decodes the membership and returns the remaining bytes: see [`crate::RemoteState`].
 pub(super) fn decode_membership_prefix(bytes: &[u8]) -> Option<(ConfState, &[u8])> {
     let mut rest = bytes;
-    let mut members = || -> Option<Vec<u64>> {
-        let (count, after) = rest.split_first_chunk::<2>()?;
-        rest = after;
-        (0..u16::from_be_bytes(*count))
-            .map(|_| {
-                let (id, after) = rest.split_first_chunk::<8>()?;
-                rest = after;
-                Some(u64::from_be_bytes(*id))
-            })
-            .collect()
-    };
+    let mut members =
+        || -> Option<Vec<u64>> { (0..rest.try_get_u16().ok()?).map(|_| rest.try_get_u64().ok()).collect() };
     let state = ConfState {
         voters: members()?,
         learners: members()?,

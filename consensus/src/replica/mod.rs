@@ -241,10 +241,7 @@ impl Replica {
         }
         let conf_state = match &open.state.checkpoint {
             Some(checkpoint) if !checkpoint.membership.is_empty() => decode_membership(&checkpoint.membership)?,
-            _ => ConfState {
-                voters: open.voters.to_vec(),
-                ..ConfState::default()
-            },
+            _ => ConfState::from((open.voters.to_vec(), [])),
         };
         let last_index = open.recovered.last_index;
         let log = open.recovered.log;
@@ -271,17 +268,8 @@ impl Replica {
             .state
             .synced_mark
             .unwrap_or(LogPosition::segment_start(start).synced_mark(raft_log.first_entry_index() - 1));
-        let applied = open
-            .state
-            .checkpoint
-            .as_ref()
-            .map_or(0, |checkpoint| checkpoint.applied);
-        let applied = open
-            .state
-            .anchors
-            .values()
-            .map(|anchor| anchor.applied)
-            .fold(applied, u64::max);
+        let applied = open.state.anchors.values().map(|anchor| anchor.applied);
+        let applied = applied.fold(checkpoint.map_or(0, |it| it.applied), u64::max);
         let applied = applied.clamp(raft_log.first_entry_index() - 1, raft_log.hard_state.commit);
         raft_log.load_unapplied(applied, mark, &open.recovered.tail)?;
         let visible = if applied == mark.last_index {
@@ -477,12 +465,11 @@ impl Replica {
     }
 
     pub fn set_durability(&mut self, durability: Durability) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
+        self.drive_after(|core| {
             if core.durability == Durability::Written && durability == Durability::Synced {
                 core.acked_unsynced_end = core.node.store().log.end().offset;
             }
             core.durability = durability;
-            core.drive_raft()
         })
     }
 
@@ -546,6 +533,19 @@ impl Replica {
             State::Up(core) => Some(core),
             _ => None,
         }
+    }
+
+    /// The Raft state, if this replica is the leader.
+    fn leader_core(&self) -> Option<&Core> {
+        self.core().filter(|core| core.node.raft.state == StateRole::Leader)
+    }
+
+    /// Runs `step`, then the Raft work that it has caused.
+    fn drive_after<T>(&mut self, step: impl FnOnce(&mut Core) -> T) -> Result<T, ReplicaError> {
+        self.with_core(|core| {
+            let result = step(core);
+            core.drive_raft().map(|()| result)
+        })
     }
 
     /// Processes the Raft work that earlier appends deferred, then runs `step`.

@@ -234,11 +234,10 @@ impl Replica {
 
     /// Sends a slow follower the entries that were read for it.
     pub fn caught_up(&mut self, read: CaughtUp) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
+        self.drive_after(|core| {
             if let Some(context) = core.raft_log().complete_read(read) {
                 core.node.on_entries_fetched(context);
             }
-            core.drive_raft()
         })
     }
 }

@@ -11,9 +11,6 @@ use storage::planted::Bug;
 use super::{Replica, State};
 use crate::error::ReplicaError;
 
-/// A round's context is the requester id followed by the round number.
-const CONTEXT_LEN: usize = 16;
-
 /// The unfinished ReadIndex rounds of one replica.
 #[derive(Debug)]
 pub(super) struct ReadIndexRounds {
@@ -38,27 +35,18 @@ impl ReadIndexRounds {
     /// Records the read indexes that Raft returned for this replica's rounds.
     pub(super) fn record(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let context: Result<[u8; CONTEXT_LEN], _> = state.request_ctx.try_into();
-            let Ok(context) = context else { continue };
-            let (requester_id, round) = context.split_at(CONTEXT_LEN / 2);
-            if requester_id == self.requester_id.to_be_bytes() {
-                let round = u64::from_be_bytes(round.try_into().expect("8 bytes"));
-                self.confirmed.push((round, state.index));
+            if let ([requester_id, round], []) = state.request_ctx.as_chunks()
+                && *requester_id == self.requester_id.to_be_bytes()
+            {
+                self.confirmed.push((u64::from_be_bytes(*round), state.index));
             }
         }
     }
 
     /// Removes the rounds whose read index is applied, and returns the latest.
     fn take_completed(&mut self, applied: u64) -> Option<u64> {
-        let is_applied = |(_, index): &(u64, u64)| *index <= applied;
-        let last = self
-            .confirmed
-            .iter()
-            .filter(|it| is_applied(it))
-            .map(|(round, _)| *round)
-            .max();
-        self.confirmed.retain(|it| !is_applied(it));
-        last
+        let completed = self.confirmed.extract_if(.., |(_, index)| *index <= applied);
+        completed.map(|(round, _)| round).max()
     }
 }
 

@@ -52,7 +52,7 @@ impl Core {
                     "the vote in term {term} would change from member {} to {vote}",
                     stored.vote
                 );
-                records.push((self.group, Record::HardState(HardState { term, vote })));
+                records.push(Record::HardState(HardState { term, vote }));
             }
             self.raft_log().hard_state = state.clone();
         }
@@ -63,14 +63,14 @@ impl Core {
         if last_batch > 0 {
             self.track_cached_batches(last_batch);
         }
-        let has_journal_entry = records.iter().any(|(_, record)| matches!(record, Record::Entry(_)));
+        let has_journal_entry = records.iter().any(|record| matches!(record, Record::Entry(_)));
         if has_journal_entry && !self.is_sole_member() && !Bug::NoCommitBesideEntries.is_planted() {
             // A replica that restarts with a membership change in its log must know whether the previous change is
             // committed.
             self.journaled_commit = self.node.raft.raft_log.committed;
-            records.push((self.group, self.checkpoint_up_to(self.journaled_commit, self.applied)));
+            records.push(self.checkpoint_up_to(self.journaled_commit, self.applied));
         }
-        let journal = self.write_journal(&records)?;
+        let journal = self.write_journal(records)?;
         if has_hard_state {
             self.hard_state_position = journal;
         }
@@ -83,7 +83,6 @@ impl Core {
         self.send_after_hard_state();
         let committed = ready.take_committed_entries();
         self.node.advance_append_async(ready);
-        let is_truncated = false;
         self.unpersisted.push_back(UnpersistedReady {
             ready: number,
             journal,
@@ -94,20 +93,15 @@ impl Core {
             },
             has_journal_entry,
             last_entry,
-            is_truncated,
+            is_truncated: false,
             messages: responses,
         });
-        self.apply(&committed)?;
-        Ok(())
+        self.apply(&committed)
     }
 
     /// Adds a Ready's journal entries to `records` and its batches to the log (a leader has already written them).
     /// Returns the index of the last batch.
-    fn store_entries(
-        &mut self,
-        entries: Vec<Entry>,
-        records: &mut Vec<(storage::journal::GroupId, Record)>,
-    ) -> Result<u64, ReplicaError> {
+    fn store_entries(&mut self, entries: Vec<Entry>, records: &mut Vec<Record>) -> Result<u64, ReplicaError> {
         let mut last_batch = 0;
         if let Some(first) = entries
             .first()
@@ -139,9 +133,12 @@ impl Core {
                 payload: entry.data.clone(),
             };
             if !Bug::JournalEntryLost.is_planted() {
-                records.push((self.group, Record::Entry(stored.clone())));
+                records.push(Record::Entry(stored.clone()));
             }
-            self.begin_epoch(entry.term);
+            // If batches are queued, the epoch starts after they are written.
+            if self.queued.is_empty() {
+                self.raft_log().log.begin_epoch(entry.term as i32);
+            }
             let all_written = self.written_index + 1 == index;
             let raft_log = self.raft_log();
             raft_log.push_journal_entry(stored);
@@ -151,13 +148,6 @@ impl Core {
             }
         }
         Ok(last_batch)
-    }
-
-    /// Starts a journal entry's leader epoch in the log, unless earlier batches are still queued.
-    fn begin_epoch(&mut self, term: u64) {
-        if self.queued.is_empty() {
-            self.raft_log().log.begin_epoch(term as i32);
-        }
     }
 
     /// The log end position, including queued batches.
@@ -184,14 +174,11 @@ impl Core {
         }
     }
 
-    pub(super) fn write_journal(
-        &mut self,
-        records: &[(storage::journal::GroupId, Record)],
-    ) -> Result<JournalPosition, ReplicaError> {
+    pub(super) fn write_journal(&mut self, records: Vec<Record>) -> Result<JournalPosition, ReplicaError> {
         if records.is_empty() {
             return Ok(JournalPosition::default());
         }
-        self.barrier = self.journal.append(records)?;
+        self.barrier = self.append_to_journal(records)?;
         // A batch whose write failed now waits for the journal sync instead.
         self.write_failed = false;
         Ok(self.barrier)
@@ -203,14 +190,9 @@ impl Core {
         let is_caching = self.is_journal_synced(self.cache.journaled_at) && self.is_caching();
         let mut any = false;
         let mut last = None;
-        while let Some(&UnpersistedReady {
-            journal,
-            last_batch,
-            has_journal_entry,
-            ..
-        }) = self.unpersisted.front()
-        {
-            let ackable = match (is_caching && !has_journal_entry) || Bug::WatermarkAboveSyncedEnd.is_planted() {
+        while let Some(front) = self.unpersisted.front() {
+            let (journal, last_batch) = (front.journal, front.last_batch);
+            let ackable = match (is_caching && !front.has_journal_entry) || Bug::WatermarkAboveSyncedEnd.is_planted() {
                 true => self.written_index,
                 false => self.durable.0,
             };
@@ -304,8 +286,7 @@ impl Core {
     /// Builds a checkpoint of Raft's progress at `applied`. It replaces the previous checkpoint, so its commit index is
     /// at least the one written with the last journal entry, even if that entry is not synced yet.
     pub(super) fn checkpoint_record(&self, applied: u64) -> Record {
-        let raft_log = &self.node.raft.raft_log;
-        let mut commit = raft_log.committed.min(raft_log.persisted);
+        let mut commit = self.durable_commit();
         if commit < self.journaled_commit && !Bug::CommitTakenBack.is_planted() {
             commit = self.journaled_commit;
         }

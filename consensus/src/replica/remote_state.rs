@@ -96,16 +96,10 @@ impl Replica {
             if core.node.raft.term != epoch as u64 && !Defect::RemotePointerInLaterEpoch.is_planted() {
                 return Err(AppendError::NotLeader);
             }
-            match core.check_writable() {
-                Ok(()) | Err(AppendError::Backlog { .. }) => {}
-                Err(error) => return Err(error),
-            }
+            core.check_can_propose()?;
         }
-        self.with_core(|core| {
-            let proposed = core.node.propose(Vec::new(), [&[POINTER_TAG], pointer].concat());
-            core.drive_raft()?;
-            Ok(proposed.map_err(|_| AppendError::NotLeader))
-        })?
+        let proposed = self.drive_after(|core| core.node.propose(Vec::new(), [&[POINTER_TAG], pointer].concat()))?;
+        proposed.map_err(|_| AppendError::NotLeader)
     }
 
     /// Adopts another replica's committed state. Used if this replica cannot accept entries.

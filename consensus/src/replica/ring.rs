@@ -32,11 +32,10 @@ impl Replica {
     /// Reports that the batches are durable in the ring. The caller must keep them there until a segment flush taken
     /// later succeeds.
     pub fn ring_flushed(&mut self, flush: &RingFlush) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
+        self.drive_after(|core| {
             if flush.truncations == core.truncations && flush.last_index > core.durable.0 {
                 core.durable = (flush.last_index, flush.end);
             }
-            core.drive_raft()
         })
     }
 

@@ -3,11 +3,10 @@
 //! That whole log counts as committed. An entry appended to it makes the replica the only member, so that replicas which join later
 //! and replay all membership changes arrive at the same members.
 
-use raft::eraftpb::ConfState;
 use storage::journal::{Checkpoint, EntryKind, GroupState, HardState, RaftEntry, Record};
 
-use super::membership::{encode, encode_membership};
-use super::{MembershipChange, Replica, State};
+use super::membership::{encode, sole_voter};
+use super::{MembershipChange, Replica};
 
 /// A recovered group skips at least this many terms, because the lost replicas may have held elections among themselves.
 /// [`storage::leader_epochs::recovery_epoch`] gives its first term.
@@ -25,8 +24,7 @@ pub struct LogProgress {
 impl Replica {
     /// Returns the log's progress, or `None` if the replica is out of service.
     pub fn reach(&self) -> Option<LogProgress> {
-        let State::Up(core) = &self.state else { return None };
-        let raft = &core.node.raft;
+        let raft = &self.core()?.node.raft;
         Some(LogProgress {
             last_term: raft.raft_log.last_term(),
             last_index: raft.raft_log.last_index(),
@@ -38,12 +36,8 @@ impl Replica {
     /// later. Append them in one write, sync, and reopen the replica. For a corrupt replica they only remove the other
     /// members, so that it can be repaired; call this again after the repair.
     pub fn refound(self, state: &GroupState, member: u64, term: u64) -> Vec<Record> {
-        let alone = ConfState {
-            voters: vec![member],
-            ..ConfState::default()
-        };
         let (commit, applied) = state.checkpoint.as_ref().map_or((0, 0), |it| (it.commit, it.applied));
-        let members = encode_membership(&alone);
+        let members = sole_voter(member);
         let members = match self.leadership.remote().get() {
             Some(remote) => remote.with_membership(&members),
             None => members,
