@@ -19,18 +19,13 @@ pub fn with_sound<C: Clone>(
     };
     tracing::warn!(target: LOG_TARGET, %error, "the dynamic broker configuration is invalid; applying only its valid settings");
     let empty = Overrides::new();
-    let mut kept = (Overrides::new(), Overrides::new());
+    let mut kept = [Overrides::new(), Overrides::new()];
     let mut best = with(config, &empty, &empty).unwrap_or_else(|_| config.clone());
-    let all = cluster_wide.iter().map(|value| (true, value));
-    for (is_cluster_wide, (name, value)) in all.chain(this_broker.iter().map(|value| (false, value))) {
+    let all = cluster_wide.iter().map(|value| (0, value));
+    for (layer, (name, value)) in all.chain(this_broker.iter().map(|value| (1, value))) {
         let mut candidate = kept.clone();
-        let layer = if is_cluster_wide {
-            &mut candidate.0
-        } else {
-            &mut candidate.1
-        };
-        layer.insert(name.clone(), value.clone());
-        match with(config, &candidate.0, &candidate.1) {
+        candidate[layer].insert(name.clone(), value.clone());
+        match with(config, &candidate[0], &candidate[1]) {
             Ok(config) => (best, kept) = (config, candidate),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %name, %error, "ignoring an invalid dynamic broker setting")

@@ -40,3 +40,8 @@ pub use similarity::keeps_unit;
 pub use source::ConfigSource;
 pub use topic::TopicConfig;
 pub use value::Value;
+
+/// Whether a boolean property is set to true, parsed as [`properties::Property::parse`] does.
+pub(crate) fn is_true(overrides: &crate::image::Overrides, name: &str) -> bool {
+    matches!(overrides.get(name), Some(value) if value.trim().eq_ignore_ascii_case("true"))
+}

@@ -66,32 +66,30 @@ impl NodeConfig {
         check_values(&settings)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
         topic::check_together(&defaults, &settings.origin("log.cleaner.min.compaction.lag.ms"))?;
+        let unsigned = |name| u64::try_from(settings.long(name)).expect("the property was validated as non-negative");
         Ok(NodeConfig {
             log: LogConfig {
-                retention_check_interval_ms: unsigned_setting(&settings, "log.retention.check.interval.ms"),
-                write_caching_flush_ms: unsigned_setting(&settings, "write.caching.flush.ms"),
-                write_caching_flush_bytes: unsigned_setting(&settings, "write.caching.flush.bytes"),
+                retention_check_interval_ms: unsigned("log.retention.check.interval.ms"),
+                write_caching_flush_ms: unsigned("write.caching.flush.ms"),
+                write_caching_flush_bytes: unsigned("write.caching.flush.bytes"),
                 max_uncommitted_bytes: settings.count("weir.max.uncommitted.bytes"),
                 max_replica_lag_ms: u64::try_from(settings.long("replica.lag.time.max.ms")).unwrap_or(0),
-                scrub_bytes_per_second: unsigned_setting(&settings, "weir.scrub.bytes.per.second"),
-                scrub_interval_ms: unsigned_setting(&settings, "weir.scrub.interval.ms"),
+                scrub_bytes_per_second: unsigned("weir.scrub.bytes.per.second"),
+                scrub_interval_ms: unsigned("weir.scrub.interval.ms"),
                 max_decompressed_batch_bytes: settings.count("weir.max.decompressed.batch.bytes"),
             },
             cleaner: CleanerConfig {
                 enable: settings.bool("log.cleaner.enable"),
                 threads: settings.count("log.cleaner.threads"),
-                backoff_ms: unsigned_setting(&settings, "log.cleaner.backoff.ms"),
+                backoff_ms: unsigned("log.cleaner.backoff.ms"),
                 dedupe_buffer_size: settings.memory(storage::memory::Budget::Cleaner),
                 io_buffer_size: settings.count("log.cleaner.io.buffer.size"),
                 io_buffer_load_factor: settings.double("log.cleaner.io.buffer.load.factor"),
                 io_max_bytes_per_second: settings.double("log.cleaner.io.max.bytes.per.second"),
             },
             producers: ProducersConfig {
-                id_expiration_ms: unsigned_setting(&settings, "producer.id.expiration.ms"),
-                id_expiration_check_interval_ms: unsigned_setting(
-                    &settings,
-                    "producer.id.expiration.check.interval.ms",
-                ),
+                id_expiration_ms: unsigned("producer.id.expiration.ms"),
+                id_expiration_check_interval_ms: unsigned("producer.id.expiration.check.interval.ms"),
                 max_ids_per_partition: settings.count("weir.max.producer.ids.per.partition"),
                 max_ids: settings.count("weir.max.producer.ids"),
             },
@@ -122,54 +120,35 @@ const MAX_CLEANER_THREADS: i64 = 256;
 
 /// The checks that Kafka's broker makes beyond per-property validation.
 fn check_values(settings: &Settings) -> Result<(), ConfigError> {
+    let conflict = |name: &str, problem: &str| {
+        Err(ConfigError::Conflict {
+            origin: settings.origin(name),
+            problem: format!("{name} {problem}"),
+        })
+    };
     // As in Kafka, log.retention.* has no declared bounds, but 0 is rejected.
     for name in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
         if settings.optional_int(name) == Some(0) {
-            return conflict(
-                settings,
-                name,
-                format!("{name} cannot be 0: use at least 1, or -1 for unlimited retention"),
-            );
+            return conflict(name, "cannot be 0: use at least 1, or -1 for unlimited retention");
         }
     }
-    let (bytes, threads) = (
-        settings.long("log.cleaner.dedupe.buffer.size"),
-        settings.long("log.cleaner.threads"),
-    );
+    let threads = settings.long("log.cleaner.threads");
     if threads > MAX_CLEANER_THREADS {
-        let problem = format!("log.cleaner.threads must be at most {MAX_CLEANER_THREADS}");
-        return conflict(settings, "log.cleaner.threads", problem);
+        return conflict("log.cleaner.threads", &format!("must be at most {MAX_CLEANER_THREADS}"));
     }
-    if bytes / threads.max(1) <= MIN_DEDUPE_BYTES {
-        let name = "log.cleaner.dedupe.buffer.size";
-        return conflict(
-            settings,
-            name,
-            format!("{name} must be more than {MIN_DEDUPE_BYTES} per cleaner thread (log.cleaner.threads)"),
-        );
+    if settings.long("log.cleaner.dedupe.buffer.size") / threads.max(1) <= MIN_DEDUPE_BYTES {
+        let problem = format!("must be more than {MIN_DEDUPE_BYTES} per cleaner thread (log.cleaner.threads)");
+        return conflict("log.cleaner.dedupe.buffer.size", &problem);
     }
-    if settings.optional_int("log.roll.ms").is_some_and(|ms| ms < 1) {
-        return conflict(settings, "log.roll.ms", "log.roll.ms must be at least 1");
-    }
-    if settings.optional_int("log.roll.jitter.ms").is_some_and(|ms| ms < 0) {
-        return conflict(settings, "log.roll.jitter.ms", "log.roll.jitter.ms must be at least 0");
-    }
-    for name in ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"] {
-        if settings.optional_int(name).is_some_and(|ms| ms < 0) {
-            return conflict(settings, name, format!("{name} must be at least 0"));
+    for (name, min) in [
+        ("log.roll.ms", 1),
+        ("log.roll.jitter.ms", 0),
+        ("log.flush.interval.ms", 0),
+        ("log.flush.scheduler.interval.ms", 0),
+    ] {
+        if settings.optional_int(name).is_some_and(|ms| ms < min) {
+            return conflict(name, &format!("must be at least {min}"));
         }
     }
     Ok(())
-}
-
-/// Reads a LONG or INT that was validated as non-negative.
-fn unsigned_setting(settings: &Settings, name: &str) -> u64 {
-    u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
-}
-
-fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
-    Err(ConfigError::Conflict {
-        origin: settings.origin(name),
-        problem: problem.into(),
-    })
 }

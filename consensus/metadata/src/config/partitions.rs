@@ -17,7 +17,7 @@ use storage::record_batch::{ProduceRules, TimestampType, TopicCompression};
 use super::dynamic::with_sound;
 use super::node::NodeConfig;
 use super::topic::{CleanupPolicy, Compression, MessageTimestampType, TopicConfig, TopicKind, synonyms_of};
-use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RemoteRules, RowCheck, TopicSettings, Value};
+use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RemoteRules, RowCheck, TopicSettings};
 use crate::image::Overrides;
 use crate::topic_name::is_internal_topic;
 
@@ -87,15 +87,8 @@ impl TopicSettings for ConfiguredTopics {
 
     fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, broker: &Overrides) -> RemoteRules {
         RemoteRules::resolve(settings, overrides, |name| {
-            match self
-                .settings_cache(broker)
-                .config
-                .settings()
-                .value(synonyms_of(name).first()?.name)
-            {
-                Value::Int(value) => Some(value),
-                _ => None,
-            }
+            let cache = self.settings_cache(broker);
+            cache.config.settings().optional_int(synonyms_of(name).first()?.name)
         })
     }
 }

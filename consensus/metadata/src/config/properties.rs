@@ -141,11 +141,7 @@ fn listener_property(rest: &str) -> Option<&'static Property> {
         return broker_property(rest);
     }
     let (_mechanism, sasl) = rest.split_once('.')?;
-    if sasl.starts_with("sasl.") || sasl == "connections.max.reauth.ms" {
-        broker_property(sasl)
-    } else {
-        None
-    }
+    broker_property(sasl).filter(|_| sasl.starts_with("sasl.") || sasl == "connections.max.reauth.ms")
 }
 
 /// All properties that accept the prefix `listener.name.<listener>.`.
@@ -169,13 +165,8 @@ pub fn nearest_broker_name(name: &str) -> String {
             nearest => format!("listener.name.{listener}.{nearest}"),
         };
     }
-    nearest(
-        name,
-        broker_properties()
-            .filter(|property| property.scope != Scope::Retired)
-            .map(|property| property.name),
-    )
-    .to_owned()
+    let current = broker_properties().filter(|property| property.scope != Scope::Retired);
+    nearest(name, current.map(|property| property.name)).to_owned()
 }
 
 /// The known topic property that a user most likely meant.

@@ -48,20 +48,10 @@ impl ConfigType {
         }
     }
 
-    const ALL: [ConfigType; 9] = [
-        ConfigType::Boolean,
-        ConfigType::String,
-        ConfigType::Int,
-        ConfigType::Short,
-        ConfigType::Long,
-        ConfigType::Double,
-        ConfigType::List,
-        ConfigType::Class,
-        ConfigType::Password,
-    ];
-
     fn from_word(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.word() == word)
+        use ConfigType::*;
+        let all = [Boolean, String, Int, Short, Long, Double, List, Class, Password];
+        all.into_iter().find(|kind| kind.word() == word)
     }
 }
 

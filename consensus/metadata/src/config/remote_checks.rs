@@ -1,19 +1,16 @@
 //! Validates the tiering settings of a topic. Where Kafka has the same rule, the message is Kafka's.
 
 use super::topic::{Effective, TopicConfig, TopicKind};
-use super::{Settings, Value};
+use super::{Settings, Value, is_true};
 use crate::decide::{Refusal, RefusalKind, says_table};
 use crate::image::Overrides;
 use crate::topic_name::is_internal_topic;
 
-const ENABLE: &str = "remote.storage.enable";
 const UNITS: [&str; 2] = ["bytes", "ms"];
 
 /// Whether a topic with these settings is tiered.
 pub fn says_tiered(overrides: &Overrides) -> bool {
-    overrides
-        .get(ENABLE)
-        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    is_true(overrides, "remote.storage.enable")
 }
 
 /// Validates a topic's new settings, given its `current` ones. Each value must already have been validated
@@ -51,13 +48,9 @@ pub fn check_tiering(
 /// Checks that local retention and the upload lag do not exceed the total retention. `value` looks up a topic property;
 /// error messages prepend `prefix` to its name.
 pub fn check_local_retention(prefix: &str, value: impl Fn(&str) -> i64) -> Result<(), String> {
-    let of = |unit| {
-        (
-            value(&format!("local.retention.{unit}")),
-            value(&format!("retention.{unit}")),
-        )
-    };
-    for (unit, (local, total)) in UNITS.map(|unit| (unit, of(unit))) {
+    let of = |name: &str, unit: &str| value(&format!("{name}.{unit}"));
+    let limits = UNITS.map(|unit| (unit, of("local.retention", unit), of("retention", unit)));
+    for (unit, local, total) in limits {
         let problem = match local {
             _ if total == -1 => continue,
             -1 => format!("Value must not be -1 as {prefix}retention.{unit} value is set as {total}."),
@@ -70,11 +63,8 @@ pub fn check_local_retention(prefix: &str, value: impl Fn(&str) -> i64) -> Resul
             "Invalid value {local} for configuration {prefix}local.retention.{unit}: {problem}"
         ));
     }
-    for (unit, (local, total)) in UNITS.map(|unit| (unit, of(unit))) {
-        let (lag, local) = (
-            value(&format!("remote.copy.lag.{unit}")),
-            if local == -2 { total } else { local },
-        );
+    for (unit, local, total) in limits {
+        let (lag, local) = (of("remote.copy.lag", unit), if local == -2 { total } else { local });
         if (0..lag).contains(&local) {
             return Err(format!(
                 "Invalid value {lag} for configuration {prefix}remote.copy.lag.{unit}: Value must not exceed \

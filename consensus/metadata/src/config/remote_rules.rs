@@ -1,6 +1,6 @@
 //! A topic's resolved tiered storage settings.
 
-use super::PartitionSettings;
+use super::{PartitionSettings, is_true};
 use crate::decide::says_table;
 use crate::image::Overrides;
 
@@ -48,17 +48,12 @@ impl RemoteRules {
         overrides: &Overrides,
         inherited: impl Fn(&str) -> Option<i64>,
     ) -> Self {
-        let flag = |name| {
-            overrides
-                .get(name)
-                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
-        };
-        let (is_enabled, is_table) = (flag("remote.storage.enable"), says_table(overrides));
+        let (is_enabled, is_table) = (is_true(overrides, "remote.storage.enable"), says_table(overrides));
         let flags = RemoteRules {
             is_enabled,
             is_table,
-            is_copy_disabled: flag("remote.log.copy.disable"),
-            deletes_on_disable: flag("remote.log.delete.on.disable"),
+            is_copy_disabled: is_true(overrides, "remote.log.copy.disable"),
+            deletes_on_disable: is_true(overrides, "remote.log.delete.on.disable"),
             ..Self::DISABLED
         };
         if !is_enabled {

@@ -4,7 +4,7 @@
 //! text, for the warning and for DescribeConfigs. An invalid value of a property without effect does not prevent
 //! startup: it is stored as [`Value::Null`], so the default applies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::error::{ConfigError, InvalidValue};
@@ -233,15 +233,9 @@ impl Settings {
 
     /// The sorted names of all static and dynamic settings.
     pub fn names(&self) -> Vec<&str> {
-        let all = self
-            .startup
-            .keys()
-            .chain(self.cluster_wide.keys())
-            .chain(self.this_broker.keys());
-        let mut names: Vec<&str> = all.map(String::as_str).collect();
-        names.sort_unstable();
-        names.dedup();
-        names
+        let dynamic = self.cluster_wide.keys().chain(self.this_broker.keys());
+        let names: BTreeSet<&str> = self.startup.keys().chain(dynamic).map(String::as_str).collect();
+        names.into_iter().collect()
     }
 
     /// Reads an integer property that may be unset.
@@ -396,7 +390,8 @@ fn parse_broker_value(name: &str, text: &str, origin: &Origin) -> Result<Value, 
 
 /// Parses a value of `property`, which was set as `name`. Fails if it is invalid or unsupported.
 pub fn checked_property(property: &Property, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
-    let value = parse_value(property, name, text, origin)?;
+    let invalid = |problem| invalid_value_error(property, name, text, origin, problem);
+    let value = property.parse(text).map_err(invalid)?;
     match property.class {
         // An empty value enables nothing, so it is accepted whatever the default is.
         Class::Refused(reason) if value != property.default_value() && !value.to_string().is_empty() => {
@@ -410,28 +405,17 @@ pub fn checked_property(property: &Property, name: &str, text: &str, origin: &Or
     }
 }
 
-fn parse_value(property: &Property, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
-    property
-        .parse(text)
-        .map_err(|problem| invalid_value_error(property, name, text, origin, problem))
-}
-
 fn check_dynamic(name: &str, is_cluster_wide: bool) -> Result<(), ConfigError> {
-    let reject = |how| {
-        Err(ConfigError::NotDynamic {
-            name: name.to_owned(),
-            how,
-        })
+    let how = match properties::find_broker_name(name) {
+        Some(BrokerName::Property(property)) if property.needs_restart() => {
+            "at run time: set it in the configuration file and restart the broker"
+        }
+        Some(BrokerName::Property(property)) if property.update != Update::PerBroker => return Ok(()),
+        Some(BrokerName::Property(_) | BrokerName::OfListener(_)) if is_cluster_wide => {
+            "cluster-wide: specify a broker"
+        }
+        _ => return Ok(()),
     };
-    match properties::find_broker_name(name) {
-        Some(BrokerName::Property(property)) => match property.update {
-            _ if property.needs_restart() => {
-                reject("at run time: set it in the configuration file and restart the broker")
-            }
-            Update::PerBroker if is_cluster_wide => reject("cluster-wide: specify a broker"),
-            _ => Ok(()),
-        },
-        Some(BrokerName::OfListener(_)) if is_cluster_wide => reject("cluster-wide: specify a broker"),
-        _ => Ok(()),
-    }
+    let name = name.to_owned();
+    Err(ConfigError::NotDynamic { name, how })
 }

@@ -17,7 +17,7 @@ pub struct BrokerSynonym {
     pub unit: i64,
 }
 
-const fn synonym_in_same_unit(name: &'static str) -> BrokerSynonym {
+const fn synonym(name: &'static str) -> BrokerSynonym {
     BrokerSynonym { name, unit: 1 }
 }
 const fn synonym_in_minutes(name: &'static str) -> BrokerSynonym {
@@ -30,111 +30,72 @@ const fn synonym_in_hours(name: &'static str) -> BrokerSynonym {
 /// The broker synonyms of each topic property; the first with a value wins (Kafka's `ServerTopicConfigSynonyms`, plus
 /// `write.caching`).
 pub const SYNONYMS: &[(&str, &[BrokerSynonym])] = &[
-    ("cleanup.policy", &[synonym_in_same_unit("log.cleanup.policy")]),
-    (
-        "compression.gzip.level",
-        &[synonym_in_same_unit("compression.gzip.level")],
-    ),
-    (
-        "compression.lz4.level",
-        &[synonym_in_same_unit("compression.lz4.level")],
-    ),
-    ("compression.type", &[synonym_in_same_unit("compression.type")]),
-    (
-        "compression.zstd.level",
-        &[synonym_in_same_unit("compression.zstd.level")],
-    ),
-    (
-        "delete.retention.ms",
-        &[synonym_in_same_unit("log.cleaner.delete.retention.ms")],
-    ),
-    (
-        "file.delete.delay.ms",
-        &[synonym_in_same_unit("log.segment.delete.delay.ms")],
-    ),
-    ("flush.messages", &[synonym_in_same_unit("log.flush.interval.messages")]),
+    ("cleanup.policy", &[synonym("log.cleanup.policy")]),
+    ("compression.gzip.level", &[synonym("compression.gzip.level")]),
+    ("compression.lz4.level", &[synonym("compression.lz4.level")]),
+    ("compression.type", &[synonym("compression.type")]),
+    ("compression.zstd.level", &[synonym("compression.zstd.level")]),
+    ("delete.retention.ms", &[synonym("log.cleaner.delete.retention.ms")]),
+    ("file.delete.delay.ms", &[synonym("log.segment.delete.delay.ms")]),
+    ("flush.messages", &[synonym("log.flush.interval.messages")]),
     (
         "flush.ms",
         &[
-            synonym_in_same_unit("log.flush.interval.ms"),
-            synonym_in_same_unit("log.flush.scheduler.interval.ms"),
+            synonym("log.flush.interval.ms"),
+            synonym("log.flush.scheduler.interval.ms"),
         ],
     ),
-    (
-        "index.interval.bytes",
-        &[synonym_in_same_unit("log.index.interval.bytes")],
-    ),
-    (
-        "local.retention.bytes",
-        &[synonym_in_same_unit("log.local.retention.bytes")],
-    ),
-    ("local.retention.ms", &[synonym_in_same_unit("log.local.retention.ms")]),
-    (
-        "max.compaction.lag.ms",
-        &[synonym_in_same_unit("log.cleaner.max.compaction.lag.ms")],
-    ),
+    ("index.interval.bytes", &[synonym("log.index.interval.bytes")]),
+    ("local.retention.bytes", &[synonym("log.local.retention.bytes")]),
+    ("local.retention.ms", &[synonym("log.local.retention.ms")]),
+    ("max.compaction.lag.ms", &[synonym("log.cleaner.max.compaction.lag.ms")]),
     (
         "max.decompressed.message.bytes",
-        &[synonym_in_same_unit("max.decompressed.message.bytes")],
+        &[synonym("max.decompressed.message.bytes")],
     ),
-    ("max.message.bytes", &[synonym_in_same_unit("message.max.bytes")]),
+    ("max.message.bytes", &[synonym("message.max.bytes")]),
     (
         "message.timestamp.after.max.ms",
-        &[synonym_in_same_unit("log.message.timestamp.after.max.ms")],
+        &[synonym("log.message.timestamp.after.max.ms")],
     ),
     (
         "message.timestamp.before.max.ms",
-        &[synonym_in_same_unit("log.message.timestamp.before.max.ms")],
+        &[synonym("log.message.timestamp.before.max.ms")],
     ),
-    (
-        "message.timestamp.type",
-        &[synonym_in_same_unit("log.message.timestamp.type")],
-    ),
+    ("message.timestamp.type", &[synonym("log.message.timestamp.type")]),
     (
         "min.cleanable.dirty.ratio",
-        &[synonym_in_same_unit("log.cleaner.min.cleanable.ratio")],
+        &[synonym("log.cleaner.min.cleanable.ratio")],
     ),
-    (
-        "min.compaction.lag.ms",
-        &[synonym_in_same_unit("log.cleaner.min.compaction.lag.ms")],
-    ),
-    ("min.insync.replicas", &[synonym_in_same_unit("min.insync.replicas")]),
-    ("preallocate", &[synonym_in_same_unit("log.preallocate")]),
-    (
-        "remote.copy.lag.bytes",
-        &[synonym_in_same_unit("log.remote.copy.lag.bytes")],
-    ),
-    ("remote.copy.lag.ms", &[synonym_in_same_unit("log.remote.copy.lag.ms")]),
-    ("retention.bytes", &[synonym_in_same_unit("log.retention.bytes")]),
+    ("min.compaction.lag.ms", &[synonym("log.cleaner.min.compaction.lag.ms")]),
+    ("min.insync.replicas", &[synonym("min.insync.replicas")]),
+    ("preallocate", &[synonym("log.preallocate")]),
+    ("remote.copy.lag.bytes", &[synonym("log.remote.copy.lag.bytes")]),
+    ("remote.copy.lag.ms", &[synonym("log.remote.copy.lag.ms")]),
+    ("retention.bytes", &[synonym("log.retention.bytes")]),
     (
         "retention.ms",
         &[
-            synonym_in_same_unit("log.retention.ms"),
+            synonym("log.retention.ms"),
             synonym_in_minutes("log.retention.minutes"),
             synonym_in_hours("log.retention.hours"),
         ],
     ),
-    ("segment.bytes", &[synonym_in_same_unit("log.segment.bytes")]),
-    (
-        "segment.index.bytes",
-        &[synonym_in_same_unit("log.index.size.max.bytes")],
-    ),
+    ("segment.bytes", &[synonym("log.segment.bytes")]),
+    ("segment.index.bytes", &[synonym("log.index.size.max.bytes")]),
     (
         "segment.jitter.ms",
-        &[
-            synonym_in_same_unit("log.roll.jitter.ms"),
-            synonym_in_hours("log.roll.jitter.hours"),
-        ],
+        &[synonym("log.roll.jitter.ms"), synonym_in_hours("log.roll.jitter.hours")],
     ),
     (
         "segment.ms",
-        &[synonym_in_same_unit("log.roll.ms"), synonym_in_hours("log.roll.hours")],
+        &[synonym("log.roll.ms"), synonym_in_hours("log.roll.hours")],
     ),
     (
         "unclean.leader.election.enable",
-        &[synonym_in_same_unit("unclean.leader.election.enable")],
+        &[synonym("unclean.leader.election.enable")],
     ),
-    ("write.caching", &[synonym_in_same_unit("write.caching")]),
+    ("write.caching", &[synonym("write.caching")]),
 ];
 
 /// The broker synonyms of a topic property, finest unit first.
@@ -243,10 +204,7 @@ impl TopicConfig {
             overrides,
             kind,
         };
-        let policies = match values.value("cleanup.policy") {
-            Value::List(policies) => policies,
-            _ => Vec::new(),
-        };
+        let policies = values.text("cleanup.policy");
         let compression = match values.text("compression.type").as_str() {
             "uncompressed" => Compression::Uncompressed,
             "gzip" => Compression::Gzip {
@@ -272,8 +230,8 @@ impl TopicConfig {
         let has_internal_size = values.value("internal.segment.bytes") != Value::Null;
         TopicConfig {
             cleanup_policy: CleanupPolicy {
-                compact: policies.iter().any(|policy| policy == "compact"),
-                delete: policies.iter().any(|policy| policy == "delete"),
+                compact: policies.split(',').any(|policy| policy == "compact"),
+                delete: policies.split(',').any(|policy| policy == "delete"),
             },
             compression,
             delete_retention_ms: values.long("delete.retention.ms"),

@@ -43,21 +43,13 @@ impl Value {
 /// Formats a double as Java does: plain from 0.001 to 10,000,000, otherwise with an exponent, and always with a
 /// fraction.
 fn format_java_double(value: f64) -> String {
-    let plain = value == 0.0 || (1e-3..1e7).contains(&value.abs());
-    let text = if plain {
-        format!("{value}")
-    } else {
-        format!("{value:E}")
-    };
-    let (digits, exponent) = text
-        .split_once('E')
-        .map_or((text.as_str(), ""), |(digits, _)| (digits, &text[digits.len()..]));
-    let fraction = if digits.contains('.') || !value.is_finite() {
-        ""
-    } else {
-        ".0"
-    };
-    format!("{digits}{fraction}{exponent}")
+    if value == 0.0 || !value.is_finite() || (1e-3..1e7).contains(&value.abs()) {
+        return format!("{value:?}");
+    }
+    match format!("{value:E}") {
+        text if text.contains('.') => text,
+        text => text.replace('E', ".0E"),
+    }
 }
 
 impl Property {

@@ -9,11 +9,10 @@ use uuid::Uuid;
 
 use super::assignment::limited_partitions;
 use super::{
-    ConfigBudget, Context, InternalTopicSettings, MAX_RECORDS_PER_OPERATION, NewTopic, Refusal, TopicIds,
-    counted_records, create_topic, too_many_records,
+    ConfigBudget, Context, MAX_RECORDS_PER_OPERATION, NewTopic, Refusal, TopicIds, counted_records, create_topic,
+    too_many_records,
 };
 use crate::Decision;
-use crate::image::Overrides;
 use crate::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 /// The minimum of the topic property `segment.bytes`.
@@ -38,37 +37,27 @@ pub fn auto_create_topics<'n>(
     let (mut records, mut counted) = (Vec::new(), 0);
     let mut budget = ConfigBudget::new(context);
     let mut partitions = limited_partitions(context.image);
-    let mut seen = BTreeSet::new();
-    let mut topics = Vec::new();
-    for name in names {
-        if !seen.insert(name) {
-            continue;
+    let mut create = |name: &str| {
+        if context.image.topic(name).is_some() {
+            return Ok(());
         }
-        let result = match context.image.topic(name) {
-            Some(_) => Ok(()),
-            None => create_topic(
-                context,
-                &default_topic(context, name),
-                partitions,
-                &mut budget,
-                &mut ids,
-            )
-            .and_then(|created| {
-                let added = counted_records(&created.records);
-                if counted + added > MAX_RECORDS_PER_OPERATION {
-                    return Err(too_many_records());
-                }
-                counted += added;
-                partitions += created.limited_partitions;
-                records.extend(created.records);
-                Ok(())
-            }),
-        };
-        topics.push(CreatedTopic {
-            name: name.to_owned(),
-            result,
-        });
-    }
+        let topic = default_topic(context, name);
+        let created = create_topic(context, &topic, partitions, &mut budget, &mut ids)?;
+        let added = counted_records(&created.records);
+        if counted + added > MAX_RECORDS_PER_OPERATION {
+            return Err(too_many_records());
+        }
+        counted += added;
+        partitions += created.limited_partitions;
+        records.extend(created.records);
+        Ok(())
+    };
+    let mut seen = BTreeSet::new();
+    let distinct = names.into_iter().filter(|name| seen.insert(*name));
+    let topics = Vec::from_iter(distinct.map(|name| CreatedTopic {
+        name: name.to_owned(),
+        result: create(name),
+    }));
     Decision::new(records, topics)
 }
 
@@ -83,54 +72,34 @@ fn default_topic(context: &Context<'_>, name: &str) -> NewTopic {
         0..=2 => 1,
         brokers => brokers,
     };
-    let internal = |wanted: &InternalTopicSettings, configs: &[(&str, String)]| {
-        // Sizes below the minimum are for tests, and use a separate property.
-        let property = match wanted.segment_bytes {
-            MIN_SEGMENT_BYTES.. => "segment.bytes",
-            _ => "internal.segment.bytes",
-        };
-        let segment_bytes = (property, wanted.segment_bytes.to_string());
-        let all = configs.iter().chain([&segment_bytes]);
-        NewTopic {
-            name: name.to_owned(),
-            partitions: Some(wanted.num_partitions),
-            replicas: Some(cap_replicas(wanted.replication_factor)),
-            assignments: Vec::new(),
-            configs: Overrides::from_iter(all.map(|(name, value)| ((*name).to_owned(), value.clone()))),
-        }
+    let mut topic = NewTopic {
+        name: name.to_owned(),
+        ..NewTopic::default()
     };
-    match name {
-        CONSUMER_OFFSETS_TOPIC => {
-            let configs = [
-                ("cleanup.policy", "compact".to_owned()),
-                ("compression.type", "producer".to_owned()),
-            ];
-            internal(&settings.offsets_topic, &configs)
-        }
-        TRANSACTION_STATE_TOPIC => {
-            let replicas = cap_replicas(settings.transaction_topic.replication_factor);
-            let min_isr = settings.transaction_topic_min_isr.min(i32::from(replicas));
-            let configs = [
-                ("cleanup.policy", "compact".to_owned()),
-                ("compression.type", "uncompressed".to_owned()),
-                ("min.insync.replicas", min_isr.to_string()),
-                ("unclean.leader.election.enable", "false".to_owned()),
-            ];
-            internal(&settings.transaction_topic, &configs)
-        }
-        SHARE_GROUP_STATE_TOPIC => {
-            let replicas = cap_replicas(settings.share_topic.replication_factor);
-            let min_isr = settings.share_topic_min_isr.min(i32::from(replicas));
-            let configs = [
-                ("cleanup.policy", "compact".to_owned()),
-                ("compression.type", "producer".to_owned()),
-                ("min.insync.replicas", min_isr.to_string()),
-            ];
-            internal(&settings.share_topic, &configs)
-        }
-        _ => NewTopic {
-            name: name.to_owned(),
-            ..NewTopic::default()
-        },
+    let (wanted, min_isr) = match name {
+        CONSUMER_OFFSETS_TOPIC => (settings.offsets_topic, None),
+        TRANSACTION_STATE_TOPIC => (settings.transaction_topic, Some(settings.transaction_topic_min_isr)),
+        SHARE_GROUP_STATE_TOPIC => (settings.share_topic, Some(settings.share_topic_min_isr)),
+        _ => return topic,
+    };
+    let replicas = cap_replicas(wanted.replication_factor);
+    (topic.partitions, topic.replicas) = (Some(wanted.num_partitions), Some(replicas));
+    let mut set = |name: &str, value: &str| topic.configs.insert(name.to_owned(), value.to_owned());
+    set("cleanup.policy", "compact");
+    if name == TRANSACTION_STATE_TOPIC {
+        set("compression.type", "uncompressed");
+        set("unclean.leader.election.enable", "false");
+    } else {
+        set("compression.type", "producer");
     }
+    if let Some(min_isr) = min_isr {
+        set("min.insync.replicas", &min_isr.min(replicas.into()).to_string());
+    }
+    // Sizes below the minimum are for tests, and use a separate property.
+    let property = match wanted.segment_bytes {
+        MIN_SEGMENT_BYTES.. => "segment.bytes",
+        _ => "internal.segment.bytes",
+    };
+    set(property, &wanted.segment_bytes.to_string());
+    topic
 }

@@ -94,9 +94,7 @@ pub fn needs_common_node(image: &Image, overrides: &Overrides) -> bool {
 
 /// Whether a topic with these settings is a table.
 pub fn says_table(overrides: &Overrides) -> bool {
-    overrides
-        .get("kv.enable")
-        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    crate::config::is_true(overrides, "kv.enable")
 }
 
 /// The record that deletes a topic, its partitions and its configuration.

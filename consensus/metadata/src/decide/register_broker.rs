@@ -53,23 +53,16 @@ pub fn register_with_dirs(image: &Image, registration: &Registration, further_di
 /// Admits a node's data directory to the cluster, and returns its replica epoch in the metadata group. Idempotent. A
 /// directory that replaces a lost one inherits its replicas.
 pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Directory, Refusal>> {
-    let respond = Decision::without_records;
-    match image.broker(node_id) {
-        Some(known) if known.directory.is_some_and(|known| known.id == directory) => {
-            return respond(Ok(known.directory.expect("just seen")));
-        }
-        Some(known) if known.directory.is_some_and(|known| known.is_given_up()) => {}
-        Some(_) => {
-            return respond(Err(Refusal::new(
-                RefusalKind::ReplicaAssignment,
-                directory_mismatch(node_id),
-            )));
-        }
+    let reject = |reason| Decision::without_records(Err(Refusal::new(RefusalKind::ReplicaAssignment, reason)));
+    match image.broker(node_id).map(|broker| broker.directory) {
+        Some(Some(known)) if known.id == directory => return Decision::without_records(Ok(known)),
+        Some(Some(known)) if known.is_given_up() => {}
+        Some(_) => return reject(directory_mismatch(node_id)),
         None => {}
     }
     let seeded = match seeding::check_directory(image, node_id, directory) {
         Ok(seeded) => seeded,
-        Err(reason) => return respond(Err(Refusal::new(RefusalKind::ReplicaAssignment, reason))),
+        Err(reason) => return reject(reason),
     };
     let epoch = image.offset() + 1;
     let directory = Directory {

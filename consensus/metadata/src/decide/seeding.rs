@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::TieBreakerPlacer;
 use crate::Decision;
-use crate::image::{Broker, Image};
+use crate::image::{Broker, Image, parse_partition_key, partition_key};
 use crate::record::Record;
 pub use layout::{SeedLayout, SeedNodes};
 
@@ -53,9 +53,8 @@ fn awaited_broker_record(node_id: i32, fingerprint: u32) -> Record {
 
 /// The record that gives a partition these replicas once all brokers have joined.
 fn target_replicas_record(group: GroupId, replicas: &[i32]) -> Record {
-    let key = format!("{}/{}", group.topic_id.simple(), group.partition);
     let nodes: Vec<String> = replicas.iter().map(i32::to_string).collect();
-    Record::state(TARGET_REPLICAS_SECTION, &key, Some(&nodes.join(",")))
+    Record::state(TARGET_REPLICAS_SECTION, &partition_key(group), Some(&nodes.join(",")))
 }
 
 /// The brokers whose seeded directories have not joined yet. No client is served while there are any.
@@ -126,9 +125,4 @@ pub fn add_replicas(image: &Image, has_tie_breakers: bool) -> Decision<()> {
         }
     }
     Decision::new(records, ())
-}
-
-fn parse_partition_key(key: &str) -> Option<GroupId> {
-    let (topic_id, partition) = key.split_once('/')?;
-    Some(GroupId::new(topic_id.parse().ok()?, partition.parse().ok()?))
 }

@@ -12,7 +12,7 @@ use super::assignment::{Host, hosts_by_rack};
 use super::{move_replicas, start_of};
 use crate::Decision;
 use crate::features::has_level_2;
-use crate::image::{Image, Partition, TieBreakerEntry, Topic};
+use crate::image::{Image, Partition, TieBreakerEntry};
 use crate::rebalance::Job;
 use crate::record::Record;
 
@@ -184,7 +184,7 @@ pub fn maintain_tie_breakers(image: &Image, internal: &[&str]) -> Decision<()> {
     }
     let internal = internal.iter().filter_map(|name| image.topic(name));
     let missing = internal
-        .flat_map(|topic| partitions_with_ids(topic))
+        .flat_map(|topic| topic.groups())
         .filter(|(_, partition)| partition.target().count() == 2);
     let groups: Vec<GroupId> = missing
         .map(|(group, _)| group)
@@ -204,12 +204,11 @@ fn misplaced_tie_breakers(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
     if !image.has_any_tie_breakers() || placer.hosts.iter().all(is_usable) {
         return Vec::new();
     }
-    let all = || image.topics().flat_map(|topic| partitions_with_ids(topic));
     let is_rebalancing = Job::running(image).is_some();
     let cordoned = placer.hosts.iter().filter(|host| host.is_cordoned && !is_rebalancing);
     let mut emptied: BTreeSet<i32> = cordoned.map(|host| host.id).collect();
     if !emptied.is_empty() {
-        for (group, partition) in all() {
+        for (group, partition) in image.groups() {
             for node in image.listed_replicas(group, partition).iter() {
                 emptied.remove(node);
             }
@@ -222,11 +221,7 @@ fn misplaced_tie_breakers(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
             emptied.contains(&node) || (is_new && !placer.is_running(node))
         })
     };
-    all().filter(is_misplaced).map(|(group, _)| group).collect()
-}
-
-fn partitions_with_ids(topic: &Topic) -> impl Iterator<Item = (GroupId, &Partition)> {
-    (0..).map(|index| GroupId::new(topic.id, index)).zip(&topic.partitions)
+    image.groups().filter(is_misplaced).map(|(group, _)| group).collect()
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ pub use history::{History, MAX_DELETED_TOPICS};
 pub use roles::Roles;
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
 pub use state::topic_section;
+pub(crate) use state::{parse_partition_key, partition_key};
 pub(crate) use tie_breaker::TieBreakerEntry;
 pub use tie_breaker::{ListedChange, Placement};
 pub use topic::{Moved, Partition, Topic, UncleanRecovery};
@@ -126,6 +127,11 @@ impl Image {
     /// All topics, ordered by name.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.ids_by_name.iter().filter_map(|(_, id)| self.topics.get(id))
+    }
+
+    /// All partitions, ordered by topic name and index, each with its Raft group.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (GroupId, &Partition)> {
+        self.topics().flat_map(|topic| topic.groups())
     }
 
     pub fn topic_count(&self) -> usize {

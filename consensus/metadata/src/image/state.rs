@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::Image;
@@ -27,6 +28,16 @@ pub(super) struct State {
 /// The section whose entries are deleted with this topic.
 pub fn topic_section(topic_id: Uuid) -> String {
     format!("topic/{}", topic_id.simple())
+}
+
+/// The key of a partition's entry: `TOPIC_ID/PARTITION`.
+pub(crate) fn partition_key(group: GroupId) -> String {
+    format!("{}/{}", group.topic_id.simple(), group.partition)
+}
+
+pub(crate) fn parse_partition_key(key: &str) -> Option<GroupId> {
+    let (topic_id, partition) = key.split_once('/')?;
+    Some(GroupId::new(topic_id.parse().ok()?, partition.parse().ok()?))
 }
 
 impl State {

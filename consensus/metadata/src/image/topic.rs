@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use storage::journal::GroupId;
 use uuid::Uuid;
 
 use crate::record::{PartitionChangeRecord, PartitionRecord, Record, Renewal, TopicRecord};
@@ -65,6 +66,11 @@ impl UncleanRecovery {
 impl Topic {
     pub fn partition(&self, index: i32) -> Option<&Partition> {
         self.partitions.get(usize::try_from(index).ok()?)
+    }
+
+    /// The partitions in index order, each with its Raft group.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (GroupId, &Partition)> {
+        (0..).map(|index| GroupId::new(self.id, index)).zip(&self.partitions)
     }
 
     /// The records that recreate this topic and its partitions.

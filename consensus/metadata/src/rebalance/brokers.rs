@@ -39,12 +39,9 @@ pub(super) struct Brokers {
 
 impl Brokers {
     pub(super) fn of(image: &Image, facts: &Facts<'_>) -> Self {
-        let is_down = |id: &i32| {
-            let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-            partitions.any(|partition| partition.replicas.contains(id))
-        };
+        let has_replicas = |id: &i32| image.groups().any(|(_, partition)| partition.replicas.contains(id));
         let fenced = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id);
-        let down: BTreeSet<i32> = fenced.filter(is_down).collect();
+        let down: BTreeSet<i32> = fenced.filter(has_replicas).collect();
         let up = image.replica_hosts().filter(|broker| !broker.fenced).count();
         // If a third of the brokers are down, assume an outage, e.g. of a rack. Copying their data would overload the
         // rest.

@@ -9,7 +9,7 @@ use super::moves::{self, Progress};
 use super::planning::plan;
 use super::queue::{ExecutorPass, MAX_MOVES_PER_PASS, Queue};
 use super::state::cancel;
-use super::{Facts, Job, JobState, Settings, UsageSource};
+use super::{Facts, Job, JobState, UsageSource};
 use crate::Decision;
 use crate::features::has_level_2;
 use crate::image::Image;
@@ -104,7 +104,7 @@ impl Executor {
     fn refresh_plan(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, job: &Job) {
         let now_ms = facts.now_ms;
         self.checked_ms = Some(now_ms);
-        let is_due = now_ms >= self.disks_ms + disk_usage_refresh_ms(facts.settings);
+        let is_due = now_ms >= self.disks_ms + DISK_USAGE_REFRESH_MS.min(facts.settings.interval_ms);
         let needs_plan = self.run.as_ref().is_none_or(|run| {
             let is_over = self.needs_another_plan(run) && !moves::has_moves(image);
             self.queue.is_empty() && is_due && (is_over || run.is_waiting_for_brokers(job))
@@ -225,35 +225,26 @@ impl Executor {
     }
 }
 
-fn disk_usage_refresh_ms(settings: &Settings) -> u64 {
-    DISK_USAGE_REFRESH_MS.min(settings.interval_ms)
-}
-
 /// While an operator reassigns partitions, the controller only empties leaving brokers.
 fn automatic_goal(image: &Image) -> Goal {
-    let is_reassigned = image.topics().any(|topic| {
-        let mut partitions = topic.partitions.iter().zip(0..);
-        partitions.any(|(it, index)| it.is_changing() && !moves::is_moving(image, GroupId::new(topic.id, index)))
-    });
+    let mut changing = image.groups().filter(|(_, partition)| partition.is_changing());
+    let is_reassigned = changing.any(|(group, _)| !moves::is_moving(image, group));
     if is_reassigned { Goal::Evacuate } else { Goal::Balance }
 }
 
 /// Requests a batch of leadership transfers to preferred replicas. Returns how many partitions still need one.
 fn elect_preferred_leaders(pass: &mut ExecutorPass<'_>, run: &mut PlanExecution) -> u64 {
     let mut imbalanced = Vec::new();
-    for topic in pass.image.topics() {
-        for (partition, index) in topic.partitions.iter().zip(0..) {
-            let group = GroupId::new(topic.id, index);
-            let can_lead = |id: &i32| !partition.is_changing() && pass.brokers.has_state(*id, BrokerState::Active);
-            let Some(preferred) = partition.replicas.first().copied().filter(can_lead) else {
-                continue;
-            };
-            let needs_transfer = match (pass.facts.leader_of)(group) {
-                Some((leader, _)) => leader != preferred,
-                None => !pass.brokers.any_down(&partition.replicas),
-            };
-            imbalanced.extend(needs_transfer.then_some((group, preferred)));
-        }
+    for (group, partition) in pass.image.groups() {
+        let can_lead = |id: &i32| !partition.is_changing() && pass.brokers.has_state(*id, BrokerState::Active);
+        let Some(preferred) = partition.replicas.first().copied().filter(can_lead) else {
+            continue;
+        };
+        let needs_transfer = match (pass.facts.leader_of)(group) {
+            Some((leader, _)) => leader != preferred,
+            None => !pass.brokers.any_down(&partition.replicas),
+        };
+        imbalanced.extend(needs_transfer.then_some((group, preferred)));
     }
     if imbalanced.len() < run.min_imbalanced {
         (run.min_imbalanced, run.progress_ms) = (imbalanced.len(), pass.facts.now_ms);

@@ -63,23 +63,15 @@ impl Settings {
             interval_ms: number("weir.rebalance.interval.ms"),
             dead_broker_ms: number("weir.rebalance.dead.broker.ms"),
             reserve_percent: number("weir.rebalance.disk.reserve.percent"),
-            ..Settings::default()
+            byte_tolerance: 16 << 20,
+            stall_ms: 60_000,
         }
     }
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Settings {
-            is_continuous: false,
-            bytes_per_second: 50 << 20,
-            moves_per_broker: 4,
-            interval_ms: 60_000,
-            dead_broker_ms: 900_000,
-            reserve_percent: 15,
-            byte_tolerance: 16 << 20,
-            stall_ms: 60_000,
-        }
+        Settings::new(&crate::config::Settings::default())
     }
 }
 

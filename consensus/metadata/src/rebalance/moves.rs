@@ -7,11 +7,10 @@
 
 use serde::{Deserialize, Serialize};
 use storage::journal::GroupId;
-use uuid::Uuid;
 
 use super::{Amount, Job};
 use crate::decide::move_replicas;
-use crate::image::Image;
+use crate::image::{Image, parse_partition_key, partition_key};
 use crate::record::Record;
 
 const SECTION: &str = "rebalance/moves";
@@ -59,7 +58,7 @@ pub(super) enum Progress {
 
 impl Move {
     pub(super) fn of(image: &Image, group: GroupId) -> Option<Move> {
-        serde_json::from_str(image.state(SECTION, &key(group))?).ok()
+        serde_json::from_str(image.state(SECTION, &partition_key(group))?).ok()
     }
 
     pub(super) fn added_replicas(&self) -> impl Iterator<Item = i32> {
@@ -85,16 +84,12 @@ impl Move {
 
     pub(super) fn record(&self, group: GroupId) -> Record {
         let value = serde_json::to_string(self).expect("it has only numbers");
-        Record::state(SECTION, &key(group), Some(&value))
+        Record::state(SECTION, &partition_key(group), Some(&value))
     }
 }
 
-fn key(group: GroupId) -> String {
-    format!("{}/{}", group.topic_id.simple(), group.partition)
-}
-
 pub(super) fn removal_record(group: GroupId) -> Record {
-    Record::state(SECTION, &key(group), None)
+    Record::state(SECTION, &partition_key(group), None)
 }
 
 pub(super) fn has_moves(image: &Image) -> bool {
@@ -103,8 +98,7 @@ pub(super) fn has_moves(image: &Image) -> bool {
 
 pub(super) fn load_all(image: &Image) -> Vec<(GroupId, Move, Progress)> {
     let parse = |(key, value): (&str, &str)| {
-        let (topic_id, partition) = key.split_once('/')?;
-        let group = GroupId::new(Uuid::try_parse(topic_id).ok()?, partition.parse().ok()?);
+        let group = parse_partition_key(key)?;
         let entry: Move = serde_json::from_str(value).ok()?;
         let progress = entry.progress(image, group);
         Some((group, entry, progress))

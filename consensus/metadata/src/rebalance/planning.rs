@@ -97,7 +97,7 @@ fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Di
         },
         room: disks.available.get(&id).copied().unwrap_or(0),
     };
-    let partition = |group: GroupId, current: &crate::image::Partition| {
+    let partition = |(group, current): (GroupId, &crate::image::Partition)| {
         let replicas = Replicas::of(image, group).expect("the partition is of this image");
         // A move to a broker that has died or was cordoned needs a new target.
         let is_unwanted = |id: &i32| {
@@ -115,13 +115,9 @@ fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Di
             pinned: is_busy || is_offline,
         }
     };
-    let topics = image.topics().map(|topic| {
-        let partitions = topic.partitions.iter().zip(0..);
-        let partitions = partitions.map(|(current, index)| partition(GroupId::new(topic.id, index), current));
-        Topic {
-            together: false,
-            partitions: partitions.collect(),
-        }
+    let topics = image.topics().map(|topic| Topic {
+        together: false,
+        partitions: topic.groups().map(partition).collect(),
     });
     Cluster {
         brokers: brokers.states.iter().map(broker).collect(),

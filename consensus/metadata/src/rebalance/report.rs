@@ -143,14 +143,11 @@ pub fn preview(image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, lists_
 
     let preferred: BTreeMap<GroupId, i32> = moves().map(|it| (it.group, it.change.to.nodes[0])).collect();
     let (mut leads, mut leader_changes) = (BTreeMap::<i32, u64>::new(), 0);
-    for topic in image.topics() {
-        for (partition, index) in topic.partitions.iter().zip(0..) {
-            let group = GroupId::new(topic.id, index);
-            if let Some((leader, _)) = (facts.leader_of)(group) {
-                *leads.entry(leader).or_default() += 1;
-                let next = preferred.get(&group).or(partition.replicas.first());
-                leader_changes += u64::from(next.is_some_and(|id| *id != leader && !brokers.down.contains(id)));
-            }
+    for (group, partition) in image.groups() {
+        if let Some((leader, _)) = (facts.leader_of)(group) {
+            *leads.entry(leader).or_default() += 1;
+            let next = preferred.get(&group).or(partition.replicas.first());
+            leader_changes += u64::from(next.is_some_and(|id| *id != leader && !brokers.down.contains(id)));
         }
     }
 

@@ -6,7 +6,7 @@
 
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer, plain_body};
+use super::wire::{Field, Reader, Writer, encoded, plain_body};
 use super::{Body, RecordError};
 
 /// A broker registered, or its registration changed.
@@ -86,24 +86,17 @@ impl Body for RegisterBrokerRecord {
         out.bool(self.fenced);
         let in_controlled_shutdown = false;
         out.bool(in_controlled_shutdown);
-        match &self.directory {
-            None => out.no_tagged_fields(),
-            Some(directory) => {
-                let mut ids = Writer::default();
-                let one = 1 + 1;
-                ids.unsigned_varint(one);
-                ids.uuid(directory.id);
-                let mut epoch = Writer::default();
-                epoch.unsigned_varint(directory.epoch);
-                let mut fields = vec![(TAG_LOG_DIRS, ids.finish()), (TAG_MEMBER_EPOCH, epoch.finish())];
-                if self.further_dirs > 0 {
-                    let mut count = Writer::default();
-                    count.unsigned_varint(self.further_dirs);
-                    fields.push((TAG_EXTRA_DIRS, count.finish()));
-                }
-                out.tagged_fields(&fields);
+        let mut fields = Vec::new();
+        if let Some(directory) = &self.directory {
+            let mut ids = Writer::default();
+            ids.struct_array(&[directory.id], |out, id| id.write(out))?;
+            fields.push((TAG_LOG_DIRS, ids.finish()));
+            fields.push((TAG_MEMBER_EPOCH, encoded(|out| out.unsigned_varint(directory.epoch))));
+            if self.further_dirs > 0 {
+                fields.push((TAG_EXTRA_DIRS, encoded(|out| out.unsigned_varint(self.further_dirs))));
             }
         }
+        out.tagged_fields(&fields);
         Ok(())
     }
 

@@ -3,10 +3,9 @@
 //! Skipped when read, because Weir does not use them: log directory ids, eligible leader replicas and the leader
 //! recovery state (Raft elects the leaders).
 
-use bytes::Bytes;
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer};
+use super::wire::{Reader, Writer, encoded};
 use super::{Body, RecordError};
 use crate::image::{Moved, UncleanRecovery};
 
@@ -52,45 +51,28 @@ impl Body for PartitionRecord {
         out.i32(self.leader);
         out.i32(self.leader_epoch);
         out.i32(self.partition_epoch);
-        match &self.moved {
-            None => out.no_tagged_fields(),
-            Some(moved) => {
-                let epochs: Vec<i32> = moved.epochs.iter().map(|epoch| *epoch as i32).collect();
+        let mut fields = Vec::new();
+        if let Some(moved) = &self.moved {
+            let epochs: Vec<i32> = moved.epochs.iter().map(|epoch| *epoch as i32).collect();
+            let value = encoded(|out| {
+                out.i32_array(&moved.founders);
+                out.i32_array(&epochs);
+            });
+            fields.push((TAG_MOVED, value));
+            if let Some(UncleanRecovery { member, term }) = moved.refounded {
                 let value = encoded(|out| {
-                    out.i32_array(&moved.founders);
-                    out.i32_array(&epochs);
+                    out.i64(member as i64);
+                    out.i64(term as i64);
                 });
-                let mut fields = vec![(TAG_MOVED, value)];
-                if let Some(UncleanRecovery { member, term }) = moved.refounded {
-                    let value = encoded(|out| {
-                        out.i64(member as i64);
-                        out.i64(term as i64);
-                    });
-                    fields.push((TAG_RECOVERY, value));
-                }
-                out.tagged_fields(&fields);
+                fields.push((TAG_RECOVERY, value));
             }
         }
+        out.tagged_fields(&fields);
         Ok(())
     }
 
     fn read(input: &mut Reader<'_>, version: u32) -> Result<Self, RecordError> {
-        let mut record = Self {
-            partition_id: input.i32()?,
-            topic_id: input.uuid()?,
-            replicas: input.i32_array()?,
-            isr: input.i32_array()?,
-            removing_replicas: input.i32_array()?,
-            adding_replicas: input.i32_array()?,
-            leader: input.i32()?,
-            leader_epoch: input.i32()?,
-            partition_epoch: input.i32()?,
-            moved: None,
-        };
-        if version >= 1 {
-            let uuid_len = 16;
-            input.skip_array_of(uuid_len)?;
-        }
+        let mut record = read_untagged_fields(input, version)?;
         let replicas = record.replicas.len();
         input.tagged_fields(|tag, value| {
             if tag == TAG_MOVED {
@@ -112,6 +94,25 @@ impl Body for PartitionRecord {
         })?;
         Ok(record)
     }
+}
+
+fn read_untagged_fields(input: &mut Reader<'_>, version: u32) -> Result<PartitionRecord, RecordError> {
+    let record = PartitionRecord {
+        partition_id: input.i32()?,
+        topic_id: input.uuid()?,
+        replicas: input.i32_array()?,
+        isr: input.i32_array()?,
+        removing_replicas: input.i32_array()?,
+        adding_replicas: input.i32_array()?,
+        leader: input.i32()?,
+        leader_epoch: input.i32()?,
+        partition_epoch: input.i32()?,
+        moved: None,
+    };
+    if version >= 1 {
+        input.skip_array_of(size_of::<Uuid>())?;
+    }
+    Ok(record)
 }
 
 /// A partition changed. Fields that are `None` are unchanged.
@@ -170,19 +171,12 @@ impl Body for PartitionChangeRecord {
     fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
         out.i32(self.partition_id);
         out.uuid(self.topic_id);
-        let mut fields: Vec<(u32, Bytes)> = Vec::new();
-        let list = |tag: u32, values: &Option<Vec<i32>>, fields: &mut Vec<(u32, Bytes)>| {
-            if let Some(values) = values {
-                fields.push((tag, encoded(|out| out.i32_array(values))));
-            }
-        };
-        list(0, &self.isr, &mut fields);
-        if let Some(leader) = self.leader {
-            fields.push((1, encoded(|out| out.i32(leader))));
-        }
-        list(2, &self.replicas, &mut fields);
-        list(3, &self.removing_replicas, &mut fields);
-        list(4, &self.adding_replicas, &mut fields);
+        let list = |tag, ids: &Option<Vec<i32>>| ids.as_ref().map(|ids| (tag, encoded(|out| out.i32_array(ids))));
+        let mut fields = Vec::from_iter(list(0, &self.isr));
+        fields.extend(self.leader.map(|leader| (1, encoded(|out| out.i32(leader)))));
+        fields.extend(list(2, &self.replicas));
+        fields.extend(list(3, &self.removing_replicas));
+        fields.extend(list(4, &self.adding_replicas));
         fields.extend(self.renewal.map(|renewal| match renewal {
             Renewal::Replica { node } => (TAG_REBUILD, encoded(|out| out.i32(node))),
             Renewal::Group { node, term } => {
@@ -223,24 +217,13 @@ impl Body for PartitionChangeRecord {
 /// record.
 pub fn eligible_leaders(record: &[u8]) -> Result<Option<Vec<i32>>, RecordError> {
     let mut input = Reader::new(record);
-    let (_frame, api_key, version) = (
-        input.unsigned_varint()?,
-        input.unsigned_varint()?,
-        input.unsigned_varint()?,
-    );
-    let _partition = (input.i32()?, input.uuid()?);
+    let _frame = input.unsigned_varint()?;
+    let (api_key, version) = (input.unsigned_varint()?, input.unsigned_varint()?);
     let is_new = api_key == PartitionRecord::API_KEY;
     if is_new {
-        let _replicas = (
-            input.i32_array()?,
-            input.i32_array()?,
-            input.i32_array()?,
-            input.i32_array()?,
-        );
-        let _leader_and_epochs = (input.i32()?, input.i32()?, input.i32()?);
-        if version >= 1 {
-            input.skip_array_of(size_of::<Uuid>())?;
-        }
+        read_untagged_fields(&mut input, version)?;
+    } else {
+        let _partition = (input.i32()?, input.uuid()?);
     }
     let (wanted, mut found) = (if is_new { 1 } else { 6 }, None);
     input.tagged_fields(|tag, field| {
@@ -250,10 +233,4 @@ pub fn eligible_leaders(record: &[u8]) -> Result<Option<Vec<i32>>, RecordError> 
         Ok(())
     })?;
     Ok(found)
-}
-
-fn encoded(write: impl FnOnce(&mut Writer)) -> Bytes {
-    let mut out = Writer::default();
-    write(&mut out);
-    out.finish()
 }

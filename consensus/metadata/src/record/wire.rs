@@ -123,11 +123,7 @@ impl<'a> Reader<'a> {
                 left: self.remaining(),
             });
         }
-        let mut elements = Vec::new();
-        for _ in 0..count {
-            elements.push(element(self)?);
-        }
-        Ok(elements)
+        (0..count).map(|_| element(self)).collect()
     }
 
     /// The tagged fields at the end of a structure, each given to `field` with its tag.
@@ -189,8 +185,7 @@ impl Writer {
         if value.len() > MAX_STRING_LEN {
             return Err(RecordError::StringTooLong { len: value.len() });
         }
-        self.compact_length(value.len());
-        self.bytes.put_slice(value.as_bytes());
+        self.bytes(value.as_bytes());
         Ok(())
     }
 
@@ -234,6 +229,13 @@ impl Writer {
     pub(super) fn no_tagged_fields(&mut self) {
         self.unsigned_varint(0);
     }
+}
+
+/// The bytes that `write` produces.
+pub(super) fn encoded(write: impl FnOnce(&mut Writer)) -> Bytes {
+    let mut out = Writer::default();
+    write(&mut out);
+    out.finish()
 }
 
 /// Gives [`Reader`] and [`Writer`] a big-endian method for each type, named after it.
