@@ -46,11 +46,7 @@ impl Plan {
     pub fn check_target(&self, data_dir: &Path) -> Result<()> {
         let absolute = std::path::absolute(data_dir).map_err(write_error(data_dir))?;
         let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
-        let is_above = |kafka_dir: PathBuf| {
-            existing
-                .as_ref()
-                .is_some_and(|existing| existing.starts_with(kafka_dir))
-        };
+        let is_above = |kafka_dir: PathBuf| existing.as_ref().is_some_and(|it| it.starts_with(kafka_dir));
         match self.dirs.iter().any(|dir| dir.path.canonicalize().is_ok_and(is_above)) {
             true => Err(unusable(
                 data_dir,

@@ -1,7 +1,7 @@
 //! Splits bytes into validated record batches.
 
 use bytes::Bytes;
-use storage::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
+use storage::record_batch::{BatchHeader, HEADER_LEN, Marker, verify_crc};
 
 /// A complete batch with a verified checksum.
 #[derive(Debug, Clone)]
@@ -41,4 +41,14 @@ pub(crate) fn split(mut bytes: Bytes) -> impl Iterator<Item = Result<Batch, Stri
         bytes = rest.split_off(header.size());
         Some(Ok(Batch { header, bytes: rest }))
     })
+}
+
+/// The marker that ends the transaction of a batch.
+pub(crate) fn marker_for(batch: &BatchHeader, commits: bool) -> Marker {
+    Marker {
+        producer_id: batch.producer_id,
+        producer_epoch: batch.producer_epoch,
+        coordinator_epoch: 0,
+        commits,
+    }
 }

@@ -29,6 +29,9 @@ mod verify;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
 pub use error::Error;
 pub use manifest::{Manifest, Summary};
 pub use prune::{Pruned, prune};
@@ -61,4 +64,10 @@ fn abbreviate_list(names: &[String]) -> String {
         Some((named, more)) => format!("{} and {} more", named.join(", "), more.len()),
         None => names.join(", "),
     }
+}
+
+/// One line per message, prefixed with the topics or partitions that it applies to.
+fn format_notes(notes: BTreeMap<impl Display, impl IntoIterator<Item = String>>) -> Vec<String> {
+    let line = |(message, names)| format!("{}: {message}", abbreviate_list(&Vec::from_iter(names)));
+    notes.into_iter().map(line).collect()
 }

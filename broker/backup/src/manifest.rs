@@ -86,7 +86,7 @@ pub(crate) struct PartitionBackup {
 }
 
 /// A segment file in the backup store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentFile {
     /// The id of the backup that wrote the file.
     pub(crate) by: String,

@@ -35,7 +35,7 @@ pub struct Pruned {
 
 /// Deletes all but the newest `keep` backups. Fails without deleting any if the newest is missing a file.
 pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
-    let mut orphans = store.list_segment_sizes().await?.0;
+    let mut orphans = store.list_segment_sizes().await?;
     let mut old = store.ids().await?;
     if old.is_empty() {
         return Err(Error::NoBackup(store.to_string()));

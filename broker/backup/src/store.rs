@@ -24,9 +24,6 @@ pub struct Store {
     pub(crate) location: Location,
 }
 
-/// Segment file sizes, by path.
-pub(crate) struct SegmentSizes(pub(crate) HashMap<String, u64>);
-
 impl Store {
     /// Does not access or create the location.
     pub fn at(location: Location) -> Self {
@@ -72,7 +69,7 @@ impl Store {
     /// Reads a segment file and verifies its size and checksums.
     pub(crate) async fn read_batches(&self, path: &str, segment: &SegmentFile) -> Result<Vec<Batch>, Error> {
         let bytes = self.get(path).await?;
-        self.check_size(path, segment, Some(bytes.len() as u64))?;
+        self.check_size(path, segment, Some(&(bytes.len() as u64)))?;
         if crc32c::crc32c(&bytes) != segment.crc32c {
             return Err(self.corruption_error(path, "checksum mismatch"));
         }
@@ -80,16 +77,17 @@ impl Store {
         batches.map_err(|reason| self.corruption_error(path, reason))
     }
 
-    pub(crate) async fn list_segment_sizes(&self) -> Result<SegmentSizes, Error> {
+    /// Segment file sizes, by path.
+    pub(crate) async fn list_segment_sizes(&self) -> Result<HashMap<String, u64>, Error> {
         let size = |path: &str, meta: &ObjectMeta| backup_id_of(path).map(|_| (path.to_owned(), meta.size));
-        Ok(SegmentSizes(self.list("segments", size).await?))
+        self.list("segments", size).await
     }
 
     /// Fails if a file is missing or its size differs from the manifest.
-    pub(crate) fn check_size(&self, path: &str, segment: &SegmentFile, size: Option<u64>) -> Result<(), Error> {
+    pub(crate) fn check_size(&self, path: &str, segment: &SegmentFile, size: Option<&u64>) -> Result<(), Error> {
         match size {
             None => Err(Error::Missing(self.display_path(path))),
-            Some(size) if size == segment.bytes => Ok(()),
+            Some(size) if *size == segment.bytes => Ok(()),
             Some(size) => Err(self.corruption_error(path, format!("it has {size} bytes, expected {}", segment.bytes))),
         }
     }
@@ -143,10 +141,8 @@ impl Store {
         folder: &str,
         select: impl Fn(&str, &ObjectMeta) -> Option<T>,
     ) -> Result<All, Error> {
-        let (mut all, mut listed) = (
-            All::default(),
-            self.location.store.list(Some(&self.location.below(folder))),
-        );
+        let mut all = All::default();
+        let mut listed = self.location.store.list(Some(&self.location.below(folder)));
         while let Some(meta) = listed.try_next().await.map_err(|error| self.access_error(error))? {
             let below = meta.location.as_ref().strip_prefix(self.location.path.as_ref());
             all.extend(below.and_then(|path| select(path.trim_start_matches('/'), &meta)));
@@ -169,12 +165,6 @@ impl Store {
 impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.location.fmt(f)
-    }
-}
-
-impl SegmentSizes {
-    pub(crate) fn get(&self, path: &str) -> Option<u64> {
-        self.0.get(path).copied()
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -83,7 +82,7 @@ impl Threads {
             alive: watch::Sender::new(()),
             handles: Vec::new(),
         };
-        threads.spawn("weir-link", |link| copy::run(Rc::new(copy::Copier::new(link))))?;
+        threads.spawn("weir-link", copy::run)?;
         threads.spawn("weir-steward", reconciler::run)?;
         Ok(threads)
     }

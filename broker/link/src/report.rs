@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{ConfigEntry, Resource, ResourceKind};
+use client::admin::{Resource, ResourceKind};
 use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::future::join_all;
 use kafka_protocol::messages::ListConfigResourcesRequest;
@@ -86,15 +86,7 @@ impl Report {
         pieces.map(piece).collect()
     }
 
-    /// Parses a report from config entries that are sorted by name.
-    pub(crate) fn from_configs(entries: &[ConfigEntry]) -> Option<Self> {
-        Self::parse(
-            entries
-                .iter()
-                .filter_map(|it| Some((it.name.as_str(), it.value.as_deref()?))),
-        )
-    }
-
+    /// Parses a report from settings that are sorted by name.
     fn parse<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
         let pieces = settings.filter(|(name, _)| name.starts_with(CHUNK_PREFIX));
         let text: String = pieces.map(|(_, piece)| piece).collect();
@@ -139,7 +131,7 @@ pub async fn reports(cluster: &Cluster, link: &str) -> Result<Vec<Report>, Clien
     let reports = responses
         .iter()
         .flatten()
-        .filter_map(|entries| Report::from_configs(entries));
+        .filter_map(|entries| Report::parse(entries.iter().filter_map(|it| Some((&*it.name, it.value.as_deref()?)))));
     Ok(reports.collect())
 }
 

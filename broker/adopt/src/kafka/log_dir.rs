@@ -83,15 +83,11 @@ impl LogDir {
         let committed = read_checkpoint(&path.join("replication-offset-checkpoint"))?;
         let checkpoints = |name: &String| {
             let of = |offsets: &HashMap<String, i64>| offsets.get(name).copied().unwrap_or(0);
-            let (start, synced, committed) = (of(&starts), of(&synced), of(&committed));
-            (
-                name.clone(),
-                Checkpoints {
-                    start,
-                    synced,
-                    committed,
-                },
-            )
+            Checkpoints {
+                start: of(&starts),
+                synced: of(&synced),
+                committed: of(&committed),
+            }
         };
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
         let partitions = names.iter().filter(|name| is_partition_name(name) && *name != METADATA);
@@ -101,7 +97,7 @@ impl LogDir {
             node,
             has_used_zookeeper,
             is_clean: has(CLEAN_SHUTDOWN),
-            partitions: partitions.map(checkpoints).collect(),
+            partitions: partitions.map(|name| (name.clone(), checkpoints(name))).collect(),
             metadata: has(METADATA).then(|| path.join(METADATA)),
             mtime,
             _lock: lock,

@@ -52,11 +52,6 @@ impl Segment {
     pub(crate) fn batches(&self) -> Result<BatchReader<'_>> {
         BatchReader::open(&self.path, self.size, self.base..self.end)
     }
-
-    /// Fails unless the file is empty or starts with a valid batch header.
-    pub(crate) fn check_first_header(&self) -> Result<()> {
-        self.batches()?.first_header().map(drop)
-    }
 }
 
 /// Reads the topic id from `partition.metadata`, if present.

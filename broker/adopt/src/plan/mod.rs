@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use node::metadata::decide::seeding::{SeedLayout, SeedNodes};
 use node::metadata::image::{ConfigResource, Image, ResourceType};
-use node::metadata::record::{ConfigRecord, Record};
+use node::metadata::record::Record;
 use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic};
 use node::{SeedTopic, topic_id};
 use serde::Serialize;
@@ -26,6 +26,7 @@ use notes::Notes;
 
 /// The limit imposed by the handshake between nodes.
 const MAX_CLUSTER_ID_LEN: usize = 255;
+const NO_METADATA: &str = "has no __cluster_metadata-0: also pass the node's other log.dirs and its metadata.log.dir";
 
 /// A validated plan for the new data directory.
 pub struct Plan {
@@ -123,16 +124,7 @@ impl Plan {
         for topic in image.topics() {
             let states = (0..).map_while(|index| Some((index, partitions.get(&(topic.id, index))?)));
             let before = wanted.len();
-            wanted.extend(states.map(|(partition, state)| {
-                (
-                    &*topic.name,
-                    GroupId {
-                        topic_id: topic.id,
-                        partition,
-                    },
-                    state,
-                )
-            }));
+            wanted.extend(states.map(|(partition, state)| (&*topic.name, GroupId::new(topic.id, partition), state)));
             topics.push(SeedTopic {
                 name: topic.name.to_string(),
                 id: topic.id,
@@ -143,14 +135,11 @@ impl Plan {
         let mut records = unchanged_records(image);
         for kind in [ResourceType::Broker, ResourceType::ClientMetrics, ResourceType::Group] {
             for (resource, _) in image.resources(kind) {
-                records.extend(kept(kind, resource).into_iter().map(|(name, value)| {
-                    Record::Config(ConfigRecord {
-                        resource_type: kind.code(),
-                        resource_name: resource.to_owned(),
-                        name,
-                        value: Some(value),
-                    })
-                }));
+                records.extend(
+                    kept(kind, resource)
+                        .into_iter()
+                        .map(|(name, value)| Record::config(kind, resource, &name, Some(&value))),
+                );
             }
         }
         let layout = nodes.map(|nodes| share::assign_partitions(nodes, &cluster, &mut notes));
@@ -238,14 +227,15 @@ fn open_dirs(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
     }
 }
 
-fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
+fn newest_metadata_log(dirs: &[LogDir]) -> Result<Option<MetadataLog>> {
     let copies = dirs.iter().filter_map(|dir| dir.metadata.as_deref());
-    let copies = copies.map(MetadataLog::open).collect::<Result<Vec<_>>>()?;
-    let Some(copy) = copies.iter().max_by_key(|it| (it.log_end(), it.torn_tail().is_none())) else {
-        return Err(unusable(
-            &dirs[0].path,
-            "has no __cluster_metadata-0: also pass the node's other log.dirs and its metadata.log.dir",
-        ));
+    let copies = copies.map(MetadataLog::open).collect::<Result<Vec<_>>>()?.into_iter();
+    Ok(copies.max_by_key(|it| (it.log_end(), it.torn_tail().is_none())))
+}
+
+fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
+    let Some(copy) = newest_metadata_log(dirs)? else {
+        return Err(unusable(&dirs[0].path, NO_METADATA));
     };
     // Kafka keeps no recovery point for the metadata log, so corruption looks like a torn write.
     if let Some((dir, offset)) = copy.torn_tail() {
@@ -394,8 +384,8 @@ fn warn_stray_replicas<'a>(dirs: &[LogDir], replicas: impl Iterator<Item = &'a R
 
 /// Checking each segment's first header is enough, because legacy messages come first.
 fn check_message_formats(replica: &Replica) -> Result<()> {
-    replica
-        .segments
-        .iter()
-        .try_for_each(|segment| segment.check_first_header())
+    for segment in &replica.segments {
+        segment.batches()?.first_header()?;
+    }
+    Ok(())
 }

@@ -9,11 +9,10 @@ use std::path::PathBuf;
 use node::metadata::decide::seeding::{SeedLayout, SeedNodes};
 use storage::journal::GroupId;
 
-use super::{Notes, Plan, open_dirs, warn_missing_nodes};
+use super::{NO_METADATA, Notes, Plan, newest_metadata_log, open_dirs, warn_missing_nodes};
 use crate::Result;
 use crate::error::unusable;
-use crate::kafka::log_dir::LogDir;
-use crate::kafka::metadata::{Cluster, MetadataLog};
+use crate::kafka::metadata::Cluster;
 use crate::kafka::replica::Replica;
 use crate::leader_replica::PartitionState;
 use crate::settings::Judge;
@@ -37,14 +36,10 @@ impl Plan {
             let advice = format!("belongs to node {node_id}, which is neither in --brokers nor the --controller");
             return Err(unusable(path, advice));
         }
-        let Some(log_end) = newest_log_end(mine)? else {
-            return Err(unusable(
-                path,
-                "has no __cluster_metadata-0: also pass the node's other log.dirs and its metadata.log.dir",
-            ));
-        };
+        let newest = newest_metadata_log(mine)?;
+        let log_end = newest.ok_or_else(|| unusable(path, NO_METADATA))?.log_end();
         if let Some(other) = others.first()
-            && newest_log_end(others)? < Some(log_end)
+            && newest_metadata_log(others)?.is_none_or(|it| it.log_end() < log_end)
         {
             let advice = format!(
                 "has no metadata as new as node {node_id}'s (epoch {}, offset {}): use the newest copy on all nodes",
@@ -55,13 +50,6 @@ impl Plan {
         others.iter_mut().for_each(|dir| dir.partitions.clear());
         Plan::build(dirs, Some(node_id), Some(nodes), validate)
     }
-}
-
-/// The epoch and end offset of the newest metadata in these directories.
-fn newest_log_end(dirs: &[LogDir]) -> Result<Option<(i32, i64)>> {
-    let copies = dirs.iter().filter_map(|dir| dir.metadata.as_deref());
-    let ends: Result<Vec<_>> = copies.map(|dir| Ok(MetadataLog::open(dir)?.log_end())).collect();
-    Ok(ends?.into_iter().max())
 }
 
 /// Assigns partitions to nodes. Depends only on the nodes and the metadata, so all nodes agree.

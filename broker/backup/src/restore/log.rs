@@ -15,7 +15,7 @@ use storage::leader_epochs::recovery_epoch;
 use storage::record_batch::{BatchHeader, Marker};
 
 use super::range::{RestoreRange, UndoneCommits};
-use crate::batches::Batch;
+use crate::batches::{Batch, marker_for};
 use crate::{Error, Progress, Store};
 
 /// The result of writing one partition's log.
@@ -114,15 +114,13 @@ impl Writer {
 
     fn add_marker(&mut self, batch: &Batch) -> Result<(), SeedError> {
         let header = batch.header;
-        let (marker, ended) = (
-            self.undone.restored_marker(batch),
-            self.open.remove(&header.producer_id),
-        );
+        let marker = self.undone.restored_marker(batch);
+        let ended = self.open.remove(&header.producer_id);
         // The cleaner leaves the last marker of a producer as an empty batch.
         let is_emptied = marker.is_none() && header.base_offset >= self.earlier_end;
         if ended.is_some_and(|it| it.must_abort || it.is_inherited && is_emptied) {
             self.written.has_unknown_outcome = true;
-            return self.write_abort_marker(abort_marker(&header), header);
+            return self.write_abort_marker(marker_for(&header, false), header);
         }
         match marker {
             Some(marker) if Some(marker) != Marker::read(&header, &batch.bytes) => {
@@ -149,7 +147,7 @@ impl Writer {
     /// Appends an abort marker for the transaction of `last`.
     fn abort_at_end(&mut self, last: BatchHeader) -> Result<(), SeedError> {
         let base_offset = self.log.end();
-        self.write_abort_marker(abort_marker(&last), BatchHeader { base_offset, ..last })
+        self.write_abort_marker(marker_for(&last, false), BatchHeader { base_offset, ..last })
     }
 
     /// Writes a marker with the offset and timestamp of `template`.
@@ -170,27 +168,20 @@ impl Writer {
             self.abort_at_end(open.last)?;
         }
         for rows in pending {
-            let base_offset = self.log.end();
-            self.log.append(
-                &BatchHeader {
-                    base_offset,
-                    leader_epoch: self.epoch,
-                    ..rows.header
-                },
-                &rows.bytes,
-            )?;
+            append_at_end(&mut self.log, rows.header, &rows.bytes, self.epoch)?;
         }
         self.log.finish(self.epoch)?;
         Ok(self.written)
     }
 }
 
-/// The marker that aborts the transaction of a batch.
-fn abort_marker(batch: &BatchHeader) -> Marker {
-    Marker {
-        producer_id: batch.producer_id,
-        producer_epoch: batch.producer_epoch,
-        coordinator_epoch: 0,
-        commits: false,
-    }
+/// Appends a batch that the restore has created.
+pub(super) fn append_at_end(
+    log: &mut SeedLog,
+    mut header: BatchHeader,
+    batch: &[u8],
+    epoch: i32,
+) -> Result<(), SeedError> {
+    (header.base_offset, header.leader_epoch) = (log.end(), epoch);
+    log.append(&header, batch)
 }

@@ -18,7 +18,9 @@ use uuid::Uuid;
 use super::range::RestoreRange;
 use super::{Restored, Wanted, retention, table_transactions, unique};
 use crate::manifest::{self, ClusterState, PartitionBackup, Settings, began_after};
-use crate::{Error, MAX_CONCURRENT_PARTITIONS, Manifest, REGISTRY_TOPIC, Store, TIERING_SETTING, abbreviate_list};
+use crate::{
+    Error, MAX_CONCURRENT_PARTITIONS, Manifest, REGISTRY_TOPIC, Store, TIERING_SETTING, abbreviate_list, format_notes,
+};
 
 const MISSING_RECORDS_NOTE: &str =
     "records from before that time may be missing: they were deleted before they were backed up";
@@ -152,10 +154,7 @@ impl Plan {
             }
         }
         check_files(store, &topics).await?;
-        let notes = notes
-            .iter()
-            .map(|(note, names)| format!("{}: {note}", abbreviate_list(names)));
-        let mut notes: Vec<String> = notes.collect();
+        let mut notes = format_notes(notes);
         match (&around.earlier, &around.later) {
             (_, None) if wanted.until_ms.is_some() => {
                 notes.push("there is no backup after that time, so the newest one was restored".into())

@@ -21,14 +21,6 @@ use crate::{Error, Store};
 /// differ.
 const MAX_CLOCK_SKEW_MS: i64 = 10_000;
 
-/// A commit decision below the cutoff offset.
-struct IncludedDecision {
-    offset: i64,
-    decision: Decision,
-    /// A decision is deleted after all its rows have been written.
-    is_deleted: bool,
-}
-
 /// The decisions that concern one partition.
 #[derive(Default)]
 struct PartitionDecisions {
@@ -49,7 +41,10 @@ pub(super) async fn apply_decisions(
     let ranges = topics.iter_mut().flat_map(|topic| &mut topic.ranges);
     let mut ranges: HashMap<GroupId, &mut RestoreRange> = ranges.map(|it| (it.group, it)).collect();
     let mut decisions: BTreeMap<GroupId, PartitionDecisions> = BTreeMap::new();
-    let (mut live, mut included) = (HashMap::<Bytes, IncludedDecision>::new(), Vec::new());
+    // By key: the offset and content of each decision below the cutoff that is not deleted.
+    let mut live = HashMap::<Bytes, (i64, Decision)>::new();
+    // By offset: the decisions to restore, and whether each was deleted, which happens after all its rows are written.
+    let mut included = BTreeMap::new();
     let mut reader = log.read(store, log.start, log.max_end);
     while let Some(batches) = reader.next().await? {
         for batch in batches {
@@ -60,7 +55,7 @@ pub(super) async fn apply_decisions(
                 let Some(value) = record.value else {
                     let deleted = (offset < decided).then(|| live.remove(&key)).flatten();
                     let recent = deleted.filter(|_| record.timestamp > until_ms - MAX_CLOCK_SKEW_MS);
-                    included.extend(recent.map(|it| IncludedDecision { is_deleted: true, ..it }));
+                    included.extend(recent.map(|(offset, decision)| (offset, (decision, true))));
                     continue;
                 };
                 // An empty value only records that the cluster has started using such transactions.
@@ -81,25 +76,13 @@ pub(super) async fn apply_decisions(
                     }
                 }
                 if offset < decided {
-                    let is_deleted = false;
-                    live.insert(
-                        key,
-                        IncludedDecision {
-                            offset,
-                            decision,
-                            is_deleted,
-                        },
-                    );
+                    live.insert(key, (offset, decision));
                 }
             }
         }
     }
-    included.extend(live.into_values());
-    included.sort_unstable_by_key(|it| it.offset);
-    for IncludedDecision {
-        decision, is_deleted, ..
-    } in included
-    {
+    included.extend(live.into_values().map(|(offset, it)| (offset, (it, false))));
+    for (decision, is_deleted) in included.into_values() {
         for part in decision.parts {
             let decisions = decisions.entry(part.partition).or_default();
             // A restart may have written the same decision again.

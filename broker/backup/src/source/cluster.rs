@@ -170,13 +170,10 @@ impl Source for ClusterSource {
         let own =
             (entries.iter()).filter(|it| it.source.is_set(ResourceKind::Topic) && !it.name.starts_with("weir.link"));
         let inherited = entries.iter().filter(|it| is_inherited(it));
+        let setting = |it: &ConfigEntry| Some((it.name.clone(), it.value.clone()?));
         Ok(Some(TopicSettings {
-            inherited: inherited
-                .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
-                .collect(),
-            settings: own
-                .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
-                .collect(),
+            inherited: inherited.filter_map(setting).collect(),
+            settings: own.filter_map(setting).collect(),
             is_compacted: value("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
             tombstone_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
         }))

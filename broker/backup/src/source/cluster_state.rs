@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::admin::{ConfigSource, Resource, ResourceKind};
-use client::{ClientError, Cluster, Effect};
+use client::{ClientError, Cluster, Effect, ErrorCode};
 use kafka_protocol::messages::{DescribeAclsRequest, ListConfigResourcesRequest};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
@@ -13,8 +13,7 @@ use crate::manifest::{Acl, ClusterState, Quota, SEALED_USERS_NOTE, Settings, Sha
 
 /// The wildcard in an ACL filter.
 const ACL_FILTER_ANY: i8 = 1;
-/// The brokers have no authorizer.
-const SECURITY_DISABLED: i16 = 54;
+
 /// Kafka's DYNAMIC_DEFAULT_BROKER_CONFIG.
 const CLUSTER_DEFAULT: ConfigSource = ConfigSource(3);
 /// Settings whose names contain one of these are specific to the source's hosts, or useless without a secret.
@@ -138,7 +137,7 @@ async fn acls(cluster: &Cluster) -> Result<Vec<Acl>, ClientError> {
         .with_permission_type(ACL_FILTER_ANY);
     let attempt = async || {
         let response = cluster.any().await?.call(&request).await?;
-        if response.error_code != SECURITY_DISABLED {
+        if response.error_code != ErrorCode::SECURITY_DISABLED.0 {
             check_error_code(response.error_code, || "ACLs".to_owned())?;
         }
         Ok(response.resources)

@@ -62,7 +62,7 @@ impl<S: Source> BackupRun<'_, S> {
             for batch in split(bytes) {
                 let batch = batch.map_err(|reason| unreadable_error(at, position, reason))?;
                 if batch.header.next_offset() <= position {
-                    return Err(unreadable_error(at, position, "offsets decrease".to_owned()));
+                    return Err(unreadable_error(at, position, "offsets decrease"));
                 }
                 has_holes |= batch.has_offset_gap_from(position);
                 if has_holes && !allow_holes {
@@ -88,7 +88,7 @@ impl<S: Source> BackupRun<'_, S> {
                 return Err(unreadable_error(
                     at,
                     position,
-                    "the response contains no complete batch".to_owned(),
+                    "the response contains no complete batch",
                 ));
             }
         }
@@ -113,15 +113,11 @@ impl<S: Source> BackupRun<'_, S> {
         full: OpenFile,
         backup: &mut PartitionBackup,
     ) -> Result<(), Error> {
-        let OpenFile {
-            mut segment,
-            last,
-            bytes,
-        } = full;
+        let (mut segment, bytes) = (full.segment, full.bytes);
         (segment.bytes, segment.crc32c) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         self.store.put(&segment.path(&topic.name, index), bytes).await?;
         (self.progress)(segment.records, segment.bytes);
-        (backup.end, backup.last) = (segment.end, Some(last));
+        (backup.end, backup.last) = (segment.end, Some(full.last));
         backup.pieces.push(segment);
         Ok(())
     }
@@ -133,12 +129,8 @@ impl OpenFile {
         let segment = SegmentFile {
             by: id.to_owned(),
             base: batch.header.base_offset,
-            end: batch.header.base_offset,
-            bytes: 0,
-            crc32c: 0,
-            records: 0,
             newest_ms: -1,
-            marker_ms: None,
+            ..SegmentFile::default()
         };
         OpenFile {
             segment,
@@ -168,10 +160,10 @@ fn fingerprint(batch: &Batch) -> LastBatch {
     }
 }
 
-fn unreadable_error((topic, index): (&ListedTopic, i32), offset: i64, reason: String) -> Error {
+fn unreadable_error((topic, index): (&ListedTopic, i32), offset: i64, reason: impl ToString) -> Error {
     Error::Cluster(ClientError::Unreadable {
         subject: format!("{}-{index}", topic.name),
         offset,
-        reason,
+        reason: reason.to_string(),
     })
 }

@@ -22,7 +22,9 @@ use uuid::Uuid;
 use crate::manifest::{PartitionBackup, Topic, began_after, new_backup_id};
 use crate::source::{ListedTopic, TopicSettings};
 use crate::store::{heartbeat_path, manifest_path};
-use crate::{Error, MAX_CONCURRENT_PARTITIONS, Manifest, Progress, Source, Store, Summary, abbreviate_list};
+use crate::{
+    Error, MAX_CONCURRENT_PARTITIONS, Manifest, Progress, Source, Store, Summary, abbreviate_list, format_notes,
+};
 use end_offsets::{EndOffsets, Producers, UncertainCommit};
 
 const MAX_COPY_ROUNDS: usize = 12;
@@ -123,11 +125,9 @@ impl<S: Source> BackupRun<'_, S> {
             };
             self.check_heartbeat().await?;
             self.store.put(&manifest_path(self.id), manifest.encode()).await?;
-            let notes = self.notes.take().into_iter();
-            let notes = notes.map(|(message, names)| format!("{}: {message}", abbreviate_list(&Vec::from_iter(names))));
             return Ok(Taken {
                 summary: manifest.summary(),
-                notes: notes.chain(manifest.others.left_out).collect(),
+                notes: [format_notes(self.notes.take()), manifest.others.left_out].concat(),
             });
         }
         Err(Error::Restless(abbreviate_list(&unfinished)))
@@ -159,7 +159,7 @@ impl<S: Source> BackupRun<'_, S> {
         let sizes = self.store.list_segment_sizes().await?;
         for Topic { name, partitions, .. } in &mut manifest.topics {
             for (backup, index) in partitions.iter_mut().zip(0..) {
-                let is_intact = (backup.pieces.iter()).all(|it| sizes.get(&it.path(name, index)) == Some(it.bytes));
+                let is_intact = (backup.pieces.iter()).all(|it| sizes.get(&it.path(name, index)) == Some(&it.bytes));
                 if !is_intact {
                     let message =
                         "files of earlier backups are missing or truncated, so the partition was copied again in full";

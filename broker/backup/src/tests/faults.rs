@@ -37,12 +37,7 @@ impl Fixture {
     }
 
     fn files(&self) -> Vec<String> {
-        let mut files: Vec<_> = self
-            .run(self.store.list_segment_sizes())
-            .unwrap()
-            .0
-            .into_keys()
-            .collect();
+        let mut files: Vec<_> = self.run(self.store.list_segment_sizes()).unwrap().into_keys().collect();
         files.sort();
         files
     }

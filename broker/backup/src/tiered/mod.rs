@@ -93,13 +93,8 @@ impl SavedState {
             .ok_or("a newer release wrote it")?;
         let len = rest.iter().position(|byte| *byte == b'\n').ok_or("it is truncated")?;
         let state: SavedState = serde_json::from_slice(&rest[..len]).map_err(|error| error.to_string())?;
-        match state
-            .backup
-            .topics
-            .iter()
-            .chain(&state.omitted)
-            .find(|topic| !topic.is_valid())
-        {
+        let mut topics = state.backup.topics.iter().chain(&state.omitted);
+        match topics.find(|topic| !topic.is_valid()) {
             Some(topic) => Err(format!("its entry for {:?} is invalid", topic.name)),
             None => Ok(SavedState {
                 schemas: bytes.slice_ref(&rest[len + 1..]),

@@ -50,10 +50,16 @@ pub(crate) struct Copier {
 }
 
 /// Runs the copier until the future is dropped.
-pub(crate) async fn run(copier: Rc<Copier>) {
-    if copier.link.definition.is_promoted {
-        return settle::run(&copier.link).await;
+pub(crate) async fn run(link: Arc<Link>) {
+    if link.definition.is_promoted {
+        return settle::run(&link).await;
     }
+    let copier = Rc::new(Copier {
+        link,
+        mirrors: RefCell::default(),
+        next_fetch_at: Cell::new(Instant::now()),
+        next_cursor_id: Cell::new(0),
+    });
     let refresh = async {
         loop {
             copier.refresh_partitions();
@@ -128,15 +134,6 @@ fn led_partitions(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTr
 }
 
 impl Copier {
-    pub(crate) fn new(link: Arc<Link>) -> Self {
-        Copier {
-            link,
-            mirrors: RefCell::default(),
-            next_fetch_at: Cell::new(Instant::now()),
-            next_cursor_id: Cell::new(0),
-        }
-    }
-
     /// Updates the mirrored partitions to those that this node currently leads, and publishes a report.
     fn refresh_partitions(&self) {
         // Anyone who can alter a topic's configs can set `weir.link`. Check the patterns, so that this exposes no other
@@ -150,15 +147,11 @@ impl Copier {
         for (key, local) in led_partitions(&self.link, is_wanted) {
             let known = before.remove(&key).filter(|it| it.local.is_same_leadership(&local));
             let mirror = known.unwrap_or_else(|| MirroredPartition::new(local));
-            let (topic, reader) = (
-                report.topics.entry(key.0.to_string()).or_default(),
-                mirror.local.partition.reader(),
-            );
-            topic
-                .compared
-                .extend(mirror.is_verified_against_source().then_some(key.1));
+            let topic = report.topics.entry(key.0.to_string()).or_default();
+            let (reader, is_verified) = (mirror.local.partition.reader(), mirror.is_verified_against_source());
+            topic.compared.extend(is_verified.then_some(key.1));
             topic.in_transaction += usize::from(reader.is_in_transaction());
-            let is_settled = mirror.is_verified_against_source() && !reader.is_in_transaction();
+            let is_settled = is_verified && !reader.is_in_transaction();
             topic.settled.extend(is_settled.then_some(key.1));
             let missing = mirror
                 .source
@@ -216,10 +209,8 @@ impl Copier {
         &self,
         response: &MetadataResponse,
     ) -> BTreeMap<Arc<str>, Result<BTreeMap<i32, SourceLeader>, String>> {
-        let (image, cluster_id) = (
-            self.link.node.image(),
-            response.cluster_id.as_deref().unwrap_or_default(),
-        );
+        let image = self.link.node.image();
+        let cluster_id = response.cluster_id.as_deref().unwrap_or_default();
         let topics = response.topics.iter().filter_map(|topic| {
             let name = topic.name.as_ref()?.as_str();
             let checked = match topic.error_code {

@@ -64,21 +64,18 @@ impl MirroredPartition {
 
     /// Whether the local log has been verified against the current source leader.
     pub(super) fn is_verified_against_source(&self) -> bool {
-        self.state
-            .as_ref()
-            .is_some_and(|(_, cursor, _)| cursor.is_verified_against_source())
+        matches!(&self.state, Some((_, cursor, _)) if cursor.is_verified_against_source())
     }
 
     /// Starts fetching from `route` with a new cursor.
     pub(super) fn start(&mut self, node: &Node, route: SourceLeader, id: u64, is_unverified: bool) {
-        match self.local.cursor_at_log_end(node, is_unverified).map(|cursor| {
-            if is_unverified {
-                cursor.require_last_batch_match()
-            } else {
-                cursor
+        match self.local.cursor_at_log_end(node, is_unverified) {
+            Ok(mut cursor) => {
+                if is_unverified {
+                    cursor = cursor.require_last_batch_match();
+                }
+                (self.state, self.needs_log_start) = (Some((route, cursor, id)), false);
             }
-        }) {
-            Ok(cursor) => (self.state, self.needs_log_start) = (Some((route, cursor, id)), false),
             Err(problem) => self.fail(problem),
         }
     }
@@ -106,10 +103,7 @@ impl MirroredPartition {
     /// Whether the partition can be included in the next fetch.
     pub(super) fn is_ready(&mut self) -> bool {
         self.is_backlogged &= self.local.partition.uncommitted_end().is_some();
-        let awaits_deletion = self
-            .state
-            .as_ref()
-            .is_some_and(|(_, cursor, _)| self.local.awaits_log_start_advance(cursor));
+        let awaits_deletion = matches!(&self.state, Some((_, it, _)) if self.local.awaits_log_start_advance(it));
         !self.is_backlogged && !self.needs_log_start && !awaits_deletion
     }
 

@@ -57,15 +57,10 @@ pub(super) async fn sync_topics(
     };
     // The partition count of a topic that is a mirror already.
     let mirrored = |name: &str, topic: &MetadataResponseTopic| {
-        let (image, origin) = (
-            link.node.image(),
-            topic_settings::source_identity(cluster_id, topic.topic_id),
-        );
-        let is_mirror = topic_settings::is_mirror(
-            image.overrides(ResourceType::Topic, name),
-            &link.definition.name,
-            &origin,
-        );
+        let image = link.node.image();
+        let settings = image.overrides(ResourceType::Topic, name);
+        let origin = topic_settings::source_identity(cluster_id, topic.topic_id);
+        let is_mirror = topic_settings::is_mirror(settings, &link.definition.name, &origin);
         image.topic(name).filter(|_| is_mirror).map(|it| it.partitions.len())
     };
     let source_error = |error: &ClientError| format!("source: {error}");

@@ -95,15 +95,14 @@ impl SyncedGroupOffsets {
         let shared: Vec<_> = shared.into_iter().map(|group| group.name).collect();
         let message =
             |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", abbreviate_list(names)));
-        result
-            .obstacles
-            .extend(message("groups have active members at the source", &busy));
-        result.obstacles.extend(message("offsets are not mirrored", &failed));
-        (result.differences).extend(message(
+        let (obstacles, differences) = (&mut result.obstacles, &mut result.differences);
+        obstacles.extend(message("groups have active members at the source", &busy));
+        obstacles.extend(message("offsets are not mirrored", &failed));
+        differences.extend(message(
             "groups have members on this cluster, or are ahead of the source, and are left unchanged",
             &moved,
         ));
-        (result.differences).extend(message("share group offsets are not mirrored", &shared));
+        differences.extend(message("share group offsets are not mirrored", &shared));
         Ok(())
     }
 }

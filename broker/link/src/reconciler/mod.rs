@@ -104,24 +104,18 @@ impl Reconciler {
     async fn run_round(&mut self, link: &Link, result: &mut Comparison) -> Result<(), String> {
         let local_error = |problem| format!("cannot query this cluster: {problem}");
         let local = match &self.local {
-            Some(local) => local.clone(),
-            None => self
-                .local
-                .insert(link.home.client().await.map_err(local_error)?)
-                .clone(),
+            Some(local) => local,
+            None => self.local.insert(link.home.client().await.map_err(local_error)?),
         };
         if link.definition.is_promoted {
-            return promote::run_round(link, &local, result).await.map_err(local_error);
+            return promote::run_round(link, local, result).await.map_err(local_error);
         }
         let source_error = |problem| format!("cannot mirror the source: {problem}");
         let source = match &self.source {
-            Some(source) => source.clone(),
-            None => self
-                .source
-                .insert(link.connect_source().await.map_err(source_error)?)
-                .clone(),
+            Some(source) => source,
+            None => self.source.insert(link.connect_source().await.map_err(source_error)?),
         };
-        let both = (&*source, &*local);
+        let both = (&**source, &**local);
         let mut acls = Ok(());
         if link.definition.mirrors_acls
             && let Err(problem) = acls::sync(link, both, result).await
@@ -140,7 +134,7 @@ impl Reconciler {
             .await
             .map_err(source_error)?;
         let ends = (&source_ends, &local_ends, queried_ms);
-        self.tombstones.check((link, &local), &mirrored, ends, result).await;
+        self.tombstones.check((link, local), &mirrored, ends, result).await;
         match &self.ends {
             Some((ends, since)) if *ends == source_ends => result.quiet_ms = (queried_at - *since).as_millis() as u64,
             _ => self.ends = Some((source_ends, Instant::now())),

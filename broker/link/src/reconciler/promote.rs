@@ -33,13 +33,8 @@ pub(super) async fn run_round(link: &Link, local: &Cluster, result: &mut Compari
         Some((name.to_owned(), waiting))
     };
     let each = stream::iter(marked.iter().map(|(name, _)| release(name)));
-    (result.topics).extend(
-        each.buffered(CONCURRENCY)
-            .collect::<Vec<_>>()
-            .await
-            .into_iter()
-            .flatten(),
-    );
+    let waiting: Vec<_> = each.buffered(CONCURRENCY).collect().await;
+    result.topics.extend(waiting.into_iter().flatten());
     Ok(())
 }
 

@@ -144,13 +144,9 @@ impl TombstoneLossDetector {
             {
                 None if stored.is_none() => continue,
                 None => ConfigChange::Unset(topic_settings::CAUGHT_UP.to_owned()),
-                Some(CheckpointAction::Persist(CaughtUpCheckpoint {
-                    at_ms,
-                    offsets,
-                    retention_ms,
-                })) => ConfigChange::Set(
+                Some(CheckpointAction::Persist(it)) => ConfigChange::Set(
                     topic_settings::CAUGHT_UP.to_owned(),
-                    format!("{at_ms}/{offsets}/{retention_ms}"),
+                    format!("{}/{}/{}", it.at_ms, it.offsets, it.retention_ms),
                 ),
                 Some(CheckpointAction::Remember(known)) => {
                     self.0.insert(name.clone(), known);

@@ -14,14 +14,14 @@ use node::tiering::remote::{Bucket, Manifest, ObjectId, RemoteError};
 use node::{Seed, SeedError, SeedLog};
 use storage::journal::GroupId;
 use storage::leader_epochs::recovery_epoch;
-use storage::record_batch::{BatchHeader, Marker};
+use storage::record_batch::Marker;
 use uuid::Uuid;
 
 use super::RemoteRestoreError;
 use super::salvage::{GapFiller, upload_repair};
 use super::survey::{RemoteLog, segments};
 use crate::batches::{Batch, split};
-use crate::restore::log::{WriteResult, run_blocking};
+use crate::restore::log::{WriteResult, append_at_end, run_blocking};
 use crate::restore::offsets::{self, LogEnds};
 use crate::restore::origin::RestoreSource;
 use crate::restore::plan::Plan;
@@ -96,12 +96,9 @@ impl<'a> RemoteOrigin<'a> {
         remote: &RemoteLog,
     ) -> Result<(Manifest, Vec<GapFiller>), RemoteRestoreError> {
         let (bucket, group, mut manifest) = (self.bucket, range.group, remote.manifest.clone());
-        let is_new = |id: &ObjectId| {
-            if remote.damage.is_some() {
-                id.round > remote.round
-            } else {
-                *id != manifest.id
-            }
+        let is_new = |id: &ObjectId| match remote.damage {
+            Some(_) => id.round > remote.round,
+            None => *id != manifest.id,
         };
         if !self.is_read_only && bucket.list_manifests(group).await?.last().is_some_and(is_new) {
             return Err(RemoteRestoreError::InUse(range.name()));
@@ -111,13 +108,8 @@ impl<'a> RemoteOrigin<'a> {
             manifest.topic.clone_from(&range.topic);
             fillers = damage.build_gap_fillers(bucket, group, &mut manifest).await?;
             if !self.is_read_only {
-                upload_repair(
-                    (bucket, group),
-                    remote.round,
-                    &mut manifest,
-                    std::mem::take(&mut fillers),
-                )
-                .await?;
+                let fillers = std::mem::take(&mut fillers);
+                upload_repair((bucket, group), remote.round, &mut manifest, fillers).await?;
             }
         }
         Ok((manifest, fillers))
@@ -202,12 +194,7 @@ impl RestoreSource for RemoteOrigin<'_> {
         written.end = log.end();
         for (marker, timestamp) in open {
             let batch = marker.batch(timestamp);
-            let header = BatchHeader {
-                base_offset: log.end(),
-                leader_epoch: epoch,
-                ..batch.header
-            };
-            log.append(&header, &batch.bytes)?;
+            append_at_end(&mut log, batch.header, &batch.bytes, epoch)?;
             written.aborted += usize::from(!marker.commits);
         }
         run_blocking(move || log.finish(epoch)).await?;

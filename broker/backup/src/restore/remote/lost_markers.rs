@@ -10,6 +10,8 @@ use node::tiering::remote::OpenTransaction;
 use storage::record_batch::{BatchHeader, Marker};
 use storage::txn_index::AbortedSet;
 
+use crate::batches::marker_for;
+
 /// The state of a scan over the intact batches.
 pub(super) struct LostMarkers {
     gaps: Vec<Range<i64>>,
@@ -34,12 +36,7 @@ impl LostMarkers {
             return;
         }
         let abort_offset = aborted.of(header).map(|it| it.last_offset);
-        let marker = Marker::read(header, batch).unwrap_or(Marker {
-            producer_id: header.producer_id,
-            producer_epoch: header.producer_epoch,
-            coordinator_epoch: 0,
-            commits: abort_offset.is_none(),
-        });
+        let marker = Marker::read(header, batch).unwrap_or(marker_for(header, abort_offset.is_none()));
         // Two committed transactions may share the second one's marker.
         if let Some((earlier, from)) = self.open.remove(&header.producer_id)
             && earlier.commits
@@ -57,22 +54,15 @@ impl LostMarkers {
     /// Returns the markers by offset, and adds transactions that are still open to `at_end`.
     pub(super) fn finish(mut self, at_end: &mut Vec<OpenTransaction>) -> BTreeMap<i64, Marker> {
         for (producer_id, (marker, from)) in std::mem::take(&mut self.open) {
-            let Marker {
-                producer_epoch,
-                commits,
-                ..
-            } = marker;
+            let open = OpenTransaction {
+                producer_id,
+                producer_epoch: marker.producer_epoch,
+                commits: marker.commits,
+            };
             match at_end.binary_search_by_key(&producer_id, |it| it.producer_id) {
-                Ok(known) if at_end[known].commits == commits => {}
+                Ok(known) if at_end[known].commits == open.commits => {}
                 Ok(_) => self.place_marker(marker, from..i64::MAX),
-                Err(index) => at_end.insert(
-                    index,
-                    OpenTransaction {
-                        producer_id,
-                        producer_epoch,
-                        commits,
-                    },
-                ),
+                Err(index) => at_end.insert(index, open),
             }
         }
         self.placed

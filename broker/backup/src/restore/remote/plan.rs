@@ -15,7 +15,7 @@ use super::{RemoteOptions, RemoteRestoreError, TopicEnd};
 use crate::manifest::{self, PartitionBackup};
 use crate::restore::plan::{Plan, Topic, UNTIERED_NOTE};
 use crate::tiered::SavedState;
-use crate::{MAX_CONCURRENT_PARTITIONS, REGISTRY_TOPIC, TIERING_SETTING, Wanted, abbreviate_list};
+use crate::{MAX_CONCURRENT_PARTITIONS, REGISTRY_TOPIC, TIERING_SETTING, Wanted, format_notes};
 
 const DELETED_NOTE: &str = "not restored, because it was deleted";
 const NO_OBJECTS_NOTE: &str =
@@ -94,11 +94,7 @@ impl RemotePlan {
                 found.add_note(UNTIERED_NOTE, &topic.name);
             }
         }
-        let notes = found
-            .notes
-            .iter()
-            .map(|(message, it)| format!("{}: {message}", abbreviate_list(it)));
-        remote.plan.notes = notes.collect();
+        remote.plan.notes = format_notes(found.notes);
         remote.plan.state.left_out.extend(state.notes.iter().cloned());
         Ok(remote)
     }
@@ -108,24 +104,15 @@ impl RemotePlan {
             .settings
             .get("cleanup.policy")
             .or(topic.inherited.get("cleanup.policy"));
-        for (
-            partition,
-            RemoteLog {
-                manifest,
-                damage,
-                has_later_segments,
-                ..
-            },
-        ) in logs
-        {
+        for (partition, log) in logs {
             let name = format!("{}-{partition}", topic.name);
-            if *has_later_segments {
+            if log.has_later_segments {
                 found.add_note(LATER_SEGMENTS_NOTE, &name);
             }
-            let Some(damage) = damage else { continue };
+            let Some(damage) = &log.damage else { continue };
             let mut line = format!("{name}: {damage}");
             if !damage.lost.is_empty() && topic.settings.contains_key(tables::VIEW_SETTING) {
-                *manifest = Manifest::empty(manifest.id, &topic.name, manifest.end);
+                log.manifest = Manifest::empty(log.manifest.id, &topic.name, log.manifest.end);
                 found.add_note(DAMAGED_VIEW_NOTE, &name);
             } else if !damage.lost.is_empty() && policy.is_some_and(|it| it.contains("compact")) {
                 line += &format!("; {STALE_KEYS_NOTE}");
