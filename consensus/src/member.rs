@@ -19,7 +19,7 @@ pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
     let node = match u32::try_from(node_id) {
         Ok(0) => NODE_ZERO_RAFT_ID,
         Ok(id) => id,
-        Err(_) => unreachable!("a node.id is at least 0, and the controller refuses replicas on others"),
+        Err(_) => unreachable!("the controller assigns no replica to a negative node.id"),
     };
     if Bug::MemberIdReused.is_planted() {
         return u64::from(node);
@@ -54,7 +54,7 @@ mod tests {
             assert_ne!(initial, later);
             assert_eq!((node_of(initial), node_of(later)), (Some(node), Some(node)));
         }
-        assert_eq!(member_of(1, FOUNDER), 1, "as in every data directory there is");
+        assert_eq!(member_of(1, FOUNDER), 1, "existing data directories depend on this id");
         assert_eq!(member_of(0, FOUNDER), 1 << 31);
         assert_eq!(node_of(0), None);
         assert_eq!(node_of(u64::MAX), None);

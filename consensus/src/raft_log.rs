@@ -311,7 +311,7 @@ impl RaftLog {
         let end = self.position_after(index - 1)?;
         debug_assert!(
             end.offset >= self.pinned,
-            "what is before a pinned segment is committed"
+            "committed entries before a pinned segment would be truncated"
         );
         Ok(match end.offset == self.pinned {
             true => self.segment_start(self.pinned).1,

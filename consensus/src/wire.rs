@@ -195,7 +195,7 @@ mod tests {
         let mut head = BytesMut::new();
         assert!(sent.encode(&mut head));
         let (head, batches) = (head.freeze(), sent.batches.concat());
-        let read = PeerMessage::decode(head.clone(), batches.clone().into()).expect("it is whole");
+        let read = PeerMessage::decode(head.clone(), batches.clone().into()).expect("the message is complete");
         assert_eq!((&read.message, &read.batches), (&sent.message, &sent.batches));
         // Truncated or overlong input is rejected, and no input panics.
         for len in 0..head.len() {
@@ -218,7 +218,7 @@ mod tests {
         assert!(sent.encode(&mut head));
         let head = head.freeze();
         let read = PeerMessage::decode(head.clone(), sent.batches.concat().into());
-        let entries = read.expect("it is whole").message.take_entries();
+        let entries = read.expect("the message is complete").message.take_entries();
         assert!(entries.len() == 3 && head.is_unique());
     }
 

@@ -208,12 +208,12 @@ impl Manifest {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let body = serde_json::to_vec(self).expect("its keys are texts");
+        let body = serde_json::to_vec(self).expect("all map keys are strings");
         let head = Header {
             format: FORMAT_VERSION,
             crc32c: crc32c::crc32c(&body),
         };
-        let head = serde_json::to_vec(&head).expect("it has two numbers");
+        let head = serde_json::to_vec(&head).expect("a header always serializes");
         [&head[..], &body].join(&b'\n')
     }
 

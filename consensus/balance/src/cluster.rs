@@ -33,7 +33,7 @@ pub enum BrokerState {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Topic {
-    /// Whether the topic's replicas on one broker must move together, as for a table.
+    /// Whether the topic's replicas on one broker must move together. The controller never sets this.
     pub together: bool,
     pub partitions: Vec<Partition>,
 }

@@ -246,7 +246,7 @@ impl Layout {
         let parts = self.item_partitions(role, item);
         let tally = &mut self.tallies[role as usize];
         for part in &mut self.parts[parts] {
-            assert!(!part.pinned, "a pinned partition was to move");
+            assert!(!part.pinned, "a pinned partition must not move");
             let position = |broker| part.replicas.iter().position(|it| *it == broker);
             match (role, position(from), position(to)) {
                 (Role::Replica, None, _) => continue,

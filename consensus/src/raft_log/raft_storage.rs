@@ -37,7 +37,7 @@ impl Storage for RaftLog {
         }
         assert!(
             high <= self.last_index + 1,
-            "entries up to {high} of {}",
+            "Raft requested entries below {high}, but the last index is {}",
             self.last_index
         );
         // Only reads for a follower can be asynchronous.

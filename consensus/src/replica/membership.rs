@@ -290,7 +290,7 @@ fn to_conf_change(change: &MembershipChange, members: &ConfState) -> ConfChangeV
             new.chain(old).collect()
         }
         MembershipChange::Leave => Vec::new(),
-        MembershipChange::Refound(_) => unreachable!("it is refused as a proposal, and applied in steps"),
+        MembershipChange::Refound(_) => unreachable!("an unclean recovery is expanded into other changes first"),
     };
     ConfChangeV2 {
         transition,
@@ -401,7 +401,11 @@ mod tests {
             ..ConfState::default()
         };
         let alone = encode_membership(&state);
-        assert_eq!(alone.len(), 2 + 16 + 2 + 8, "as before there were two steps");
+        assert_eq!(
+            alone.len(),
+            2 + 16 + 2 + 8,
+            "the released format has no outgoing voters"
+        );
         assert_eq!(decode_membership(&alone).expect("readable"), state);
         state.voters_outgoing = vec![1, 4];
         assert_eq!(decode_membership(&encode_membership(&state)).expect("readable"), state);

@@ -202,7 +202,7 @@ impl Core {
             if last_batch > self.durable.0 {
                 self.cache.last_acked_unsynced = last_batch;
             }
-            let front = self.unpersisted.pop_front().expect("just seen");
+            let front = self.unpersisted.pop_front().expect("the queue is not empty");
             self.outbound.extend(front.messages);
             any = true;
             if !front.is_truncated {

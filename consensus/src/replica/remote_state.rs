@@ -75,14 +75,14 @@ impl SharedRemoteState {
     #[inline]
     pub fn get(&self) -> Option<RemoteState> {
         match self.is_set.load(Ordering::Acquire) {
-            true => self.state.read().expect("no holder panics").clone(),
+            true => self.state.read().expect("the lock is not poisoned").clone(),
             false => None,
         }
     }
 
     pub(super) fn set(&self, state: Option<RemoteState>) {
         let is_set = state.is_some();
-        *self.state.write().expect("no holder panics") = state;
+        *self.state.write().expect("the lock is not poisoned") = state;
         self.is_set.store(is_set, Ordering::Release);
     }
 }

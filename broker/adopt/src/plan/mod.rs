@@ -1,7 +1,7 @@
 //! Plans an adoption, and collects the warnings and data losses to show beforehand.
 
 mod notes;
-mod share;
+mod per_broker;
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::PathBuf;
@@ -142,7 +142,7 @@ impl Plan {
                 );
             }
         }
-        let layout = nodes.map(|nodes| share::assign_partitions(nodes, &cluster, &mut notes));
+        let layout = nodes.map(|nodes| per_broker::assign_partitions(nodes, &cluster, &mut notes));
         match &layout {
             Some(layout) => wanted.retain(|(_, group, _)| layout.source(*group) == node_id),
             None => warn_missing_nodes(|node| dirs.iter().any(|dir| dir.node == node), &cluster, &mut notes),
@@ -153,7 +153,7 @@ impl Plan {
         warn_share_state_growth(image, &mut notes);
         warn_unclean_shutdown(&dirs, &mut notes);
         match layout {
-            Some(_) => share::warn_crashed_replicas(wanted.iter().zip(&replicas), &mut notes),
+            Some(_) => per_broker::warn_crashed_replicas(wanted.iter().zip(&replicas), &mut notes),
             None => warn_stray_replicas(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes),
         }
         let partitions = wanted

@@ -68,7 +68,10 @@ pub(super) fn write_records(mut log: SeedLog, records: Vec<(Bytes, Bytes)>, lead
         if batch.size() >= BATCH_BYTES || records.peek().is_none() {
             let full = std::mem::replace(&mut batch, BatchBuilder::new(Codec::None));
             let bytes = full.base_offset(log.end()).build();
-            log.append(&BatchHeader::parse(&bytes).expect("it was just built"), &bytes)?;
+            log.append(
+                &BatchHeader::parse(&bytes).expect("a newly built batch is valid"),
+                &bytes,
+            )?;
         }
     }
     Ok(log.finish(leader_epoch)?)

@@ -10,8 +10,8 @@ use object_store::ObjectStoreExt;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use objects::Location;
 
-use super::rig::{Fixture, committed, record, rows};
-use super::world::{Step, TOMBSTONE_MS};
+use super::fixture::{Fixture, committed, record, rows};
+use super::sim_cluster::{Step, TOMBSTONE_MS};
 use crate::manifest::new_backup_id;
 use crate::store::{heartbeat_path, manifest_path};
 use crate::{Error, Store, Wanted, prune, take, verify};

@@ -2,9 +2,9 @@
 //! the number of cases; a failure prints its seed.
 
 mod faults;
-mod rig;
+mod fixture;
+mod sim_cluster;
 mod unique;
-mod world;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -12,8 +12,8 @@ use storage::record_batch::PREFIX_LEN;
 
 use crate::batches::Batch;
 use crate::{Error, Wanted, prune};
-use rig::{Fixture, Logs, committed, record, rows};
-use world::{STREAMS, State, Step, TABLES};
+use fixture::{Fixture, Logs, committed, record, rows};
+use sim_cluster::{STREAMS, State, Step, TABLES};
 
 /// The steps before a backup, the steps during it, and the number of requests after which it is killed.
 type Scenario = (Vec<Step>, Vec<Vec<Step>>, Option<usize>);
@@ -69,11 +69,11 @@ fn run_backups(rig: &Fixture, scenarios: Vec<Scenario>) -> Vec<CompletedBackup> 
 /// Asserts that the restored logs match the cluster at some time in `from_ms..=until_ms`, without partial transactions.
 fn assert_consistent(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
     let [one, other] = STREAMS.map(|stream| committed(&logs[stream]));
-    assert_eq!(one, other, "half a transaction");
+    assert_eq!(one, other, "a Kafka transaction was partially restored");
     let decided = |ms: i64| state.committed_ms.partition_point(|decided| *decided <= ms);
     assert!((decided(from_ms)..=decided(until_ms)).contains(&one.len()), "{one:?}");
     let [left, right] = TABLES.map(|table| rows(&logs[table]).remove(&b"both"[..]));
-    assert_eq!(left, right, "half a transaction of tables");
+    assert_eq!(left, right, "a table transaction was partially restored");
     for (topic, log) in logs.iter().enumerate() {
         let history = &state.logs[topic].history;
         let is_added = |batch: &Batch| batch.header.attributes.is_control() || !record(batch).headers.is_empty();
@@ -106,7 +106,11 @@ fn assert_consistent(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
         assert!(log.iter().all(|it| is_added(it) || it.header.max_timestamp <= until_ms));
         let plain = |batches: &[Batch]| rows(batches.iter().filter(|it| !is_added(it)));
         let least = end.max(needed.map_or(0, |offset| offset + 1));
-        assert_eq!(plain(log), plain(&history[..least]), "other rows than the table had");
+        assert_eq!(
+            plain(log),
+            plain(&history[..least]),
+            "the restored rows differ from the table's"
+        );
     }
 }
 

@@ -8,8 +8,8 @@ use client::admin::OffsetSpec;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::rig::{Fixture, rows};
-use super::world::{SimCluster, TOPICS, id_of};
+use super::fixture::{Fixture, rows};
+use super::sim_cluster::{SimCluster, TOPICS, id_of};
 use crate::batches::{Batch, split};
 use crate::manifest::ClusterState;
 use crate::source::{Fetched, ListedTopic, Offsets, TopicSettings};

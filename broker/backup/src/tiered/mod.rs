@@ -83,7 +83,7 @@ impl SavedState {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let json = serde_json::to_vec(self).expect("its keys are strings");
+        let json = serde_json::to_vec(self).expect("all map keys are strings");
         [&[FORMAT_VERSION][..], &json, b"\n", &self.schemas].concat()
     }
 

@@ -94,7 +94,11 @@ impl StateSaver {
         state.probe_interval_ms = self.probe_interval_ms;
         self.previous = Some(state.clone());
         let credentials = image.credentials().iter().cloned().map(Record::UserScramCredential);
-        let encoded = credentials.map(|it| it.encode().expect("it was in the metadata log").to_vec());
+        let encoded = credentials.map(|it| {
+            it.encode()
+                .expect("a record from the metadata log can be encoded")
+                .to_vec()
+        });
         state.users = encoded.collect();
         let stale =
             |(part, _): &(&str, Error)| format!("{part} could not be read at that time: they may be older, or missing");

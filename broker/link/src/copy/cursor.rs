@@ -222,7 +222,7 @@ impl Cursor {
         while self.end < until {
             let next = until.min(self.end.saturating_add(MAX_BATCH_OFFSETS));
             let bytes = without_records(self.end, next, -1);
-            let header = BatchHeader::parse(&bytes).expect("it was just built");
+            let header = BatchHeader::parse(&bytes).expect("a newly built batch is valid");
             batches.push(ProducedBatch::new(header, bytes));
             self.end = next;
         }

@@ -206,7 +206,7 @@ fn group_offsets_are_capped_at_log_end_and_keep_local_progress() {
     assert_eq!(
         planned(10, Some(30), None),
         (Some(10), false),
-        "it was reset while nobody followed"
+        "the source's offset was reset while the link was down"
     );
 }
 

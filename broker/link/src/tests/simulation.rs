@@ -78,7 +78,10 @@ impl Simulation {
                 self.cursor = Some(cursor);
             }
             Err(fault) => {
-                assert!(!self.is_prefix(), "{fault}, though the copy is the source's");
+                assert!(
+                    !self.is_prefix(),
+                    "{fault}, although the mirror is a prefix of the source"
+                );
                 self.has_diverged = matches!(fault, CursorError::Diverged(_));
             }
         }
@@ -87,14 +90,17 @@ impl Simulation {
     fn append(&mut self, batch: ProducedBatch) {
         let header = batch.header;
         assert_eq!(header.base_offset, self.end(), "a gap, or a batch twice");
-        assert!(self.is_prefix(), "it goes on behind a batch that the source has lost");
+        assert!(
+            self.is_prefix(),
+            "the mirror continues after a batch that the source has lost"
+        );
         let overlaps = |it: &&NumberedBatch| {
             it.batch.header.base_offset < header.next_offset() && header.base_offset < it.batch.header.next_offset()
         };
         let theirs = self.source.batches.iter().find(overlaps);
         assert!(
             theirs.is_none_or(|it| it.batch.bytes == batch.bytes),
-            "it stands where the source has another"
+            "the source has a different batch at this offset"
         );
         if theirs.is_none() && header.record_count > 0 {
             assert!(header.attributes.is_control() && header.base_offset < self.source.start);
@@ -157,7 +163,7 @@ fn run(seed: u64) -> bool {
     (0..2 * sim.source.batches.len() + 4).for_each(|_| sim.fetch(false));
     assert!(
         sim.has_diverged || sim.is_prefix(),
-        "a source that was cut back is not noticed"
+        "a truncation of the source was not detected"
     );
     if !sim.has_diverged {
         assert_eq!(sim.end(), sim.source.end);

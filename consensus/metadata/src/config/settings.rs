@@ -249,24 +249,24 @@ impl Settings {
     /// Reads a LONG property.
     pub fn long(&self, name: &str) -> i64 {
         self.optional_int(name)
-            .expect("a number with a default: a test reads them all")
+            .expect("the property is an integer with a default")
     }
 
     /// Reads a SHORT or INT property.
     pub fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("the table says INT, and the value was read as one")
+        i32::try_from(self.long(name)).expect("the property was validated as an INT")
     }
 
     /// Reads an INT property that was validated as non-negative.
     pub fn count(&self, name: &str) -> usize {
-        usize::try_from(self.long(name)).expect("the table says that it is at least 0")
+        usize::try_from(self.long(name)).expect("the property was validated as non-negative")
     }
 
     /// Reads a DOUBLE property.
     pub fn double(&self, name: &str) -> f64 {
         match self.value(name) {
             Value::Double(value) => value,
-            other => unreachable!("{name} is no DOUBLE but {other:?}"),
+            other => unreachable!("{name} is not a DOUBLE: {other:?}"),
         }
     }
 

@@ -351,19 +351,19 @@ impl Effective<'_> {
     }
 
     pub(super) fn value(&self, name: &str) -> Value {
-        let property = properties::topic_property(name).expect("a topic property of the table: a test reads them all");
+        let property = properties::topic_property(name).expect("the topic property is in properties.tsv");
         self.overridden(property).unwrap_or_else(|| self.inherited(property))
     }
 
     pub(super) fn long(&self, name: &str) -> i64 {
         match self.value(name) {
             Value::Int(value) => value,
-            value => unreachable!("{name} is a number with a default, not {value:?}: a test reads them all"),
+            value => unreachable!("{name} is not an integer with a default: {value:?}"),
         }
     }
 
     fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("the table says INT, and the value was read as one")
+        i32::try_from(self.long(name)).expect("the property was validated as an INT")
     }
 
     fn text(&self, name: &str) -> String {

@@ -231,7 +231,7 @@ mod tests {
 
     fn apply(image: &Image, records: &[crate::record::Record]) -> Image {
         let end = image.offset() + records.len() as i64;
-        image.after(records, end, 1).expect("they fit")
+        image.after(records, end, 1).expect("the records apply")
     }
 
     fn placed(image: &Image, count: usize, replicas: i16) -> Vec<Vec<i32>> {
@@ -281,7 +281,7 @@ mod tests {
             assert!([1, 4].contains(&partition.replicas[0]), "{partition:?}");
             assert_eq!((partition.replicas.len(), partition.isr.len()), (3, 2));
         }
-        assert!(place(&image, 0, 0, 1, 4).is_err(), "two of four found nothing");
+        assert!(place(&image, 0, 0, 1, 4).is_err(), "two of four are not a majority");
         assert!(place(&image, 0, 0, 1, 5).is_err());
     }
 

@@ -64,7 +64,7 @@ mod tests {
 
     fn apply<R>(image: &Image, decision: &Decision<R>) -> Image {
         let offset = image.offset() + decision.records.len() as i64;
-        image.after(&decision.records, offset, 1).expect("it fits")
+        image.after(&decision.records, offset, 1).expect("the records apply")
     }
 
     #[test]
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(
             partition(&image).replica_epoch(3),
             Some(0),
-            "nothing is there to take its place yet"
+            "no replacement directory has joined yet"
         );
         assert!(give_up(&image, 3).records.is_empty());
 
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(
             is_out(&image, 3, admitted.response.clone().unwrap()),
             None,
-            "it is newer than this image"
+            "the directory is newer than this image"
         );
         let image = apply(&image, &admitted);
         let new = admitted.response.unwrap();

@@ -38,7 +38,11 @@ mod tests {
         let image = Image::empty("c").after(&[topic, created], 1, 1).unwrap();
         let record = read_back(renew(&image, GROUP, 2, renewal).unwrap());
         let image = image.after(&[record], 2, 1).unwrap();
-        assert_eq!(renew(&image, GROUP, 2, renewal), None, "it is decided once");
+        assert_eq!(
+            renew(&image, GROUP, 2, renewal),
+            None,
+            "a recovery is recorded only once"
+        );
         let partition = image.partition(GROUP).unwrap().clone();
         let whole = Record::Partition(partition.record(topic_id, 0));
         assert_eq!(read_back(whole.clone()), whole);

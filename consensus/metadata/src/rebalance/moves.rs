@@ -83,7 +83,7 @@ impl Move {
     }
 
     pub(super) fn record(&self, group: GroupId) -> Record {
-        let value = serde_json::to_string(self).expect("it has only numbers");
+        let value = serde_json::to_string(self).expect("numbers always serialize");
         Record::state(SECTION, &partition_key(group), Some(&value))
     }
 }

@@ -98,7 +98,7 @@ fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Di
         room: disks.available.get(&id).copied().unwrap_or(0),
     };
     let partition = |(group, current): (GroupId, &crate::image::Partition)| {
-        let replicas = Replicas::of(image, group).expect("the partition is of this image");
+        let replicas = Replicas::of(image, group).expect("the partition is in this image");
         // A move to a broker that has died or was cordoned needs a new target.
         let is_unwanted = |id: &i32| {
             brokers.is_dead(*id)

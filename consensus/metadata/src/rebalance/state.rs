@@ -102,7 +102,7 @@ impl Job {
 
     /// The record that stores this job, unless it is unchanged.
     pub(super) fn record(&self, image: &Image) -> Option<Record> {
-        let value = serde_json::to_string(self).expect("it has only numbers and names");
+        let value = serde_json::to_string(self).expect("numbers and strings always serialize");
         (image.state(SECTION, KEY) != Some(&value)).then(|| Record::state(SECTION, KEY, Some(&value)))
     }
 }

@@ -52,7 +52,7 @@ impl Rig {
 
     fn apply(&mut self, records: Vec<Record>) {
         let offset = self.image.offset() + records.len() as i64;
-        self.image = self.image.after(&records, offset, 1).expect("the records fit");
+        self.image = self.image.after(&records, offset, 1).expect("the records apply");
     }
 
     fn register(&mut self, node_id: i32) {

@@ -99,11 +99,11 @@ fn leader_and_follower() -> (Member, Member) {
 fn merges_only_contiguous_appends_within_size_limit() {
     let (mut leader, mut follower) = leader_and_follower();
     let [mut first, second, third, large] = [10, 20, 30, MAX_MERGED_BYTES].map(|len| leader.append(len));
-    let third = first.join(third).expect("one is missing between them");
+    let third = first.join(third).expect("the appends are not contiguous");
     assert!(first.join(second).is_none() && first.join(third).is_none());
-    let large = first.join(large).expect("it is too much");
+    let large = first.join(large).expect("the merged append would be too large");
     let responses = follower.deliver(vec![first, large]);
-    assert_eq!(responses.len(), 1, "the last answer says it all");
+    assert_eq!(responses.len(), 1, "the last response supersedes the others");
     leader.deliver(responses);
     assert_eq!(leader.replica.reader().high_watermark().offset, 4);
 }

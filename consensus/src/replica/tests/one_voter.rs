@@ -20,7 +20,7 @@ const NOW: i64 = 1_700_000_000_000;
 fn new_disk(seed: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new(seed);
     disk.create_dir_all(Path::new("data")).expect("a new disk has room");
-    disk.sync_dir(Path::new("")).expect("a new disk is sound");
+    disk.sync_dir(Path::new("")).expect("a new disk has no faults");
     disk
 }
 
@@ -38,7 +38,8 @@ fn group() -> GroupId {
 }
 
 fn open(disk: &SimulatedDisk, stop: StopKind, durability: Durability) -> Node {
-    let (journal, recovered) = Journal::open(Arc::new(disk.clone()), Path::new("data")).expect("a sound journal");
+    let (journal, recovered) =
+        Journal::open(Arc::new(disk.clone()), Path::new("data")).expect("the journal is healthy");
     let journal = Arc::new(journal);
     let state = recovered.groups.get(&group()).cloned().unwrap_or_default();
     let files = LogFiles::new(Arc::new(disk.clone()), PathBuf::from("data/topic-0"));
@@ -56,7 +57,7 @@ fn open(disk: &SimulatedDisk, stop: StopKind, durability: Durability) -> Node {
         is_filesystem_synced: false,
     }
     .run()
-    .expect("a sound log");
+    .expect("the log is healthy");
     assert_eq!(recovered.damage, None);
     let replica = Replica::open(OpenReplica {
         group: group(),
@@ -90,13 +91,13 @@ impl Node {
         for _ in 0..10 {
             if let Some(flush) = self.replica.take_flush(false) {
                 if let Some(log) = &flush.log {
-                    log.sync().expect("a sound disk");
+                    log.sync().expect("the disk is healthy");
                 }
-                self.journal.sync().expect("a sound journal");
+                self.journal.sync().expect("the journal is healthy");
                 if let Some(log) = &flush.log {
                     log.finish();
                 }
-                self.replica.flushed(&flush, Ok(())).expect("a sound replica");
+                self.replica.flushed(&flush, Ok(())).expect("the replica is in service");
             }
         }
     }
@@ -158,7 +159,7 @@ fn sole_voter_appends_and_recovers() {
             _ => {
                 node.flush();
                 node.write_mark();
-                node.journal.stopped().expect("a sound journal");
+                node.journal.stopped().expect("the journal is healthy");
                 node.disk.kill(false);
                 StopKind::Clean
             }
@@ -179,7 +180,7 @@ fn sole_voter_appends_and_recovers() {
 
 /// Runs the first `steps` steps of a segment deletion. The log must survive a crash after any of them.
 fn remove_expired(node: &mut Node, steps: usize) {
-    let Some(base) = node.replica.expired_before(NOW).expect("a sound replica") else {
+    let Some(base) = node.replica.expired_before(NOW).expect("the replica is in service") else {
         return;
     };
     if steps == 0 {
@@ -189,14 +190,14 @@ fn remove_expired(node: &mut Node, steps: usize) {
     let anchor = node
         .replica
         .anchor_for(base)
-        .expect("the mark is above the segments that go");
+        .expect("the synced mark is past the segments to delete");
     let anchor: Vec<_> = anchor.into_iter().map(|record| (group(), record)).collect();
     node.journal.append(&anchor).expect("room");
     if steps == 1 {
         return;
     }
-    node.journal.sync().expect("a sound journal");
-    let obsolete = node.replica.remove_before(base).expect("a sound replica");
+    node.journal.sync().expect("the journal is healthy");
+    let obsolete = node.replica.remove_before(base).expect("the replica is in service");
     if steps == 2 {
         return;
     }
@@ -302,9 +303,11 @@ fn flushes_take_effect_in_order() {
     let first = node.replica.take_flush(false).expect("something is dirty");
     node.append("two");
     let second = node.replica.take_flush(false).expect("something is dirty");
-    node.replica.flushed(&second, Ok(())).expect("a sound replica");
-    assert_eq!(node.high_watermark(), 0, "what the first holds is not durable");
-    node.replica.flushed(&first, Ok(())).expect("a sound replica");
+    node.replica
+        .flushed(&second, Ok(()))
+        .expect("the replica is in service");
+    assert_eq!(node.high_watermark(), 0, "the first flush has not completed");
+    node.replica.flushed(&first, Ok(())).expect("the replica is in service");
     assert_eq!(node.high_watermark(), 2);
 }
 
@@ -369,7 +372,7 @@ fn invalid_peer_messages_do_not_fail_replica() {
                 message,
                 batches: vec![bytes.clone()],
             };
-            node.replica.step(peer, 0).expect("a sound replica");
+            node.replica.step(peer, 0).expect("the replica is in service");
         }
     }
     assert_eq!(node.replica.reader().end_offset(), end);
@@ -379,11 +382,11 @@ fn invalid_peer_messages_do_not_fail_replica() {
 fn clean(node: &mut Node, steps: usize) -> Option<()> {
     let reader = node.replica.reader().clone();
     let end = reader.segments().last()?.base_offset();
-    while node.replica.may_clean_below(end).expect("a sound replica") == Readiness::Later {
+    while node.replica.may_clean_below(end).expect("the replica is in service") == Readiness::Later {
         node.flush();
     }
     let stable_end = reader.high_watermark().offset;
-    super::clean::clean(&mut node.replica, &node.journal, &node.disk, stable_end, steps)
+    super::compaction::clean(&mut node.replica, &node.journal, &node.disk, stable_end, steps)
 }
 
 #[test]
@@ -435,7 +438,7 @@ fn compaction_survives_crash_at_any_step() {
         .expect("readable")
         .expect("a batch");
     let header = BatchHeader::parse(&slice.read().expect("readable")).expect("a header");
-    assert_eq!(header.next_offset(), first, "of one key the last record is left");
+    assert_eq!(header.next_offset(), first, "compaction keeps the key's last record");
 }
 
 /// A log of twelve compacted batches followed by an empty segment.
@@ -448,7 +451,10 @@ fn fully_compacted(disk: &SimulatedDisk) -> Node {
     node.flush();
     (0..12).for_each(|number| _ = node.append(&format!("{number}, padded so that a segment has few")));
     node.flush();
-    let rolled = node.replica.expired_before(i64::MAX).expect("a sound replica");
+    let rolled = node
+        .replica
+        .expired_before(i64::MAX)
+        .expect("the replica is in service");
     assert_eq!((rolled, clean(&mut node, usize::MAX)), (Some(12), Some(())));
     node
 }
@@ -476,7 +482,7 @@ fn truncation_leaves_no_synced_mark_in_compacted_segment() {
     let batches = Vec::new();
     node.replica
         .step(PeerMessage { message, batches }, 0)
-        .expect("a sound replica");
+        .expect("the replica is in service");
     assert_eq!(node.replica.reader().end_offset(), 12);
     disk.crash(CrashOptions {
         data: Keep::Nothing,
@@ -494,12 +500,12 @@ fn first_append_after_compaction_keeps_raft_first_index() {
     let mut node = fully_compacted(&disk);
     let first_after_start = |node: &mut Node| {
         node.write_mark();
-        node.journal.sync().expect("a sound journal");
+        node.journal.sync().expect("the journal is healthy");
         disk.kill(false);
         *node = open(&disk, StopKind::Killed, Durability::Synced);
         node.flush();
         let first = node.replica.with_core(|core| Ok(core.node.store().first_entry_index()));
-        first.expect("a sound replica")
+        first.expect("the replica is in service")
     };
     let first = first_after_start(&mut node);
     node.append("behind the entry that has begun a term");

@@ -18,8 +18,8 @@ use storage::record_batch::Marker;
 use uuid::Uuid;
 
 use super::RemoteRestoreError;
+use super::inspect::{RemoteLog, segments};
 use super::salvage::{GapFiller, upload_repair};
-use super::survey::{RemoteLog, segments};
 use crate::batches::{Batch, split};
 use crate::restore::log::{WriteResult, append_at_end, run_blocking};
 use crate::restore::offsets::{self, LogEnds};

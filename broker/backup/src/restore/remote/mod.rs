@@ -1,18 +1,18 @@
 //! Builds a node's data directory from the remote store alone, using the controller's saved state and each partition's
 //! newest manifest.
 //!
-//! Order: everything is [verified](survey) and [planned](plan); a [`probe`] confirms that the old cluster is down; the
+//! Order: everything is [verified](inspect) and [planned](plan); a [`probe`] confirms that the old cluster is down; the
 //! directory is created; the store gets a new id, which fences the old cluster; the [logs](log) and the metadata are
 //! written.
 //!
 //! The new store id is the saved state's id plus one, so all nodes derive the same id and an interrupted restore can be
 //! retried.
 
+mod inspect;
 mod log;
 mod lost_markers;
 mod plan;
 mod salvage;
-mod survey;
 
 use node::metadata::record::Record;
 use node::tiering::owner_records;

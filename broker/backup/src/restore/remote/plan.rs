@@ -10,7 +10,7 @@ use node::tiering::remote::{Bucket, Manifest, RemoteError, StateId, topic_prefix
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::survey::{RemoteLog, RemoteLogs, inspect_topic};
+use super::inspect::{RemoteLog, RemoteLogs, inspect_topic};
 use super::{RemoteOptions, RemoteRestoreError, TopicEnd};
 use crate::manifest::{self, PartitionBackup};
 use crate::restore::plan::{Plan, Topic, UNTIERED_NOTE};

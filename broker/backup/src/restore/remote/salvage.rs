@@ -18,8 +18,8 @@ use storage::record_batch::{BatchHeader, PREFIX_LEN, prefix, without_records};
 use storage::txn_index::AbortedSet;
 use uuid::Uuid;
 
+use super::inspect::{RemoteLog, has_later_segments};
 use super::lost_markers::LostMarkers;
-use super::survey::{RemoteLog, has_later_segments};
 use crate::abbreviate_list;
 use crate::batches::Batch;
 
@@ -131,7 +131,7 @@ impl Damage {
             let header = BatchHeader {
                 base_offset: offset,
                 leader_epoch: manifest.epochs.epoch_for_offset(offset).unwrap_or(0),
-                ..BatchHeader::parse(&batch).expect("it was just built")
+                ..BatchHeader::parse(&batch).expect("a newly built batch is valid")
             };
             let stamp = prefix(offset, header.batch_length, header.leader_epoch);
             Batch {

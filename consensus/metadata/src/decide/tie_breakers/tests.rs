@@ -223,7 +223,7 @@ proptest! {
             let removing = cluster.0.listed_change(GROUP).map_or(Vec::new(), |it| it.removing);
             prop_assert_eq!(cluster.listed(), [&asked[..], &removing].concat());
             if let Some(node) = settled.tie_breaker.filter(|node| partition.is_changing() && !asked.contains(node)) {
-                prop_assert!(cluster.0.is_unlisted(GROUP, node), "a former tie-breaker shows");
+                prop_assert!(cluster.0.is_unlisted(GROUP, node), "a former tie-breaker is visible to clients");
             }
             if !partition.is_changing() {
                 prop_assert_eq!(cluster.0.has_tie_breakers(ID), placement.tie_breaker.is_some());

@@ -23,7 +23,7 @@ fn effect(record: &Record) -> (String, Option<Record>) {
             let key = format!("quota {:?} {}", it.entity, it.key);
             (key, (!it.remove).then_some(Record::ClientQuota(it)))
         }
-        other => panic!("{other:?} is not of security"),
+        other => panic!("{other:?} is not a security record"),
     }
 }
 

@@ -4,7 +4,7 @@ use super::world::{Faults, World};
 use crate::Durability;
 
 fn committed_start(world: &mut World, id: u64) -> i64 {
-    let replica = world.nodes[id as usize - 1].replica().expect("it is up");
+    let replica = world.nodes[id as usize - 1].replica().expect("the node is running");
     replica.wanted_start()
 }
 
@@ -12,18 +12,18 @@ fn committed_start(world: &mut World, id: u64) -> i64 {
 fn log_start_offset_reaches_every_replica() {
     let mut world = World::new(9, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
-    let leader = world.leader().expect("three sound nodes elect one");
+    let leader = world.leader().expect("three healthy nodes elect a leader");
     let (isolated, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let offset = world.nodes[leader as usize - 1].high_watermark() - 1;
     let refused = world.nodes[isolated as usize - 1]
         .replica()
-        .expect("it is up")
+        .expect("the node is running")
         .propose_start(offset);
     assert!(refused.is_err(), "it follows");
     world.isolate(isolated);
     for _ in 0..2 {
         world.on_node(leader, |node| {
-            let replica = node.replica().expect("it is up");
+            let replica = node.replica().expect("the node is running");
             replica.propose_start(offset).expect("it leads");
         });
     }
@@ -37,13 +37,13 @@ fn log_start_offset_reaches_every_replica() {
     world.heal();
     world.isolate(leader);
     world.run_until(world.now + 2_000);
-    let next = world.leader().expect("two of three elect one");
+    let next = world.leader().expect("two of three nodes elect a leader");
     assert_ne!(next, leader);
     assert_eq!(committed_start(&mut world, next), offset);
     assert_eq!(
         committed_start(&mut world, isolated),
         offset,
-        "who was away has heard of it"
+        "the node that was offline has learned the log start offset"
     );
     // The offset survives a restart.
     world.restart(isolated);

@@ -34,7 +34,7 @@ pub(super) fn next_step(replica: &Replica, target: &[u64]) -> Option<MembershipC
 pub(super) fn propose_change(world: &mut World, change: &MembershipChange) {
     let deadline = world.now + 5_000;
     loop {
-        assert!(world.now < deadline, "{change:?} does not come about");
+        assert!(world.now < deadline, "{change:?} was not committed");
         let mut is_proposed = false;
         if let Some(leader) = world.leader() {
             world.on_node(leader, |node| {
@@ -57,7 +57,7 @@ pub(super) fn propose_change(world: &mut World, change: &MembershipChange) {
 fn group_grows_and_shrinks() {
     let mut world = World::new(1, 3, &[1], Durability::Synced, Faults::NONE);
     world.run_until(300);
-    let first = world.nodes[0].replica().expect("it is up");
+    let first = world.nodes[0].replica().expect("the node is running");
     for invalid in [
         MembershipChange::Enter(vec![]),
         MembershipChange::Enter(vec![1, 2]),
@@ -79,21 +79,26 @@ fn group_grows_and_shrinks() {
         learners: vec![],
     };
     for node in &mut world.nodes {
-        assert_eq!(node.replica().expect("it is up").membership(), all, "node {}", node.id);
+        assert_eq!(
+            node.replica().expect("the node is running").membership(),
+            all,
+            "node {}",
+            node.id
+        );
     }
     // A restarted replica takes the membership from the journal, not from the initial voter list.
     world.restart(3);
     world.run_until(world.now + 2_000);
-    assert_eq!(world.nodes[2].replica().expect("it is up").membership(), all);
+    assert_eq!(world.nodes[2].replica().expect("the node is running").membership(), all);
     propose_change(&mut world, &MembershipChange::Leave);
     world.run_until(world.now + 300);
     all.outgoing.clear();
-    assert_eq!(world.nodes[2].replica().expect("it is up").membership(), all);
+    assert_eq!(world.nodes[2].replica().expect("the node is running").membership(), all);
     world.on_node(1, |node| {
         node.replica()
-            .expect("it is up")
+            .expect("the node is running")
             .transfer_leader(2)
-            .expect("a sound replica")
+            .expect("the replica is in service")
     });
     world.run_until(world.now + 300);
     assert!(matches!(world.nodes[1].role(), Role::Leader(_)));
@@ -105,10 +110,13 @@ fn group_grows_and_shrinks() {
         voters: vec![1, 3],
         ..Membership::default()
     };
-    assert_eq!(world.nodes[0].replica().expect("it is up").membership(), rest);
+    assert_eq!(
+        world.nodes[0].replica().expect("the node is running").membership(),
+        rest
+    );
     assert_eq!(world.nodes[1].role(), Role::Follower);
     assert!(
         world.nodes[0].high_watermark() > world.nodes[1].high_watermark(),
-        "it goes on without node 2"
+        "the group commits without node 2"
     );
 }

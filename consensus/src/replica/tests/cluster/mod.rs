@@ -8,8 +8,9 @@
 
 #![allow(clippy::print_stdout, reason = "a failed run says its seed, a good one its faults")]
 
-mod cleaned;
-mod held;
+mod compaction;
+mod disk_faults;
+mod durability;
 mod history;
 mod log_start;
 mod members;
@@ -17,10 +18,9 @@ mod network;
 mod node;
 mod planted;
 mod producer;
-mod promises;
+mod progress;
 mod readers;
 mod ring;
-mod stuck;
 mod world;
 
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ fn run_with_isolated_leader(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.start_reads();
     world.run_until(1_000 + seed % 100);
-    let leader = world.leader().expect("one was elected");
+    let leader = world.leader().expect("a leader was elected");
     world.isolate(leader);
     for _ in 0..80 {
         world.run_until(world.now + 5);

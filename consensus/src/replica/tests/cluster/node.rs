@@ -77,7 +77,7 @@ impl Node {
     pub(super) fn new(id: u64, seed: u64) -> Self {
         let disk = SimulatedDisk::new(seed.wrapping_mul(31).wrapping_add(id));
         disk.create_dir_all(Path::new(DATA)).expect("a new disk has room");
-        disk.sync_dir(Path::new("")).expect("a new disk is sound");
+        disk.sync_dir(Path::new("")).expect("a new disk has no faults");
         disk.record_trace();
         Node {
             id,
@@ -388,7 +388,7 @@ impl Node {
     pub(super) fn clean(&mut self, stable_end: i64) -> bool {
         let Some(process) = &mut self.process else { return false };
         let (replica, journal) = (&mut process.replica, &process.journal);
-        super::super::clean::clean(replica, journal, &self.disk, stable_end, usize::MAX).is_some()
+        super::super::compaction::clean(replica, journal, &self.disk, stable_end, usize::MAX).is_some()
     }
 
     pub(super) fn take_outbound(&mut self) -> Vec<PeerMessage> {
@@ -421,7 +421,7 @@ impl Node {
         }
         assert!(
             mark.offset <= end,
-            "node {}: the high watermark {} is behind the end {end}",
+            "node {}: the high watermark {} exceeds the log end {end}",
             self.id,
             mark.offset
         );
@@ -462,7 +462,7 @@ impl Node {
 
     /// The concatenated batches from offset `from` on.
     pub(super) fn content(&self, from: i64) -> Vec<u8> {
-        let reader = self.process.as_ref().expect("it is up").replica.reader();
+        let reader = self.process.as_ref().expect("the node is running").replica.reader();
         let mut content = Vec::new();
         for segment in reader.segments().iter() {
             let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
@@ -487,7 +487,7 @@ impl Node {
 
     /// Where each leader epoch ends.
     pub(super) fn epochs(&self) -> Vec<(i32, i64)> {
-        let reader = self.process.as_ref().expect("it is up").replica.reader();
+        let reader = self.process.as_ref().expect("the node is running").replica.reader();
         (0..=reader.latest_epoch().unwrap_or(0) + 1)
             .map(|epoch| reader.end_offset_for_epoch(epoch))
             .collect()

@@ -178,7 +178,7 @@ impl World {
         while let Some((&(at, _), _)) = self.events.first_key_value()
             && at < until
         {
-            let (_, event) = self.events.pop_first().expect("just seen");
+            let (_, event) = self.events.pop_first().expect("the queue is not empty");
             self.now = at;
             self.handle(event);
         }
@@ -200,7 +200,7 @@ impl World {
         while !self.has_converged() {
             assert!(
                 self.now < until,
-                "not equal after {CONVERGE_MS} ms of calm: {:?}",
+                "the logs differ after {CONVERGE_MS} ms without faults: {:?}",
                 self.state()
             );
             self.run_until(self.now + 50);

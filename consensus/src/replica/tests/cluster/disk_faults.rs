@@ -19,7 +19,7 @@ use crate::{Append, Durability};
 fn three_nodes() -> (World, u64) {
     let mut world = World::new(5, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
-    let leader = world.leader().expect("three sound nodes elect one");
+    let leader = world.leader().expect("three healthy nodes elect a leader");
     (world, leader)
 }
 
@@ -28,7 +28,7 @@ fn leader_with_stalled_disk_is_replaced() {
     let (mut world, leader) = three_nodes();
     world.nodes[leader as usize - 1].hangs = true;
     world.run_until(world.now + 2_000);
-    let next = world.leader().expect("the others elect one");
+    let next = world.leader().expect("the other nodes elect a leader");
     assert_ne!(next, leader);
     let before = world.nodes[next as usize - 1].high_watermark();
     world.run_until(world.now + 500);
@@ -57,12 +57,15 @@ fn full_disk_does_not_cause_flush_loop() {
     node.disk.fail_next(Fault::NoSpace, Path::new(PARTITION), u32::MAX);
     world.run_until(world.now + 60);
     let node = &mut world.nodes[(leader % 3) as usize];
-    assert!(node.disk.fault_counts()[&Fault::NoSpace] > 0, "it was sent something");
+    assert!(
+        node.disk.fault_counts()[&Fault::NoSpace] > 0,
+        "the follower received no batch"
+    );
     for _ in 0..10 {
         node.begin_flush(true);
         node.finish_flush();
     }
-    assert!(!node.replica().expect("it is up").needs_flush());
+    assert!(!node.replica().expect("the node is running").needs_flush());
 }
 
 /// The next leader must recognize the retry of a batch with old timestamps as a duplicate.
@@ -81,14 +84,14 @@ fn follower_expires_producers_by_arrival_time() {
     world.run_until(world.now + 300);
     let next = leader % 3 + 1;
     for node in &mut world.nodes {
-        let replica = node.replica().expect("it is up");
+        let replica = node.replica().expect("the node is running");
         replica
             .with_log(|log| log.expire_producers(now_ms + 1_000))
-            .expect("a sound replica");
+            .expect("the replica is in service");
     }
     world.on_node(leader, |node| {
-        let replica = node.replica().expect("it is up");
-        replica.transfer_leader(next).expect("a sound replica");
+        let replica = node.replica().expect("the node is running");
+        replica.transfer_leader(next).expect("the replica is in service");
     });
     world.run_until(world.now + 500);
     assert!(world.is_leader(next));
@@ -100,7 +103,7 @@ fn follower_expires_producers_by_arrival_time() {
 fn catches_up_after_a_failed_sync(seed: u64, first_start_dies: bool) -> bool {
     let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Written, Faults::NONE);
     world.run_until(1_000);
-    let leader = world.leader().expect("three sound nodes elect one");
+    let leader = world.leader().expect("three healthy nodes elect a leader");
     let failing = leader % 3 + 1;
     let disk = &world.nodes[failing as usize - 1].disk;
     disk.fail_next(Fault::SyncDataError, Path::new(PARTITION), 1);
@@ -154,5 +157,5 @@ fn loss_from_failed_sync_is_remembered_after_crash_in_recovery() {
     }
     Defect::plant(Some(Defect::FailedSyncCutUnmarked));
     let fails = |seed| !catch_unwind(|| catches_up_after_a_failed_sync(seed, true)).unwrap_or(false);
-    assert!((0..10).any(fails), "the bug shows");
+    assert!((0..10).any(fails), "the planted bug was not detected");
 }

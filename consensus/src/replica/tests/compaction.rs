@@ -18,7 +18,7 @@ pub(super) fn clean(
     steps: usize,
 ) -> Option<()> {
     let (reader, group) = (replica.reader().clone(), replica.group());
-    journal.sync().expect("a sound journal");
+    journal.sync().expect("the journal is healthy");
     let segments = reader.segments();
     let facts = segments.iter().map(|segment| SegmentFacts {
         base_offset: segment.base_offset(),
@@ -47,7 +47,10 @@ pub(super) fn clean(
     let mut round = Clean::new(reader.clone(), choice, options);
     let mut left = steps;
     loop {
-        let replacement = match round.step(10_000, || Some(BTreeMap::new())).expect("a sound disk") {
+        let replacement = match round
+            .step(10_000, || Some(BTreeMap::new()))
+            .expect("the disk is healthy")
+        {
             Progress::More => continue,
             Progress::Replace(replacement) => replacement,
             Progress::Done { .. } => return Some(()),
@@ -57,14 +60,16 @@ pub(super) fn clean(
             Some(())
         };
         step()?;
-        let noted = replica.note_replacement(&replacement).expect("a sound replica");
+        let noted = replica
+            .note_replacement(&replacement)
+            .expect("the replica is in service");
         assert_eq!(noted, Readiness::Ready);
         step()?;
-        journal.sync().expect("a sound journal");
+        journal.sync().expect("the journal is healthy");
         step()?;
-        let obsolete = replica.replace(&replacement).expect("a sound replica");
+        let obsolete = replica.replace(&replacement).expect("the replica is in service");
         step()?;
-        disk.sync_dir(&reader.files().dir).expect("a sound disk");
+        disk.sync_dir(&reader.files().dir).expect("the disk is healthy");
         let in_place = [(group, Record::CleanedInPlace)];
         journal.append(&in_place).and_then(|_| journal.sync()).expect("room");
         for path in obsolete {

@@ -11,7 +11,7 @@ use crate::{Durability, MembershipChange, PeerMessage, Role};
 fn followers_with_stalled_disks_respond_to_heartbeats() {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
-    let leader = world.leader().expect("three sound nodes elect one");
+    let leader = world.leader().expect("three healthy nodes elect a leader");
     let role = world.nodes[leader as usize - 1].role();
     for node in world.nodes.iter_mut().filter(|node| node.id != leader) {
         node.hangs = true;
@@ -27,7 +27,7 @@ fn followers_with_stalled_disks_respond_to_heartbeats() {
 fn sends_vote_before_sync() -> bool {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
-    let leader = world.leader().expect("three sound nodes elect one");
+    let leader = world.leader().expect("three healthy nodes elect a leader");
     let Role::Leader(term) = world.nodes[leader as usize - 1].role() else {
         unreachable!("it leads")
     };
@@ -46,10 +46,10 @@ fn sends_vote_before_sync() -> bool {
         ..Message::default()
     };
     let batches = Vec::new();
-    let replica = node.replica().expect("it is up");
+    let replica = node.replica().expect("the node is running");
     replica
         .step(PeerMessage { message, batches }, 0)
-        .expect("a sound replica");
+        .expect("the replica is in service");
     let has_voted = |sent: &[PeerMessage]| {
         let mut types = sent.iter().map(|sent| sent.message.msg_type);
         types.any(|sent| sent == MessageType::MsgRequestVoteResponse)
@@ -66,7 +66,7 @@ fn sends_vote_before_sync() -> bool {
 fn vote_is_synced_before_it_is_sent() {
     assert!(!sends_vote_before_sync());
     plant(Some(Bug::VoteBeforeSync));
-    assert!(sends_vote_before_sync(), "the bug shows");
+    assert!(sends_vote_before_sync(), "the planted bug was not detected");
 }
 
 /// Whether a node killed with two membership changes in its journal knows that the first is committed.
@@ -76,7 +76,7 @@ fn recovers_commit_of_first_change() -> bool {
     propose_change(&mut world, &MembershipChange::AddLearner(4));
     world.stop_producers();
     world.run_until(world.now + 500);
-    let leader = world.leader().expect("sound nodes have one");
+    let leader = world.leader().expect("a healthy group has a leader");
     let killed = leader % 3 + 1;
     world.nodes[killed as usize - 1].hangs = true;
     let voters = (1..=4).filter(|id| *id != killed).collect();
@@ -86,7 +86,7 @@ fn recovers_commit_of_first_change() -> bool {
     world.nodes[killed as usize - 1].hangs = false;
     world.restart(killed);
     world.run_until(world.now + 2_000);
-    let replica = world.nodes[killed as usize - 1].replica().expect("it is up");
+    let replica = world.nodes[killed as usize - 1].replica().expect("the node is running");
     replica.membership().voters.contains(&4)
 }
 
@@ -94,7 +94,7 @@ fn recovers_commit_of_first_change() -> bool {
 fn restarted_replica_knows_previous_membership_change_is_committed() {
     assert!(recovers_commit_of_first_change());
     plant(Some(Bug::NoCommitBesideEntries));
-    assert!(!recovers_commit_of_first_change(), "the bug shows");
+    assert!(!recovers_commit_of_first_change(), "the planted bug was not detected");
 }
 
 /// Whether a leader with stalled followers votes for a candidate that lacks its uncommitted entries and `missing`
@@ -102,7 +102,7 @@ fn restarted_replica_knows_previous_membership_change_is_committed() {
 fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
-    let leader = world.leader().expect("three sound nodes elect one");
+    let leader = world.leader().expect("three healthy nodes elect a leader");
     world.nodes.iter_mut().for_each(|node| node.hangs = node.id != leader);
     world.on_node(leader, |node| node.replica().unwrap().propose_start(1).unwrap());
     world.run_until(world.now + 1_000);

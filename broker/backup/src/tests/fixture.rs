@@ -10,7 +10,7 @@ use objects::Location;
 use storage::disk::{Disk, RealDisk};
 use storage::record_batch::{Marker, Record, Records};
 
-use super::world::{SimCluster, TOMBSTONE_MS, TOPICS};
+use super::sim_cluster::{SimCluster, TOMBSTONE_MS, TOPICS};
 use crate::batches::{Batch, split};
 use crate::{Error, Restore, Restored, Store, Taken, Wanted, restore, take};
 
