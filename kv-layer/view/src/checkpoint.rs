@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
-use crate::planted::PlantedBug;
 
 /// The key of a checkpoint's tombstone. No row can have it.
 pub const CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
@@ -135,12 +134,6 @@ impl Checkpoint {
     /// capped at the caught-up time. That comes from another broker's clock; the cap at `absent_ms` protects this
     /// checkpoint's own tombstone from clock skew.
     pub fn tombstone_clock_ms(&self, absent_ms: i64) -> i64 {
-        if PlantedBug::CleanerDropsLastCheckpoint.is_planted() {
-            return self.caught_up_ms;
-        }
-        if PlantedBug::CleanerIgnoresCaughtUpTime.is_planted() {
-            return absent_ms - 1;
-        }
         self.caught_up_ms.min(absent_ms - 1)
     }
 

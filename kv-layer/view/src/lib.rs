@@ -15,7 +15,6 @@ mod checkpoint;
 mod definition;
 mod description;
 mod mapper;
-mod planted;
 mod progress;
 mod share;
 mod stamp;

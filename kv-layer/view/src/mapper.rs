@@ -8,7 +8,6 @@ use model::{FieldPath, Filter, Found, KeyFormat, KeyPartitioner, Picker, json};
 use serde_json::Value;
 
 use crate::definition::{Measure, column_name, parse_fields};
-use crate::planted::PlantedBug;
 use crate::tally::AggregateInput;
 use crate::unwrap::{self, Unwrap, UnwrapError};
 use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch};
@@ -222,7 +221,6 @@ impl Mapper {
         };
         match (self.passes_filter(&row).map_err(invalid_json)?, key) {
             (true, key) => Ok(Some((ChangeKind::Put, key?, row))),
-            (false, _) if PlantedBug::FilterSkips.is_planted() => Ok(None),
             // A record that is filtered out need not have a key.
             (false, Err(DecodeError::Invalid(_))) => Ok(None),
             (false, key) => Ok(Some((ChangeKind::Delete, key?, EMPTY))),

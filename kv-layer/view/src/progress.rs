@@ -5,7 +5,6 @@
 //! supersede them must still exist when they arrive.
 
 use crate::Share;
-use crate::planted::PlantedBug;
 
 /// What a leader has learned about one source partition during its epoch.
 #[derive(Debug, Clone, Default)]
@@ -23,11 +22,7 @@ impl Progress {
     /// Records that a share was applied completely.
     pub(crate) fn advance(&mut self, share: &Share, requested_ms: i64) {
         let next = share.next.next;
-        let end = match PlantedBug::CaughtUpByLastStable.is_planted() {
-            true => share.last_stable,
-            false => share.high_watermark,
-        };
-        let samples = self.sample.into_iter().chain([(end, requested_ms)]);
+        let samples = self.sample.into_iter().chain([(share.high_watermark, requested_ms)]);
         let reached = samples.clone().filter(|(end, _)| next >= *end).map(|(_, ms)| ms);
         self.caught_up_ms = self.caught_up_ms.max(reached.max());
         self.sample = samples.clone().find(|(end, _)| next < *end);

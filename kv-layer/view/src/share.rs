@@ -6,7 +6,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::planted::PlantedBug;
 use crate::{Change, Position, Target};
 
 /// The changes that a range of one source partition makes to one view partition.
@@ -97,20 +96,12 @@ impl SourceBounds {
         if from == Position::EARLIEST {
             None
         } else if from.next < self.start {
-            (!PlantedBug::RetentionGapSkipped.is_planted()).then_some((Loss::Deleted, self.start))
+            Some((Loss::Deleted, self.start))
         } else if from.next > common_end.min(self.high_watermark) {
             let resume_at = self.epoch_end.unwrap_or(i64::MAX).min(self.last_stable);
             Some((Loss::Diverged, resume_at.max(self.start)))
         } else {
             None
-        }
-    }
-
-    fn readable_end_offset(&self) -> i64 {
-        match (PlantedBug::ReadPastHighWatermark, PlantedBug::ReadPastLastStable) {
-            (bug, _) if bug.is_planted() && self.last_stable == self.high_watermark => self.end,
-            (_, bug) if bug.is_planted() => self.high_watermark,
-            _ => self.last_stable,
         }
     }
 }
@@ -171,11 +162,7 @@ impl ShareBuilder {
         ShareBuilder {
             share,
             view_partition,
-            limit: if loss.is_some() {
-                next.next
-            } else {
-                bounds.readable_end_offset()
-            },
+            limit: if loss.is_some() { next.next } else { bounds.last_stable },
             changes: Vec::new(),
             max_bytes,
         }

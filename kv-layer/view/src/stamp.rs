@@ -10,7 +10,6 @@
 use bytes::Buf;
 
 use crate::FormatError;
-use crate::planted::PlantedBug;
 
 /// The highest timestamp seen for a key, and the source partition that has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,15 +22,10 @@ impl Stamp {
     /// Returns the key's new stamp if a record stamped `self` supersedes the `current` row, and `None` if the record is
     /// stale.
     pub(crate) fn supersede(self, current: Option<Stamp>) -> Option<Stamp> {
-        let Some(current) = current.filter(|_| !PlantedBug::ArrivalOrderWins.is_planted()) else {
-            return Some(self);
-        };
-        if self.partition != current.partition || PlantedBug::TimestampsDecideWithinPartition.is_planted() {
-            return (self >= current).then_some(self);
-        }
-        match PlantedBug::StoredTimestampFalls.is_planted() {
-            true => Some(self),
-            false => Some(self.max(current)),
+        match current {
+            Some(current) if current.partition == self.partition => Some(self.max(current)),
+            Some(current) if current > self => None,
+            _ => Some(self),
         }
     }
 

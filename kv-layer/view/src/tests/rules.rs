@@ -11,15 +11,18 @@ use crate::{
     SourceRecord, State, Writer, decode_shares, encode_shares,
 };
 
-struct Fixture {
+pub(super) struct Fixture {
     mapper: Mapper,
-    state: State,
+    pub(super) state: State,
     rows: BTreeMap<Bytes, Bytes>,
     /// The source's log from offset 0, as `key=value`. An empty value is a tombstone.
     log: Vec<String>,
     start: i64,
     resume: i64,
-    now_ms: i64,
+    pub(super) now_ms: i64,
+    /// If set, the source is compacted and its batch has gaps.
+    pub(super) source_tombstone_ms: Option<i64>,
+    pub(super) max_bytes: usize,
 }
 
 fn parse(fields: &str) -> Result<Definition, String> {
@@ -27,7 +30,7 @@ fn parse(fields: &str) -> Result<Definition, String> {
 }
 
 impl Fixture {
-    fn new(fields: &str) -> Self {
+    pub(super) fn new(fields: &str) -> Self {
         let definition = parse(fields).unwrap();
         Fixture {
             state: State::new(definition.is_aggregate(), 0),
@@ -37,6 +40,8 @@ impl Fixture {
             start: 0,
             resume: 0,
             now_ms: 0,
+            source_tombstone_ms: None,
+            max_bytes: 1 << 20,
         }
     }
 
@@ -49,7 +54,7 @@ impl Fixture {
             end,
             epoch_end: Some(end),
         };
-        let mut batch = MappedBatch::new(0..end, 0, false);
+        let mut batch = MappedBatch::new(0..end, 0, self.source_tombstone_ms.is_some());
         for (offset, line) in (0..).zip(&self.log) {
             let (key, value) = line.split_once('=').unwrap();
             let [key, value] = [key, value].map(|text| (!text.is_empty()).then_some(text.as_bytes()));
@@ -68,8 +73,8 @@ impl Fixture {
         share.finish()
     }
 
-    /// Adds records to the source, and has a new leader read them. Returns the rows as `key=value`.
-    fn feed(&mut self, records: &[&str]) -> Vec<String> {
+    /// Adds records to the source, and has a new leader write up to three batches. Returns the rows as `key=value`.
+    pub(super) fn feed(&mut self, records: &[&str]) -> Vec<String> {
         self.log.extend(records.iter().map(|it| it.to_string()));
         let mut writer = Writer::new(self.state.checkpoint().unwrap(), 1, 0);
         for _ in 0..3 {
@@ -82,9 +87,9 @@ impl Fixture {
                 read_row: &|key| Ok(self.rows.get(key).cloned()),
                 now_ms: self.now_ms,
                 source_partitions: 1,
-                source_tombstone_ms: None,
+                source_tombstone_ms: self.source_tombstone_ms,
                 resume: self.resume,
-                max_bytes: 1 << 20,
+                max_bytes: self.max_bytes,
                 is_awaited: true,
             };
             for record in fold(&mut writer, context).into_iter().flatten() {
@@ -97,7 +102,7 @@ impl Fixture {
         self.rows.iter().map(text).collect()
     }
 
-    fn checkpoint(&self) -> &Checkpoint {
+    pub(super) fn checkpoint(&self) -> &Checkpoint {
         self.state.checkpoint().unwrap().unwrap()
     }
 }
@@ -158,11 +163,11 @@ fn high_precision_numbers_remain_distinct_keys() {
 
 #[test]
 fn fields_of_the_value_form_a_key() {
-    let mut rig = Fixture::new(r#""key":["d.id","n"],"where":"on = true""#);
+    let mut view = Fixture::new(r#""key":["d.id","n"],"where":"on = true""#);
     let on = r#"{"d":{"id":"a/b"},"n":1.0,"on":true}"#;
-    let rows = rig.feed(&[&format!("={on}"), r#"={"on":false}"#, r#"={"on":true}"#, "x="]);
+    let rows = view.feed(&[&format!("={on}"), r#"={"on":false}"#, r#"={"on":true}"#, "x="]);
     assert_eq!(rows, [format!("a%2Fb/1={on}")]);
-    let skips = rig
+    let skips = view
         .checkpoint()
         .recent_skips
         .iter()
@@ -172,83 +177,83 @@ fn fields_of_the_value_form_a_key() {
         (3, "the record has no value"),
     ];
     assert_eq!(Vec::from_iter(skips), expected);
-    assert!(rig.feed(&[&format!("={}", on.replace("true", "false"))]).is_empty());
+    assert!(view.feed(&[&format!("={}", on.replace("true", "false"))]).is_empty());
 }
 
 #[test]
 fn sums_are_exact_across_batches() {
-    let mut rig = Fixture::new(r#""sum":["i","f","none"],"max":["i"]"#);
-    rig.feed(&[
+    let mut view = Fixture::new(r#""sum":["i","f","none"],"max":["i"]"#);
+    view.feed(&[
         r#"={"i":18446744073709551615,"f":1e100}"#,
         r#"={"i":18446744073709551615,"f":0.5}"#,
     ]);
-    let rows = rig.feed(&[r#"={"i":-1,"f":-1e100}"#, r#"={"i":"7"}"#]);
+    let rows = view.feed(&[r#"={"i":-1,"f":-1e100}"#, r#"={"i":"7"}"#]);
     let row =
         r#"all={"count":3,"sum_i":36893488147419103229,"sum_f":0.5,"sum_none":null,"max_i":18446744073709551615}"#;
-    assert_eq!((rows, rig.checkpoint().skipped), (vec![row.to_owned()], 1));
+    assert_eq!((rows, view.checkpoint().skipped), (vec![row.to_owned()], 1));
 }
 
 #[test]
 fn expired_window_is_not_recreated_by_late_record() {
-    let mut rig = Fixture::new(r#""window_ms":1000,"retain_ms":500,"time_field":"t""#);
-    assert_eq!(rig.feed(&[r#"={"t":999}"#, r#"={"t":1000}"#]).len(), 2);
-    rig.now_ms = 1_499;
-    assert_eq!(rig.feed(&[]).len(), 2);
-    rig.now_ms = 1_500;
-    assert_eq!(rig.feed(&[]).len(), 1);
-    rig.now_ms = 0;
-    let rows = rig.feed(&[r#"={"t":0}"#]);
+    let mut view = Fixture::new(r#""window_ms":1000,"retain_ms":500,"time_field":"t""#);
+    assert_eq!(view.feed(&[r#"={"t":999}"#, r#"={"t":1000}"#]).len(), 2);
+    view.now_ms = 1_499;
+    assert_eq!(view.feed(&[]).len(), 2);
+    view.now_ms = 1_500;
+    assert_eq!(view.feed(&[]).len(), 1);
+    view.now_ms = 0;
+    let rows = view.feed(&[r#"={"t":0}"#]);
     assert!(
         rows.len() == 1 && rows[0].starts_with("1970-01-01T00:00:01Z="),
         "{rows:?}"
     );
-    assert_eq!(rig.checkpoint().late, 1);
+    assert_eq!(view.checkpoint().late, 1);
 }
 
 #[test]
 fn fills_debezium_placeholders_and_stops_on_truncate() {
-    let mut rig = Fixture::new(r#""unwrap":"debezium","where":"text != 'hidden'""#);
+    let mut view = Fixture::new(r#""unwrap":"debezium","where":"text != 'hidden'""#);
     let event =
         |id: u8, n: u8, text: &str| format!(r#"{{"id":{id}}}={{"op":"u","after":{{"n":{n},"text":"{text}"}}}}"#);
-    rig.feed(&[&event(1, 1, "long")]);
+    view.feed(&[&event(1, 1, "long")]);
     let missing = "__debezium_unavailable_value";
-    let rows = rig.feed(&[&event(1, 2, missing), &event(1, 3, missing), &event(2, 1, missing)]);
+    let rows = view.feed(&[&event(1, 2, missing), &event(1, 3, missing), &event(2, 1, missing)]);
     assert_eq!(
-        (rows[0].as_str(), rig.checkpoint().unfilled),
+        (rows[0].as_str(), view.checkpoint().unfilled),
         (r#"1={"n":3,"text":"long"}"#, 1)
     );
-    assert_eq!(rig.feed(&[r#"={"op":"t"}"#, r#"{"id":2}={"op":"d"}"#]).len(), 2);
+    assert_eq!(view.feed(&[r#"={"op":"t"}"#, r#"{"id":2}={"op":"d"}"#]).len(), 2);
     assert!(
-        rig.checkpoint()
+        view.checkpoint()
             .stop_reason(0)
             .unwrap()
             .starts_with("t-0 at offset 4: the source table was truncated")
     );
-    rig.resume = 1;
-    assert_eq!(rig.feed(&[]).len(), 1);
+    view.resume = 1;
+    assert_eq!(view.feed(&[]).len(), 1);
 }
 
 #[test]
 fn resume_skips_current_data_loss_but_stops_on_next() {
-    let mut rig = Fixture::new(r#""format":"bytes""#);
-    rig.feed(&["a=1"]);
-    rig.start = 2;
-    assert_eq!(rig.feed(&["b=2", "c=3"]), ["a=1"]);
+    let mut view = Fixture::new(r#""format":"bytes""#);
+    view.feed(&["a=1"]);
+    view.start = 2;
+    assert_eq!(view.feed(&["b=2", "c=3"]), ["a=1"]);
     let reason = "t-0: offsets 1 to 1 were deleted before the view read them";
-    assert_eq!(rig.checkpoint().stop_reason(0), Some(reason));
-    rig.resume = 1;
-    assert_eq!(rig.feed(&[]), ["a=1", "c=3"]);
-    rig.log.pop();
-    rig.feed(&[]);
+    assert_eq!(view.checkpoint().stop_reason(0), Some(reason));
+    view.resume = 1;
+    assert_eq!(view.feed(&[]), ["a=1", "c=3"]);
+    view.log.pop();
+    view.feed(&[]);
     assert!(
-        rig.checkpoint()
+        view.checkpoint()
             .stop_reason(1)
             .unwrap()
             .contains("truncated or restored")
     );
-    rig.resume = 2;
-    rig.feed(&[]);
-    assert_eq!(rig.feed(&["d=4"]), ["a=1", "c=3", "d=4"]);
+    view.resume = 2;
+    view.feed(&[]);
+    assert_eq!(view.feed(&["d=4"]), ["a=1", "c=3", "d=4"]);
 }
 
 #[test]
@@ -269,9 +274,9 @@ fn unavailable_registry_pauses_instead_of_skipping() {
 
 #[test]
 fn shares_round_trip_and_truncated_responses_fail() {
-    let mut rig = Fixture::new(r#""format":"json""#);
-    rig.log = ["a={}", "b=", "c=oops"].map(str::to_owned).into();
-    let shares = [Err("no leader".to_owned()), Ok(rig.share(Position::EARLIEST))];
+    let mut view = Fixture::new(r#""format":"json""#);
+    view.log = ["a={}", "b=", "c=oops"].map(str::to_owned).into();
+    let shares = [Err("no leader".to_owned()), Ok(view.share(Position::EARLIEST))];
     let bytes = encode_shares(&shares);
     assert_eq!(decode_shares(bytes.clone()).unwrap(), shares);
     assert!((0..bytes.len()).all(|length| decode_shares(bytes.slice(..length)).is_err()));

@@ -10,7 +10,6 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 
 use crate::checkpoint::MAX_RECENT_SKIPS;
-use crate::planted::PlantedBug;
 use crate::progress::Progress;
 use crate::{
     CHECKPOINT_KEY, Change, ChangeKind, Checkpoint, Loss, Mapper, OnError, Paused, Position, Share, Skip, State, Stop,
@@ -174,11 +173,7 @@ impl Writer {
         };
         // The horizon must not move back if an earlier leader's clock was ahead: a deleted window would restart from
         // zero.
-        let earlier = self
-            .draft
-            .horizon_ms
-            .filter(|_| !PlantedBug::HorizonFromLeaderClock.is_planted());
-        let horizon_ms = (context.now_ms - retain_ms).max(earlier.unwrap_or(i64::MIN));
+        let horizon_ms = (context.now_ms - retain_ms).max(self.draft.horizon_ms.unwrap_or(i64::MIN));
         self.draft.horizon_ms = Some(horizon_ms);
         output.expire_windows(horizon_ms);
     }
@@ -203,7 +198,7 @@ impl Writer {
             while !rest.is_empty() {
                 let folded = share.changes.len() - rest.len();
                 let change = &Change::decode(&mut rest).map_err(undecodable_change_error)?;
-                if !output.has_room(change) && !PlantedBug::CutOutput.is_planted() {
+                if !output.has_room(change) {
                     share.changes.advance(folded);
                     self.input.push_front((share, requested_ms));
                     return Ok(());
@@ -216,9 +211,7 @@ impl Writer {
                     return Ok(());
                 }
                 self.count_skipped_record(share.partition, change);
-                if output.has_room(change) {
-                    output.apply(share.partition, change, &mut self.draft)?;
-                }
+                output.apply(share.partition, change, &mut self.draft)?;
                 self.draft.positions[partition] = Position::from((change.offset + 1, change.epoch));
             }
             self.draft.positions[partition] = share.next;
@@ -232,7 +225,6 @@ impl Writer {
         let definition = context.mapper.definition();
         let (source, partition, from) = (&definition.source, share.partition, share.from.next.max(0));
         let compacted = context.source_tombstone_ms.filter(|_| share.has_gaps);
-        let compacted = compacted.filter(|_| !PlantedBug::CompactionGapSkipped.is_planted());
         let lag_ms = context.now_ms - self.draft.complete_until_ms();
         let cause = match (share.loss, compacted) {
             (Some(Loss::Deleted), _) => {

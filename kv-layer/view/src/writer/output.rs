@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use foldhash::fast::RandomState;
 
 use super::{Batch, FoldContext, RecordSink, undecodable_change_error};
-use crate::planted::PlantedBug;
 use crate::stamp::Stamp;
 use crate::tally::{AggregateInput, Tally};
 use crate::unwrap::fill_unavailable;
@@ -107,9 +106,6 @@ impl<'a> Output<'a> {
             ChangeKind::PutPartial => self.fill_placeholders(change, draft)?.map(Cow::Owned),
             _ => None,
         };
-        if value.is_none() && current.is_none() && PlantedBug::NoTombstoneForAbsentRow.is_planted() {
-            return Ok(());
-        }
         self.grows |= current.is_none();
         self.put(change.key, Row::Latest(stamp, value));
         Ok(())
