@@ -52,7 +52,7 @@ pub(crate) struct Session {
     pub(crate) dialect: Dialect,
     driver: Driver,
     last_used: Instant,
-    in_transaction: bool,
+    pub(crate) in_transaction: bool,
     /// See [`Session::reject_row_security_filtering`].
     needs_all_rows: bool,
 }

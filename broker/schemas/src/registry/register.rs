@@ -234,6 +234,10 @@ impl RequestContext<'_> {
         }
         let id = self.state.last_id.checked_add(1);
         let id = id.ok_or_else(|| Code::NotPermitted.because("No schema ids are left"))?;
+        assert!(
+            self.state.versions_with_id(id).next().is_none(),
+            "schema id {id} would be assigned twice"
+        );
         Ok((id, canonical))
     }
 

@@ -156,6 +156,10 @@ impl PositionStore {
         let Some(mut after) = options.after.clone() else {
             return Ok(None);
         };
+        assert!(
+            session.in_transaction,
+            "the position must stay locked until the rows commit"
+        );
         let changed = match &options.before {
             Some(before) => {
                 after.version = after.version.max(before.version.saturating_add(1));
@@ -181,6 +185,7 @@ impl PositionStore {
 
     /// Must run in the transaction that claimed the row.
     pub(super) async fn write(&self, session: &mut Session, position: &Position) -> Result<()> {
+        assert!(session.in_transaction, "the position would commit without its rows");
         let columns = COLUMNS.map(|(name, _)| format!("{name} = ?")).join(", ");
         let sql = self.build_sql("UPDATE", &format!("SET {columns} WHERE {KEY_COLUMN} = ?"));
         session.execute(&sql, &self.cells(position)).await.map(drop)

@@ -72,6 +72,7 @@ pub(super) async fn write_rows(
     mut rows: Rows,
     extent: Extent,
 ) -> Result<WriteResult> {
+    assert!(session.in_transaction, "the rows would commit without their position");
     // In an empty table no row is updated, so every rejection is final.
     let has_rows = extent == Extent::Changes || plan.table.has_rows(session).await?;
     let (sender, mut steps) = mpsc::channel(QUEUE_DEPTH);

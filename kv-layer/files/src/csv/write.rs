@@ -261,6 +261,11 @@ impl CsvWriter {
                 self.rest.begin_field(self.names.get(number)).extend_from_slice(value);
             }
         }
+        debug_assert!(
+            self.has_expiry || row.expires.is_none(),
+            "the export would omit an expiry"
+        );
+        debug_assert!(self.has_rest || self.rest.is_empty(), "the export would omit fields");
         if self.has_expiry {
             line.push(b',');
             row.expires.map_or(Ok(()), |end| write!(line, "{end}"))?;

@@ -98,6 +98,7 @@ impl RowBuilder {
                 "the record is {size} bytes, but the table's max.message.bytes is {limit}: raise it (for a new table, with --config)"
             ));
         }
+        debug_assert!(self.layout.is_value(value), "the table would reject a validated row");
         Ok(Row {
             key: &self.key,
             value,

@@ -208,6 +208,12 @@ impl Table {
         }
         next.add_snapshot(snapshot, commit.checkpoint);
         next.expire_snapshots(self.keep.get());
+        let recorded = next.checkpoint()?;
+        assert_eq!(
+            recorded.as_ref(),
+            Some(commit.checkpoint),
+            "the rows would commit without their offsets"
+        );
         Ok(next)
     }
 

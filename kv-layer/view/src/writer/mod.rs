@@ -137,6 +137,7 @@ impl Writer {
             self.apply_queued_changes(context, &changes, &mut output)?;
             self.update_caught_up();
         }
+        self.assert_progress(&output);
         if output.is_empty() && !self.is_checkpoint_due(context) {
             return Ok(None);
         }
@@ -148,6 +149,21 @@ impl Writer {
         });
         self.written = Some((self.draft.clone(), context.now_ms));
         Ok(Some(batch))
+    }
+
+    fn assert_progress(&self, output: &Output<'_>) {
+        let draft = &self.draft;
+        if self.has_input() {
+            assert!(draft.stop.is_none(), "a stopped view has queued changes");
+            assert!(!output.is_empty(), "the input was cut although the batch is empty");
+        }
+        if let Some((written, _)) = &self.written {
+            assert!(draft.horizon_ms >= written.horizon_ms, "the window horizon moved back");
+            assert!(
+                draft.caught_up_ms >= written.caught_up_ms,
+                "the caught-up time moved back"
+            );
+        }
     }
 
     fn apply_metadata(&mut self, context: FoldContext<'_>) {

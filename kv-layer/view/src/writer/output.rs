@@ -101,6 +101,7 @@ impl<'a> Output<'a> {
         let Some(stamp) = Stamp { timestamp, partition }.supersede(current) else {
             return Ok(());
         };
+        assert!(Some(stamp) >= current, "a key's highest timestamp moved back");
         let value = match change.kind {
             ChangeKind::Put => Some(change.value.into()),
             ChangeKind::PutPartial => self.fill_placeholders(change, draft)?.map(Cow::Owned),
