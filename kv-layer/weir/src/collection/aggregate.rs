@@ -1,13 +1,14 @@
 //! Aggregates over all rows of a query, or over each group.
 
-use model::{Column, Error, Groups, Measure, Result, Summary};
-use serde::de::DeserializeOwned;
+use model::{Column, Error, FieldPath, Find, Groups, Measure, Result, Summary, Value};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::value::RawValue;
 
 use super::query::Source;
 use super::row_decoding::untyped_shape;
 use super::selection::{Chosen, Plain, Selection};
 use super::{Answer, Field, Query, Row, version};
+use crate::backend::Table;
 
 /// A grouped query, created by [`Query::group_by`]. Each aggregate returns the groups sorted by their group key, which is decoded as `K`.
 /// There can be at most 100,000 groups.
@@ -199,6 +200,19 @@ fn decode_result<N: DeserializeOwned>(name: &str, json: Option<&str>) -> Result<
             "{name} cannot be read as {type_name}: {error}; use a type that can hold it"
         ))
     })
+}
+
+/// A plain count takes no cursor, but an aggregate does, and includes the count. A broker requires a measure, so this
+/// requests the minimum of a key field, which every row has.
+pub(super) async fn count_after_cursor<T: Row>(table: &Table, find: &Find) -> Result<u64> {
+    let key = Column {
+        field: FieldPath::named(T::KEY[0].name()),
+        missing: Value::Null,
+    };
+    let (summary, _) = build_summary(Vec::new(), Some((Measure::Min, key)));
+    let groups = table.aggregate(find, untyped_shape::<T>(), &summary).await?;
+    let [(count, _)]: [(u64, IgnoredAny); 1] = serde_json::from_str(&groups).map_err(|_| malformed_groups())?;
+    Ok(count)
 }
 
 fn malformed_groups() -> Error {

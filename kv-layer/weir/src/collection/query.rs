@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use model::{Condition, Cursor, Find, Page, Result, Shape};
 
+use super::aggregate::count_after_cursor;
 use super::prepared_query::QueryFuture;
 use super::row_decoding::TypedShape;
 use super::stream::Stream;
@@ -140,10 +141,11 @@ impl<T: Row> Query<T> {
     /// Counts the matching rows, including those that cannot be decoded as `T`.
     pub async fn count(self) -> Result<u64> {
         let find = self.find?;
-        let shape = TypedShape::<T>::new(&find.condition, &[]);
+        let shape = |order| TypedShape::<T>::new(&find.condition, order);
         match &self.source {
-            Source::Table(table) => table.count(&find, shape).await,
-            Source::Transaction(rows) => rows.count(&find, shape).await,
+            Source::Table(table) if find.after.is_some() => count_after_cursor::<T>(table, &find).await,
+            Source::Table(table) => table.count(&find, shape(&[])).await,
+            Source::Transaction(rows) => rows.count(&find, shape(&find.order)).await,
         }
     }
 

@@ -69,6 +69,7 @@ macro_rules! run_all {
                 conditions_use_default_for_missing_fields,
                 typed_conditions_match_rows_and_format_as_text,
                 a_query_sorts_and_limits,
+                count_starts_after_cursor,
                 pagination_and_streaming_return_every_row_once,
                 full_scan_of_large_table_requires_scan_option,
             }

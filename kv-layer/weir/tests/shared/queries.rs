@@ -112,6 +112,28 @@ pub(crate) async fn a_query_sorts_and_limits(db: Weir) {
     );
 }
 
+pub(crate) async fn count_starts_after_cursor(db: Weir) {
+    let users = db.collection::<User>();
+    users.put(&user("ana", 1)).await.unwrap();
+    // These rows omit the key field, which breaks ties in a sorted query.
+    db.kv("users")
+        .put_many(["bo", "cy", "di", "ed"].map(|id| (id, r#"{"age":2}"#)))
+        .await
+        .unwrap();
+    let in_transaction = db.begin().collection::<User>();
+    for (query, remaining) in [
+        (users.all(), 3),
+        (users.find(|u| u.age.gt(1)), 2),
+        (users.all().order_by(|u| u.age.desc()), 3),
+        (in_transaction.all().order_by(|u| u.age.desc()), 3),
+    ] {
+        let cursor = query.clone().limit(2).page().await.unwrap().next.unwrap();
+        let rest = query.after(cursor);
+        assert_eq!(rest.clone().count().await, Ok(remaining));
+        assert_eq!(rest.limit(1).count().await, Ok(1));
+    }
+}
+
 pub(crate) async fn pagination_and_streaming_return_every_row_once(db: Weir) {
     let users = db.collection::<User>();
     let rows: Vec<_> = (0..100).map(|n| user(&format!("{n:03}"), n % 7)).collect();
