@@ -1,6 +1,5 @@
 //! Runs a future on a dedicated thread, so that background work needs no executor.
 
-use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +12,9 @@ use model::{Error, Result};
 /// open.
 #[derive(Debug)]
 pub(crate) struct BackgroundTask {
-    thread: Option<JoinHandle<()>>,
+    /// Returns the task, so that the joining thread drops it. If the task has the last handle of a database, the
+    /// shutdown then ends before that drop returns.
+    thread: Option<JoinHandle<Box<dyn Send>>>,
     is_cancelled: Arc<AtomicBool>,
 }
 
@@ -30,14 +31,15 @@ impl BackgroundTask {
     pub(crate) fn start(name: &str, work: impl Future<Output = ()> + Send + 'static) -> Result<Self> {
         let is_cancelled = Arc::new(AtomicBool::new(false));
         let cancelled = is_cancelled.clone();
-        let run = move || {
-            let (waker, mut work) = (Waker::from(Arc::new(Unpark(thread::current()))), pin!(work));
+        let run = move || -> Box<dyn Send> {
+            let (waker, mut work) = (Waker::from(Arc::new(Unpark(thread::current()))), Box::pin(work));
             while !cancelled.load(SeqCst) && work.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
                 // The task may itself have parked the thread, and so consumed the cancellation's wake-up.
                 if !cancelled.load(SeqCst) {
                     thread::park();
                 }
             }
+            Box::new(work)
         };
         let thread = Builder::new().name(name.to_owned()).spawn(run);
         let thread = thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;

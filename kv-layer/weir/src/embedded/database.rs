@@ -1,5 +1,6 @@
 //! Startup and shutdown of an embedded database.
 
+use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -10,7 +11,6 @@ use node::{
     Clock, Node, NodeThreads, OpenNode, Partition, RingSettings, StartError, SystemClock, TopicObserver, host_limits,
     read_meta, topic_id,
 };
-use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use storage::disk::{DirLock, Disk, LockError, RealDisk, SimulatedDisk};
 use tables::Tables;
@@ -28,6 +28,28 @@ const DISK_RESERVE_BYTES: u64 = 64 << 20;
 const WAL_RING_BYTES: u64 = 16 << 20;
 /// Assumed if the system reports no limit on open files.
 const DEFAULT_FILE_LIMIT: usize = 1024;
+/// The names of the threads that this crate and the engine start, without `weir-` and without a number.
+const LIBRARY_THREADS: &[&str] = &[
+    "cache",
+    "clean",
+    "client",
+    "commit",
+    "dirs",
+    "ending",
+    "flush",
+    "follow",
+    "housekeep",
+    "index",
+    "indexes",
+    "open",
+    "retry",
+    "ring",
+    "sync",
+    "text",
+    "ticks",
+    "unique",
+    "upgrade",
+];
 
 /// An embedded database, which shuts down cleanly when the last reference is dropped.
 pub(crate) struct Database {
@@ -136,22 +158,24 @@ impl TopicObserver for TableObserver {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        let Some(shutdown) = self.shutdown.take() else { return };
-        // A node thread can drop the last reference when it wakes a task. It cannot join itself, so shut down on a new
-        // thread.
-        let on_node_thread = std::thread::current()
-            .name()
-            .is_some_and(|name| name.starts_with("weir-"));
-        if on_node_thread {
-            let end = std::thread::Builder::new().name("weir-end".to_owned());
-            let shutdown = Arc::new(Mutex::new(Some(shutdown)));
-            let shared = shutdown.clone();
-            if end.spawn(move || drop(shared.lock().take())).is_err() {
-                // Skip the shutdown. The next start recovers as after a crash.
-                std::mem::forget(shutdown);
-            }
+        // A library thread can drop the last reference when it wakes a task. The shutdown may wait for that thread, so
+        // it needs a new one.
+        if std::thread::current().name().is_some_and(is_library_thread) {
+            // If no thread can start, the shutdown is skipped, and the next start recovers as after a crash.
+            let shutdown = ManuallyDrop::new(self.shutdown.take());
+            let thread = std::thread::Builder::new().name("weir-end".to_owned());
+            let _ = thread.spawn(move || drop(ManuallyDrop::into_inner(shutdown)));
+        } else {
+            drop(self.shutdown.take());
         }
     }
+}
+
+fn is_library_thread(name: &str) -> bool {
+    let role = name
+        .trim_end_matches(|it: char| it.is_ascii_digit() || it == '-')
+        .strip_prefix("weir-");
+    role.is_some_and(|role| LIBRARY_THREADS.contains(&role))
 }
 
 /// Shuts the database down when it is dropped.
@@ -188,4 +212,22 @@ impl std::fmt::Debug for Database {
 
 fn unavailable(error: impl std::fmt::Display) -> Error {
     Error::Unavailable(error.to_string())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    #[test]
+    fn every_running_engine_thread_is_listed() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = crate::Weir::open(dir.path()).unwrap();
+        tables::block_on(db.kv("t").put("a", "1")).unwrap();
+        let binary = std::fs::read_to_string("/proc/self/comm").unwrap();
+        for task in std::fs::read_dir("/proc/self/task").unwrap().flatten() {
+            let name = std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
+            assert!(
+                name == binary || !name.starts_with("weir-") || super::is_library_thread(name.trim()),
+                "{name}"
+            );
+        }
+    }
 }

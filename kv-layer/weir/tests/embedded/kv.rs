@@ -6,35 +6,18 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
+use std::task::{Context, Waker};
+use std::thread;
 
 use weir::{Error, Weir};
+
+use crate::shared::{User, block_on, user};
 
 /// Passes the data directory to the child process that will be killed.
 const CHILD_DIR_VAR: &str = "WEIR_TEST_KILLED_DIR";
 const KILLS: u32 = 5;
 /// Writer threads in the child process.
 const WRITERS: usize = 4;
-
-/// A minimal executor, which shows that the crate needs no runtime.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    struct Unpark(Thread);
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-    let mut future = std::pin::pin!(future);
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(value) => return value,
-            Poll::Pending => thread::park(),
-        }
-    }
-}
 
 #[test]
 fn rows_survive_restart() {
@@ -66,6 +49,27 @@ fn rows_survive_restart() {
         assert_eq!(rows, expected);
         assert_eq!(kv.len().await.unwrap(), 3);
     });
+}
+
+#[test]
+fn drop_releases_directory_on_application_thread_named_like_library_threads() {
+    let dir = tempfile::tempdir().unwrap();
+    let reopen = move || {
+        drop(Weir::open(dir.path()).unwrap());
+        Weir::open(dir.path()).unwrap();
+    };
+    let application = thread::Builder::new().name("weir-app".to_owned());
+    application.spawn(reopen).unwrap().join().unwrap();
+}
+
+#[test]
+fn drop_releases_directory_if_cache_has_last_handle() {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = Weir::open(dir.path()).unwrap().collection::<User>().cached(1);
+    block_on(cache.put(&user("ana", 1))).unwrap();
+    block_on(cache.get("ana")).unwrap();
+    drop(cache);
+    Weir::open(dir.path()).unwrap();
 }
 
 #[test]
