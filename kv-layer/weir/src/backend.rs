@@ -266,12 +266,7 @@ pub(crate) enum Watch {
 impl Watch {
     /// Waits for the next change. Returns `None` for a broker's heartbeat, which only refreshes the position.
     pub(crate) async fn next(&mut self) -> Result<Option<Change>> {
-        match self {
-            #[cfg(feature = "embedded")]
-            Watch::Embedded(watch) => watch.next().await.map(Some),
-            #[cfg(feature = "client")]
-            Watch::Remote(watch) => watch.next_event().await,
-        }
+        backend!(Watch, self, watch => watch.next_event().await)
     }
 
     /// The position after the last change.

@@ -29,13 +29,7 @@ impl<T: Row> Collection<T> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
         let matcher = &Matcher::new(&condition, TypedShape::<T>::with_version_conversion(&condition));
         let change = Mutex::new(change);
-        let change = |key: &[u8], value: &[u8]| {
-            let mut change = lock(&change);
-            stored::modify(key, value, |row: &mut T| {
-                change(row);
-                Ok(())
-            })
-        };
+        let change = |key: &[u8], value: &[u8]| stored::modify(key, value, stored::infallible(&mut *lock(&change)));
         self.update_matching_rows(&condition, matcher, WRITE_CONCURRENCY, &change)
             .await
     }

@@ -8,14 +8,8 @@ use super::Field;
 
 /// A sort field and direction for rows of type `R`, such as `u.age.desc()`. A field alone sorts ascending.
 pub struct OrderBy<R: 'static> {
-    order: Order,
+    pub(super) order: Order,
     rows: PhantomData<fn(&R)>,
-}
-
-impl<R> OrderBy<R> {
-    pub(super) fn into_order(self) -> Order {
-        self.order
-    }
 }
 
 impl<R, V: ?Sized> Field<R, V> {

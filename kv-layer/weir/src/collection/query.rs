@@ -61,7 +61,7 @@ impl<T: Row> Query<T> {
 
     /// Sorts by a field: `order_by(|u| u.age.desc())`. Further calls break ties, and the key breaks the remaining ones.
     pub fn order_by<O: Into<OrderBy<T>>>(self, order: impl FnOnce(&T::Handles<T>) -> O) -> Self {
-        let order = order(&T::handles(&[])).into().into_order();
+        let order = order(&T::handles(&[])).into().order;
         self.modify_find(|find| find.order.push(order))
     }
 

@@ -86,6 +86,14 @@ pub(crate) fn modify<T: Row>(key: &[u8], value: &[u8], change: impl FnOnce(&mut 
     Ok(whole.unwrap_or(new))
 }
 
+/// Adapts a change that cannot fail for [`modify`].
+pub(crate) fn infallible<T>(change: impl FnOnce(&mut T)) -> impl FnOnce(&mut T) -> Result<()> {
+    |row| {
+        change(row);
+        Ok(())
+    }
+}
+
 fn check_key_unchanged<T: Row>(row: &T, key: &[u8]) -> Result<()> {
     if row.key().into_key_bytes()? == key {
         return Ok(());

@@ -44,10 +44,7 @@ impl<T: Row> Stored<T> {
 
 impl<T> Clone for Collection<T> {
     fn clone(&self) -> Self {
-        Collection {
-            kv: self.kv.clone(),
-            rows: PhantomData,
-        }
+        Collection::new(self.kv.clone())
     }
 }
 
@@ -78,12 +75,12 @@ impl<T: Row> Collection<T> {
 
     /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: T::Key<'_>, ttl: Duration) -> Result<bool> {
-        self.kv.expire(T::key_of(key).into_key_bytes()?, ttl).await
+        self.kv.expire(key_text::<T>(key)?, ttl).await
     }
 
     /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: T::Key<'_>) -> Result<bool> {
-        self.kv.persist(T::key_of(key).into_key_bytes()?).await
+        self.kv.persist(key_text::<T>(key)?).await
     }
 
     /// Inserts a row. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
@@ -104,16 +101,12 @@ impl<T: Row> Collection<T> {
     /// `change` runs again after a conflicting write, so it must have no side effects. It must not change the key. The row keeps its expiry
     /// time.
     pub async fn update(&self, key: T::Key<'_>, mut change: impl FnMut(&mut T)) -> Result<T> {
-        let change = |row: &mut T| {
-            change(row);
-            Ok(())
-        };
-        self.try_update(key, change).await
+        self.try_update(key, |row| stored::infallible(&mut change)(row)).await
     }
 
     /// Like [`update`](Self::update), but `change` can fail. Its error is returned, and the row is unchanged.
     pub async fn try_update(&self, key: T::Key<'_>, mut change: impl FnMut(&mut T) -> Result<()>) -> Result<T> {
-        let key = T::key_of(key).into_key_bytes()?;
+        let key = key_text::<T>(key)?;
         let entry = self
             .kv
             .update(&key, |value| stored::modify(&key, value, &mut change))
@@ -123,12 +116,12 @@ impl<T: Row> Collection<T> {
 
     /// Deletes a row if it is still at `revision`. Returns whether it was deleted.
     pub async fn delete_at(&self, key: T::Key<'_>, revision: Revision) -> Result<bool> {
-        self.kv.delete_at(T::key_of(key).into_key_bytes()?, revision).await
+        self.kv.delete_at(key_text::<T>(key)?, revision).await
     }
 
     /// Deletes a row. Returns whether it existed.
     pub async fn delete(&self, key: T::Key<'_>) -> Result<bool> {
-        self.kv.delete(T::key_of(key).into_key_bytes()?).await
+        self.kv.delete(key_text::<T>(key)?).await
     }
 
     /// Writes many rows with shared disk syncs. This is not atomic: after an error some rows may have been written.
@@ -139,7 +132,7 @@ impl<T: Row> Collection<T> {
 
     /// Returns the row with this key, if any.
     pub async fn get(&self, key: T::Key<'_>) -> Result<Option<T>> {
-        let key = T::key_of(key).into_key_bytes()?;
+        let key = key_text::<T>(key)?;
         let value = self.kv.get(&key).await?;
         value.map(|value| stored::decode(&key, &value)).transpose()
     }
@@ -153,12 +146,12 @@ impl<T: Row> Collection<T> {
 
     /// Returns whether a row with this key exists.
     pub async fn exists(&self, key: T::Key<'_>) -> Result<bool> {
-        self.kv.exists(T::key_of(key).into_key_bytes()?).await
+        self.kv.exists(key_text::<T>(key)?).await
     }
 
     /// Returns the row with this key, with its revision, write time and expiry time.
     pub async fn entry(&self, key: T::Key<'_>) -> Result<Option<Stored<T>>> {
-        let key = T::key_of(key).into_key_bytes()?;
+        let key = key_text::<T>(key)?;
         let entry = self.kv.entry(&key).await?;
         entry.map(|entry| Stored::decode(&key, entry)).transpose()
     }

@@ -16,10 +16,10 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// Waits for the next change.
-    pub(crate) async fn next(&mut self) -> Result<Change> {
+    pub(crate) async fn next_event(&mut self) -> Result<Option<Change>> {
         loop {
             if let Some(change) = self.watch.take() {
-                return Ok(change);
+                return Ok(Some(change));
             }
             self.watch.wait().await?;
             self.watch.read()?;

@@ -32,8 +32,8 @@ pub(super) fn security_settings(addresses: &str, mut properties: Properties) -> 
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Address {
-    host: String,
-    port: u16,
+    pub(super) host: String,
+    pub(super) port: u16,
 }
 
 impl Address {
@@ -65,14 +65,6 @@ impl Address {
             }),
             false => Err(invalid()),
         }
-    }
-
-    pub(super) fn host(&self) -> &str {
-        &self.host
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        self.port
     }
 }
 

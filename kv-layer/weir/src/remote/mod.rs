@@ -20,7 +20,6 @@ use model::{Commit, End, Entry, Error, Index, JsonRow, KeyFormat, KvRow, Precond
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 pub(crate) use client::Client;
-use hyper::Method;
 use json::{
     BatchResponse, CommitBody, CreateResponse, DropIndexResponse, GetResponse, Read, TableBody, Write, WriteResult,
     bad_response, parse,
@@ -71,11 +70,6 @@ impl Table {
         &self.topic
     }
 
-    /// The key format that the table gets if this handle creates it.
-    fn key_format(&self) -> Result<KeyFormat> {
-        self.keys.parse()
-    }
-
     fn path(&self) -> String {
         format!("/kv/{}", percent_encode(self.topic.as_bytes(), NON_ALPHANUMERIC))
     }
@@ -94,15 +88,10 @@ impl Table {
             },
             ..params
         };
-        let body = serde_json::to_vec(&params).map_err(|error| Error::invalid(error.to_string()))?;
-        Ok(HttpRequest {
-            method: Method::POST,
-            path: self.path(),
-            body: body.into(),
-            read_only: params.writes.is_none() && params.settings.is_none() && params.drop_index.is_none(),
-            indexed_topic: Some(self.indexed_topic.clone()),
-            attempt: None,
-        })
+        let read_only = params.writes.is_none() && params.settings.is_none() && params.drop_index.is_none();
+        let mut request = HttpRequest::post(self.path(), &params, read_only)?;
+        request.indexed_topic = Some(self.indexed_topic.clone());
+        Ok(request)
     }
 
     /// Returns `None` if the table does not exist.
@@ -156,20 +145,14 @@ impl Table {
     }
 
     pub(crate) async fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
-        let entry = |row: &JsonRow<'_>| {
-            let KvRow {
-                key,
-                value,
-                revision,
-                expires,
-            } = row.row()?;
-            let written = row.written().unwrap_or(std::time::UNIX_EPOCH);
+        let entry = |json: &JsonRow<'_>| {
+            let row = json.row()?;
             Ok(Entry {
-                key,
-                value,
-                revision,
-                written,
-                expires,
+                key: row.key,
+                value: row.value,
+                revision: row.revision,
+                written: json.written().unwrap_or(std::time::UNIX_EPOCH),
+                expires: row.expires,
             })
         };
         Ok(self.fetch(&[key], true, entry).await?.pop().flatten())
@@ -335,16 +318,8 @@ impl Table {
         if tx.reads.is_empty() && tx.writes.is_empty() && tx.searches.is_empty() {
             return Ok(());
         }
-        let body = serde_json::to_vec(&tx).map_err(|error| Error::invalid(error.to_string()))?;
         let read_only = tx.writes.is_empty();
-        let request = HttpRequest {
-            method: Method::POST,
-            path: "/kv".to_owned(),
-            body: body.into(),
-            read_only,
-            indexed_topic: None,
-            attempt: None,
-        };
+        let request = HttpRequest::post("/kv".to_owned(), &tx, read_only)?;
         let result = match read_only {
             true => client.post(request).await,
             false => client.write(request).await,

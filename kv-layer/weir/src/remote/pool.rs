@@ -55,6 +55,16 @@ pub(super) struct HttpRequest {
 }
 
 impl HttpRequest {
+    pub(super) fn post(path: String, body: &impl serde::Serialize, read_only: bool) -> Result<Self> {
+        let body = serde_json::to_vec(body).map_err(|error| Error::invalid(error.to_string()))?;
+        Ok(HttpRequest {
+            method: Method::POST,
+            body: body.into(),
+            read_only,
+            ..HttpRequest::get(path)
+        })
+    }
+
     pub(super) fn get(path: String) -> Self {
         HttpRequest {
             method: Method::GET,
@@ -213,10 +223,9 @@ impl Pool {
         loop {
             match self.send(request).await {
                 Ok(pending) => {
-                    request
-                        .indexed_topic
-                        .iter()
-                        .for_each(|topic| topic.update(&pending.response));
+                    if let Some(topic) = &request.indexed_topic {
+                        topic.update(&pending.response);
+                    }
                     return Ok(pending);
                 }
                 Err(failure) if failure.was_sent && !request.read_only => {
@@ -304,9 +313,9 @@ impl Pool {
 
     async fn connect_to(&self, broker: usize) -> Result<Connection, Box<dyn StdError + Send + Sync>> {
         let address = &self.addresses[broker];
-        let socket = TcpStream::connect((address.host(), address.port())).await?;
+        let socket = TcpStream::connect((address.host.as_str(), address.port)).await?;
         let server = socket.peer_addr()?.ip();
-        let stream = self.security.secure(socket, address.host()).await?;
+        let stream = self.security.secure(socket, address.host.as_str()).await?;
         let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
         let driver = tokio::spawn(driver);
         Ok(Connection {

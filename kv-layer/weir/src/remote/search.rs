@@ -117,15 +117,9 @@ impl Table {
     pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let (page, snapshot) = self.fetch_pages(find, shape, true).await?;
         // A missing table is empty, and would be created with this handle's key format.
-        let snapshot = snapshot.map_or_else(|| self.empty_snapshot(), Ok)?;
-        Ok((page, snapshot))
-    }
-
-    fn empty_snapshot(&self) -> Result<QuerySnapshot> {
-        Ok(QuerySnapshot {
-            keys: self.key_format()?,
-            ends: Vec::new(),
-        })
+        // A table that does not exist has no snapshot.
+        let (keys, ends) = (self.keys.parse()?, Vec::new());
+        Ok((page, snapshot.unwrap_or(QuerySnapshot { keys, ends })))
     }
 
     /// Fetches pages up to the query's limit. Optionally also returns the first page's snapshot.

@@ -171,11 +171,7 @@ impl<T: Row> CollectionIn<T> {
     }
 
     async fn modify_row(&self, key: &[u8], change: impl FnOnce(&mut T)) -> Result<T> {
-        let change = |row: &mut T| {
-            change(row);
-            Ok(())
-        };
-        self.try_modify_row(key, change).await
+        self.try_modify_row(key, stored::infallible(change)).await
     }
 
     async fn try_modify_row(&self, key: &[u8], change: impl FnOnce(&mut T) -> Result<()>) -> Result<T> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use model::{End, Entry, Error, KvRow, Result, Revision};
+use model::{End, Entry, Error, KvRow, Precondition, Result, Revision};
 
-use super::{BufferedWrite, ReadRow, TableState, Transaction};
+use super::{BufferedWrite, TableState, Transaction};
 use crate::Kv;
 use crate::backend::Table;
 use crate::background::lock;
@@ -51,8 +51,8 @@ impl KvIn {
     }
 
     /// Reads a row and adds it to the read set.
-    async fn read(&self, key: &[u8]) -> Result<Option<ReadRow>> {
-        let row = self.kv.row(key).await?.map(ReadRow::from);
+    async fn read(&self, key: &[u8]) -> Result<Option<KvRow>> {
+        let row = self.kv.row(key).await?;
         // If the row was read twice concurrently, keep the first result.
         Ok(self.with_table_state(|part| part.reads.entry(Bytes::copy_from_slice(key)).or_insert(row).clone()))
     }
@@ -81,7 +81,7 @@ impl KvIn {
         let read = self.kv.table().get_many(&new).await?;
         self.with_table_state(|part| {
             for (key, row) in new.into_iter().zip(read) {
-                part.reads.entry(key).or_insert(row.map(ReadRow::from));
+                part.reads.entry(key).or_insert(row);
             }
         });
         let mut values = Vec::with_capacity(keys.len());
@@ -129,7 +129,7 @@ impl KvIn {
                 ..entry
             })),
             // The row changed since it was read, so the transaction must be retried.
-            other => Err(conflict(key, other.map(|entry| entry.revision))),
+            other => Err(Precondition::At(row.revision).refusal(key, other.map(|entry| entry.revision))),
         }
     }
 
@@ -142,17 +142,9 @@ impl KvIn {
         Ok(self.read(key).await?.map(|row| row.revision))
     }
 
-    /// Fails with a conflict unless the row was at this revision before the transaction.
-    async fn check_revision(&self, key: &[u8], revision: Revision) -> Result<()> {
-        match self.read_revision(key).await? {
-            current if current == Some(revision) => Ok(()),
-            current => Err(conflict(key, current)),
-        }
-    }
-
     /// Overwrites a row that was at `revision` before the transaction, and keeps its expiry time. Otherwise fails with [`Error::Conflict`].
     pub async fn replace(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, revision: Revision) -> Result<()> {
-        self.check_revision(key.as_ref(), revision).await?;
+        Precondition::At(revision).check(key.as_ref(), self.read_revision(key.as_ref()).await?)?;
         let value = Bytes::copy_from_slice(value.as_ref());
         let end = self.current_row(key.as_ref()).await?.map_or(End::Never, |row| row.end);
         self.buffer_write(key.as_ref(), Some(BufferedWrite { value, end }));
@@ -161,11 +153,7 @@ impl KvIn {
 
     /// Deletes a row if it was at `revision` before the transaction. Returns whether it was deleted.
     pub async fn delete_at(&self, key: impl AsRef<[u8]>, revision: Revision) -> Result<bool> {
-        match self.check_revision(key.as_ref(), revision).await {
-            Ok(()) => self.delete(key).await,
-            Err(Error::Conflict { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(self.read_revision(key.as_ref()).await? == Some(revision) && self.delete(key).await?)
     }
 
     /// Returns whether the key exists.
@@ -203,10 +191,7 @@ impl KvIn {
     async fn check_absent(&self, key: &[u8]) -> Result<()> {
         match self.exists(key).await? {
             false => Ok(()),
-            true => Err(Error::Exists {
-                key: String::from_utf8_lossy(key).into_owned(),
-                index: None,
-            }),
+            true => Err(Precondition::Absent.refusal(key, None)),
         }
     }
 
@@ -228,12 +213,11 @@ impl KvIn {
     }
 
     async fn set_expiry(&self, key: &[u8], end: End) -> Result<bool> {
-        let row = self.current_row(key).await?;
-        let exists = row.is_some();
-        if let Some(row) = row {
-            self.buffer_write(key, Some(BufferedWrite { end, ..row }));
-        }
-        Ok(exists)
+        let Some(row) = self.current_row(key).await? else {
+            return Ok(false);
+        };
+        self.buffer_write(key, Some(BufferedWrite { end, ..row }));
+        Ok(true)
     }
 
     /// Adds `by` to a counter and returns the new value. A counter is stored as decimal text; a missing one counts as 0.
@@ -249,9 +233,8 @@ impl KvIn {
     /// Replaces a value with the result of `change`, and returns it. Fails with [`Error::NotFound`] if there is no such row.
     pub async fn update(&self, key: impl AsRef<[u8]>, change: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Bytes> {
         let key = key.as_ref();
-        let mut row = self.current_row(key).await?.ok_or_else(|| Error::NotFound {
-            key: String::from_utf8_lossy(key).into_owned(),
-        })?;
+        let row = self.current_row(key).await?;
+        let mut row = row.ok_or_else(|| Precondition::Present.refusal(key, None))?;
         let value = Bytes::from(change(&row.value)?);
         row.value = value.clone();
         self.buffer_write(key, Some(row));
@@ -263,12 +246,5 @@ impl KvIn {
         let existed = self.exists(&key).await?;
         self.buffer_write(key.as_ref(), None);
         Ok(existed)
-    }
-}
-
-fn conflict(key: &[u8], current: Option<Revision>) -> Error {
-    Error::Conflict {
-        key: String::from_utf8_lossy(key).into_owned(),
-        current,
     }
 }

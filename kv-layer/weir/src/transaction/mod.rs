@@ -7,10 +7,10 @@ mod search;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::{Commit, End, Error, KvRow, Precondition, PredicateRead, Result, Revision, RowWrite};
+use model::{Commit, End, Error, KvRow, Precondition, PredicateRead, Result, RowWrite};
 
 use crate::Weir;
 use crate::backend::Table;
@@ -38,16 +38,9 @@ pub struct Transaction {
 struct TableState {
     table: Table,
     /// The rows that were read; `None` if the row did not exist.
-    reads: BTreeMap<Bytes, Option<ReadRow>>,
+    reads: BTreeMap<Bytes, Option<KvRow>>,
     predicates: Vec<PredicateRead>,
     writes: BTreeMap<Bytes, Option<BufferedWrite>>,
-}
-
-#[derive(Clone)]
-struct ReadRow {
-    value: Bytes,
-    revision: Revision,
-    expires: Option<SystemTime>,
 }
 
 #[derive(Clone)]
@@ -143,20 +136,14 @@ impl std::fmt::Debug for Transaction {
 }
 
 impl TableState {
-    fn into_commit(self, with_writes: bool) -> (Table, Commit) {
-        let TableState {
-            table,
-            mut reads,
-            predicates,
-            writes,
-        } = self;
+    fn into_commit(mut self, with_writes: bool) -> (Table, Commit) {
         let mut commit = Commit {
-            searches: predicates,
+            searches: self.predicates,
             ..Commit::default()
         };
-        for (key, write) in writes.into_iter().filter(|_| with_writes) {
+        for (key, write) in self.writes.into_iter().filter(|_| with_writes) {
             // If the row was also read, that read becomes the write's precondition.
-            let only_if = match reads.remove(&key) {
+            let only_if = match self.reads.remove(&key) {
                 Some(Some(row)) => Precondition::At(row.revision),
                 Some(None) => Precondition::Absent,
                 None => Precondition::None,
@@ -170,27 +157,17 @@ impl TableState {
                 end: end.unwrap_or_default(),
             });
         }
-        let revision = |row: Option<ReadRow>| row.map(|row| row.revision);
-        commit.reads = reads.into_iter().map(|(key, row)| (key, revision(row))).collect();
-        (table, commit)
+        let revision = |row: Option<KvRow>| row.map(|row| row.revision);
+        commit.reads = self.reads.into_iter().map(|(key, row)| (key, revision(row))).collect();
+        (self.table, commit)
     }
 }
 
-impl From<KvRow> for ReadRow {
+impl From<KvRow> for BufferedWrite {
     fn from(row: KvRow) -> Self {
-        ReadRow {
-            value: row.value,
-            revision: row.revision,
-            expires: row.expires,
-        }
-    }
-}
-
-impl From<ReadRow> for BufferedWrite {
-    fn from(row: ReadRow) -> Self {
         BufferedWrite {
+            end: End::of(&row),
             value: row.value,
-            end: row.expires.map_or(End::Never, End::At),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use model::{Error, Find, KvRow, Matcher, Page, PredicateRead, Ranking, Result, Revision, Shape};
 
-use super::{BufferedWrite, KvIn, ReadRow};
+use super::{BufferedWrite, KvIn};
 
 /// Maximum rows per query, which is also the limit of a transaction's read set.
 const MAX_ROWS: usize = 10_000;
@@ -142,7 +142,7 @@ impl KvIn {
             for row in rows.iter().filter(|row| row.revision != BUFFERED_WRITE_REVISION) {
                 // Keep the first read. If the row has changed since, the commit fails with a conflict.
                 let read = part.reads.entry(row.key.clone());
-                read.or_insert_with(|| Some(ReadRow::from(row.clone())));
+                read.or_insert_with(|| Some(row.clone()));
             }
         });
     }

@@ -71,15 +71,8 @@ impl<T: Row> Cached<T> {
     /// Like [`Collection::update`], and invalidates the cached row. `change` gets the stored row, never the cached copy.
     pub async fn update(&self, key: T::Key<'_>, mut change: impl FnMut(&mut T)) -> Result<T> {
         let key = key_text::<T>(key)?;
-        let mut change = |row: &mut T| {
-            change(row);
-            Ok(())
-        };
-        let changed = self
-            .rows
-            .kv
-            .update(&key, |value| stored::modify(&key, value, &mut change));
-        let changed = changed.await;
+        let modify = |value: &[u8]| stored::modify(&key, value, stored::infallible(&mut change));
+        let changed = self.rows.kv.update(&key, modify).await;
         lock(&self.cache).invalidate(&key);
         stored::decode(&key, &changed?.value)
     }
