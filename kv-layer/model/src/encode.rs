@@ -92,23 +92,18 @@ pub fn keys(prefix: &[u8], after: Option<&[u8]>) -> Range<Vec<u8>> {
 /// The sorted index entries for a field: one for a scalar, or one per distinct array element. An empty array has the
 /// same entry as an object.
 pub fn entries(field: &Found<'_>) -> Vec<Vec<u8>> {
-    let one = |value: &Found<'_>| {
-        let mut bytes = Vec::new();
-        append(value, &mut bytes);
-        bytes
-    };
     match field {
         Found::List(elements) => {
             let mut entries = Vec::with_capacity(elements.len());
-            field.each_leaf(&mut |leaf| entries.push(one(leaf)));
+            field.each_leaf(&mut |leaf| entries.push(encode_value(leaf)));
             if entries.is_empty() {
-                entries.push(one(field));
+                entries.push(encode_value(field));
             }
             entries.sort_unstable();
             entries.dedup();
             entries
         }
-        single => vec![one(single)],
+        single => vec![encode_value(single)],
     }
 }
 
@@ -117,18 +112,18 @@ pub fn entries(field: &Found<'_>) -> Vec<Vec<u8>> {
 /// The ranges cover every matching row but may include others, so the caller must still evaluate the test.
 pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
     match test {
-        Test::Eq(value) | Test::Has(value) => vec![beginning_with(encode_value(value))],
+        Test::Eq(value) | Test::Has(value) => vec![beginning_with(encode_value(&value.into()))],
         Test::OneOf(values) => {
-            let mut values: Vec<_> = values.iter().map(encode_value).collect();
+            let mut values: Vec<_> = values.iter().map(|value| encode_value(&value.into())).collect();
             values.sort_unstable();
             values.dedup();
             values.into_iter().map(beginning_with).collect()
         }
         Test::IsNull => vec![beginning_with(vec![TAG_NULL])],
-        Test::StartsWith(prefix) => prefix_ranges(prefix),
+        Test::StartsWith(prefix) => vec![prefix_range(prefix)],
         Test::Contains(_) | Test::Matches(_) => match test.extended() {
-            None => prefix_ranges(""),
-            Some(ExtendedTest::Like(pattern)) => prefix_ranges(pattern.prefix()),
+            None => vec![prefix_range("")],
+            Some(ExtendedTest::Like(pattern)) => vec![prefix_range(pattern.prefix())],
             Some(ExtendedTest::Between(low, high)) => intersect(
                 &comparison_ranges(low, false, true),
                 &comparison_ranges(high, true, true),
@@ -141,15 +136,15 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
     }
 }
 
-fn prefix_ranges(prefix: &str) -> Vec<Range<Vec<u8>>> {
+fn prefix_range(prefix: &str) -> Range<Vec<u8>> {
     let mut bytes = Vec::new();
     append_text_prefix(prefix.as_bytes(), &mut bytes);
-    vec![beginning_with(bytes)]
+    beginning_with(bytes)
 }
 
-fn encode_value(value: &Value) -> Vec<u8> {
+fn encode_value(value: &Found<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    append(&value.into(), &mut bytes);
+    append(value, &mut bytes);
     bytes
 }
 
@@ -163,12 +158,8 @@ fn comparison_ranges(value: &Value, less: bool, inclusive: bool) -> Vec<Range<Ve
     };
     let (same, inclusive) = match value {
         // Long strings with the same prefix are ordered by hash, so they can be on either side.
-        Value::Text(text) if text.len() > TEXT_SORTED => {
-            let mut prefix = Vec::new();
-            append_text_prefix(text.as_bytes(), &mut prefix);
-            (beginning_with(prefix), true)
-        }
-        value => (beginning_with(encode_value(value)), inclusive),
+        Value::Text(text) if text.len() > TEXT_SORTED => (prefix_range(text), true),
+        value => (beginning_with(encode_value(&value.into())), inclusive),
     };
     let range = match (less, inclusive) {
         (true, true) => vec![first]..same.end,
@@ -354,7 +345,7 @@ mod tests {
         #[test]
         fn value_encoding_preserves_order(one in value(), other in value()) {
             let order = Found::from(&one).order(&Found::from(&other));
-            let (a, b) = (encode_value(&one), encode_value(&other));
+            let (a, b) = (encode_value(&Found::from(&one)), encode_value(&Found::from(&other)));
             if share_long_prefix(&one, &other) {
                 prop_assert_eq!(a == b, order.is_eq());
             } else {
@@ -373,7 +364,7 @@ mod tests {
             if condition.holds(row.as_bytes()).unwrap() {
                 // Real index entries have more bytes after the field.
                 for more in [&[][..], &[0], &[0xFF; 9]] {
-                    let entry = [&encode_value(&value), more].concat();
+                    let entry = [&encode_value(&Found::from(&value)), more].concat();
                     prop_assert!(ranges.iter().any(|range| range.contains(&entry)));
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Condition, FieldPath};
+use model::{Condition, FieldPath, Measure as AggregateFunction};
 use serde::{Deserialize, Serialize};
 
 /// The topic setting that holds the definition.
@@ -96,15 +96,6 @@ pub enum OnError {
     Skip,
     /// Stop the view.
     Stop,
-}
-
-/// An aggregate function.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AggregateFunction {
-    Sum,
-    Avg,
-    Min,
-    Max,
 }
 
 /// One computed field of an aggregate's rows.
@@ -247,17 +238,12 @@ impl Definition {
     }
 
     pub(crate) fn measures(&self) -> Result<Vec<Measure>, DefinitionError> {
-        let lists = [
-            (AggregateFunction::Sum, "sum", &self.sum),
-            (AggregateFunction::Avg, "avg", &self.avg),
-            (AggregateFunction::Min, "min", &self.min),
-            (AggregateFunction::Max, "max", &self.max),
-        ];
+        let lists = [&self.sum, &self.avg, &self.min, &self.max];
         let mut measures = Vec::new();
-        for (function, prefix, names) in lists {
+        for (function, names) in AggregateFunction::ALL.into_iter().zip(lists) {
             measures.extend(parse_fields(names)?.into_iter().map(|field| Measure {
                 function,
-                column: format!("{prefix}_{}", column_name(&field)),
+                column: format!("{}_{}", function.word(), column_name(&field)),
                 field,
             }));
         }
@@ -270,14 +256,10 @@ pub(crate) fn parse_fields(names: &[String]) -> Result<Vec<FieldPath>, Definitio
         names.len() <= MAX_FIELDS,
         &format!("a list can have at most {MAX_FIELDS} fields"),
     )?;
+    // The parser rejects a path with `[]`.
     let parse = |name: &String| {
-        let parsed = name.parse::<FieldPath>();
-        let field = parsed.map_err(|error| DefinitionError(format!("field '{name}': {error}")))?;
-        require(
-            !field.has_lists(),
-            &format!("field '{name}': a path with [] has several values"),
-        )
-        .map(|()| field)
+        name.parse()
+            .map_err(|error| DefinitionError(format!("field '{name}': {error}")))
     };
     names.iter().map(parse).collect()
 }

@@ -402,7 +402,7 @@ fn key_text(value: &Value) -> String {
 }
 
 /// Joins the parts of a key as tables do.
-fn join_key_parts<'p>(parts: &'p [Cow<'_, str>]) -> Cow<'p, str> {
+pub(crate) fn join_key_parts<'p>(parts: &'p [Cow<'_, str>]) -> Cow<'p, str> {
     let escaped = |part: &Cow<'_, str>| part.replace('%', "%25").replace('/', "%2F");
     match parts {
         [] => GLOBAL_GROUP_KEY.into(),

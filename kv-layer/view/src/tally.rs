@@ -1,11 +1,11 @@
 //! The state of one group of an aggregate. It is stored as JSON in a header of the group's row, so integer sums stay exact.
 
 use bytes::{Buf, BufMut};
-use model::Number;
+use model::{Measure as AggregateFunction, Number};
 use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
-use crate::definition::{AggregateFunction, Measure};
+use crate::definition::Measure;
 
 const AMOUNT_BYTES: usize = 17;
 

@@ -100,24 +100,19 @@ impl Writer<'_> {
                 write!(self.text, "{field} {not}in ")?;
                 self.write_value_list(values)
             }
-            Test::StartsWith(text) => self.write_string_predicate(format_args!("{field} {not}starts with"), text),
+            Test::StartsWith(text) => self.write_comparison(format_args!("{field} {not}starts with"), &text[..].into()),
             Test::Matches(words) => match words.extended_test() {
-                None => self.write_string_predicate(format_args!("{field} {not}matches"), words.text()),
+                None => self.write_comparison(format_args!("{field} {not}matches"), &words.text().into()),
                 Some(ExtendedTest::Like(pattern)) => {
-                    self.write_string_predicate(format_args!("{field} {not}like"), pattern.text())
+                    self.write_comparison(format_args!("{field} {not}like"), &pattern.text().into())
                 }
                 Some(ExtendedTest::Between(low, high)) => {
                     self.write_comparison(format_args!("{field} {not}between"), low)?;
                     self.write_comparison(format_args!(" and"), high)
                 }
             },
-            Test::Contains(text) => self.write_string_predicate(format_args!("{field} {not}contains"), text),
+            Test::Contains(text) => self.write_comparison(format_args!("{field} {not}contains"), &text[..].into()),
         }
-    }
-
-    fn write_string_predicate(&mut self, prefix: fmt::Arguments<'_>, text: &str) -> fmt::Result {
-        write!(self.text, "{prefix} ")?;
-        self.write_quoted(text)
     }
 
     fn write_comparison(&mut self, prefix: fmt::Arguments<'_>, value: &Value) -> fmt::Result {
@@ -147,15 +142,8 @@ impl Writer<'_> {
             Value::Null => self.text.write_str("null"),
             Value::Bool(bool) => write!(self.text, "{bool}"),
             Value::Number(number) => write!(self.text, "{number}"),
-            Value::Text(text) => self.write_quoted(text),
+            Value::Text(text) => write!(self.text, "'{}'", text.replace('\'', "''")),
         }
-    }
-
-    fn write_quoted(&mut self, text: &str) -> fmt::Result {
-        if self.arguments.is_some() {
-            return self.write_placeholder(text.into());
-        }
-        write!(self.text, "'{}'", text.replace('\'', "''"))
     }
 
     fn write_placeholder(&mut self, value: serde_json::Value) -> fmt::Result {

@@ -58,6 +58,17 @@ impl<'t> Lexer<'t> {
         next
     }
 
+    /// Consumes `keyword`, or fails with a syntax error that expects `what`.
+    pub(crate) fn expect_keyword(&mut self, keyword: &str, what: &str) -> Result<()> {
+        let is_next = self.consume_keyword(keyword);
+        is_next.then_some(()).ok_or_else(|| self.syntax_error(what))
+    }
+
+    pub(crate) fn expect_symbol(&mut self, symbol: &str, what: &str) -> Result<()> {
+        let is_next = self.consume_symbol(symbol);
+        is_next.then_some(()).ok_or_else(|| self.syntax_error(what))
+    }
+
     /// Consumes a string delimited by `quote`, if one is next. A doubled quote is an escaped quote.
     pub(crate) fn parse_quoted(&mut self, quote: char) -> Result<Option<String>> {
         let Some(mut rest) = self.rest().strip_prefix(quote) else {
@@ -159,10 +170,8 @@ impl<'t> Lexer<'t> {
         if !self.text[self.pos..].starts_with('[') {
             return Ok(path);
         }
-        match self.consume_symbol("[]") {
-            true => Ok(path.elements()),
-            false => Err(self.syntax_error("[] for any element (positions are not supported)")),
-        }
+        self.expect_symbol("[]", "[] for any element (positions are not supported)")?;
+        Ok(path.elements())
     }
 
     fn parse_name(&mut self) -> Result<String> {

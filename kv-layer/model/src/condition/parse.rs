@@ -130,9 +130,7 @@ impl<'t> Parser<'t> {
 
     /// Parses the zero or one operands of the prefix forms `and(…)` and `or(…)`.
     fn parse_prefix_operands(&mut self) -> Result<Vec<Condition>> {
-        if !self.lexer.consume_symbol("(") {
-            return Err(self.lexer.syntax_error("a condition"));
-        }
+        self.lexer.expect_symbol("(", "a condition")?;
         if self.lexer.consume_symbol(")") {
             return Ok(Vec::new());
         }
@@ -154,10 +152,8 @@ impl<'t> Parser<'t> {
     /// Parses a condition and the `)` after it.
     fn parse_parenthesized(&mut self) -> Result<Condition> {
         let inner = self.parse_nested(Self::parse_disjunction)?;
-        let is_closed = self.lexer.consume_symbol(")");
-        is_closed
-            .then_some(inner)
-            .ok_or_else(|| self.lexer.syntax_error("'and', 'or' or ')'"))
+        self.lexer.expect_symbol(")", "'and', 'or' or ')'")?;
+        Ok(inner)
     }
 
     /// Parses a test. The flag is set if it is negated.
@@ -178,10 +174,8 @@ impl<'t> Parser<'t> {
         }
         if self.lexer.consume_keyword("is") {
             let negated = self.lexer.consume_keyword("not");
-            if self.lexer.consume_keyword("null") {
-                return Ok((Test::IsNull, negated));
-            }
-            return Err(self.lexer.syntax_error("'null'"));
+            self.lexer.expect_keyword("null", "'null'")?;
+            return Ok((Test::IsNull, negated));
         }
         let negated = self.lexer.consume_keyword("not");
         if self.lexer.consume_keyword("in") {
@@ -201,16 +195,12 @@ impl<'t> Parser<'t> {
         }
         if self.lexer.consume_keyword("between") {
             let low = self.parse_value()?;
-            if self.lexer.consume_keyword("and") {
-                return Ok((ExtendedTest::Between(low, self.parse_value()?).into(), negated));
-            }
-            return Err(self.lexer.syntax_error("'and' and an upper bound"));
+            self.lexer.expect_keyword("and", "'and' and an upper bound")?;
+            return Ok((ExtendedTest::Between(low, self.parse_value()?).into(), negated));
         }
         if self.lexer.consume_keyword("starts") {
-            if self.lexer.consume_keyword("with") {
-                return Ok((Test::StartsWith(self.parse_string()?), negated));
-            }
-            return Err(self.lexer.syntax_error("'with'"));
+            self.lexer.expect_keyword("with", "'with'")?;
+            return Ok((Test::StartsWith(self.parse_string()?), negated));
         }
         Err(self
             .lexer
@@ -224,11 +214,8 @@ impl<'t> Parser<'t> {
             };
             return list.iter().map(|value| self.bind_argument(number, value)).collect();
         }
-        if !self.lexer.consume_symbol("(") {
-            return Err(self
-                .lexer
-                .syntax_error("values in parentheses, such as ('Oslo', 'Bergen'),"));
-        }
+        self.lexer
+            .expect_symbol("(", "values in parentheses, such as ('Oslo', 'Bergen'),")?;
         let mut values = Vec::new();
         if self.lexer.consume_symbol(")") {
             return Ok(values);
@@ -238,9 +225,7 @@ impl<'t> Parser<'t> {
             if self.lexer.consume_symbol(")") {
                 return Ok(values);
             }
-            if !self.lexer.consume_symbol(",") {
-                return Err(self.lexer.syntax_error("',' or ')'"));
-            }
+            self.lexer.expect_symbol(",", "',' or ')'")?;
         }
     }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use model::json;
 
 use super::{Envelope, UnwrapError, decode};
+use crate::mapper::join_key_parts;
 
 pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
     let envelope = matches!(key, [b'{' | b'"', ..]).then(|| Envelope::parse(key));
@@ -16,16 +17,10 @@ pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
         Some(fields) => fields.into_iter().map(|(_, value)| key_part_text(value)).collect(),
         None => key_part_text(&decoded).map(|text| vec![text]),
     }?;
-    let flat = match &fields[..] {
-        [] => return Err(UnwrapError::NullKey),
-        [only] => only.to_string(),
-        // Same encoding as `KeyFormat::join`, which cannot be used without the fields' types.
-        several => {
-            let escaped = several.iter().map(|part| part.replace('%', "%25").replace('/', "%2F"));
-            escaped.collect::<Vec<_>>().join("/")
-        }
-    };
-    Ok(Cow::Owned(flat.into_bytes()))
+    if fields.is_empty() {
+        return Err(UnwrapError::NullKey);
+    }
+    Ok(Cow::Owned(join_key_parts(&fields).into_owned().into_bytes()))
 }
 
 /// A string's contents, or the JSON text of another value. Null is refused, because it would collide with the string `null`.
