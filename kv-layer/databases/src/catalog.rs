@@ -232,40 +232,28 @@ pub(crate) async fn resolve_schema(session: &mut Session, target: &TableAddress)
 
 /// The other tables that a foreign key changes when a row is deleted. MySQL shows only those that the user has privileges on.
 pub(crate) async fn dependent_tables(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    query_names(
-        session,
-        target,
-        [
-            SQLITE_DEPENDENT_TABLES,
-            POSTGRES_DEPENDENT_TABLES,
-            MYSQL_DEPENDENT_TABLES,
-        ],
-    )
-    .await
+    let by_dialect = [
+        SQLITE_DEPENDENT_TABLES,
+        POSTGRES_DEPENDENT_TABLES,
+        MYSQL_DEPENDENT_TABLES,
+    ];
+    query_names(session, target, by_dialect).await
 }
 
 /// The columns that unique indexes cover. An empty name stands for an expression.
 pub(crate) async fn unique_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    query_names(
-        session,
-        target,
-        [SQLITE_UNIQUE_COLUMNS, POSTGRES_UNIQUE_COLUMNS, MYSQL_UNIQUE_COLUMNS],
-    )
-    .await
+    let by_dialect = [SQLITE_UNIQUE_COLUMNS, POSTGRES_UNIQUE_COLUMNS, MYSQL_UNIQUE_COLUMNS];
+    query_names(session, target, by_dialect).await
 }
 
 /// The columns that a visible foreign key references with ON UPDATE CASCADE.
 pub(crate) async fn cascading_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
-    query_names(
-        session,
-        target,
-        [
-            SQLITE_CASCADING_COLUMNS,
-            POSTGRES_CASCADING_COLUMNS,
-            MYSQL_CASCADING_COLUMNS,
-        ],
-    )
-    .await
+    let by_dialect = [
+        SQLITE_CASCADING_COLUMNS,
+        POSTGRES_CASCADING_COLUMNS,
+        MYSQL_CASCADING_COLUMNS,
+    ];
+    query_names(session, target, by_dialect).await
 }
 
 async fn query_names(

@@ -1,6 +1,6 @@
 //! File format detection.
 
-use crate::{Error, Result};
+use crate::Result;
 
 /// A supported file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,17 +26,16 @@ impl Format {
 
     /// Detects the format from a file's first bytes.
     pub(crate) fn detect(bytes: &[u8]) -> Result<Self> {
-        let reject = |what: &str| Err(Error::File(what.to_owned()));
         match bytes {
             [b'P', b'A', b'R', b'1', ..] => Ok(Format::Parquet),
             [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] => {
-                reject("the file is compressed: decompress it, as in `zcat FILE | weir kv import TABLE -`")
+                bail!("the file is compressed: decompress it, as in `zcat FILE | weir kv import TABLE -`")
             }
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-                reject("the file is a spreadsheet or an archive: save it as CSV, or extract it")
+                bail!("the file is a spreadsheet or an archive: save it as CSV, or extract it")
             }
             _ if bytes.starts_with(b"SQLite format 3\0") => {
-                reject("the file is a SQLite database: prefix its name with sqlite:")
+                bail!("the file is a SQLite database: prefix its name with sqlite:")
             }
             _ => {
                 // This also skips byte-order marks and the zero bytes of UTF-16.

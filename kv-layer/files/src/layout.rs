@@ -26,18 +26,11 @@ pub struct Layout {
     pub values: Values,
     /// The maximum batch size (`max.message.bytes`).
     pub most_bytes: usize,
-    int_keys: IntKeyEncoding,
+    /// Whether `kv.key=int`, which stores an integer as decimal text.
+    has_decimal_keys: bool,
     /// Maps a key to its partition.
     pub partitioner: KeyPartitioner,
     partitions: i32,
-}
-
-/// Whether keys are integers, and how they are encoded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum IntKeyEncoding {
-    No,
-    AsText,
-    AsBytes,
 }
 
 impl Layout {
@@ -52,11 +45,7 @@ impl Layout {
         }
         let keys: KeyFormat = parse_setting(settings, KEY_SETTING)?.unwrap_or_default();
         Ok(Layout {
-            int_keys: match keys.to_string().as_str() {
-                "int" => IntKeyEncoding::AsText,
-                "integer" | "long" => IntKeyEncoding::AsBytes,
-                _ => IntKeyEncoding::No,
-            },
+            has_decimal_keys: keys.to_string() == "int",
             keys,
             values: match has_schemas(settings) {
                 true => Values::Bytes,
@@ -79,11 +68,11 @@ impl Layout {
     /// Converts a stored key to its user-visible form. Returns `None` if the key is malformed or belongs to another
     /// partition.
     pub fn shown<'k>(&self, partition: i32, stored: &'k [u8], buffer: &'k mut Vec<u8>) -> Option<&'k [u8]> {
-        let is_small_number = self.int_keys == IntKeyEncoding::AsText && is_small_number(stored);
+        let is_small_number = self.has_decimal_keys && is_small_number(stored);
         if self.partition(stored) != partition || !(is_small_number || self.keys.fits(stored)) {
             return None;
         }
-        if self.int_keys != IntKeyEncoding::AsBytes {
+        if !self.keys.is_binary_number() {
             return Some(stored);
         }
         let number = match <[u8; 4]>::try_from(stored) {
@@ -101,7 +90,7 @@ impl Layout {
     }
 
     pub(crate) fn has_integer_keys(&self) -> bool {
-        self.int_keys != IntKeyEncoding::No
+        self.has_decimal_keys || self.keys.is_binary_number()
     }
 }
 

@@ -7,6 +7,13 @@
 
 #![forbid(unsafe_code)]
 
+/// Returns an [`Error::File`].
+macro_rules! bail {
+    ($($message:tt)+) => {
+        return Err($crate::Error::File(format!($($message)+)))
+    };
+}
+
 mod charset;
 pub mod columns;
 mod csv;

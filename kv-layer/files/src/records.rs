@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::columns::{self, HEADERS, KEY, KEY_BASE64, OFFSET, PARTITION, TIMESTAMP, TOMBSTONE, VALUE, VALUE_BASE64};
 use crate::json::{self, ObjectBuilder, push_text};
-use crate::{Error, Format, Result, Row, Spool, csv, json_lines, parquet};
+use crate::{Format, Result, Row, Spool, csv, json_lines, parquet};
 
 /// The columns that every CSV and Parquet export starts with, even an empty one, as a row with their types.
 pub(crate) const LEADING_COLUMNS: &[u8] = br#"{"_key":"k","_partition":0,"_offset":0,"_timestamp":0}"#;
@@ -76,7 +76,7 @@ impl RecordSpool {
         }?;
         match self.count - rows.count() {
             0 => Ok(self.count),
-            lost => Err(Error::File(format!("{lost} records cannot be written in this format"))),
+            lost => bail!("{lost} records cannot be written in this format"),
         }
     }
 }

@@ -7,7 +7,7 @@ use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE};
 
 use crate::charset::Transcoder;
 use crate::text_encoding::{Beginning, Encoding, TextReader};
-use crate::{Charset, Error, Result};
+use crate::{Charset, Result};
 
 /// Size of the sample that is checked against the declared charset.
 const SAMPLE_BYTES: u64 = 256 << 10;
@@ -29,17 +29,16 @@ impl<'f> TextFile<'f> {
         file.take(SAMPLE_BYTES).read_to_end(&mut sample)?;
         let beginning = Beginning::of(&sample);
         let is_utf_16 = declared.is_some_and(|it| it.0 == UTF_16LE || it.0 == UTF_16BE);
-        let reject = |problem: &str| Err(Error::File(problem.to_owned()));
         let charset = match (beginning.encoding, is_utf_16) {
             _ if beginning.mark > 0 => declared,
             (Encoding::Utf16Le, true) => Some(Charset(UTF_16LE)),
             (Encoding::Utf16Be, true) => Some(Charset(UTF_16BE)),
             (Encoding::Utf16Le | Encoding::Utf16Be, false) => {
-                return reject("the file looks like UTF-16 without a byte-order mark: use --encoding utf-16");
+                bail!("the file looks like UTF-16 without a byte-order mark: use --encoding utf-16");
             }
             // In UTF-16, every separator and line break has a zero byte.
             (Encoding::Plain, true) if !sample.is_empty() && !sample.contains(&0) => {
-                return reject("the file is not UTF-16: correct or omit --encoding");
+                bail!("the file is not UTF-16: correct or omit --encoding");
             }
             (Encoding::Plain, _) => declared,
         };

@@ -201,9 +201,7 @@ impl<S: Shape> Matcher<S> {
         let decode_error = |error: Error| error.into_decode_error(key);
         let Some(json) = self.shape.json(key, value)? else {
             return match self.needs_fields {
-                true => Err(Error::invalid(
-                    "this table's values are opaque bytes, so they cannot be filtered or sorted by field",
-                )),
+                true => bail!("this table's values are opaque bytes, so they cannot be filtered or sorted by field"),
                 false => Ok(Some(Cow::Borrowed(value))),
             };
         };

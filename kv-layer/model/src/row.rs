@@ -34,9 +34,7 @@ impl FromStr for Values {
         match text {
             "json" => Ok(Values::Json),
             "bytes" => Ok(Values::Bytes),
-            _ => Err(Error::invalid(format!(
-                "the value format must be json or bytes, not '{text}'"
-            ))),
+            _ => bail!("the value format must be json or bytes, not '{text}'"),
         }
     }
 }

@@ -150,7 +150,7 @@ impl Sink {
         }
         session.begin().await?;
         // Locks the position row. Concurrent writers wait for it, and then fail with `Overtaken`.
-        let claim = positions.lock_position_row(session, &options).await?;
+        let mut position = positions.lock_position_row(session, &options).await?;
         if let Some(creation) = creation.filter(|_| session.dialect != Dialect::MySql) {
             session.execute_batch(&creation).await?;
         }
@@ -177,14 +177,14 @@ impl Sink {
                 format!("each deletion will also delete or change rows of {name} through a foreign key")
             }));
         }
-        let position = claim.map(|position| position.with_columns(plan.written_names()));
         let mut written = writer::write_rows(session, target, &plan, rows, options.extent).await?;
         // Another export may have widened a column since the rows were converted. The write's own locks prevent it from now on.
         if plan.table.is_created_by_export() && written.rows > 0 {
             evolve::check_unchanged(session, target, &plan.table).await?;
         }
         written.notes.append(&mut notes);
-        if let Some(position) = &position {
+        if let Some(position) = &mut position {
+            position.written_columns = plan.written_names();
             positions.write(session, position).await?;
         }
         session.commit().await?;

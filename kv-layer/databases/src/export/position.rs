@@ -63,24 +63,6 @@ impl Position {
         }
     }
 
-    pub(super) fn with_columns(self, written_columns: BTreeSet<String>) -> Self {
-        Position {
-            written_columns,
-            ..self
-        }
-    }
-
-    fn cells(&self) -> Vec<Cell> {
-        vec![
-            self.topic.as_str().into(),
-            self.topic_id.as_str().into(),
-            Cell::Text(serde_json::json!(self.offsets).to_string()),
-            Cell::Int(self.as_of_ms),
-            Cell::Text(serde_json::json!(self.written_columns).to_string()),
-            Cell::Int(self.version),
-        ]
-    }
-
     fn from_cells(cells: &[Cell]) -> Option<Self> {
         let [topic, topic_id, offsets, as_of_ms, columns, version] = cells else {
             return None;
@@ -201,7 +183,15 @@ impl PositionStore {
     }
 
     fn cells(&self, position: &Position) -> Vec<Cell> {
-        position.cells().into_iter().chain([self.name.clone()]).collect()
+        vec![
+            position.topic.as_str().into(),
+            position.topic_id.as_str().into(),
+            Cell::Text(serde_json::json!(position.offsets).to_string()),
+            Cell::Int(position.as_of_ms),
+            Cell::Text(serde_json::json!(position.written_columns).to_string()),
+            Cell::Int(position.version),
+            self.name.clone(),
+        ]
     }
 
     /// Builds a statement from the SQL before and after the table's name.

@@ -2,13 +2,9 @@
 
 use std::borrow::Cow;
 
-use crate::json::{self, Number};
+use encoding_rs::WINDOWS_1252;
 
-/// Windows-1252 characters 0x80 to 0x9f. All other bytes equal their Unicode code point.
-const WINDOWS_1252: [char; 32] = [
-    '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘', '’',
-    '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
-];
+use crate::json::{self, Number};
 
 /// The inferred type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,9 +130,5 @@ pub(super) fn unescape_formula(cell: &str) -> &str {
 
 /// Decodes a cell as UTF-8, falling back to Windows-1252.
 pub(super) fn decode_text(cell: &[u8]) -> Cow<'_, str> {
-    let letter = |byte: &u8| match byte {
-        0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
-        _ => char::from(*byte),
-    };
-    str::from_utf8(cell).map_or_else(|_| cell.iter().map(letter).collect(), Cow::Borrowed)
+    str::from_utf8(cell).map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(cell).0, Cow::Borrowed)
 }

@@ -14,33 +14,23 @@ pub enum Decimal {
 }
 
 impl Decimal {
-    fn thousands_separator(self) -> char {
-        match self {
-            Decimal::Point => ',',
-            Decimal::Comma => '.',
-        }
-    }
-
     /// Converts a number in this notation to JSON. Returns `None` if the cell is not such a number.
     pub(super) fn to_json(self, cell: &str) -> Option<String> {
-        let (whole, rest) = cell.split_at(cell.find(self.separator()).unwrap_or(cell.len()));
-        if let Some((first, groups)) = whole.split_once(self.thousands_separator()) {
+        let (decimal, thousands) = match self {
+            Decimal::Point => ('.', ','),
+            Decimal::Comma => (',', '.'),
+        };
+        let (whole, rest) = cell.split_at(cell.find(decimal).unwrap_or(cell.len()));
+        if let Some((first, groups)) = whole.split_once(thousands) {
             let first = first.strip_prefix('-').unwrap_or(first);
             let is_group = |group: &str| group.len() == 3 && is_digits(group);
             let is_first_group = first.len() <= 3 && is_digits(first) && !first.starts_with('0');
-            if !is_first_group || !groups.split(self.thousands_separator()).all(is_group) {
+            if !is_first_group || !groups.split(thousands).all(is_group) {
                 return None;
             }
         }
-        let number = whole.replace(self.thousands_separator(), "") + &rest.replace(self.separator(), ".");
+        let number = whole.replace(thousands, "") + &rest.replace(decimal, ".");
         Number::of(number.as_bytes()).is_some().then_some(number)
-    }
-
-    fn separator(self) -> char {
-        match self {
-            Decimal::Point => '.',
-            Decimal::Comma => ',',
-        }
     }
 }
 

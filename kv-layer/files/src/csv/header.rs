@@ -134,13 +134,13 @@ impl Header {
             .iter()
             .filter(|head| first.cells.len() == 1 || head.separator == first.separator);
         match below.find(|head| head.used_cells() >= 2 * first.used_cells().max(1)) {
-            Some(wider) => Err(Error::File(format!(
+            Some(wider) => bail!(
                 "{}, but line {} has {} cells: with --generate-key the header must come first, so remove any title above it, or \
                  specify --separator",
                 first.describe_columns(),
                 wider.line,
                 wider.used_cells()
-            ))),
+            ),
             None => Ok(at),
         }
     }

@@ -20,9 +20,7 @@ impl FileImport {
         let options = &self.options;
         let is_text = options.format.is_some_and(|format| format != Format::Parquet);
         if is_text || options.separator.is_some() || self.decimal.is_some() || self.charset.is_some() {
-            return Err(Error::File(
-                "a folder is read as Parquet files: omit --format, --separator, --decimal and --encoding".to_owned(),
-            ));
+            bail!("a folder is read as Parquet files: omit --format, --separator, --decimal and --encoding");
         }
         let partitions = hive::partition_fields(paths, &options.texts, &in_table)?;
         let mut importer = Importer::new(options)?;
@@ -35,11 +33,11 @@ impl FileImport {
                 run_with_parquet_stack(file, |file| {
                     let file = parquet::Reader::open(file)?;
                     if number > 0 && file.origin()? != importer.read.origin {
-                        return Err(Error::File(format!(
+                        bail!(
                             "this file and {} are not parts of one export: import them one at a time, or use `weir kv restore` \
                              for a folder of snapshots",
                             paths[0]
-                        )));
+                        );
                     }
                     let shadowed = fields.extract_if(.., |(name, _)| file.has_column(name));
                     in_both.extend(shadowed.map(|(name, _)| name));

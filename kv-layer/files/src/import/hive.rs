@@ -28,10 +28,10 @@ pub(super) fn partition_fields(paths: &[String], texts: &[String], in_table: &Fi
     let partitions = partitions.collect::<Result<Vec<_>>>()?;
     let all = || partitions.iter().flatten();
     if let Some(unknown) = texts.iter().find(|text| all().all(|(name, _)| name != *text)) {
-        return Err(Error::File(format!(
+        bail!(
             "--text: there is no partition folder for {}; Parquet columns keep their types",
             quoted(unknown)
-        )));
+        );
     }
     let not_all = |fits: fn(&str) -> bool| -> HashSet<&String> {
         let mismatches = all().filter(|(_, value)| value.as_deref().is_some_and(|value| !fits(value)));

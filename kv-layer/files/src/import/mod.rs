@@ -135,12 +135,10 @@ impl FileImport {
         let format = format_of(&file, options)?;
         if format != Format::Csv && (!options.texts.is_empty() || options.separator.is_some() || self.decimal.is_some())
         {
-            return Err(Error::File(
-                "--text, --separator and --decimal apply only to CSV files".to_owned(),
-            ));
+            bail!("--text, --separator and --decimal apply only to CSV files");
         }
         if format == Format::Parquet && self.charset.is_some() {
-            return Err(Error::File("--encoding applies only to CSV and JSON files".to_owned()));
+            bail!("--encoding applies only to CSV and JSON files");
         }
         run_with_parquet_stack(file, |file| self.read_as(format, file, in_table))
     }

@@ -95,10 +95,7 @@ impl Planner<'_> {
         if let Type::GroupType { fields, .. } = field
             && let Some(duplicate) = duplicate_name(fields)
         {
-            return Err(Error::File(format!(
-                "two columns are named {}: rename one",
-                quoted(duplicate)
-            )));
+            bail!("two columns are named {}: rename one", quoted(duplicate));
         }
         let form = match field {
             _ if levels.depth > MAX_DEPTH => return Err(unsupported("is nested too deeply")),

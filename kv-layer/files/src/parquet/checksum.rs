@@ -82,8 +82,7 @@ pub(super) fn check(file: &File) -> Result<()> {
     }
     hasher.write(&tail);
     if expected != hex_digest(&hasher).as_bytes() {
-        let problem = "the file is corrupt (checksum mismatch): use another copy, or an older snapshot";
-        return Err(Error::File(problem.to_owned()));
+        bail!("the file is corrupt (checksum mismatch): use another copy, or an older snapshot");
     }
     Ok(())
 }

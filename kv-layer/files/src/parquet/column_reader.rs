@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parquet::column::page::PageReader;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
-use parquet::data_type::{ByteArray, DataType, FixedLenByteArray, Int96};
+use parquet::data_type::{DataType, Int96};
 use parquet::schema::types::ColumnDescPtr;
 
 use super::budget::PageMemoryLimit;
@@ -48,12 +48,6 @@ impl ColumnCursor {
             let values = Vec::new();
             Box::new(TypedReader { reader, values, to_raw })
         }
-        fn byte_array_value(value: &ByteArray) -> RawValue<'_> {
-            RawValue::Bytes(value.data())
-        }
-        fn fixed_len_value(value: &FixedLenByteArray) -> RawValue<'_> {
-            RawValue::Bytes(value.data())
-        }
         let batch_bytes = Arc::new(AtomicUsize::new(0));
         let pages = CheckedPages {
             inner: pages,
@@ -68,8 +62,8 @@ impl ColumnCursor {
             ColumnReader::Int96ColumnReader(reader) => boxed(reader, |value| RawValue::Int96(*value)),
             ColumnReader::FloatColumnReader(reader) => boxed(reader, |value| RawValue::Float(*value)),
             ColumnReader::DoubleColumnReader(reader) => boxed(reader, |value| RawValue::Double(*value)),
-            ColumnReader::ByteArrayColumnReader(reader) => boxed(reader, byte_array_value),
-            ColumnReader::FixedLenByteArrayColumnReader(reader) => boxed(reader, fixed_len_value),
+            ColumnReader::ByteArrayColumnReader(reader) => boxed(reader, |value| RawValue::Bytes(value.data())),
+            ColumnReader::FixedLenByteArrayColumnReader(reader) => boxed(reader, |value| RawValue::Bytes(value.data())),
         };
         ColumnCursor {
             values,

@@ -29,13 +29,12 @@ pub(crate) struct Reader(SerializedFileReader<CheckedFile>, Arc<PageMemoryLimit>
 impl Reader {
     pub(crate) fn open(file: File) -> Result<Self> {
         match schema_len(&file) {
-            None => Err(Error::File(
-                "the Parquet footer is missing, so the file is truncated or not Parquet: export or copy it again"
-                    .to_owned(),
-            )),
-            Some(count) if count > MAX_SCHEMA_ELEMENTS => Err(Error::File(format!(
-                "the file has more than {MAX_SCHEMA_ELEMENTS} columns: rewrite it with only those that you need"
-            ))),
+            None => {
+                bail!("the Parquet footer is missing, so the file is truncated or not Parquet: export or copy it again")
+            }
+            Some(count) if count > MAX_SCHEMA_ELEMENTS => {
+                bail!("the file has more than {MAX_SCHEMA_ELEMENTS} columns: rewrite it with only those that you need")
+            }
             Some(_) => {
                 checksum::check(&file)?;
                 let budget = PageMemoryLimit::new();
@@ -77,9 +76,7 @@ impl Reader {
             let group = self.0.get_row_group(number)?;
             let mut codecs = group.metadata().columns().iter().map(|column| column.compression());
             if codecs.any(|codec| matches!(codec, Compression::BROTLI(_) | Compression::LZO)) {
-                let problem =
-                    "Brotli and LZO compression are not supported: rewrite the file with snappy, zstd, gzip or lz4";
-                return Err(Error::File(problem.to_owned()));
+                bail!("Brotli and LZO compression are not supported: rewrite the file with snappy, zstd, gzip or lz4");
             }
             let leaves = (0..group.num_columns()).map(|column| {
                 let descriptor = group.metadata().column(column).column_descr_ptr();
@@ -113,9 +110,9 @@ impl Reader {
         }
         match self.0.metadata().file_metadata().num_rows() {
             // A lower count is accepted, because some old writers declare 0 rows.
-            declared if declared > row as i64 => Err(Error::File(format!(
-                "the file is corrupt (it declares {declared} rows, but contains {row}): export it again"
-            ))),
+            declared if declared > row as i64 => {
+                bail!("the file is corrupt (it declares {declared} rows, but contains {row}): export it again")
+            }
             _ if with_nan.is_empty() => Ok(Vec::new()),
             _ => Ok(vec![format!("NaN was imported as null in {}", listed(with_nan))]),
         }

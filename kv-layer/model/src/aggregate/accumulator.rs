@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Measure, text_len, to_json_text};
-use crate::{Error, Found, Number, Result, Value};
+use crate::{Found, Number, Result, Value};
 
 /// The state of one aggregate function.
 #[derive(Debug)]
@@ -105,9 +105,7 @@ impl Accumulator {
         };
         match rounded.is_finite() {
             true => Ok(serde_json::Value::from(rounded).to_string()),
-            false => Err(Error::invalid(
-                "a sum overflows the largest floating-point number (1.8e308)",
-            )),
+            false => bail!("a sum overflows the largest floating-point number (1.8e308)"),
         }
     }
 }

@@ -248,7 +248,7 @@ impl<'t> Parser<'t> {
             let value = self.argument(number)?;
             return match self.bind_argument(number, value)? {
                 Value::Text(text) => Ok(text),
-                _ => Err(Error::invalid(format!("argument ${number} must be a string"))),
+                _ => bail!("argument ${number} must be a string"),
             };
         }
         match self.lexer.parse_quoted('\'')? {

@@ -64,7 +64,7 @@ impl KeyFormat {
     pub fn join(&self, fields: &[&str]) -> Result<Vec<u8>> {
         let (expected, given) = (self.len(), fields.len());
         let [first, ..] = fields else {
-            return Err(Error::invalid("a key needs at least one field"));
+            bail!("a key needs at least one field");
         };
         if expected != given {
             bail!("kv.key={self} has {expected} fields, but {given} were given");
