@@ -96,7 +96,7 @@ impl<'w> Writer<'w> {
     fn type_tree(&mut self, id: TypeIndex, outer: &'w str, depth: usize) -> Option<Tree> {
         let depth = Some(depth + 1).filter(|depth| *depth <= MAX_DEPTH)?;
         let (ty, json) = (&self.document.avro.types[id], *self.document.objects.get(&id)?);
-        let mut members = vec![member("type", text_node(ty.type_name()))];
+        let mut members = vec![text_member("type", ty.type_name())];
         match ty {
             Type::Union(branches) => {
                 let each = branches.iter().map(|branch| self.type_tree(*branch, outer, depth));
@@ -107,7 +107,7 @@ impl<'w> Writer<'w> {
                 let (is_new_name, is_new) = (self.names.insert(&name.full), self.defined.insert(id));
                 return match is_new_name || is_new && id >= self.document.first_local {
                     true => self.named_type_members(ty, name, json, outer, depth).map(Tree::Object),
-                    false => Some(text_node(relative_name(&name.full, outer))),
+                    false => Some(Tree::Text(relative_name(&name.full, outer).to_owned())),
                 };
             }
             Type::Array(items) => members.push(member("items", self.type_tree(*items, outer, depth)?)),
@@ -116,7 +116,7 @@ impl<'w> Writer<'w> {
         }
         members.extend(self.type_properties(ty, json));
         Some(if members.len() == 1 {
-            text_node(ty.type_name())
+            Tree::Text(ty.type_name().to_owned())
         } else {
             Tree::Object(members)
         })
@@ -133,12 +133,12 @@ impl<'w> Writer<'w> {
         let ((namespace, short), normalizes) = (split_name(&name.full), self.form == OutputForm::Normalized);
         let kind = json.get("type")?.text()?;
         let kind = if normalizes && kind == "error" { "record" } else { kind };
-        let mut members = vec![member("type", text_node(kind)), member("name", text_node(short))];
-        members.extend((namespace != outer).then(|| member("namespace", text_node(namespace))));
+        let mut members = vec![text_member("type", kind), text_member("name", short)];
+        members.extend((namespace != outer).then(|| text_member("namespace", namespace)));
         let doc = json.get("doc").and_then(Tree::text);
         members.extend(
             doc.filter(|doc| !(normalizes && doc.is_empty()))
-                .map(|doc| member("doc", text_node(doc))),
+                .map(|doc| text_member("doc", doc)),
         );
         match ty {
             Type::Record(_, fields) => {
@@ -164,12 +164,8 @@ impl<'w> Writer<'w> {
 
     fn field_tree(&mut self, field: &Field, json: &Tree, namespace: &'w str, depth: usize) -> Option<Tree> {
         let ty = self.type_tree(field.ty, namespace, depth)?;
-        let mut members = vec![member("name", text_node(&field.name)), member("type", ty)];
-        members.extend(
-            json.get("doc")
-                .and_then(Tree::text)
-                .map(|doc| member("doc", text_node(doc))),
-        );
+        let mut members = vec![text_member("name", &field.name), member("type", ty)];
+        members.extend(json.get("doc").and_then(Tree::text).map(|doc| text_member("doc", doc)));
         members.extend(json.get("default").map(|value| {
             let is_float = matches!(self.document.avro.types[field.ty], Type::Float | Type::Double);
             let number = value
@@ -201,7 +197,9 @@ impl<'w> Writer<'w> {
         }
         let mut seen = HashSet::new();
         let each = aliases.iter().filter(|alias| seen.insert(*alias));
-        let each: Vec<_> = each.map(|alias| text_node(relative_name(alias, namespace))).collect();
+        let each: Vec<_> = each
+            .map(|alias| Tree::Text(relative_name(alias, namespace).to_owned()))
+            .collect();
         (!each.is_empty()).then(|| member("aliases", Tree::List(each)))
     }
 
@@ -219,13 +217,16 @@ impl<'w> Writer<'w> {
 
     fn properties(&self, json: &Tree, is_reserved: impl Fn(&str) -> bool) -> Members {
         let own = json.members().iter().filter(|(name, _)| !is_reserved(name));
-        let mut own: Members = own
-            .map(|(name, value)| member(name, self.canonical_value(value, None)))
-            .collect();
+        self.ordered(own.map(|(name, value)| member(name, self.canonical_value(value, None))))
+    }
+
+    /// Only the canonical form keeps members in their source order.
+    fn ordered(&self, members: impl Iterator<Item = (String, Tree)>) -> Members {
+        let mut members: Members = members.collect();
         if self.form != OutputForm::Canonical {
-            own.sort_by(|one, other| one.0.cmp(&other.0));
+            members.sort_by(|one, other| one.0.cmp(&other.0));
         }
-        own
+        members
     }
 
     /// Canonicalizes a property value, or a default of type `ty`.
@@ -258,11 +259,7 @@ impl<'w> Writer<'w> {
                 let each = members
                     .iter()
                     .map(|(name, it)| member(name, self.canonical_value(it, inner(name))));
-                let mut members: Members = each.collect();
-                if self.form != OutputForm::Canonical {
-                    members.sort_by(|one, other| one.0.cmp(&other.0));
-                }
-                Tree::Object(members)
+                Tree::Object(self.ordered(each))
             }
             _ => value.clone(),
         }
@@ -295,7 +292,7 @@ fn logical_attributes(ty: &Type, json: &Tree) -> &'static [&'static str] {
 }
 
 /// Strips the namespace from a full name if it equals `namespace`.
-fn relative_name<'n>(full: &'n str, namespace: &str) -> &'n str {
+pub(super) fn relative_name<'n>(full: &'n str, namespace: &str) -> &'n str {
     match split_name(full) {
         (own, short) if own == namespace && !is_primitive(short) => short,
         _ => full,
@@ -310,6 +307,6 @@ fn member(name: &str, value: Tree) -> (String, Tree) {
     (name.to_owned(), value)
 }
 
-fn text_node(text: &str) -> Tree {
-    Tree::Text(text.to_owned())
+fn text_member(name: &str, text: &str) -> (String, Tree) {
+    member(name, Tree::Text(text.to_owned()))
 }

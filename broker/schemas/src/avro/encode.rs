@@ -5,12 +5,13 @@
 
 use jiff::civil::Date;
 use jiff::tz::Offset;
+use prost_reflect::prost::encoding::encode_varint;
 
 use super::decode::DAY_NANOSECONDS;
 use super::{Avro, Field, LogicalConstraint, LogicalType, Type, TypeIndex};
 use crate::json_input::{JsonInput, no_such_field};
 use crate::validation_error::{Result, checked_next_depth, mismatch, truncate_for_error};
-use crate::wire::{put_varint, zigzag};
+use crate::wire::zigzag;
 use crate::{ValidationError, WorkBudget};
 
 /// Budget cost of trying a union branch that does not match.
@@ -267,7 +268,7 @@ impl Writer<'_> {
     }
 
     fn write_long(&mut self, number: i64) {
-        put_varint(zigzag(number), &mut self.out);
+        encode_varint(zigzag(number), &mut self.out);
     }
 }
 

@@ -3,7 +3,8 @@
 
 use serde_json::{Map, Value};
 
-use super::{is_primitive, qualify_name, split_name};
+use super::canonical::relative_name;
+use super::{qualify_name, split_name};
 use crate::json_writer::JsonWriter;
 
 /// Attributes that are written first in a type and in a field. The rest are sorted.
@@ -19,10 +20,7 @@ pub(super) fn legacy_text(json: &Value) -> String {
 
 fn write(json: &Value, namespace: &str, out: &mut JsonWriter) {
     match json {
-        Value::String(name) => match split_name(name) {
-            (own, short) if own == namespace && !is_primitive(short) => out.string(short),
-            _ => out.string(name),
-        },
+        Value::String(name) => out.string(relative_name(name, namespace)),
         Value::Array(branches) => {
             out.raw('[');
             for branch in branches {

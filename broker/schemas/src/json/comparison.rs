@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
+use super::{NodeIndex, REJECT_ALL_NODE};
 use crate::validation_error::{Result, checked_next_depth, mismatch};
 use crate::{ValidationError, WorkBudget};
 
@@ -81,4 +82,20 @@ pub(super) fn require_compatible(condition: bool, kind: &str, what: &str) -> Res
 
 pub(super) fn incompatible(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
     mismatch(format!("{kind}: {reason}"))
+}
+
+pub(super) fn required_property_added() -> ValidationError {
+    let reason = "the reader requires it and has no default, but the writer may omit it";
+    incompatible("REQUIRED_ATTRIBUTE_ADDED", reason)
+}
+
+/// Specific reasons for the two most common mistakes.
+pub(super) fn content_model_error(wanted: NodeIndex, is_open: bool) -> Option<ValidationError> {
+    if wanted == REJECT_ALL_NODE {
+        let reason = "the writer may have this property, but the reader does not allow it";
+        return Some(incompatible("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
+    }
+    let reason =
+        "the writer allows any value under this name: properties can be added only if additionalProperties was false";
+    is_open.then(|| incompatible("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prost_reflect::prost::encoding::WireType;
+use prost_reflect::prost::encoding::{WireType, encode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::Proto;
@@ -13,7 +13,7 @@ use crate::WorkBudget;
 use crate::json_input::{JsonInput, no_such_field};
 use crate::json_writer::quoted;
 use crate::validation_error::{Result, checked_next_depth, mismatch, truncate_for_error};
-use crate::wire::{put_varint, zigzag};
+use crate::wire::zigzag;
 
 /// The JSON member that selects the message type.
 const MESSAGE_TYPE_MEMBER: &str = "@type";
@@ -43,7 +43,7 @@ impl Proto {
             [0] => out.push(0),
             indexes => {
                 let numbers = std::iter::once(indexes.len()).chain(indexes.iter().copied());
-                numbers.for_each(|number| put_varint(zigzag(number as i64), &mut out));
+                numbers.for_each(|number| encode_varint(zigzag(number as i64), &mut out));
             }
         }
         Writer(budget).encode_fields(&message, members, &mut out, 1)?;
@@ -103,7 +103,7 @@ impl Writer<'_> {
             let at = input.timestamp_nanos()?;
             for (number, part) in [(1, at.div_euclid(BILLION)), (2, at.rem_euclid(BILLION))] {
                 write_tag(number, WireType::Varint, &mut out);
-                put_varint(part as u64, &mut out);
+                encode_varint(part as u64, &mut out);
             }
             return Ok(out);
         }
@@ -247,12 +247,12 @@ fn encode_scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result
     match kind {
         Kind::Double => out.extend(input.double()?.to_le_bytes()),
         Kind::Float => out.extend(input.float()?.to_le_bytes()),
-        Kind::Int32 => put_varint(i64::from(input.integer::<i32>()?) as u64, out),
-        Kind::Int64 => put_varint(input.integer::<i64>()? as u64, out),
-        Kind::Uint32 => put_varint(input.integer::<u32>()?.into(), out),
-        Kind::Uint64 => put_varint(input.integer()?, out),
-        Kind::Sint32 => put_varint(zigzag(input.integer::<i32>()?.into()), out),
-        Kind::Sint64 => put_varint(zigzag(input.integer()?), out),
+        Kind::Int32 => encode_varint(i64::from(input.integer::<i32>()?) as u64, out),
+        Kind::Int64 => encode_varint(input.integer::<i64>()? as u64, out),
+        Kind::Uint32 => encode_varint(input.integer::<u32>()?.into(), out),
+        Kind::Uint64 => encode_varint(input.integer()?, out),
+        Kind::Sint32 => encode_varint(zigzag(input.integer::<i32>()?.into()), out),
+        Kind::Sint64 => encode_varint(zigzag(input.integer()?), out),
         Kind::Fixed32 => out.extend(input.integer::<u32>()?.to_le_bytes()),
         Kind::Fixed64 => out.extend(input.integer::<u64>()?.to_le_bytes()),
         Kind::Sfixed32 => out.extend(input.integer::<i32>()?.to_le_bytes()),
@@ -272,17 +272,17 @@ fn encode_scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result
                     .filter(|it| is_open || desc.get_value(*it).is_some()),
             };
             let number = number.ok_or_else(|| input.type_mismatch("a value of the enum"))?;
-            put_varint(i64::from(number) as u64, out);
+            encode_varint(i64::from(number) as u64, out);
         }
     }
     Ok(())
 }
 
-fn write_tag(number: u32, wire: WireType, out: &mut Vec<u8>) {
-    put_varint(u64::from(number) << 3 | wire as u64, out);
+fn write_length_prefixed(bytes: &[u8], out: &mut Vec<u8>) {
+    encode_varint(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
 }
 
-fn write_length_prefixed(bytes: &[u8], out: &mut Vec<u8>) {
-    put_varint(bytes.len() as u64, out);
-    out.extend_from_slice(bytes);
+fn write_tag(number: u32, wire: WireType, out: &mut Vec<u8>) {
+    encode_varint(u64::from(number) << 3 | wire as u64, out);
 }

@@ -41,11 +41,8 @@ struct Body {
 
 impl SubmittedSchema {
     pub(super) fn from_request(context: &RequestContext<'_>, subject: &str) -> Result<Self> {
-        let Body {
-            id,
-            version,
-            mut definition,
-        } = context.request.body(Code::InvalidSchema)?;
+        let body: Body = context.request.body(Code::InvalidSchema)?;
+        let mut definition = body.definition;
         if definition.schema.len() > MAX_SCHEMA_BYTES || definition.non_schema_bytes() > MAX_NON_SCHEMA_BYTES {
             return Err(Code::SchemaTooLarge.because(format!(
                 "A schema is limited to {MAX_SCHEMA_BYTES} bytes, and its references, metadata and rules to {MAX_NON_SCHEMA_BYTES}"
@@ -65,8 +62,8 @@ impl SubmittedSchema {
         Ok(SubmittedSchema {
             schema,
             definition,
-            id: id.filter(|id| *id > 0),
-            version: version.filter(|version| *version > 0),
+            id: body.id.filter(|id| *id > 0),
+            version: body.version.filter(|version| *version > 0),
             normalizes: context.request.query_flag("normalize")
                 || context.config_value(subject, "normalize").is_some_and(|it| *it == true),
         })

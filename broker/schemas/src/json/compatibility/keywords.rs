@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Comparison, NodeView, incompatible, require_compatible};
+use super::{Comparison, NodeView, require_compatible};
+use crate::json::comparison::{content_model_error, required_property_added};
 use crate::json::outline::LIMIT_KEYWORDS;
 use crate::json::value::is_multiple;
 use crate::json::{ACCEPT_ALL_NODE, NodeIndex, REJECT_ALL_NODE, TypeSet};
@@ -116,21 +117,12 @@ impl Comparison<'_> {
                 } else {
                     !writes.required.contains(name)
                 };
-            let outcome = match (wanted, written) {
-                _ if is_required && !reader.with_node(wanted).node().has_default => Err(incompatible(
-                    "REQUIRED_ATTRIBUTE_ADDED",
-                    "the reader requires it and has no default, but the writer may omit it",
-                )),
-                (_, REJECT_ALL_NODE) => Ok(()),
-                (REJECT_ALL_NODE, _) => Err(incompatible(
-                    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
-                    "the writer may have this property, but the reader does not allow it",
-                )),
-                (_, ACCEPT_ALL_NODE) if is_new && !reader.with_node(wanted).is_empty() => Err(incompatible(
-                    "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
-                    "the writer allows any value under this name: properties can be added only if additionalProperties was false",
-                )),
-                _ => self.compare(reader.with_node(wanted), writer.with_node(written)),
+            let is_added_to_open = is_new && written == ACCEPT_ALL_NODE && !reader.with_node(wanted).is_empty();
+            let outcome = match content_model_error(wanted, is_added_to_open) {
+                _ if is_required && !reader.with_node(wanted).node().has_default => Err(required_property_added()),
+                _ if written == REJECT_ALL_NODE => Ok(()),
+                Some(error) => Err(error),
+                None => self.compare(reader.with_node(wanted), writer.with_node(written)),
             };
             outcome.map_err(|it| it.in_field(name))?;
         }

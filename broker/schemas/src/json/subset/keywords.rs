@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::{Comparison, NodeRef, incompatible, is_proved, require_compatible};
-use crate::ValidationError;
+use crate::json::comparison::{content_model_error, required_property_added};
 use crate::json::value::{cmp_numbers, is_multiple};
 use crate::json::{ACCEPT_ALL_NODE, Bound, CountRange, Node, NodeIndex, REJECT_ALL_NODE, TypeSet};
 use crate::validation_error::Result;
@@ -105,8 +105,7 @@ impl Comparison<'_> {
             .difference(&writes.required)
             .find(|name| !has_default(name))
         {
-            let reason = "the reader requires it and has no default, but the writer may omit it";
-            return Err(incompatible("REQUIRED_ATTRIBUTE_ADDED", reason).in_field(name));
+            return Err(required_property_added().in_field(name));
         }
         let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ACCEPT_ALL_NODE));
         let names = self.accepts_types(reader.with_node(wanted), writer.with_node(written), TypeSet::STRING);
@@ -198,17 +197,6 @@ impl Comparison<'_> {
     ) -> Result<()> {
         ids.try_for_each(|id| self.accepts(reader, writer.with_node(id)))
     }
-}
-
-/// Specific reasons for the two most common mistakes.
-fn content_model_error(wanted: NodeIndex, is_open: bool) -> Option<ValidationError> {
-    if wanted == REJECT_ALL_NODE {
-        let reason = "the writer may have this property, but the reader does not allow it";
-        return Some(incompatible("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
-    }
-    let reason =
-        "the writer allows any value under this name: properties can be added only if additionalProperties was false";
-    is_open.then(|| incompatible("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
 }
 
 /// Compares the keywords `min{name}` and `max{name}`.
