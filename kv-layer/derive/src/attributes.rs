@@ -28,15 +28,6 @@ pub(crate) struct Index {
     pub(crate) span: Span,
 }
 
-/// One argument of `#[collection(…)]`.
-enum Setting {
-    Topic(LitStr),
-    Index(Index),
-    Version(LitInt),
-    From(Box<Type>),
-    BeforeWrite(ExprPath),
-}
-
 impl Settings {
     /// Parses and merges all `#[collection(…)]` attributes.
     pub(crate) fn from_attributes(attributes: &[Attribute]) -> Result<Self> {
@@ -45,98 +36,77 @@ impl Settings {
             .iter()
             .filter(|attribute| attribute.path().is_ident("collection"))
         {
-            for setting in attribute.parse_args_with(Punctuated::<Setting, Token![,]>::parse_terminated)? {
-                match setting {
-                    Setting::Index(index) => settings.indexes.push(index),
-                    Setting::Version(version) => set_once(&mut settings.version, version)?,
-                    Setting::From(older) => set_once(&mut settings.from, *older)?,
-                    Setting::BeforeWrite(function) => set_once(&mut settings.before_write, function)?,
-                    Setting::Topic(name) if settings.topic.is_some() => {
-                        return Err(Error::new(name.span(), "duplicate topic name"));
-                    }
-                    Setting::Topic(name) => {
-                        check_topic(&name.value(), name.span())?;
-                        settings.topic = Some(name);
+            attribute.parse_args_with(|input: ParseStream| {
+                while !input.is_empty() {
+                    settings.parse_setting(input)?;
+                    if !input.is_empty() {
+                        input.parse::<Token![,]>()?;
                     }
                 }
-            }
+                Ok(())
+            })?;
         }
         match (&settings.version, &settings.from) {
             (Some(version), _) if version.base10_parse::<u32>()? == 0 => {
                 Err(Error::new(version.span(), "the first version is 1"))
             }
-            (Some(version), None) if version.base10_digits() != "1" => Err(Error::new(
+            (Some(version), None) if version.base10_digits() != "1" => bail!(
                 version.span(),
-                "`version` needs the previous version's type: add `from = UserV1`",
-            )),
-            (None, Some(older)) => Err(Error::new(
-                older.span(),
-                "`from` needs a version number: add `version = 2`",
-            )),
+                "`version` needs the previous version's type: add `from = UserV1`"
+            ),
+            (None, Some(older)) => bail!(older.span(), "`from` needs a version number: add `version = 2`"),
             _ => Ok(settings),
+        }
+    }
+
+    fn parse_setting(&mut self, input: ParseStream) -> Result<()> {
+        if let Some(name) = input.parse::<Option<LitStr>>()? {
+            if self.topic.replace(name.clone()).is_some() {
+                bail!(name.span(), "duplicate topic name");
+            }
+            return check_topic(&name.value(), name.span());
+        }
+        let expected = "expected the topic's name in quotes, `index(…)`, `unique(…)`, `text(…)`, `version`, `from` or `before_write`";
+        let word = Ident::parse_any(input).map_err(|error| Error::new(error.span(), expected))?;
+        match word.to_string().as_str() {
+            "version" => parse_once(&mut self.version, input),
+            "from" => parse_once(&mut self.from, input),
+            "before_write" => parse_once(&mut self.before_write, input),
+            "index" | "unique" | "text" => Index::parse(&word, input).map(|index| self.indexes.push(index)),
+            _ => bail!(word.span(), expected),
         }
     }
 }
 
-fn set_once<V: Spanned>(setting: &mut Option<V>, value: V) -> Result<()> {
+/// Parses `= VALUE` into a setting that may appear only once.
+fn parse_once<V: Parse + Spanned>(setting: &mut Option<V>, input: ParseStream) -> Result<()> {
+    input.parse::<Token![=]>()?;
+    let value: V = input.parse()?;
     let span = value.span();
     match setting.replace(value) {
-        Some(_) => Err(Error::new(span, "duplicate setting")),
+        Some(_) => bail!(span, "duplicate setting"),
         None => Ok(()),
     }
 }
 
-impl Parse for Setting {
-    fn parse(input: ParseStream) -> Result<Self> {
-        if input.peek(LitStr) {
-            return Ok(Self::Topic(input.parse()?));
-        }
-        let expected = "expected the topic's name in quotes, `index(…)`, `unique(…)`, `text(…)`, `version`, `from` or `before_write`";
-        let word: Ident = input
-            .call(Ident::parse_any)
-            .map_err(|error| Error::new(error.span(), expected))?;
-        if word == "version" || word == "from" || word == "before_write" {
-            input.parse::<Token![=]>()?;
-            return Ok(match word.to_string().as_str() {
-                "version" => Self::Version(input.parse()?),
-                "from" => Self::From(input.parse()?),
-                _ => Self::BeforeWrite(input.parse()?),
-            });
-        }
-        if word != "index" && word != "unique" && word != "text" {
-            return Err(Error::new(word.span(), expected));
-        }
+impl Index {
+    /// Parses the parenthesized fields after `word`, which is `index`, `unique` or `text`.
+    fn parse(word: &Ident, input: ParseStream) -> Result<Self> {
         let inner;
         parenthesized!(inner in input);
-        let paths = Punctuated::<Path, Token![,]>::parse_terminated(&inner)?;
+        let paths = inner.parse_terminated(Punctuated::<Ident, Token![.]>::parse_separated_nonempty, Token![,])?;
         if paths.is_empty() {
-            return Err(Error::new(
-                word.span(),
-                "name the fields in parentheses, as in `index(city, age)`",
-            ));
+            bail!(word.span(), "name the fields in parentheses, as in `index(city, age)`");
         }
         if word == "text" && paths.len() > 1 {
-            return Err(Error::new(
-                word.span(),
-                "a text index has one field: declare one for each",
-            ));
+            bail!(word.span(), "a text index has one field: declare one for each");
         }
-        Ok(Self::Index(Index {
-            fields: paths.into_iter().map(|path| path.0).collect(),
+        Ok(Index {
+            fields: paths.into_iter().map(Vec::from_iter).collect(),
             unique: word == "unique",
             text: word == "text",
             span: word.span(),
-        }))
-    }
-}
-
-/// A path to a possibly nested field: `city`, `address.zip`.
-struct Path(Vec<Ident>);
-
-impl Parse for Path {
-    fn parse(input: ParseStream) -> Result<Self> {
-        let names = Punctuated::<Ident, Token![.]>::parse_separated_nonempty(input)?;
-        Ok(Self(names.into_iter().collect()))
+        })
     }
 }
 
@@ -145,13 +115,13 @@ pub(crate) fn is_key(attributes: &[Attribute]) -> Result<bool> {
     let mut keys = attributes.iter().filter(|attribute| attribute.path().is_ident("key"));
     let Some(first) = keys.next() else { return Ok(false) };
     if !matches!(first.meta, Meta::Path(_)) {
-        return Err(Error::new(
+        bail!(
             first.span(),
-            "`#[key]` takes no arguments: for a composite key, mark several fields",
-        ));
+            "`#[key]` takes no arguments: for a composite key, mark several fields"
+        );
     }
     match keys.next() {
-        Some(second) => Err(Error::new(second.span(), "duplicate `#[key]`")),
+        Some(second) => bail!(second.span(), "duplicate `#[key]`"),
         None => Ok(true),
     }
 }

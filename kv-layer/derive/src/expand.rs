@@ -15,7 +15,7 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
     let serde = SerdeAttrs::parse(&input.attrs);
     if serde.has(&["into", "transparent"]) {
         let reason = "serde stores this struct in another shape: derive `Collection` on the type that is stored";
-        return Err(Error::new(input.ident.span(), reason));
+        bail!(input.ident.span(), reason);
     }
     let settings = Settings::from_attributes(&input.attrs)?;
     let rename_all = serde.value("rename_all");
@@ -36,21 +36,18 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
         (false, _) => expand_row(&input.ident, &keys, &settings, &indexes)?,
         (true, None) if settings.version.is_some() || settings.before_write.is_some() => {
             let reason = "`version`, `from` and `before_write` belong to the type with the `#[key]`";
-            return Err(Error::new(input.ident.span(), reason));
+            bail!(input.ident.span(), reason);
         }
         (true, None) => match indexes.first() {
             Some(index) => {
                 let reason =
                     "an index belongs to the type with the `#[key]`: write it there, as in `index(address.zip)`";
-                return Err(Error::new(index.span, reason));
+                bail!(index.span, reason);
             }
             None => TokenStream::new(),
         },
         (true, Some(topic)) => {
-            return Err(Error::new(
-                topic.span(),
-                "a collection needs a key: add `#[key]` to a field",
-            ));
+            bail!(topic.span(), "a collection needs a key: add `#[key]` to a field");
         }
     };
     let refused = index_errors(&indexes, &keys);
@@ -67,18 +64,18 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
 
 fn named_fields(input: &DeriveInput) -> Result<&FieldsNamed> {
     if !input.generics.params.is_empty() {
-        return Err(Error::new(input.generics.span(), "a row type cannot be generic"));
+        bail!(input.generics.span(), "a row type cannot be generic");
     }
     match &input.data {
         Data::Struct(data) => match &data.fields {
             Fields::Named(fields) => Ok(fields),
-            _ => Err(Error::new(input.ident.span(), "a row type needs named fields")),
+            _ => bail!(input.ident.span(), "a row type needs named fields"),
         },
-        Data::Enum(data) => Err(Error::new(
+        Data::Enum(data) => bail!(
             data.enum_token.span,
-            "a row type must be a struct; an enum can be a field without deriving `Collection`",
-        )),
-        Data::Union(data) => Err(Error::new(data.union_token.span, "a row type must be a struct")),
+            "a row type must be a struct; an enum can be a field without deriving `Collection`"
+        ),
+        Data::Union(data) => bail!(data.union_token.span, "a row type must be a struct"),
     }
 }
 

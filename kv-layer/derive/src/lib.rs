@@ -3,6 +3,13 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+/// Returns a compile error at `span`.
+macro_rules! bail {
+    ($span:expr, $message:expr) => {
+        return Err(syn::Error::new($span, $message))
+    };
+}
+
 mod attributes;
 mod expand;
 mod field;

@@ -86,14 +86,9 @@ pub(crate) fn apply_rename_rule(field: &str, rule: Option<&str>) -> String {
 /// Converts `post_code` to `PostCode`.
 fn pascal_case(field: &str) -> String {
     let mut name = String::with_capacity(field.len());
-    let mut begins = true;
-    for letter in field.chars() {
-        if letter == '_' {
-            begins = true;
-        } else {
-            name.push(if begins { letter.to_ascii_uppercase() } else { letter });
-            begins = false;
-        }
+    for mut letters in field.split('_').map(str::chars) {
+        name.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        name.extend(letters);
     }
     name
 }
