@@ -26,13 +26,13 @@ fn postgresql_types_are_decoded() {
         r#""h":{"a":"b"},"e":"a","bits":"qgI=","p":{"x":1.0,"y":2.0,"wkb":"AQEAAAAAAAAAAADwPwAAAAAAAABA","srid":null},"#,
         r#""js":[{"a": 1}]}"#,
     ];
-    assert_eq!(decode_row(Unwrap::Debezium, value).unwrap(), expected.concat());
+    assert_eq!(row(Unwrap::Debezium, value).unwrap(), expected.concat());
 }
 
 #[test]
 fn infinite_times_decode_as_infinity() {
     for name in ["infinity", "-infinity"] {
-        let row: Value = serde_json::from_str(&decode_row(Unwrap::Debezium, recorded(name).1).unwrap()).unwrap();
+        let row: Value = serde_json::from_str(&row(Unwrap::Debezium, recorded(name).1).unwrap()).unwrap();
         for column in ["d", "ts", "ts3", "tz"] {
             assert_eq!(row[column], name, "{column}");
         }
@@ -81,10 +81,10 @@ fn decodes_composite_key_delete_truncate_and_message() {
 fn flattened_events_are_connect_records() {
     let value = recorded("flat").1;
     assert_eq!(
-        decode_row(Unwrap::Connect, value).unwrap(),
+        row(Unwrap::Connect, value).unwrap(),
         r#"{"id":7,"d":"2026-05-01","t":"09:30:00.250","ts":"2026-05-01T09:30:00.250Z","price":-7.50}"#
     );
-    assert_eq!(decode_row(Unwrap::Debezium, value), Err(UnwrapError::NotAChangeEvent));
+    assert_eq!(row(Unwrap::Debezium, value), Err(UnwrapError::NotAChangeEvent));
     let delete = recorded("flat delete").1;
     assert_eq!(Unwrap::Connect.value(delete.as_bytes()), Ok(Event::Delete));
 }
