@@ -101,7 +101,7 @@ impl JsonWriter {
 
 /// Returns `text` as a JSON string literal.
 pub(crate) fn quoted(text: &str) -> String {
-    serde_json::to_string(text).expect("any text has a form in JSON")
+    serde_json::to_string(text).expect("a string can be serialized")
 }
 
 /// Converts nanoseconds since the Unix epoch. Returns `None` if the year has more than four digits.

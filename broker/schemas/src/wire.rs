@@ -19,7 +19,7 @@ pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8]> {
 
 /// Consumes the bytes of a fixed-width number.
 pub(crate) fn read_fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValidationError> {
-    Ok(take(bytes, N as u64)?.try_into().expect("as many as were asked for"))
+    Ok(take(bytes, N as u64)?.try_into().expect("take returns exactly N bytes"))
 }
 
 /// Reads a base-128 varint, as used by Avro and Protobuf.

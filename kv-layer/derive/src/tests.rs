@@ -169,7 +169,10 @@ fn indexes_name_fields_by_their_handles() {
         "#[collection(unique(city, address.zip))] struct User { #[key] id: String, #[index] city: String }",
     )
     .expect("the source is a struct");
-    let code = expand(&input).expect("it is a row").to_string().replace(' ', "");
+    let code = expand(&input)
+        .expect("the struct is a valid row type")
+        .to_string()
+        .replace(' ', "");
     assert!(code.contains("Indexed::over(row.city)"), "{code}");
     assert!(code.contains("Indexed::over(row.address.zip)]).unique()"), "{code}");
     assert_eq!(code.matches(".unique()").count(), 1, "{code}");

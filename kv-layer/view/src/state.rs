@@ -176,7 +176,7 @@ impl State {
 }
 
 fn decode_tally(tally: &[u8]) -> Tally {
-    serde_json::from_slice(tally).expect("it was decoded before it was stored")
+    serde_json::from_slice(tally).expect("put_tally validated the tally")
 }
 
 /// Skewed so that the first shard gets twice the keys of the last. Equal shards would all resize in the same batch, far

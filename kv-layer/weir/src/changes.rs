@@ -119,7 +119,7 @@ impl KvChanges {
 
     async fn next_change(&mut self) -> Result<KvChange> {
         self.begin().await?;
-        let watch = self.watch.as_mut().expect("it was begun");
+        let watch = self.watch.as_mut().expect("begin opened the watch");
         loop {
             let Some(change) = watch.next().await? else {
                 if let Some(group) = self.group.as_ref().filter(|_| self.unconfirmed == 0) {

@@ -6,8 +6,8 @@ mod compatibility;
 mod decode;
 mod encode;
 mod flaws;
+mod legacy_format;
 mod parse;
-mod spelling;
 
 use std::collections::HashMap;
 

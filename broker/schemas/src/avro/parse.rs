@@ -5,7 +5,9 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value};
 
 use super::canonical::{Document, OutputForm};
-use super::{Avro, Field, LogicalConstraint, LogicalType, Name, Type, TypeIndex, qualify_name, spelling, split_name};
+use super::{
+    Avro, Field, LogicalConstraint, LogicalType, Name, Type, TypeIndex, legacy_format, qualify_name, split_name,
+};
 use crate::json_tree::{self, Tree};
 use crate::schema::{SchemaFlaws, SchemaTextForms};
 use crate::validation_error::truncate_for_error;
@@ -54,7 +56,7 @@ impl Avro {
         trees
             .iter()
             .for_each(|(id, tree)| document.index_type_objects(*id, tree));
-        let text = spelling::legacy_text(&json);
+        let text = legacy_format::legacy_text(&json);
         let write = |form, referenced| document.write(form, referenced).unwrap_or_else(|| text.clone());
         let forms = SchemaTextForms {
             canonical: [OutputForm::Canonical, OutputForm::Normalized].map(|form| write(form, &referenced)),

@@ -7,8 +7,8 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::Proto;
-use super::item::{self, WireValue};
 use super::validate::is_packed;
+use super::wire_value::{self, WireValue};
 use crate::WorkBudget;
 use crate::json_writer::{JsonWriter, timestamp_from_nanos};
 use crate::validation_error::{Result, checked_next_depth};
@@ -88,7 +88,7 @@ impl Writer<'_> {
         for mut rest in parts.iter().map(|part| part.bytes) {
             while !rest.is_empty() {
                 self.budget.spend(WIRE_VALUE_COST)?;
-                let (number, item) = item::read_field(&mut rest, 0)?;
+                let (number, item) = wire_value::read_field(&mut rest, 0)?;
                 let Some(field) = desc.get_field(number) else { continue };
                 // The last field of a oneof wins.
                 let before = field
@@ -122,7 +122,11 @@ impl Writer<'_> {
             }
             while !packed.is_empty() {
                 self.out.begin_element();
-                self.write_value(&kind, &[item::read_untagged(&mut packed, kind.wire_type())?], depth)?;
+                self.write_value(
+                    &kind,
+                    &[wire_value::read_untagged(&mut packed, kind.wire_type())?],
+                    depth,
+                )?;
             }
         }
         self.out.raw(']');

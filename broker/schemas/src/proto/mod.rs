@@ -11,7 +11,6 @@ mod compatibility;
 mod compile;
 mod decode;
 mod encode;
-mod item;
 mod lenient;
 mod options;
 mod print;
@@ -19,6 +18,7 @@ mod rewrite;
 mod syntax;
 mod validate;
 mod well_known;
+mod wire_value;
 
 use std::collections::BTreeMap;
 
@@ -105,7 +105,7 @@ impl Proto {
     pub(crate) fn descriptor_base64(&self) -> String {
         let (whole, mut kept) = (self.0.encode_to_vec(), Vec::new());
         let mut rest = whole.as_slice();
-        while let (before, Ok((number, _))) = (rest, item::read_field(&mut rest, 0)) {
+        while let (before, Ok((number, _))) = (rest, wire_value::read_field(&mut rest, 0)) {
             if number != SOURCE_CODE_INFO {
                 kept.extend_from_slice(&before[..before.len() - rest.len()]);
             }

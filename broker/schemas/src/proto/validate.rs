@@ -6,7 +6,7 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::Proto;
-use super::item::{self, WireValue};
+use super::wire_value::{self, WireValue};
 use crate::validation_error::{MAX_DEPTH, Result, checked_next_depth, mismatch};
 use crate::wire::{read_varint, unzigzag, utf8};
 use crate::{ValidationError, WorkBudget};
@@ -84,7 +84,7 @@ fn check_message(desc: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBu
     );
     let mut present = BTreeSet::new();
     while !bytes.is_empty() {
-        let (number, item) = item::read_field(&mut bytes, depth)?;
+        let (number, item) = wire_value::read_field(&mut bytes, depth)?;
         // Charge for scanning the group to find its end.
         let walked = if item.wire == WireType::StartGroup {
             item.bytes.len()
@@ -128,7 +128,7 @@ fn check_value(
         let mut rest = item.bytes;
         budget.spend(rest.len() as u64)?;
         while !rest.is_empty() {
-            item::read_untagged(&mut rest, wire)?;
+            wire_value::read_untagged(&mut rest, wire)?;
         }
         return Ok(());
     }

@@ -85,7 +85,7 @@ type Outcome = Result<Decision>;
 
 /// Builds a response that appends no records.
 fn respond(answer: impl serde::Serialize) -> Outcome {
-    let answer = serde_json::to_string(&answer).expect("answers have texts as their keys");
+    let answer = serde_json::to_string(&answer).expect("response maps have string keys");
     Ok(Decision { answer, change: None })
 }
 

@@ -5,16 +5,16 @@ use files::{Field, Rows, quoted};
 use model::Values;
 
 use super::WriteOptions;
-use super::survey::{InferredType, NewColumns};
+use super::infer::{InferredType, NewColumns};
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::{Result, TableAddress};
 
 pub(super) fn build_sql(rows: &mut Rows, target: &TableAddress, options: &WriteOptions) -> Result<String> {
     let dialect = target.address.dialect();
-    let mut survey = NewColumns::new(dialect, &[]);
+    let mut new_columns = NewColumns::new(dialect, &[]);
     for name in &options.keys {
-        if survey.add(name).is_none() {
+        if new_columns.add(name).is_none() {
             let name = quoted(name);
             bail!("cannot create a column named {name}: choose another with --key");
         }
@@ -23,7 +23,7 @@ pub(super) fn build_sql(rows: &mut Rows, target: &TableAddress, options: &WriteO
     rows.each(|row| {
         are_texts &= str::from_utf8(row.key).is_ok_and(|key| !key.contains('\0'));
         let fields = is_json.then(|| Field::all(row.value)).flatten();
-        fields.iter().flatten().for_each(|field| survey.observe(field));
+        fields.iter().flatten().for_each(|field| new_columns.observe(field));
         Ok(())
     })?;
 
@@ -32,7 +32,7 @@ pub(super) fn build_sql(rows: &mut Rows, target: &TableAddress, options: &WriteO
         .split('/')
         .map(|it| matches!(it, "int" | "integer" | "long"))
         .collect();
-    let named = &survey.fields[..options.keys.len()];
+    let named = &new_columns.fields[..options.keys.len()];
     let own = [(KEY.to_owned(), InferredType::Unknown)];
     let key = if named.is_empty() { &own[..] } else { named };
     let mut columns = Vec::new();
@@ -48,7 +48,7 @@ pub(super) fn build_sql(rows: &mut Rows, target: &TableAddress, options: &WriteO
             format!("{} NOT NULL", dialect.type_of_key(kind, key.len())),
         ));
     }
-    columns.extend(survey.columns().skip(named.len()));
+    columns.extend(new_columns.columns().skip(named.len()));
     columns.push(match (is_json, dialect) {
         (false, _) => (VALUE, dialect.type_of(Kind::Bytes)),
         // These types accept any row, unlike JSONB and MySQL's JSON.

@@ -2,11 +2,11 @@
 
 mod create_table;
 mod evolve;
+mod infer;
 mod placeholder;
 mod plan;
 mod position;
 mod statement;
-mod survey;
 mod truncate;
 mod update;
 mod writer;

@@ -1,9 +1,9 @@
 //! Tests that need no server. The `databases` suite of `compat-tests` covers PostgreSQL and MariaDB.
 
 mod address;
-mod marks;
 mod sqlite;
 mod target;
 mod unique;
 mod values;
+mod watermarks;
 mod widening;

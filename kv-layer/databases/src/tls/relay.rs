@@ -173,7 +173,7 @@ fn local_acceptor() -> Result<TlsAcceptor, rustls::Error> {
     };
     let key = sequence(&[b"\x02\x01\x00", ED25519, b"\x04\x22\x04\x20", &[1; 32]]);
     let key = aws_lc_rs::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(key))?;
-    let public_key = key.public_key().expect("an Ed25519 key has one").to_vec();
+    let public_key = key.public_key().expect("an Ed25519 key has a public key").to_vec();
     // Version 3, serial number 1, the algorithm, and an empty issuer, validity and subject.
     let (version_and_serial, empty) = (b"\xa0\x03\x02\x01\x02\x02\x01\x01", b"\x30\x00");
     let signed = sequence(&[version_and_serial, ED25519, empty, empty, empty, &public_key]);

@@ -125,7 +125,7 @@ impl Header {
                 .filter(|head| head.separator == first.separator && head.cells.len() == width);
             Reverse((width > 1, alike.count(), width))
         });
-        let (at, first) = best.expect("each separator's lines have a first one");
+        let (at, first) = best.expect("the candidates include a first line");
         if first.cells.iter().any(|cell| cell.contains(&0)) {
             let problem = "found a zero byte, so the file is not CSV, or needs --encoding";
             return Err(At::Line(first.line).error(problem));

@@ -232,7 +232,7 @@ impl CsvWriter {
         match values {
             Values::Json => self
                 .locate_column_values(row.value, false)
-                .expect("it was read when it was noted"),
+                .expect("the first pass parsed this row"),
             Values::Bytes => {
                 line.push(b',');
                 push_bytes(row.value, self.has_binary_values, line);

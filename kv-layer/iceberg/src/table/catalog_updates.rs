@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::metadata::{GC_ENABLED, MAIN_BRANCH, Metadata, Snapshot};
 use super::names::CommitAttempt;
-use super::{Table, columns};
+use super::{Table, catalog_schema};
 use crate::{Error, Result};
 
 /// Properties that stop the catalog's clients from deleting files the table may need, and make the catalog delete its
@@ -49,7 +49,7 @@ impl Table {
                  drop it in the catalog; tags and branches created through the Hadoop catalog are retained"
             );
         }
-        let mut updates = columns::schema_updates(ours, &theirs)?;
+        let mut updates = catalog_schema::schema_updates(ours, &theirs)?;
         for snapshot in ours
             .snapshots
             .iter()

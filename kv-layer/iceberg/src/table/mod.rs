@@ -5,9 +5,9 @@
 //! deleted only after the hint is written.
 
 mod avro;
+mod catalog_schema;
 mod catalog_updates;
 mod cleanup;
-mod columns;
 mod manifest;
 mod manifest_list;
 mod metadata;

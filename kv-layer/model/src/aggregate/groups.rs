@@ -175,7 +175,7 @@ impl<'s> Groups<'s> {
                 accumulators.collect(),
             )
         });
-        serde_json::to_string(&groups.collect::<Vec<_>>()).expect("it contains no map")
+        serde_json::to_string(&groups.collect::<Vec<_>>()).expect("partial groups contain no map")
     }
 
     /// Adds the [state](Groups::into_partial) of the same summary over other rows.

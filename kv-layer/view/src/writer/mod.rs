@@ -202,7 +202,10 @@ impl Writer {
         output: &mut Output<'a>,
     ) -> Result<(), Paused> {
         for mut rest in changes.iter().map(|bytes| &bytes[..]) {
-            let (mut share, requested_ms) = self.input.pop_front().expect("one share for each");
+            let (mut share, requested_ms) = self
+                .input
+                .pop_front()
+                .expect("`changes` has one entry per queued share");
             let partition = share.partition as usize;
             if let Some(reason) = self
                 .data_loss_reason(context, &share)

@@ -31,7 +31,9 @@ impl KvIn {
             };
             parts.insert(self.kv.topic().to_owned(), part);
         }
-        f(parts.get_mut(self.kv.topic()).expect("it was just looked for"))
+        f(parts
+            .get_mut(self.kv.topic())
+            .expect("the entry was inserted if missing"))
     }
 
     pub(crate) fn table(&self) -> &Table {

@@ -1,6 +1,6 @@
 //! Embedded key-value tables: restarts, cancelled writes and crashes.
 
-#![expect(clippy::print_stdout, reason = "a process that is killed tells what it was answered")]
+#![expect(clippy::print_stdout, reason = "the child process prints its acknowledged writes")]
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;

@@ -1,10 +1,10 @@
 //! The `weir` crate with an embedded database.
 
-mod across;
-mod collection;
+mod key_lists;
 mod kv;
-mod lists;
+mod multi_table;
 mod saved_indexes;
 #[path = "../shared/mod.rs"]
 mod shared;
+mod shared_suite;
 mod unique;

@@ -137,7 +137,7 @@ pub(crate) async fn polling_reader_does_not_starve_other_futures(db: Weir) {
     let both = async { tokio::join!(waits, ends) };
     tokio::time::timeout(std::time::Duration::from_secs(60), both)
         .await
-        .expect("both have their turns")
+        .expect("neither future starves")
         .1
         .unwrap();
 }

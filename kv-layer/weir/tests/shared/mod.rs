@@ -1,4 +1,4 @@
-//! Tests for both backends. `embedded/collection.rs` runs them on an embedded database, and the broker's tests on a
+//! Tests for both backends. `embedded/shared_suite.rs` runs them on an embedded database, and the broker's tests on a
 //! remote one.
 
 use std::collections::BTreeSet;
@@ -9,13 +9,13 @@ use std::thread::{self, Thread};
 use serde::{Deserialize, Serialize};
 use weir::Collection;
 
+pub(crate) mod bulk;
 pub(crate) mod bytes;
 pub(crate) mod cached;
 pub(crate) mod endings;
 pub(crate) mod indexes;
 pub(crate) mod keys;
-pub(crate) mod many;
-pub(crate) mod past;
+pub(crate) mod point_in_time;
 pub(crate) mod queries;
 pub(crate) mod rows;
 pub(crate) mod savepoints;
@@ -56,11 +56,11 @@ macro_rules! run_all {
                 composite_keys_sort_by_typed_fields,
                 table_without_key_format_keeps_byte_order,
             }
-            many {
+            bulk {
                 updates_deletes_and_rewrites_matching_rows,
                 bulk_update_continues_after_undecodable_row,
             }
-            past {
+            point_in_time {
                 reads_rows_as_of_time_or_revision,
                 point_in_time_pages_are_in_key_order,
                 watcher_group_resumes_after_confirmed_position,

@@ -139,7 +139,7 @@ pub(crate) async fn queries_see_own_writes(db: Weir) {
         let next = by_age
             .clone()
             .limit(2)
-            .after(page.next.expect("there are more"))
+            .after(page.next.expect("another page follows"))
             .await?;
         let names = |rows: Vec<User>| rows.into_iter().map(|row| row.id).collect::<Vec<_>>();
         assert_eq!(

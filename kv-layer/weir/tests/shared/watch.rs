@@ -9,11 +9,15 @@ pub(crate) async fn told(changes: &mut weir::Changes<User>, count: usize) -> Vec
     let mut told = Vec::new();
     for _ in 0..count {
         let change = tokio::time::timeout(std::time::Duration::from_secs(60), changes.next());
-        told.push(match change.await.expect("a change comes").unwrap().unwrap() {
-            weir::Change::Put { row, .. } => format!("{} {}", row.id, row.age),
-            weir::Change::Delete { key, expired, .. } => format!("{key} {}", if expired { "ended" } else { "gone" }),
-            weir::Change::Restart => "restart".to_owned(),
-        });
+        told.push(
+            match change.await.expect("a change arrives in time").unwrap().unwrap() {
+                weir::Change::Put { row, .. } => format!("{} {}", row.id, row.age),
+                weir::Change::Delete { key, expired, .. } => {
+                    format!("{key} {}", if expired { "ended" } else { "gone" })
+                }
+                weir::Change::Restart => "restart".to_owned(),
+            },
+        );
     }
     told
 }

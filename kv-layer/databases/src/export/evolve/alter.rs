@@ -2,7 +2,7 @@
 
 use files::quoted;
 
-use super::needs::Widening;
+use super::required_changes::Widening;
 use crate::catalog::{self, Table};
 use crate::column_type::Kind;
 use crate::dialect::Dialect;

@@ -8,7 +8,7 @@
 //! interrupted between steps.
 
 mod alter;
-mod needs;
+mod required_changes;
 mod rest;
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ use crate::catalog::Table;
 use crate::dialect::Dialect;
 use crate::session::Session;
 use crate::{Error, Result, TableAddress};
-pub(super) use needs::RequiredSchemaChanges;
+pub(super) use required_changes::RequiredSchemaChanges;
 
 /// How long ALTER TABLE waits for other transactions. New readers queue behind it meanwhile.
 const LOCK_TIMEOUT_SECS: u32 = 10;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use files::Field;
 use files::columns::REST;
 
-use super::needs::{RequiredSchemaChanges, Widening, is_auto_typed_column};
+use super::required_changes::{RequiredSchemaChanges, Widening, is_auto_typed_column};
 use crate::Result;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;

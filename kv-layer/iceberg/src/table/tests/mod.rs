@@ -2,8 +2,8 @@
 //!
 //! `WEIR_SEEDS=1000` runs more seeds, `WEIR_SEED=7` one.
 
-mod columns;
-mod others;
+mod catalog_schema;
+mod foreign_writers;
 mod store;
 
 use std::pin::Pin;

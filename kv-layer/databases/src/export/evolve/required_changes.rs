@@ -8,9 +8,9 @@ use crate::Result;
 use crate::catalog::Column;
 use crate::column_type::{Kind, MAX_FRACTIONAL_SECOND_DIGITS};
 use crate::dialect::Dialect;
+use crate::export::infer::{InferredType, MYSQL_EXACT_JSON, NewColumns};
 use crate::export::plan::Plan;
 use crate::export::statement::joined;
-use crate::export::survey::{InferredType, MYSQL_EXACT_JSON, NewColumns};
 use crate::value::{Cell, CellConversion, Loss, to_json};
 
 /// The column additions and widenings that a set of rows requires.
