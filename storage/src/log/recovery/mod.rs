@@ -15,6 +15,7 @@ mod corrupt;
 mod failed_sync;
 mod from_ring;
 mod missing_segment;
+mod read_ahead;
 mod synced_prefix;
 mod tail;
 mod terms;

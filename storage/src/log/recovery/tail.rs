@@ -9,6 +9,7 @@ use super::super::files::LOG;
 use super::super::producer_replay::read_marker;
 use super::super::reader::LogPosition;
 use super::super::segment::Segment;
+use super::read_ahead::ReadAhead;
 use super::terms::TermCursor;
 use super::{CorruptAt, Recovered, Recovery, StopKind, TailBatch};
 use crate::disk::{read_exact_at, read_exact_with};
@@ -124,10 +125,14 @@ impl Recovery<'_> {
         tail: &mut Vec<TailBatch>,
     ) -> Result<TailStatus, LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
+        let mut read_ahead = ReadAhead::for_long_tail(segment, end.position);
         while end.position < segment.size() {
             let position = end.position;
             terms.consume_entries_before(end.offset);
-            let found = read_batch(segment, position, true).map_err(io_error("read", &path))?;
+            let found = match read_ahead.as_mut().and_then(|window| window.valid_batch_at(position)) {
+                Some(header) => Ok(header),
+                None => read_batch(segment, position, true).map_err(io_error("read", &path))?,
+            };
             let header = match found.map(|header| check_offset_and_term(header, end.offset, terms.term)) {
                 Ok(Ok(header)) => header,
                 Ok(Err(reason)) | Err(reason) if self.stop == StopKind::Rebooted => {

@@ -256,3 +256,49 @@ fn synced_mark_at_segment_end_equals_mark_at_next_start() {
         check::state(&scenario, false);
     }
 }
+
+/// Appends 300 batches of about 4 kB at offset 6, and returns their positions.
+fn with_long_tail() -> (Scenario, Vec<u64>) {
+    let mut scenario = Scenario::with_two_segments(LogConfig::default());
+    let append = |_| {
+        let position = scenario.log.end().position;
+        scenario.append(&[1], 4000, None).unwrap();
+        position
+    };
+    let positions = (0..300).map(append).collect();
+    (scenario, positions)
+}
+
+#[test]
+fn verifies_long_tail_with_few_reads() {
+    let (mut scenario, _) = with_long_tail();
+    scenario.disk.kill(false);
+    let before = scenario.disk.operations();
+    assert_eq!(scenario.restart().last_index, 307);
+    let operations = scenario.disk.operations() - before;
+    assert!(operations < 300, "{operations} operations for 300 batches");
+}
+
+#[test]
+fn truncates_long_tail_at_its_first_invalid_batch() {
+    // Batch 257 crosses the end of the first read-ahead window.
+    for batch in [0, 100, 256, 257, 258, 299] {
+        let (mut scenario, positions) = with_long_tail();
+        scenario.log.take_flush(false).unwrap().sync().unwrap();
+        scenario.power_cut(Keep::Nothing);
+        let path = scenario.path(3, LOG);
+        scenario.disk.flip_bit(&path, positions[batch] + 3990, 4).unwrap();
+        assert_eq!(scenario.restart().last_index, 7 + batch as u64);
+    }
+}
+
+#[test]
+fn truncates_long_tail_that_is_only_in_the_page_cache() {
+    let (mut scenario, _) = with_long_tail();
+    scenario.disk.set_failed_sync_keeps(Keep::Nothing);
+    scenario.disk.fail_next(Fault::SyncDataError, &dir(), 1);
+    assert!(scenario.flush().is_err());
+    scenario.disk.kill(false);
+    let restart = scenario.restart();
+    assert_eq!((restart.last_index, restart.damage), (7, None));
+}
