@@ -240,31 +240,41 @@ impl Copier {
             return;
         }
         let starts = source.offsets_at_hand(&queries).await;
-        // Asked second, so that the markers of these transactions follow the log start offsets.
-        let open = self.open_source_transactions(source).await;
-        let mut mirrored = self.mirrors.borrow_mut();
         for (at, _) in &queries {
             let key = (at.0.as_str().into(), at.1);
-            let Some(mirrored) = mirrored.get_mut(&key).filter(|it| it.needs_log_start) else {
-                continue;
+            let found = match starts.as_ref().map(|starts| starts.get(at)) {
+                // Asked second, so that the markers of these transactions follow the log start offset.
+                Ok(Some(Ok(Some(start)))) => self
+                    .open_source_transactions(source, &key)
+                    .await
+                    .map(|open| (*start, open)),
+                Ok(Some(Err(problem))) | Err(problem) => Err(problem.to_string()),
+                Ok(_) => Err("the source did not return its log start offset".to_owned()),
             };
-            let producers = open.iter().filter(|it| it.partition == *at).map(|it| it.producer_id);
-            match starts.as_ref().map(|starts| starts.get(at)) {
-                Ok(Some(Ok(Some(start)))) => mirrored.on_log_start(*start, producers),
-                Ok(Some(Err(problem))) | Err(problem) => mirrored.fail(problem.to_string()),
-                Ok(_) => mirrored.fail("the source did not return its log start offset".to_owned()),
+            if let Some(mirrored) = self.mirrors.borrow_mut().get_mut(&key).filter(|it| it.needs_log_start) {
+                match found {
+                    Ok((start, open)) => mirrored.on_log_start(start, open.iter().map(|it| it.producer_id)),
+                    Err(problem) => mirrored.fail(problem),
+                }
             }
         }
     }
 
-    /// The source's open transactions in the partitions that may need a [`lookahead`]. Empty if the request fails,
-    /// because older Kafka releases lack DescribeProducers.
-    async fn open_source_transactions(&self, source: &Cluster) -> Vec<OpenTransaction> {
-        let if_ambiguous = |(key, it): (&PartitionKey, &MirroredPartition)| {
-            (it.needs_log_start && it.local.abort_markers().len() > 1).then(|| (key.0.to_string(), key.1))
-        };
-        let partitions: Vec<_> = self.mirrors.borrow().iter().filter_map(if_ambiguous).collect();
-        source.open_transactions(&partitions).await.unwrap_or_default()
+    /// The source's open transactions, if the partition may need a [`lookahead`]. Empty after a permanent error, because
+    /// older Kafka releases lack DescribeProducers.
+    async fn open_source_transactions(
+        &self,
+        source: &Cluster,
+        key: &PartitionKey,
+    ) -> Result<Vec<OpenTransaction>, String> {
+        let is_ambiguous = |mirror: &MirroredPartition| mirror.local.abort_markers().len() > 1;
+        if !self.mirrors.borrow().get(key).is_some_and(is_ambiguous) {
+            return Ok(Vec::new());
+        }
+        match source.open_transactions(&[(key.0.to_string(), key.1)]).await {
+            Err(error) if error.may_pass() => Err(error.to_string()),
+            result => Ok(result.unwrap_or_default()),
+        }
     }
 
     /// Advances the local log start offsets to the source's. Failures are retried on the next call.
