@@ -209,7 +209,8 @@ pub(super) async fn count_after_cursor<T: Row>(table: &Table, find: &Find) -> Re
         field: FieldPath::named(T::KEY[0].name()),
         missing: Value::Null,
     };
-    let (summary, _) = build_summary(Vec::new(), Some((Measure::Min, key)));
+    let (mut summary, _) = build_summary(Vec::new(), Some((Measure::Min, key)));
+    summary.skip_invalid = find.skip_invalid;
     let groups = table.aggregate(find, untyped_shape::<T>(), &summary).await?;
     let [(count, _)]: [(u64, IgnoredAny); 1] = serde_json::from_str(&groups).map_err(|_| malformed_groups())?;
     Ok(count)

@@ -138,14 +138,16 @@ impl<T: Row> Query<T> {
         Box::pin(async move { Ok(format!("{}\n{step}", query.explain().await?)) })
     }
 
-    /// Counts the matching rows, including those that cannot be decoded as `T`.
+    /// Counts the matching rows, including those that cannot be decoded as `T`. After a cursor, their keys must be
+    /// decodable.
     pub async fn count(self) -> Result<u64> {
         let find = self.find?;
         let shape = |order| TypedShape::<T>::new(&find.condition, order);
         match &self.source {
             Source::Table(table) if find.after.is_some() => count_after_cursor::<T>(table, &find).await,
             Source::Table(table) => table.count(&find, shape(&[])).await,
-            Source::Transaction(rows) => rows.count(&find, shape(&find.order)).await,
+            Source::Transaction(rows) if find.after.is_some() => rows.count(&find, shape(&find.order)).await,
+            Source::Transaction(rows) => rows.count(&find, shape(&[])).await,
         }
     }
 

@@ -116,8 +116,7 @@ impl Table {
 
     pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let (page, snapshot) = self.fetch_pages(find, shape, true).await?;
-        // A missing table is empty, and would be created with this handle's key format.
-        // A table that does not exist has no snapshot.
+        // A missing table has no snapshot. It is empty, and would be created with this handle's key format.
         let (keys, ends) = (self.keys.parse()?, Vec::new());
         Ok((page, snapshot.unwrap_or(QuerySnapshot { keys, ends })))
     }
