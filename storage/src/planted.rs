@@ -2,6 +2,8 @@
 //!
 //! A bug acts only in the thread that planted it. Planting needs the feature `test-support` and, in a release build, also
 //! `planted-bugs`. In any other build [`is_planted`] is constant `false`, and the compiler removes the hooks.
+//!
+//! A variant without a description has no hook, because a direct test covers its rule. It remains because it is released.
 
 /// `cargo run` enables `test-support` to share its build with `cargo test`, which must not add hooks to `cargo run --release`.
 #[cfg(feature = "test-support")]
@@ -27,7 +29,6 @@ pub enum Bug {
     DedupeStateLostAtRestart,
     /// An offset index lookup returns the entry after the correct one.
     IndexOffByOne,
-    /// An offset commit is acknowledged before its record is committed.
     OffsetCommitAnsweredEarly,
     /// A flush syncs new files but not their directories.
     NewFileWithoutDirectorySync,
@@ -85,41 +86,23 @@ pub enum Bug {
     PendingNotInCheckpoint,
     /// An offset fetch that requires stable offsets succeeds although some are pending.
     PendingTakenForStable,
-    /// A consumer group member is assigned a partition that another member still owns.
     HeldPartitionGiven,
-    /// A member's next heartbeat confirms a revocation, whichever partitions it reports.
     RevocationTakenForDone,
-    /// A member learns of a group change before that change is committed.
     MemberToldEarly,
-    /// A member commits with a stale epoch for a partition that it has not owned continuously since.
     StaleEpochCommits,
-    /// A loaded member has no session timeout until its next heartbeat.
     LoadedMemberNeverExpires,
-    /// A checkpoint omits the groups with server-side assignment.
     MembersNotInCheckpoint,
-    /// A task becomes active on one member while still active on another.
     HeldTaskGiven,
-    /// A heartbeat that omits the member's tasks counts as revoking them.
     SilenceTakenForRevocation,
-    /// A thread gets a task that another thread of its process still has.
     TaskTwiceInProcess,
-    /// A member commits with a stale epoch for tasks that it does not own.
     OldEpochCommitsAnyTask,
-    /// A member's assignment is not resent after a lost response.
     TasksToldOnce,
-    /// A share consumer can acknowledge a record that another consumer has acquired.
     VerdictOfOtherCounts,
-    /// Renewing an acquisition lock does not extend it.
     RenewalInVain,
-    /// A share partition treats changes made during a state write as persisted.
     SaveCoversLaterChanges,
-    /// Acquired records are persisted as if they were acknowledged.
     HeldSavedAsSettled,
-    /// A new leader redelivers accepted records above the share partition's start offset.
     AcceptedLoadedAsAvailable,
-    /// A `read_committed` share group receives aborted records.
     AbortedRecordShared,
-    /// A `read_committed` share group receives records of open transactions.
     OpenRecordShared,
     /// A transient I/O error while opening a partition is treated as corruption.
     RefusalTakenForDamage,
@@ -135,9 +118,7 @@ pub enum Bug {
     CommitTakenBack,
     /// A leader does not step down after it is removed from the group.
     LeaderOutsideItsMembers,
-    /// A follower keeps buffering batches that it failed to write, although the group has no leader.
     RefusedBatchesKept,
-    /// A follower expires producers by record timestamp instead of arrival time.
     ProducersByRecordTime,
     /// A removed replica, whose vote was deleted, rejoins with the same member id.
     MemberIdReused,
@@ -183,9 +164,7 @@ pub enum Bug {
     WriteBehindOpenTransaction,
     /// A write is rejected because of a row that is not yet committed.
     RefusalAnsweredEarly,
-    /// An index search ignores writes made since it started.
     SearchLooksOnce,
-    /// A row written during an index build is not indexed.
     EntryLostWhileBuilt,
     /// A client's batch of commands is committed without checking the rows that it read for conflicts.
     TurnRestsOnNothing,
@@ -193,7 +172,6 @@ pub enum Bug {
     HeldRowRead,
     /// A producer can write a row locked by a cross-partition commit.
     HeldRowWritten,
-    /// A unique value reserved by a cross-partition commit is given to another row.
     HeldValueTaken,
     /// A commit's predicate reads ignore rows locked by a cross-partition commit.
     HeldRowNotSought,
@@ -203,29 +181,17 @@ pub enum Bug {
     DecidedOnUncommitted,
     /// Recovery reapplies rows of a commit decision that are already written.
     DecisionCarriedOutTwice,
-    /// A uniqueness check uses only the index, ignoring appended records that are not yet indexed.
     UniqueWithoutWindow,
-    /// A new unique index is scanned for duplicates before it is enforced on writes.
     SharedValuesSoughtFirst,
-    /// A retried producer batch is rechecked against unique values that other rows have taken since.
     RepeatCheckedAgain,
-    /// A key list is used although its segment has been replaced.
     KeyListOfAnotherState,
-    /// A key list omits tombstones.
     DeletionNotListed,
-    /// A saved index is used although the log has lost the records it was built from.
     SavedIndexOfAnotherLog,
-    /// A share group assigns a partition whose state is still being initialized.
     ShareAssignedWithoutState,
-    /// A share group reuses an epoch when it initializes partition state again.
     ShareStateAskedInSameEpoch,
-    /// A share group initializes partition state before its own record of that is committed.
     ShareOrderBeforeRecord,
-    /// Newly initialized partition state does not bump the share group's epoch.
     ShareNewStatesUnassigned,
-    /// A loaded share group does not resume deleting its partition state.
     ShareDeletionNotResumed,
-    /// Rows written after an index was saved are not added when it is loaded.
     RowsSinceSavedLost,
     /// The header of an encrypted file is not written again with its first byte.
     HeaderWrittenOnce,
@@ -239,7 +205,6 @@ pub enum Bug {
     MovedBeforeJournal,
     /// An encrypted or decrypted copy replaces the original file before it is synced.
     ConvertedWithoutSync,
-    /// A cluster link resumes at the end of its mirror without checking the source for divergence.
     LinkResumesUnseen,
 }
 
@@ -286,15 +251,12 @@ pub enum Defect {
     DeletesOnUnconfirmedSettings,
     /// Recovery truncates data lost to a failed sync without writing the `.failedsync` marker first.
     FailedSyncCutUnmarked,
-    /// An unlisted node keeps its vote on the metadata after the listed node is back.
     SubstituteKeepsVote,
-    /// Each controller chooses the metadata's voters by its own node list.
     QuorumFollowsOwnList,
     /// The metadata log is trimmed up to a snapshot whose footer is not synced yet.
     TrimmedBeforeSnapshotIsSynced,
     /// A node that loads a metadata snapshot does not learn which topics were deleted before it.
     SnapshotLosesDeletions,
-    /// A static member of a streams group stays in it after its successor has taken its tasks.
     StaticPredecessorKept,
     /// The write-ahead ring is freed before the segments are synced.
     RingFreedBeforeSync,
@@ -340,23 +302,16 @@ pub enum Defect {
     RingTakesMetadata,
     /// A directory with a write-ahead ring keeps a format version that older releases accept.
     RingFormatNotRaised,
-    /// An obsolete write-ahead ring is kept, which blocks a downgrade after a clean shutdown.
     RingNeverRemoved,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
-    /// A rebalance moves a partition that an operator is reassigning.
     RebalanceOverridesReassignment,
-    /// A rebalance empties a broker as soon as it is fenced.
     RebalanceSkipsGracePeriod,
-    /// A tie-breaker that has won an election stays the leader.
     TieBreakerKeepsLeadership,
-    /// `min.insync.replicas` above 2 also requires the tie-breaker.
     MinIsrRequiresTieBreaker,
     /// A write is acknowledged when only the leader and a tie-breaker in the same rack have it.
     AckedInOneRack,
-    /// A node of a group of two voters stops without waiting for its demotion.
     StopSkipsDemotion,
-    /// A demoted replica stays a learner after its node is back.
     DemotedReplicaNotPromoted,
     /// Recovery replays only the write-ahead ring of the first log directory.
     FurtherRingNotReplayed,
@@ -378,7 +333,6 @@ pub enum Defect {
     RemoteAbortsByMarkerOnly,
     /// A pointer is proposed in a later epoch than that of its round.
     RemotePointerInLaterEpoch,
-    /// A leader begins the next round while its last pointer may still be committed.
     RemoteProposalTimesOut,
     /// A new leader does not look for manifests that are newer than its pointer.
     RemoteUncommittedManifestIgnored,
@@ -408,17 +362,13 @@ pub enum Defect {
     RemoteInstallWithoutPointer,
     /// A replica whose local log begins above the remote end keeps the earlier log start offset.
     RemoteGapIgnored,
-    /// A follower with a full disk does not learn newer pointers.
     RemoteFullFollowerNotTold,
     /// A failed remote read is reported as an offset out of range.
     RemoteErrorAsOutOfRange,
-    /// A download is discarded if no fetch waits for it any more.
     RemoteDownloadCanceled,
     /// The checksums of remote blocks are not verified.
     RemoteChecksumIgnored,
-    /// A lookup by time returns a remote record below the log start offset.
     RemoteTimeLookupBelowStart,
-    /// A share group starts at the local start offset.
     RemoteRecordsSkippedByQueue,
     /// The local cleaner compacts records that are not uploaded yet.
     RemoteCleanerAboveEnd,
