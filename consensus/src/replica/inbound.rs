@@ -322,7 +322,23 @@ pub(super) fn matches_descriptor(descriptor: &Descriptor, term: u64, bytes: &[u8
     BatchHeader::parse(bytes).is_ok_and(|header| {
         Descriptor::of(&header) == *descriptor
             && header.leader_epoch as u64 == term
+            && header.next_offset() > header.base_offset
             && header.size() == bytes.len()
             && verify_crc(bytes, &header).is_ok()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_peer_batch_that_advances_no_offset() {
+        for (base_offset, is_accepted) in [(5, true), (i64::MAX, false)] {
+            let mut bytes = storage::record_batch::without_records(0, 1, 1).to_vec();
+            bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
+            let descriptor = Descriptor::of(&BatchHeader::parse(&bytes).unwrap());
+            assert_eq!(matches_descriptor(&descriptor, 1, &bytes), is_accepted);
+        }
+    }
 }

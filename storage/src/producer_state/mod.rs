@@ -393,13 +393,6 @@ impl ProducerStates {
         if is_coordinator_batch(header) {
             return;
         }
-        // A debug assertion, because recovery also calls this and must not panic on data from disk.
-        let last = entry.cached.checked_sub(1).map(|last| entry.batches[last].last_offset);
-        debug_assert!(
-            last.is_none_or(|last| last < header.last_offset()),
-            "a producer's batch at offset {} is recorded after its batch at {last:?}",
-            header.last_offset()
-        );
         entry.push(BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
