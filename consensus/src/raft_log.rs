@@ -178,7 +178,8 @@ impl RaftLog {
         let reader = self.log.reader();
         match self.first_index {
             1 if reader.committed() > 0 && reader.size() >= self.files_from_bytes => 2,
-            // A sole replica deletes records without a Raft entry, so only an offer carries its log start offset.
+            // A sole replica applies DeleteRecords without a Raft entry, so a follower can learn the log start offset
+            // only from a snapshot.
             1 if reader.committed() > 0 && reader.start_offset() > 0 => 2,
             first => first,
         }

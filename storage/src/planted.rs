@@ -3,7 +3,8 @@
 //! A bug acts only in the thread that planted it. Planting needs the feature `test-support` and, in a release build, also
 //! `planted-bugs`. In any other build [`is_planted`] is constant `false`, and the compiler removes the hooks.
 //!
-//! A variant without a description has no hook, because a direct test covers its rule. It remains because it is released.
+//! A variant without a description has no hook, because a direct test covers its rule. It remains for API
+//! compatibility.
 
 /// `cargo run` enables `test-support` to share its build with `cargo test`, which must not add hooks to `cargo run --release`.
 #[cfg(feature = "test-support")]
@@ -243,7 +244,7 @@ impl Bug {
     }
 }
 
-/// Like [`Bug`], which is released as an exhaustive enum and cannot grow. New bugs go here.
+/// Further bugs that a test can plant. New bugs go here, because [`Bug`] is an exhaustive enum in the released API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Defect {

@@ -8,13 +8,13 @@ const ROLE: Role = Role::Replica;
 /// A set of items that can be swapped with each other without unbalancing a large topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SwapClass {
-    /// Items of this topic.
+    /// The items of the large topic with this index. Swapping two of them leaves the topic's replica counts unchanged.
     Topic(usize),
-    /// Items of this weight whose move alone unbalances no large topic.
-    Weight(i64),
+    /// The items that consist of this many partitions and can each move without unbalancing a large topic.
+    PartitionCount(i64),
 }
 
-/// Narrows the difference between any two brokers to a tenth of the mean.
+/// Narrows the difference in bytes between any two brokers to a tenth of the mean.
 pub(crate) fn balance_bytes(layout: &mut Layout) {
     let bytes = |layout: &Layout, broker: usize| layout.brokers[broker].bytes;
     let sum: i64 = layout.active.iter().map(|broker| bytes(layout, *broker)).sum();
@@ -56,19 +56,19 @@ fn swap_classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl It
     let topic = layout.parts[item].topic;
     let of_topic = layout.is_large_topic(ROLE, topic).then_some(SwapClass::Topic(topic));
     let is_harmless = layout.keeps_topic_balance(ROLE, item, from, to);
-    let of_weight = is_harmless.then(|| SwapClass::Weight(layout.moved_partition_count(ROLE, item, from)));
-    of_topic.into_iter().chain(of_weight)
+    let of_count = is_harmless.then(|| SwapClass::PartitionCount(layout.moved_partition_count(ROLE, item, from)));
+    of_topic.into_iter().chain(of_count)
 }
 
-/// The minimum bytes that a step must move. Otherwise a broker with one huge partition would swap all its others for a
-/// negligible gain.
+/// The minimum bytes that a step must move. Without a minimum, a broker with one huge partition would swap all its
+/// other replicas for a negligible gain.
 fn min_gain(layout: &Layout, from: usize, to: usize) -> i64 {
     let gap = layout.brokers[from].bytes - layout.brokers[to].bytes;
     (gap / (4 * layout.role_counts(ROLE).total[from].max(1))).max(1)
 }
 
-/// Moves an item, alone or in exchange for one of `small`, if that shifts at least a quarter of its size and at most three
-/// quarters of the gap between the brokers.
+/// Moves an item, alone or in exchange for one of the items in `small`. The net bytes moved must be at least a quarter
+/// of the item's size, and at most three quarters of the difference between the two brokers.
 fn move_or_swap(
     layout: &mut Layout,
     (size, item): (i64, usize),

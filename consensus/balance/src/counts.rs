@@ -5,23 +5,23 @@ use std::collections::BTreeSet;
 use crate::layout::{Layout, Role};
 use crate::pairs::{balance_pairs, best_of_sample};
 
-/// The cost of a step that a later step must correct: one swap, or two moves.
-const REPAIR_COST: i64 = 2;
+/// The extra cost of a move that causes an imbalance: correcting it later takes one swap, which is two moves.
+const CORRECTION_COST: i64 = 2;
 
 /// Evens out the per-broker totals, preferring moves that also serve the later goals.
 pub(crate) fn balance_totals(layout: &mut Layout, role: Role) {
     let total = |layout: &Layout, broker: usize| layout.role_counts(role).total[broker];
     balance_pairs(layout, 1, total, |layout, from, to| {
         let gap = layout.count_difference(role, from, to);
-        // Items of this size would close the gap in bytes together with the gap in replicas.
+        // Moving items of this size would even out the bytes and the replica counts at the same time.
         let ideal = (layout.brokers[from].bytes - layout.brokers[to].bytes) / gap;
         let item = best_of_sample(&layout.role_counts(role).items[from], |item| {
             let weight = layout
                 .can_move(role, item, from, to)
                 .then(|| layout.moved_partition_count(role, item, from));
             let weight = weight.filter(|weight| *weight < gap)?;
-            let needs_repair = 2 * weight > gap || !layout.keeps_topic_balance(role, item, from, to);
-            let cost = layout.move_cost(role, item, from, to) + REPAIR_COST * i64::from(needs_repair);
+            let needs_correction = 2 * weight > gap || !layout.keeps_topic_balance(role, item, from, to);
+            let cost = layout.move_cost(role, item, from, to) + CORRECTION_COST * i64::from(needs_correction);
             let size_diff = match role {
                 Role::Replica => (layout.moved_bytes(item, from) / weight - ideal).abs(),
                 Role::Leader => 0,
@@ -32,8 +32,9 @@ pub(crate) fn balance_totals(layout: &mut Layout, role: Role) {
     });
 }
 
-/// Evens out each large topic to within a tenth of its mean, or one partition's items (the imbalance that initial
-/// placement leaves). If a move would unbalance the totals, an item of another topic moves back.
+/// Evens out each large topic's count per broker. The tolerance is a tenth of the mean, but at least the replica (or
+/// leader) count of one partition, which is the imbalance that initial placement leaves. If a move would unbalance the
+/// totals, an item of another topic moves back.
 pub(crate) fn balance_topics(layout: &mut Layout, role: Role) {
     // Broker pairs for which no item could be moved back.
     let mut no_swap = BTreeSet::new();

@@ -110,7 +110,8 @@ impl Layout {
         layout
     }
 
-    /// Rebuilds a role's tally. Replica moves do not update the leader tally, so it is built after the last of them.
+    /// Rebuilds the counts of `role`. Replica moves do not update the leader counts, so count the leaders after the
+    /// last replica move.
     pub(crate) fn recount(&mut self, role: Role) {
         let count = self.brokers.len();
         let counts = |topic: &TopicLayout| match topic.parts.len() > 1 && (role == Role::Leader || !topic.together) {
@@ -236,7 +237,7 @@ impl Layout {
         let keeps = |brokers: &[usize]| {
             !brokers.contains(&from) || self.count_in_rack(brokers, new) < self.count_in_rack(brokers, old)
         };
-        // Clients do not see a tie-breaker, so the other replicas must keep their racks too.
+        // Clients do not see a tie-breaker, so the rack distribution without it must not get worse either.
         let keeps_racks = |part: &PartitionLayout| keeps(&part.replicas) && keeps(&part.replicas[..part.electable]);
         (old == new || self.item_partitions_on(item, from).all(keeps_racks)) && self.fits_on_broker(item, from, to)
     }

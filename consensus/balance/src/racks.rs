@@ -77,7 +77,8 @@ fn evacuation_target(layout: &Layout, item: usize, from: usize) -> Option<usize>
     best.map(|(_, to)| to)
 }
 
-/// Ranks the brokers that could take an item.
+/// The sort key of broker `to` as the item's destination: its replica count, then its share of the item's topic, then
+/// its bytes. Lower is better.
 fn destination_rank(layout: &Layout, item: usize, from: usize, to: usize) -> (i64, i64, i64) {
     (
         layout.role_counts(Role::Replica).total[to],

@@ -19,7 +19,7 @@ use crate::{Footer, Garbage, Manifest, Pointer, RemoteError, Segment, SegmentBui
 
 /// A step reads about this many full segments, so that it never delays uploads for long.
 const SEGMENTS_PER_STEP: u64 = 8;
-/// Limits a step if the segments are small.
+/// The maximum segments per step, which is the effective limit if the segments are small.
 const MAX_OBJECTS_PER_STEP: usize = 256;
 const LOAD_FACTOR: f64 = 0.9;
 
@@ -40,7 +40,7 @@ pub struct CompactionOptions {
 pub struct Compaction {
     options: CompactionOptions,
     /// The time used to expire tombstones, and the time from which new tombstones are kept for `delete.retention.ms`.
-    clocks: (i64, i64),
+    tombstone_clocks: (i64, i64),
     map: OffsetMap,
     /// Keys below this offset were mapped by this or an earlier pass.
     mapped_end: i64,
@@ -92,7 +92,7 @@ impl Compaction {
         );
         Ok(options.is_due(&pointer).then(|| Compaction {
             options,
-            clocks: (options.now_ms, options.now_ms),
+            tombstone_clocks: (options.now_ms, options.now_ms),
             map: OffsetMap::new(keys as u64, options.map_bytes, LOAD_FACTOR, secret),
             mapped_end: manifest.clean_end,
             end,
@@ -106,7 +106,10 @@ impl Compaction {
     #[doc(hidden)]
     #[must_use]
     pub fn with_clocks(mut self, tombstone_ms: i64, wall_ms: i64) -> Self {
-        self.clocks = (self.clocks.0.min(tombstone_ms), self.clocks.1.max(wall_ms));
+        self.tombstone_clocks = (
+            self.tombstone_clocks.0.min(tombstone_ms),
+            self.tombstone_clocks.1.max(wall_ms),
+        );
         self
     }
 
@@ -176,7 +179,7 @@ impl Compaction {
         Ok(())
     }
 
-    /// False if the map is full.
+    /// Returns `false` if the offset map is full.
     fn add_to_offset_map(
         &mut self,
         batches: &Bytes,
@@ -240,11 +243,11 @@ impl Compaction {
             self.mapped_end - 1,
             self.end,
             &producers,
-            self.clocks.0,
+            self.tombstone_clocks.0,
             options
                 .config
                 .delete_retention_ms
-                .saturating_add(self.clocks.1.saturating_sub(self.clocks.0)),
+                .saturating_add(self.tombstone_clocks.1.saturating_sub(self.tombstone_clocks.0)),
             options.max_decompressed,
         );
         let all_aborted = AbortedSet::new(footer.aborted);

@@ -129,8 +129,8 @@ impl Scan {
 }
 
 impl RaftLog {
-    /// Counts on from `index`, the entry before `segment`, to the segment's last entry, including trailing journal
-    /// entries.
+    /// Returns the index of the last entry of `segment`, including trailing journal entries. `index` is that of the
+    /// entry before the segment.
     pub(super) fn last_index_in(&self, segment: &Segment, mut index: u64) -> Result<u64, ReplicaError> {
         let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
         loop {

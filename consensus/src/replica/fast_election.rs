@@ -56,8 +56,8 @@ impl Core {
             StateRole::PreCandidate | StateRole::Candidate if raft.election_elapsed > 2 * fast_election.rank => {
                 raft.election_elapsed = raft.randomized_election_timeout();
             }
-            // The leader's last message arrived after it was reported dead. A message in a later tick means that it is
-            // alive.
+            // A last message from the leader arrived after the leader was reported dead, so schedule the campaign
+            // again. This applies only to the first tick: a later message means that the leader is alive.
             StateRole::Follower
                 if is_first && raft.term == fast_election.term && raft.election_elapsed < ELECTION_TICKS =>
             {

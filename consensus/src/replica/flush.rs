@@ -244,8 +244,8 @@ impl Core {
     }
 
     /// Durably lowers the journal's synced mark, if necessary, before the log is truncated to `to` (the end of entry
-    /// `index`). The mark moves to the start of the segment: if the truncation's sync fails, recovery makes everything
-    /// above the mark durable as found, which repeats the truncation.
+    /// `index`). The mark moves to the start of the segment in case the truncation's sync fails: recovery then syncs
+    /// the segment at its current length, which repeats the truncation.
     pub(super) fn lower_synced_mark(&mut self, index: u64, to: LogPosition) -> Result<(), ReplicaError> {
         if self.mark_index < index {
             return Ok(());

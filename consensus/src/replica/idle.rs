@@ -17,8 +17,8 @@ use super::{Core, ELECTION_TICKS, HEARTBEAT_TICKS, PeerMessage, Replica, State};
 
 /// A replica may become idle after this many ticks without applying an entry.
 const IDLE_AFTER_TICKS: usize = 2 * ELECTION_TICKS;
-/// In the otherwise unused `reject_hint` of a heartbeat response: the follower's node understands coalesced heartbeats. Release
-/// 7690576f does not set it, so a group with a follower of that release keeps its leader from becoming idle.
+/// Set in the otherwise unused `reject_hint` of a heartbeat response if the follower's node understands coalesced
+/// heartbeats. Release 7690576f does not set the flag, so a leader with a follower of that release never becomes idle.
 const COALESCED_HEARTBEATS_FLAG: u64 = 1;
 
 /// A heartbeat without a read context, or the response to one.
@@ -130,8 +130,8 @@ impl Timers {
         }
         (self.election_elapsed, self.heartbeat_elapsed) = (election_elapsed % ELECTION_TICKS, heartbeat_elapsed);
         if self.election_elapsed == 0 {
-            // The quorum check passes: two heartbeats were sent since the last check, so every follower acknowledged
-            // the first.
+            // The quorum check always passes here: two heartbeats were sent since the last check, and the second was
+            // sent only because every follower had acknowledged the first.
             self.followers.iter_mut().for_each(|it| it.recent_active = false);
         }
         if heartbeat_elapsed == 0 {
@@ -243,7 +243,8 @@ impl Core {
         let raft = &self.node.raft;
         match raft.state {
             StateRole::Follower => raft.leader_id != raft::INVALID_ID && raft.election_elapsed < HEARTBEAT_TICKS,
-            // Raft's heartbeat timer cannot be set. Stopped one tick before it fires, it is never late after a resume.
+            // Raft's heartbeat timer cannot be set, so a leader becomes idle only one tick before that timer fires. The
+            // first heartbeat after a resume is then never late.
             StateRole::Leader if raft.heartbeat_elapsed() + 1 == HEARTBEAT_TICKS => {
                 let commit = raft.raft_log.committed;
                 let mut followers = raft.prs().iter().filter(|(member, _)| **member != raft.id);

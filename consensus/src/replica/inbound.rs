@@ -98,8 +98,9 @@ impl Replica {
 }
 
 impl Core {
-    /// Raft's next index for a follower may be an entry that the follower already has. It may also precede the log
-    /// start although the follower has more than it could report. Raising it avoids a needless resend or snapshot.
+    /// Raises Raft's next index for a follower, to avoid a needless resend or snapshot. That index may point to an
+    /// entry that the follower already has. It may also precede the log start although the follower has more entries
+    /// than it could report.
     fn clamp_next_index(&mut self, follower: u64) {
         let Some(progress) = self.node.raft.prs().get(follower) else {
             return;

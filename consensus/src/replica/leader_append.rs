@@ -168,8 +168,9 @@ impl Core {
         let admit = |log: &Log| Ok(log.producers().admit((header, bytes), admitted, epoch)?);
         let log = &mut self.node.mut_store().log;
         let mut check: Result<_, LogError> = admit(log);
-        // While a batch is stuck at a stalled leader, the next leader may accept any number of later batches. This
-        // cannot happen to a sole replica, which responds as Kafka does.
+        // A retry can be older than all of the producer's cached batches: while it is stuck at a stalled leader, the
+        // next leader may accept any number of later batches. This cannot happen to a sole replica, which responds as
+        // Kafka does.
         if check.is_err()
             && !is_alone
             && let Some(later) = log.producers().forgotten_repeat(header)

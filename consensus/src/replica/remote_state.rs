@@ -19,7 +19,8 @@ use crate::error::{AppendError, ReplicaError};
 
 /// The first byte of a pointer's entry.
 const POINTER_TAG: u8 = b'R';
-/// The entry must be longer than a batch's descriptor.
+/// The valid lengths of a pointer. Its entry must be longer than a batch descriptor, so that the two are never
+/// confused.
 const POINTER_LEN: std::ops::RangeInclusive<usize> = 32..=1_024;
 
 /// The committed state of a partition's remote log.

@@ -10,7 +10,7 @@ use crate::error::ReplicaError;
 const LOG_TARGET: &str = "consensus::replica::patience";
 /// How long the commit index may stay ahead of the leader's persisted index.
 const LEADER_STALL_TICKS: usize = 3 * ELECTION_TICKS;
-/// How long an entry without an offset may wait behind batches that full followers drop.
+/// How long a journal entry may stay uncommitted because followers with full disks drop the batches before it.
 const BLOCKED_ENTRY_TIMEOUT_TICKS: usize = 5 * ELECTION_TICKS;
 
 /// For how many ticks each stall has lasted.
@@ -28,8 +28,9 @@ pub(super) struct StallTimeout {
 }
 
 impl Replica {
-    /// For a leader whose followers are full. If its uncommitted batches have long blocked an entry that may free space, the most advanced
-    /// follower takes over without them. As in any change of leader, only writes with `acks=1` or 0 can be lost.
+    /// Call on a leader whose followers have full disks. If its uncommitted batches have long blocked an entry that may
+    /// free space, the most advanced follower takes over without those batches. As in any change of leader, only writes
+    /// with `acks=1` or 0 can be lost.
     #[doc(hidden)]
     pub fn shed_backlog(&mut self) -> Result<(), ReplicaError> {
         let followers = self.followers();
@@ -49,8 +50,9 @@ impl Replica {
 }
 
 impl Core {
-    /// Lets the chosen successor's log count as complete if it has all committed entries. This is safe only in a leader that has committed
-    /// in its term: no other replica can have counted its copy of a later entry, and the request makes it step down.
+    /// Rewrites the chosen successor's vote request so that Raft grants it, if the successor has all committed entries.
+    /// This is safe only on a leader that has committed an entry in its term: no other replica can have counted this
+    /// leader's copy of a later entry towards a commit, and the request makes this leader step down.
     pub(super) fn allow_successor_vote(&self, request: &mut Message) {
         let raft = &self.node.raft;
         if request.msg_type == MessageType::MsgRequestVote

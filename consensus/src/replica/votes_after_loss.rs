@@ -61,7 +61,8 @@ impl Core {
             && loss_term(&message) > 0;
         self.node.step(message)?;
         if ends_term && self.node.store().conf_state.voters.len() > 1 {
-            // There is no other candidate, so campaign now instead of waiting for an election timeout.
+            // A follower has ended this leader's term to report a possible data loss. There is no other candidate, so
+            // campaign now instead of waiting for an election timeout.
             let msg_type = MessageType::MsgTimeoutNow;
             self.node.raft.step(Message {
                 msg_type,

@@ -1,7 +1,7 @@
 //! Holds records back from compaction for a while: a table's new leader must find their idempotency keys in the log.
 //!
-//! A round stops before the first such record, as it does when its map is full. Keeping the record alone would not do: later rounds
-//! would not remove it, and it would outlive its key's tombstone.
+//! A round stops before the first such record, as it does when its offset map is full. It cannot retain just that
+//! record and continue: later rounds would not remove the record, which would then outlive its key's tombstone.
 
 use crate::compression::Codec;
 use crate::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords};

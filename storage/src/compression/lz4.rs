@@ -21,7 +21,8 @@ use twox_hash::XxHash32;
 use super::framing_error;
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4D, 0x18];
-/// Magic, then version 1 with independent blocks and no checksums, blocks of 64 KiB, and the checksum of these two.
+/// The frame header: magic, FLG (version 1, independent blocks, no checksums), BD (64 KiB blocks), and the checksum of
+/// FLG and BD.
 const HEADER: [u8; 7] = [0x04, 0x22, 0x4D, 0x18, FLG_VERSION | FLG_INDEPENDENT, 0x40, 0x82];
 const BLOCK_BYTES: usize = 64 * 1024;
 

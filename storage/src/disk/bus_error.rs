@@ -15,7 +15,7 @@ use super::map::Map;
 
 thread_local! {
     /// The memory map that this thread is currently copying from.
-    static COPIED: Cell<*const Map> = const { Cell::new(std::ptr::null()) };
+    static GUARDED_MAP: Cell<*const Map> = const { Cell::new(std::ptr::null()) };
 }
 
 static PREVIOUS_HANDLER: OnceLock<libc::sigaction> = OnceLock::new();
@@ -23,12 +23,12 @@ static IS_INSTALLED: OnceLock<bool> = OnceLock::new();
 
 /// Runs `copy`. If it raises `SIGBUS`, `map` is poisoned instead of killing the process.
 pub(super) fn with_sigbus_guard(map: &Map, copy: impl FnOnce()) {
-    COPIED.set(map);
+    GUARDED_MAP.set(map);
     // The handler runs in this thread, in the middle of the copy.
     compiler_fence(Ordering::SeqCst);
     copy();
     compiler_fence(Ordering::SeqCst);
-    COPIED.set(std::ptr::null());
+    GUARDED_MAP.set(std::ptr::null());
 }
 
 /// Installs the `SIGBUS` handler on the first call.
@@ -55,7 +55,7 @@ pub(super) fn install_handler() -> io::Result<()> {
 
 extern "C" fn on_signal(signal: c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
     // SAFETY: the pointer is null, or points to a map that this thread was borrowing when the signal arrived.
-    let map = unsafe { COPIED.get().as_ref() };
+    let map = unsafe { GUARDED_MAP.get().as_ref() };
     // SAFETY: the kernel passes a valid `info` that holds the faulting address.
     let address = unsafe { (*info).si_addr() } as usize;
     if map.is_some_and(|map| map.contains(address) && map.poison()) {

@@ -127,7 +127,7 @@ struct State {
     /// Time of the oldest lazy append covered by the sync in progress.
     lazy_in_sync: Option<u64>,
     /// Present during a rewrite.
-    catch_up: Option<BufferedAppends>,
+    buffered_appends: Option<BufferedAppends>,
     /// The error of a failed sync, after which all writes are rejected.
     poisoned: Option<String>,
 }
@@ -393,8 +393,8 @@ impl State {
                 self.lazy_since.get_or_insert(now_ms);
             }
         }
-        if let Some(catch_up) = &mut self.catch_up {
-            catch_up.push(body);
+        if let Some(buffered_appends) = &mut self.buffered_appends {
+            buffered_appends.push(body);
         }
         Ok(JournalPosition(self.written_position()))
     }

@@ -62,7 +62,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
         image: found.image,
         lazy_since: None,
         lazy_in_sync: None,
-        catch_up: None,
+        buffered_appends: None,
         poisoned: None,
     };
     let journal = Journal {

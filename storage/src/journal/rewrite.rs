@@ -77,10 +77,10 @@ impl Journal {
     pub(super) fn begin_rewriting(&self) -> Result<Option<Rewriting>, JournalError> {
         let mut state = self.state.lock();
         state.check_poison()?;
-        if state.catch_up.is_some() {
+        if state.buffered_appends.is_some() {
             return Ok(None);
         }
-        state.catch_up = Some(BufferedAppends::default());
+        state.buffered_appends = Some(BufferedAppends::default());
         let OpenFile { generation, path, .. } = &state.file;
         Ok(Some(Rewriting {
             generation: generation + 1,
@@ -98,22 +98,22 @@ impl Journal {
             .and_then(|()| create_generation(&*self.disk, &self.dir, *generation, live));
         if new.is_err() {
             let _ = self.remove_generation(*generation); // recovery ignores an incomplete file
-            self.state.lock().catch_up = None;
+            self.state.lock().buffered_appends = None;
         }
         new
     }
 
-    /// Completes the new file and switches to it. Returns `false` if the catch-up buffer overflowed.
+    /// Completes the new file and switches to it. Returns `false` if too many appends were buffered.
     pub(super) fn switch_to(&self, mut new: OpenFile) -> Result<bool, JournalError> {
         let mut state = self.state.lock();
-        let catch_up = state.catch_up.take().unwrap_or_default();
+        let buffered_appends = state.buffered_appends.take().unwrap_or_default();
         // Roll back first, or after a crash a failed write in the old file could be replayed.
         let result = match state
             .check_poison()
             .map(drop)
             .and_then(|()| state.roll_back_failed_write())
         {
-            Ok(_) if !catch_up.overflowed => complete_generation(&mut new, &catch_up),
+            Ok(_) if !buffered_appends.overflowed => complete_generation(&mut new, &buffered_appends),
             Ok(_) => Ok(false),
             Err(error) => Err(error),
         };
@@ -174,11 +174,13 @@ impl State {
 }
 
 /// Writes the buffered appends, followed by `Complete`, in a single write.
-fn complete_generation(new: &mut OpenFile, catch_up: &BufferedAppends) -> Result<bool, JournalError> {
+fn complete_generation(new: &mut OpenFile, buffered_appends: &BufferedAppends) -> Result<bool, JournalError> {
     let mut last = Vec::new();
     NodeRecord::Complete.encode(&mut last);
-    let mut bytes = Vec::with_capacity(catch_up.bytes + FRAME_HEADER_LEN * (catch_up.writes.len() + 1) + last.len());
-    for body in catch_up.writes.iter().chain([&last]) {
+    let mut bytes = Vec::with_capacity(
+        buffered_appends.bytes + FRAME_HEADER_LEN * (buffered_appends.writes.len() + 1) + last.len(),
+    );
+    for body in buffered_appends.writes.iter().chain([&last]) {
         let position = new.len + bytes.len() as u64;
         bytes.extend_from_slice(&frame::encode_frame_header(new.generation, position, new.synced, body));
         bytes.extend_from_slice(body);

@@ -14,8 +14,8 @@ use crate::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 /// at startup.
 const CHECKPOINT_BYTES: u64 = 16 << 20;
 const CHECKPOINT_BATCHES: u64 = 10_000;
-/// A segment is rolled for compaction only once it has been active for this long, or for the maximum lag if that is shorter. Else a
-/// producer of old timestamps would have the whole log rewritten without pause.
+/// A segment is rolled for compaction only once it has been active for this long, or for `max.compaction.lag.ms` if
+/// that is shorter. Otherwise a producer that sends old timestamps would cause continuous rewrites of the whole log.
 const MIN_ROLL_INTERVAL_MS: i64 = 3_600_000;
 
 /// The location of an appended batch.

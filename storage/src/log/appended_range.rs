@@ -8,8 +8,9 @@ use super::flush_state::FlushState;
 use super::reader::LogPosition;
 use crate::disk::{DiskFile, read_exact_at};
 
-/// The last pages of a segment are left out of an early writeback: the next append changes them, and on some devices would wait for it.
-const WRITEBACK_UNIT: u64 = 64 << 10;
+/// An early writeback ends at a multiple of this size, which excludes the segment's last pages. The next append changes
+/// those pages, and on some devices would have to wait for their writeback.
+const WRITEBACK_ALIGNMENT: u64 = 64 << 10;
 
 /// A range of whole batches in one segment. It remains usable after its log is dropped.
 #[derive(Debug, Clone)]
@@ -40,7 +41,7 @@ impl AppendedRange {
     #[doc(hidden)]
     pub fn start_writeback_leaving(&self, bytes: u64) {
         let end = (self.position + self.bytes).saturating_sub(bytes);
-        self.file.start_writeback(end - end % WRITEBACK_UNIT);
+        self.file.start_writeback(end - end % WRITEBACK_ALIGNMENT);
     }
 
     /// Syncs the segment of a log that gets no more flushes, and returns whether the batches are durable. Always false

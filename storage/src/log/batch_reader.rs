@@ -37,8 +37,9 @@ pub(crate) enum NextBatch<'a> {
 }
 
 impl<'a> NextBatch<'a> {
-    /// The batch, or `None` at the end of the segment. Corruption becomes an error, and is [suspected](LogReader::suspected).
-    pub(super) fn or_report(
+    /// The batch, or `None` at the end of the segment. Corruption is returned as an error and recorded as
+    /// [suspected](LogReader::suspected).
+    pub(super) fn or_report_corruption(
         self,
         reader: &LogReader,
         segment: &Segment,

@@ -40,7 +40,7 @@ impl LogReader {
             let mut batches = BatchReader::from_offset(self, segment.clone(), next, end, chunk)?;
             let begin = batches.position();
             while next < offsets.end
-                && let Some((header, bytes)) = batches.next(self)?.or_report(self, segment)?
+                && let Some((header, bytes)) = batches.next(self)?.or_report_corruption(self, segment)?
             {
                 if header.last_offset() < next {
                     continue;

@@ -19,14 +19,15 @@ pub struct HeaderWalk {
     file: Arc<dyn DiskFile>,
     position: u64,
     end: u64,
-    /// A batch that crosses `end` and stays below this ends the walk, and is not corrupt.
+    /// The end of the file's batches. A batch that crosses `end` but not `data_end` ends the walk, and is not corrupt.
     data_end: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
     /// Read only the next header, because the previous batch was larger than a chunk and the next probably is too.
-    is_sparse: bool,
-    /// From here on the range is not cached. It is loaded ahead of the walk, because skipping would defeat read-ahead.
-    cold_from: Option<u64>,
+    reads_headers_only: bool,
+    /// The byte position from which the range is not in the page cache. That part is loaded ahead of the walk, because
+    /// skipping from header to header would defeat the kernel's read-ahead.
+    uncached_from: Option<u64>,
     chunk_len: usize,
 }
 
@@ -61,8 +62,8 @@ impl HeaderWalk {
             data_end: end,
             chunk: Vec::new(),
             chunk_start: 0,
-            is_sparse: false,
-            cold_from: None,
+            reads_headers_only: false,
+            uncached_from: None,
             chunk_len: READ_CHUNK_BYTES,
         }
     }
@@ -72,8 +73,8 @@ impl HeaderWalk {
         let is_long = bytes.end > bytes.start + FULL_SCAN_CHUNK_BYTES as u64;
         let is_cold = is_long && !file.is_resident(bytes.start.midpoint(bytes.end), 1).unwrap_or(false);
         HeaderWalk {
-            is_sparse: true,
-            cold_from: is_cold.then_some(bytes.start),
+            reads_headers_only: true,
+            uncached_from: is_cold.then_some(bytes.start),
             chunk_len: FULL_SCAN_CHUNK_BYTES,
             ..HeaderWalk::new(file, bytes.start, bytes.end)
         }
@@ -91,8 +92,11 @@ impl HeaderWalk {
 
     /// Sizes the first read for batches like this one, which precedes the range.
     pub(super) fn with_batch_size_hint(self, header: &BatchHeader) -> Self {
-        let is_sparse = header.size() >= READ_CHUNK_BYTES;
-        HeaderWalk { is_sparse, ..self }
+        let reads_headers_only = header.size() >= READ_CHUNK_BYTES;
+        HeaderWalk {
+            reads_headers_only,
+            ..self
+        }
     }
 
     /// Skips forward to the batch at `position`. Never moves backwards.
@@ -142,7 +146,7 @@ impl HeaderWalk {
             return Ok(Step::End);
         }
         self.position += header.size() as u64;
-        self.is_sparse = header.size() >= READ_CHUNK_BYTES;
+        self.reads_headers_only = header.size() >= READ_CHUNK_BYTES;
         Ok(Step::Batch { position, header })
     }
 
@@ -160,13 +164,20 @@ impl HeaderWalk {
         let inside =
             position >= self.chunk_start && position + HEADER_LEN as u64 <= self.chunk_start + self.chunk.len() as u64;
         if !inside {
-            if let Some(from) = self.cold_from.filter(|from| self.is_sparse && *from <= position) {
+            if let Some(from) = self
+                .uncached_from
+                .filter(|from| self.reads_headers_only && *from <= position)
+            {
                 let from = from.max(self.chunk_start);
                 let to = self.end.min(position + READ_AHEAD_BYTES);
-                // An error counts only if it affects a header.
-                self.cold_from = read_into_cache(&*self.file, from..to).ok().map(|()| to);
+                // Ignore errors here. If one affects a header, the read below reports it.
+                self.uncached_from = read_into_cache(&*self.file, from..to).ok().map(|()| to);
             }
-            let wanted = if self.is_sparse { HEADER_LEN } else { self.chunk_len };
+            let wanted = if self.reads_headers_only {
+                HEADER_LEN
+            } else {
+                self.chunk_len
+            };
             let len = (self.end - position).min(wanted as u64) as usize;
             self.chunk.resize(len, 0);
             self.chunk_start = position;

@@ -116,7 +116,8 @@ impl Log {
                 }
                 NextBatch::End => break,
                 NextBatch::Corrupt(damage, at) => {
-                    // At the end, an earlier batch has a wrong offset or epoch, and it may be any of them.
+                    // A mismatch at the segment's end means that some batch has a wrong offset or epoch. It may be any
+                    // batch, so report the segment's start.
                     let is_at_end = at.position >= segment.size() || at.offset >= end;
                     let (position, offset) = if is_at_end { (0, base) } else { (at.position, at.offset) };
                     return Err(self.reader.report_corruption(segment, position, offset, damage.reason));

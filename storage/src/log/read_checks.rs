@@ -179,45 +179,51 @@ impl LogReader {
         if segment.cleaned().is_none() || self.corruption_in(segment).is_some() {
             return Ok(());
         }
-        let marks = self.checksum_checkpoints(segment)?;
-        let mut mark = marks[marks.partition_point(|mark| mark.position <= bytes.start) - 1];
-        let end = marks[marks
-            .partition_point(|mark| mark.position < bytes.end)
-            .min(marks.len() - 1)];
-        self.visit_headers(segment, mark.position..end.position, |position, header| {
-            mark.advance(header);
+        let checkpoints = self.checksum_checkpoints(segment)?;
+        let mut checkpoint =
+            checkpoints[checkpoints.partition_point(|checkpoint| checkpoint.position <= bytes.start) - 1];
+        let end = checkpoints[checkpoints
+            .partition_point(|checkpoint| checkpoint.position < bytes.end)
+            .min(checkpoints.len() - 1)];
+        self.visit_headers(segment, checkpoint.position..end.position, |position, header| {
+            checkpoint.advance(header);
             visit(position, header)
         })?;
-        match mark == end {
+        match checkpoint == end {
             true => Ok(()),
             false => Err(self.report_checksum_mismatch(segment)),
         }
     }
 
-    /// The marks of a compacted segment, including its start and end. The first call reads all its headers.
+    /// The checksum checkpoints of a compacted segment, including those at its start and end. The first call reads all
+    /// batch headers of the segment.
     fn checksum_checkpoints<'s>(&self, segment: &'s Segment) -> Result<&'s [ChecksumCheckpoint], LogError> {
-        let _guard = segment.stamp_marks.get().is_none().then(|| segment.verifying.lock());
-        if let Some(marks) = segment.stamp_marks.get() {
-            return Ok(marks);
+        let _guard = segment
+            .checksum_checkpoints
+            .get()
+            .is_none()
+            .then(|| segment.verifying.lock());
+        if let Some(checkpoints) = segment.checksum_checkpoints.get() {
+            return Ok(checkpoints);
         }
-        let mut mark = ChecksumCheckpoint::default();
-        let (mut marks, mut batches) = (vec![mark], 0);
+        let mut checkpoint = ChecksumCheckpoint::default();
+        let (mut checkpoints, mut batches) = (vec![checkpoint], 0);
         self.visit_headers(segment, 0..segment.size(), |position, header| {
             if batches >= MIN_BATCHES_PER_CHECKPOINT
-                && position >= marks[marks.len() - 1].position + MIN_BYTES_PER_CHECKPOINT
+                && position >= checkpoints[checkpoints.len() - 1].position + MIN_BYTES_PER_CHECKPOINT
             {
-                marks.push(mark);
+                checkpoints.push(checkpoint);
                 batches = 0;
             }
-            mark.advance(header);
+            checkpoint.advance(header);
             batches += 1;
             Ok(())
         })?;
-        if !segment.cleaned().is_some_and(|c| c.accepts_stamps(mark.checksum)) {
+        if !segment.cleaned().is_some_and(|c| c.accepts_stamps(checkpoint.checksum)) {
             return Err(self.report_checksum_mismatch(segment));
         }
-        marks.push(mark);
-        Ok(segment.stamp_marks.get_or_init(|| marks.into()))
+        checkpoints.push(checkpoint);
+        Ok(segment.checksum_checkpoints.get_or_init(|| checkpoints.into()))
     }
 
     pub(super) fn visit_headers(

@@ -134,7 +134,7 @@ impl LogReader {
             let mut next = segment.base_offset();
             while next < until
                 && batches.position() < segment.size()
-                && let Some((header, bytes)) = batches.next(self)?.or_report(self, segment)?
+                && let Some((header, bytes)) = batches.next(self)?.or_report_corruption(self, segment)?
             {
                 next = header.next_offset();
                 let aborted = finder.see(&header, Marker::read(&header, bytes));

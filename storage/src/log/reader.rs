@@ -51,7 +51,7 @@ const MAX_UNINDEXED_SCAN: u64 = 8 << 10;
 /// Read size for verifying batches.
 const VERIFY_CHUNK_BYTES: u64 = 256 << 10;
 
-/// Bytes after a cached one that are assumed to be cached too.
+/// If a byte is in the page cache, this many bytes after it are assumed to be cached too.
 const READ_AHEAD: u64 = 64 << 10;
 
 /// The result of a fetch.
@@ -257,7 +257,7 @@ impl LogReader {
         // Skip the last pages: while being written, they can appear uncached.
         let ahead = remaining.min(max_bytes).saturating_sub(READ_AHEAD);
         // A read at the end of a compacted segment continues in the next.
-        let is_unchecked = |s: &Arc<Segment>| s.cleaned().is_some() && s.stamp_marks.get().is_none();
+        let is_unchecked = |s: &Arc<Segment>| s.cleaned().is_some() && s.checksum_checkpoints.get().is_none();
         segments[index..].iter().take(2).any(is_unchecked)
             || is_cold(position, remaining.min(HEADER_LEN as u64))
             || is_cold(position + ahead, ahead.min(1))
@@ -293,7 +293,7 @@ impl LogReader {
         Ok(fetched)
     }
 
-    /// Returns the offset after the batches.
+    /// Reads and verifies the batches of `slice`, and returns the offset after them.
     pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<i64, LogError> {
         let Slice { file, position, len } = slice;
         let index = segments.iter().rposition(|s| Arc::ptr_eq(s.file(), file));
@@ -443,7 +443,7 @@ impl LogReader {
         }
         let end_of_walk = from + ahead as u64;
         let mut last = from;
-        // Between two entries of the index there are few batches, unless they are large.
+        // This loop is short: there are few batches between two index entries.
         while last + HEADER_LEN as u64 <= end_of_walk
             && let Step::Batch { position, header } = walk.step().map_err(|error| self.read_error(segment, error))?
         {

@@ -110,7 +110,8 @@ impl Log {
             let is_uploaded = end <= local.uploaded_end
                 || (segment.base_offset() < local.uploaded_end && Defect::RemoteRemovalByBaseOffset.is_planted());
             let is_too_old = || -> Result<bool, LogError> {
-                // A timestamp in the future would keep the segment, and all after it, on the disk.
+                // Cap the timestamp at the time of sealing. A future timestamp would keep this segment, and all later
+                // ones, on the disk.
                 let newest = self
                     .retention_timestamp(segment)?
                     .min(segment.closed_ms.load(Ordering::Relaxed));

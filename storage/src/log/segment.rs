@@ -53,10 +53,10 @@ pub struct Segment {
     cleaned: Option<CleanedSegment>,
     /// The segment was adopted from Kafka unread, and is not known to be verified.
     pub(super) unverified: AtomicBool,
-    /// Held while an adopted segment is verified or `stamp_marks` is computed.
+    /// Held while an adopted segment is verified or `checksum_checkpoints` is computed.
     pub(super) verifying: Mutex<()>,
     /// Set by the first read of a compacted segment.
-    pub(super) stamp_marks: OnceLock<Box<[ChecksumCheckpoint]>>,
+    pub(super) checksum_checkpoints: OnceLock<Box<[ChecksumCheckpoint]>>,
     /// Wall-clock time at which local retention first saw the segment sealed.
     pub(super) closed_ms: AtomicI64,
     pub(super) read_positions: ReadPositions,
@@ -190,7 +190,7 @@ impl Segment {
             cleaned,
             unverified: AtomicBool::new(cleaned.is_some_and(|c| c.stamps == CleanedSegment::UNKNOWN_STAMPS)),
             verifying: Mutex::new(()),
-            stamp_marks: OnceLock::new(),
+            checksum_checkpoints: OnceLock::new(),
             closed_ms: AtomicI64::new(i64::MAX),
             read_positions: ReadPositions::default(),
             aborts: Aborts::default(),
@@ -419,7 +419,8 @@ impl Segment {
             Some(newest) => {
                 let from = offset_view.lookup(newest.offset);
                 let mut walk = HeaderWalk::new(self.file.clone(), u64::from(from), segment_size);
-                // A file that was truncated between two entries ends with a valid one, so the last batches are compared too.
+                // A time index that was truncated at an entry boundary still looks valid, so also check that the
+                // segment's last batches have no larger timestamp.
                 let tail = offset_view.last().map_or(0, |last| u64::from(last.position));
                 self.matches_time_entry(&mut walk, files, newest)?
                     && !has_newer_batch(walk.skip_to(tail), newest.timestamp)
@@ -582,7 +583,7 @@ fn whole_entries(bytes: &[u8], entry: usize) -> &[u8] {
 /// Kafka's default `index.interval.bytes`.
 const REBUILD_INDEX_INTERVAL_BYTES: u64 = 4096;
 
-/// An empty file of this name: a new one, or what a failed attempt left.
+/// Creates an empty file, or truncates the one that a failed attempt left.
 pub(super) fn create_or_truncate(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
     match disk.create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {

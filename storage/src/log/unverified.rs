@@ -51,7 +51,7 @@ impl LogReader {
         }
         let chunk = READ_CHUNK_BYTES.min(segment.size()) as usize;
         let mut batches = BatchReader::from_start(segment.clone(), cleaned.end_offset, chunk);
-        while batches.next(self)?.or_report(self, segment)?.is_some() {}
+        while batches.next(self)?.or_report_corruption(self, segment)?.is_some() {}
         self.mark_verified(segment);
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: from 1 GiB on, the budgets add up to at most 15/16 of the total. The rest is for connections, partitions and stacks.
 //!
-//! Only a broker sets the total. Without one, as in simulations, no budget but that of the tables depends on the machine.
+//! Only a broker sets the total. If it is unset, as in simulations, only the tables' budget depends on the machine.
 
 mod limit;
 

@@ -37,7 +37,7 @@ impl ProducerBudget {
 }
 
 impl Default for ProducerBudget {
-    /// Without a limit.
+    /// A budget without a limit.
     fn default() -> Self {
         Self::new(usize::MAX)
     }

@@ -130,8 +130,9 @@ impl ProducerStates {
         if (guard.leader_epoch != leader_epoch || may_have_ended) && !Bug::GuardOutlivesMarker.is_planted() {
             return Err(SequenceError::StaleGuard { producer_id });
         }
-        // The coordinator has ended the earlier transaction, so its marker was lost, as in an unclean recovery. This transaction's
-        // commit would make its records visible. After this error the producer aborts, which ends both.
+        // If an earlier transaction is still open here although the coordinator has ended it, its marker was lost, as
+        // in an unclean recovery. Committing the new transaction would expose the earlier one's records. After this
+        // error the producer aborts, which ends both.
         if self.open_since(producer_id).is_some() {
             let reason = "a transaction of an earlier epoch has no marker in this partition";
             return Err(SequenceError::TransactionState { producer_id, reason });

@@ -189,10 +189,12 @@ pub fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) ->
     header.with_records(&[]).expect("an empty batch is below 2 GiB").1
 }
 
-/// The base sequence that marks a batch of [`skipping`]. Readers ignore the sequence of a batch without a producer.
+/// The base sequence that identifies a batch built by [`skipping`]. Readers ignore the sequence of a batch without a
+/// producer.
 const SKIP_BATCH_SEQUENCE: i32 = -2;
 
-/// A batch that uses up `count` offsets. Unlike those of [`without_records`], they never had records.
+/// An empty batch that skips `count` offsets. Unlike the offsets that [`without_records`] covers, these never had
+/// records.
 pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
     assert!(count > 0, "a batch must cover at least one offset");
     let header = BatchHeader {

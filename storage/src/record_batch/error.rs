@@ -62,7 +62,7 @@ pub enum BatchError {
     UnknownMagic { magic: i8 },
     #[error("the batch is corrupt: its CRC32C is {computed:08x}, but its header has {stored:08x}")]
     CrcMismatch { stored: u32, computed: u32 },
-    /// A producer numbers its records from 0; the log gives them their offsets.
+    /// The base offset is not 0. A producer numbers its records from 0, and the log assigns their offsets.
     #[error("the base offset of a produced batch must be 0, but is {found}")]
     BaseOffset { found: i64 },
     /// Larger than `max.message.bytes`.

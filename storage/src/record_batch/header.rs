@@ -145,7 +145,7 @@ impl BatchHeader {
         };
         self.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD).map_err(|_| error)?;
         self.encode(batch);
-        self.crc = stamp_crc(batch);
+        self.crc = write_crc(batch);
         Ok(self)
     }
 }
@@ -180,7 +180,7 @@ pub fn verify_crc(batch: &[u8], header: &BatchHeader) -> Result<(), BatchError> 
 }
 
 /// Writes the CRC of a whole batch into it.
-pub(super) fn stamp_crc(batch: &mut [u8]) -> u32 {
+pub(super) fn write_crc(batch: &mut [u8]) -> u32 {
     let crc = crc32c::crc32c(&batch[ATTRIBUTES_AT..]);
     batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
     crc

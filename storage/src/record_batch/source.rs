@@ -15,7 +15,7 @@ impl From<CompressionError> for ReadError {
     }
 }
 
-const ENDS_EARLY: ReadError = ReadError::Malformed("the record is truncated");
+const TRUNCATED_RECORD: ReadError = ReadError::Malformed("the record is truncated");
 
 /// A sequential source of encoded records.
 pub(super) trait Source {
@@ -76,7 +76,7 @@ impl<'a> Source for SliceSource<'a> {
 
     #[inline(always)]
     fn byte(&mut self) -> Result<u8, ReadError> {
-        let byte = *self.bytes.get(self.position).ok_or(ENDS_EARLY)?;
+        let byte = *self.bytes.get(self.position).ok_or(TRUNCATED_RECORD)?;
         self.position += 1;
         Ok(byte)
     }
@@ -84,7 +84,7 @@ impl<'a> Source for SliceSource<'a> {
     #[inline(always)]
     fn take(&mut self, len: usize) -> Result<&'a [u8], ReadError> {
         let rest = self.bytes.get(self.position..).unwrap_or_default();
-        let field = rest.get(..len).ok_or(ENDS_EARLY)?;
+        let field = rest.get(..len).ok_or(TRUNCATED_RECORD)?;
         self.position += len;
         Ok(field)
     }
@@ -107,7 +107,7 @@ impl Source for StreamSource<'_> {
 
     #[inline]
     fn byte(&mut self) -> Result<u8, ReadError> {
-        let byte = *self.0.chunk()?.first().ok_or(ENDS_EARLY)?;
+        let byte = *self.0.chunk()?.first().ok_or(TRUNCATED_RECORD)?;
         self.0.consume(1);
         Ok(byte)
     }
@@ -116,7 +116,7 @@ impl Source for StreamSource<'_> {
         while len > 0 {
             let read = self.0.chunk()?.len().min(len);
             if read == 0 {
-                return Err(ENDS_EARLY);
+                return Err(TRUNCATED_RECORD);
             }
             self.0.consume(read);
             len -= read;

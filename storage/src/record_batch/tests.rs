@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::header::stamp_crc;
+use super::header::write_crc;
 use super::*;
 use crate::compression::Codec;
 
@@ -151,7 +151,7 @@ fn checked_records(produced: &ProducedBatch) -> Vec<Record> {
 fn patched(batch: &Bytes, at: usize, bytes: &[u8]) -> Bytes {
     let mut batch = batch.to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
-    stamp_crc(&mut batch);
+    write_crc(&mut batch);
     batch.into()
 }
 

@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 
-use super::header::{ATTRIBUTES_AT, MAGIC_AT, MAX_TIMESTAMP_AT, MIN_BATCH_LENGTH, check_magic, stamp_crc};
+use super::header::{ATTRIBUTES_AT, MAGIC_AT, MAX_TIMESTAMP_AT, MIN_BATCH_LENGTH, check_magic, write_crc};
 use super::record::read_record;
 use super::records::{record_error, timestamp};
 use super::scan::RecordValidator;
@@ -283,7 +283,7 @@ impl HeaderUpdate {
         batch[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&self.max_timestamp.to_be_bytes());
         header.attributes = self.attributes;
         header.max_timestamp = self.max_timestamp;
-        header.crc = stamp_crc(&mut batch);
+        header.crc = write_crc(&mut batch);
         ProducedBatch::new(header, batch.into())
     }
 

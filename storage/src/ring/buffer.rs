@@ -15,7 +15,7 @@ pub(super) struct Buffer(MmapMut);
 
 impl Buffer {
     pub(super) fn new() -> io::Result<Self> {
-        // Twice the size contains an aligned page. The rest is never touched.
+        // A mapping of twice the size always contains an aligned huge page. The rest is never touched.
         let map = MmapMut::map_anon(2 * BUFFER_LEN)?;
         #[cfg(all(target_os = "linux", not(weir_portable)))]
         let _ = map.advise(memmap2::Advice::HugePage);

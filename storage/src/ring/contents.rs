@@ -157,11 +157,12 @@ pub(crate) fn reencrypt_ring(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: R
     Ok(recoded)
 }
 
-/// Visits the intact frames of all laps, in the order of the file. Returns its length.
+/// Visits the intact frames of all laps, in file order. Returns the file's length.
 fn scan_frames(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(StoredFrame)) -> io::Result<u64> {
     let (len, mut window) = (file.len()?, Vec::new());
     for start in (0..len).step_by(SCAN_BYTES) {
-        // The window reaches to the end of the last frame that begins in it.
+        // Read one maximum frame size beyond the searched range, so that every frame that starts in the range is
+        // complete.
         let kept = window.len();
         window.resize(((len - start) as usize).min(SCAN_BYTES + BUFFER_LEN), 0);
         read_blocks(file, &mut window[kept..], start + kept as u64, name.is_salvaged)?;
@@ -188,17 +189,18 @@ fn first_missing_frame(frames: &[StoredFrame], tail: u64) -> Option<u64> {
     (end < durable && !Defect::RingCorruptionTakenForTornWrite.is_planted()).then_some(end)
 }
 
-/// With `skips_lost`, blocks that the device cannot read are left as they are.
-fn read_blocks(file: &dyn DiskFile, content: &mut [u8], position: u64, skips_lost: bool) -> io::Result<()> {
+/// Fills `content` from `position`, bypassing the page cache. With `skips_unreadable`, a block that the device cannot
+/// read is skipped, and its part of `content` stays unchanged.
+fn read_blocks(file: &dyn DiskFile, content: &mut [u8], position: u64, skips_unreadable: bool) -> io::Result<()> {
     let mut done = 0;
     while done < content.len() {
-        let end = match skips_lost {
+        let end = match skips_unreadable {
             true => (done + 1).next_multiple_of(BLOCK).min(content.len()),
             false => content.len(),
         };
         done += match file.read_uncached_at(&mut content[done..end], position + done as u64) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Err(error) if skips_lost && is_lost(&error) => end - done,
+            Err(error) if skips_unreadable && is_lost(&error) => end - done,
             read => read?,
         };
     }

@@ -85,7 +85,8 @@ impl<'a> Frame<'a> {
     pub(super) fn seal(self, id: Uuid, at: &Reservation, cipher: Option<&dyn StreamCipher>) -> io::Result<&'a [u8]> {
         let Frame { blocks, end } = self;
         blocks[end..].fill(0);
-        // The length has to reach the last block, even if an entry could not be read: it tells where the next frame begins.
+        // The frame's length locates the next frame, so it must reach into the last reserved block even if an entry
+        // could not be read.
         let end = end.max(blocks.len() - BLOCK + 1);
         let cipher = cipher.filter(|_| !Defect::RingNotEncrypted.is_planted());
         if let Some(cipher) = cipher {

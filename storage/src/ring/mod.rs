@@ -190,7 +190,8 @@ impl Ring {
     }
 }
 
-/// Writes every block once. `fallocate` would not do: the first write to such a block changes metadata.
+/// Writes every block once. `fallocate` is not enough: the first write to a preallocated block changes filesystem
+/// metadata.
 fn zero_fill(file: &dyn DiskFile, size: u64, is_cancelled: impl Fn() -> bool) -> io::Result<()> {
     let mut buffer = Buffer::new()?;
     let zeroes = buffer.aligned(ZERO_FILL_CHUNK_BYTES.min(size) as usize);

@@ -259,7 +259,7 @@ fn failed_entry_copy_leaves_no_gap_between_frames() {
 }
 
 #[test]
-fn an_entry_ends_at_a_batch_of_another_term() {
+fn reading_ring_entry_stops_at_batch_of_another_term() {
     let disk = new_disk(1);
     let ring = create(&disk, 8);
     let batches = [TERM, TERM, TERM + 1, TERM].map(|term| batch(b"value", term)).concat();

@@ -5,8 +5,9 @@ use crate::image::Overrides;
 
 const LOG_TARGET: &str = "broker::node::config::dynamic";
 
-/// Replaces the dynamic settings of `config` by calling `with`; per-broker values override cluster-wide values. Stored
-/// values that this release or the broker's file no longer allows are skipped with a warning.
+/// Returns `config` with new dynamic settings, which `with` validates and applies. Per-broker values override
+/// cluster-wide values. Stored values that this release or the broker's properties file no longer allows are skipped
+/// with a warning.
 pub fn with_sound<C: Clone>(
     config: &C,
     with: impl Fn(&C, &Overrides, &Overrides) -> Result<C, ConfigError>,

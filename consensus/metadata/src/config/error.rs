@@ -62,7 +62,8 @@ impl fmt::Display for AllowedRange {
     }
 }
 
-/// Suggests `--set`, because the file may be shared with another broker and must then stay unchanged.
+/// For a value from a properties file, suggests overriding it with `--set`: the file may be shared with another broker
+/// and must then stay unchanged.
 fn override_hint(origin: &Origin, name: &str) -> String {
     let property = properties::broker_property(name).filter(|_| matches!(origin, Origin::File { .. }));
     property.map_or_else(String::new, |property| {

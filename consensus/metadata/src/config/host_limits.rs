@@ -2,7 +2,7 @@
 
 use super::properties::broker_property;
 
-/// Data files may use one in this many descriptors; the rest are for connections.
+/// Data files may use the open file limit divided by this number. The other descriptors are for connections.
 const DATA_FILE_FD_DIVISOR: usize = 2;
 /// Linux's default hard limit. Service managers and container runtimes set more.
 const DEFAULT_FD_HARD_LIMIT: usize = 4_096;
@@ -15,8 +15,8 @@ pub fn open_files(descriptors: usize) -> usize {
 /// The startup warning if the open file limit is too low for `weir.max.partitions`. A partition keeps its segment open from a
 /// write until its sync; an idle one needs no descriptor.
 ///
-/// The default of `weir.max.partitions` is only a ceiling and says nothing about the expected load, so with it only an unusually
-/// low limit is reported.
+/// The default of `weir.max.partitions` is only a ceiling and says nothing about the expected load. If the setting has
+/// its default value, only an unusually low file limit causes the warning.
 pub fn too_few_descriptors(max_partitions: usize, descriptors: usize) -> Option<String> {
     let default = broker_property("weir.max.partitions").and_then(|property| property.default?.parse().ok());
     let is_usual = default == Some(max_partitions) && descriptors >= DEFAULT_FD_HARD_LIMIT;
@@ -35,14 +35,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_does_not_warn_on_an_ordinary_machine() {
+    fn default_max_partitions_does_not_warn_with_usual_file_limit() {
         for descriptors in [4_096, 10_240, 20_000, 65_536, 1 << 20] {
             assert_eq!(too_few_descriptors(100_000, descriptors), None, "{descriptors}");
         }
     }
 
     #[test]
-    fn an_unusually_low_limit_warns() {
+    fn warns_if_file_limit_is_unusually_low() {
         let warning = too_few_descriptors(100_000, 1_024).expect("the limit is too low");
         assert!(
             warning.contains("100000") && warning.contains("about 512 partitions") && warning.contains("LimitNOFILE")

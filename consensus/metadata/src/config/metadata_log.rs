@@ -31,7 +31,7 @@ impl SnapshotSettings {
             max_interval_ms: unless_negative("metadata.log.max.snapshot.interval.ms").filter(|ms| *ms > 0),
             retention_bytes: unless_negative("metadata.max.retention.bytes"),
             retention_ms: unless_negative("metadata.max.retention.ms"),
-            // Half of what one Raft message carries.
+            // Half the limit on batch bytes in one Raft message.
             batch_bytes: 512 << 10,
         }
     }

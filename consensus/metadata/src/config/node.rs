@@ -113,7 +113,7 @@ impl NodeConfig {
     }
 }
 
-/// Per log cleaner thread.
+/// The minimum share of `log.cleaner.dedupe.buffer.size` for each cleaner thread.
 const MIN_DEDUPE_BYTES: i64 = 1 << 20;
 /// More threads would only contend with each other. Kafka has no limit.
 const MAX_CLEANER_THREADS: i64 = 256;

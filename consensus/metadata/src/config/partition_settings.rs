@@ -58,7 +58,8 @@ pub struct CatchUpRules {
     /// From this log size on, an empty replica gets files over a separate connection. Takes effect when the partition
     /// is opened.
     pub files_from_bytes: u64,
-    /// How long compaction waits for an offline replica, which would need a snapshot afterwards.
+    /// How long compaction waits for an offline replica. After compaction, that replica would need a snapshot to catch
+    /// up.
     pub spared_ms: u64,
 }
 

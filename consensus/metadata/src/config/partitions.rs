@@ -27,7 +27,7 @@ const MAX_CACHED_OVERRIDE_SETS: usize = 256;
 const MAX_CACHED_BYTES: usize = 4096;
 /// The property that enables fetching from followers.
 const REPLICA_SELECTOR_PROPERTY: &str = "replica.selector.class";
-/// A smaller log replicates as entries about as fast as a snapshot can be installed.
+/// Below this log size, replicating Raft entries is about as fast as installing a snapshot.
 pub(crate) const MIN_SNAPSHOT_TRANSFER_BYTES: u64 = 16 << 20;
 /// How long compaction waits for an offline replica: enough for a reboot or maintenance.
 const OFFLINE_GRACE_MS: u64 = 3_600_000;

@@ -39,8 +39,8 @@ pub fn check_tiering(
             broker.bool("remote.log.storage.system.enable"),
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
         )
-        .and_then(|()| check_tiered(&values, topic)),
-        (true, true) => check_change(broker, overrides, current).and_then(|()| check_tiered(&values, topic)),
+        .and_then(|()| check_tiered_topic(&values, topic)),
+        (true, true) => check_tiered_topic_change(broker, overrides, current).and_then(|()| check_tiered_topic(&values, topic)),
     };
     checked.map_err(|problem| Refusal::new(RefusalKind::Config, problem))
 }
@@ -75,7 +75,7 @@ pub fn check_local_retention(prefix: &str, value: impl Fn(&str) -> i64) -> Resul
     Ok(())
 }
 
-fn check_tiered(values: &Effective<'_>, topic: &str) -> Result<(), String> {
+fn check_tiered_topic(values: &Effective<'_>, topic: &str) -> Result<(), String> {
     let config = TopicConfig::resolve(values.broker, values.overrides, values.kind);
     require(
         !is_internal_topic(topic) && !config.weir_schema_registry,
@@ -121,7 +121,7 @@ fn reject_table_conversion(overrides: &Overrides, current: &Overrides) -> Result
     )
 }
 
-fn check_change(broker: &Settings, overrides: &Overrides, current: &Overrides) -> Result<(), String> {
+fn check_tiered_topic_change(broker: &Settings, overrides: &Overrides, current: &Overrides) -> Result<(), String> {
     reject_table_conversion(overrides, current)?;
     let is_compacted = |overrides| {
         TopicConfig::resolve(broker, overrides, TopicKind::User)

@@ -17,7 +17,7 @@ pub struct RemoteRules {
     pub is_copy_disabled: bool,
     /// `remote.log.delete.on.disable`.
     pub deletes_on_disable: bool,
-    /// A table keeps its whole log on every replica.
+    /// Whether the topic is a table, which keeps its whole log on every replica's local disk.
     pub is_table: bool,
     /// `local.retention.ms`; -1 is no limit.
     pub local_retention_ms: i64,

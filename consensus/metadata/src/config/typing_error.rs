@@ -44,7 +44,7 @@ const CRITICAL_NAME_PARTS: [&str; 29] = [
     "security.",
     "ssl.",
     "super.users",
-    // No vendor's file has these.
+    // A file written for a Kafka distribution has no `weir.*` names, so rejecting a typo in one breaks no such file.
     "weir.",
 ];
 

@@ -68,7 +68,7 @@ fn default_topic(context: &Context<'_>, name: &str) -> NewTopic {
     let brokers = i16::try_from(registered.count()).unwrap_or(i16::MAX);
     let cap_replicas = |wanted: i16| match brokers {
         brokers if wanted <= brokers => wanted,
-        // Two replicas tolerate no failure either, and are more likely to have one.
+        // Two replicas tolerate no more failures than one, because Raft needs both, and a failure is more likely.
         0..=2 => 1,
         brokers => brokers,
     };

@@ -25,7 +25,7 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
     let Some(known) = image.broker(node_id) else {
         return Decision::without_records(GivenUp::Unknown);
     };
-    // The next node with this id must be able to take replicas.
+    // Remove the cordon, so that the next node with this id can take replicas.
     let uncordoned = image
         .is_cordoned(node_id)
         .then(|| Record::config(ResourceType::Broker, &node_id.to_string(), CORDONED, None));

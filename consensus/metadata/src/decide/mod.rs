@@ -102,8 +102,8 @@ pub fn delete_topic(topic: &Topic) -> Record {
     Record::RemoveTopic(RemoveTopicRecord { topic_id: topic.id })
 }
 
-/// How many of these records count against [`MAX_RECORDS_PER_OPERATION`]. The mark of a tie-breaker does not, so that Kafka's limits
-/// hold for every replication factor.
+/// How many of these records count against [`MAX_RECORDS_PER_OPERATION`]. Tie-breaker entries do not count, so that
+/// Kafka's limits hold for every replication factor.
 pub fn counted_records(records: &[Record]) -> usize {
     records.iter().filter(|record| !record.marks_tie_breaker()).count()
 }

@@ -77,7 +77,7 @@ fn original_placement(image: &Image, group: GroupId, partition: &Partition) -> O
     if image.tie_breaker(group).is_some() {
         return image.placement(group);
     }
-    // A replica that is rebuilt on another disk is being added, but was there before.
+    // A replica that is being rebuilt on a new disk is in `adding_replicas`, but belongs to the original placement.
     let was_there = |node: &&i32| !partition.adding_replicas.contains(node) || partition.isr.contains(node);
     let listed: Vec<i32> = partition.replicas.iter().filter(was_there).copied().collect();
     (!listed.is_empty()).then_some(Placement {

@@ -137,8 +137,9 @@ impl<'i> TieBreakerPlacer<'i> {
         let mut candidates = self.candidates(request);
         let best = candidates.iter().map(|host| rank(host)).min();
         candidates.retain(|host| Some(rank(host)) == best);
-        // One shift per topic keeps its partitions even, and spreads topics that have the same replicas. Leader
-        // placement already uses the low bits.
+        // Rotate the candidates by the same amount for all partitions of a topic. Its tie-breakers stay evenly spread,
+        // and topics with the same replicas start at different brokers. Leader placement already uses the low bits of
+        // `start_of`.
         let shift = (start_of(request.topic_id) >> 16) % candidates.len().max(1);
         candidates.rotate_left(shift);
         let chosen = candidates.into_iter().min_by_key(|host| self.placed.get(&host.id));
@@ -152,7 +153,7 @@ impl<'i> TieBreakerPlacer<'i> {
 
     /// The brokers eligible as tie-breaker, starting after the second replica.
     fn candidates(&self, request: &PlacementRequest<'_>) -> Vec<&Host<'i>> {
-        // A reassignment waits for every new voter, so a broker that is down must be a voter already.
+        // A reassignment waits for every new voter, so a broker that is down is eligible only if it is already a voter.
         let votes = |id: i32| {
             let is_voter = |it: &Partition| it.target().any(|node| node == id) && !it.adding_replicas.contains(&id);
             request.existing.is_none_or(is_voter)

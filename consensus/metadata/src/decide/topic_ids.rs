@@ -15,7 +15,8 @@ pub struct TopicIds<'a> {
     image: &'a Image,
     random: &'a mut dyn FnMut() -> Uuid,
     issued: BTreeSet<Uuid>,
-    /// Outside Linux: the topics that this operation has created, which the image does not have yet.
+    /// The topics that this operation has created, which the image does not have yet. Used on systems other than Linux
+    /// to detect names that differ only in case.
     pub(super) created_names: Vec<String>,
 }
 

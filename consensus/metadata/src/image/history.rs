@@ -67,7 +67,8 @@ impl History {
         self.deleted_names.get(&word).is_some_and(|set| set & bits == bits)
     }
 
-    /// Under a topic's earlier values of `min.compaction.lag.ms`, compaction may have read records with timestamps up to this one.
+    /// The highest record timestamp that compaction may have reached under the topic's earlier values of
+    /// `min.compaction.lag.ms`.
     pub fn compactable_until_ms(&self, topic: Uuid) -> i64 {
         self.compactable_until.get(&topic).copied().unwrap_or(0)
     }
@@ -120,7 +121,8 @@ impl History {
     }
 }
 
-/// A name's word of the filter, and its bits there. The hash is part of the snapshot format: FNV-1a, then SplitMix64's finalizer.
+/// The index of a name's word in the Bloom filter, and the bits that the name sets in it. The hash is part of the
+/// snapshot format: FNV-1a, then SplitMix64's finalizer.
 fn bloom_filter_bits(name: &str) -> (u16, u64) {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     let mut hash = name.bytes().fold(0xcbf2_9ce4_8422_2325, step);

@@ -159,8 +159,9 @@ impl Image {
             .map_or(&NO_OVERRIDES, |overrides| overrides)
     }
 
-    /// Whether [`CORDONED`] lists all of a broker's log directories; a broker with several has validated the names. A
-    /// cordoned broker gets replicas only as a last resort, and should not be a metadata voter.
+    /// Whether [`CORDONED`] lists all of a broker's log directories. The names are only counted here, because a broker
+    /// with several directories has already validated them. A cordoned broker gets replicas only as a last resort, and
+    /// should not be a metadata voter.
     pub fn is_cordoned(&self, broker: i32) -> bool {
         let dirs = self.overrides(ResourceType::Broker, &broker.to_string()).get(CORDONED);
         let further = self.broker(broker).map_or(0, |known| known.further_dirs);

@@ -63,9 +63,9 @@ impl Candidate<'_> {
 /// The target number of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum QuorumSize {
-    /// From the node list. The quorum passes through odd sizes only.
+    /// A size derived from the nodes' voter lists. The quorum skips even sizes while it grows or shrinks.
     Odd(usize),
-    /// From the operator's additions and removals.
+    /// A size that results from the operator adding and removing voters. It may be even.
     Exact(usize),
 }
 
@@ -75,7 +75,7 @@ impl QuorumSize {
         count
     }
 
-    /// The size in a cluster where this many nodes can vote.
+    /// Caps the size at `nodes`, the number of nodes that can vote.
     pub(super) fn limited_to(self, nodes: usize) -> Self {
         let count = self.count().min(nodes).max(1);
         match self {
@@ -139,8 +139,8 @@ fn is_safe_resize(current: &[Candidate<'_>], next: &[Candidate<'_>]) -> bool {
         return false;
     }
     if next.len() < current.len() {
-        // A lagging voter that stays may be dead, while a dropped voter may only appear to lag because the leader is
-        // new.
+        // Shrink only if no remaining voter lags. Such a voter may be dead, while a dropped voter may only appear to
+        // lag because the leader is new.
         return next.iter().all(|it| it.health != Health::Lagging);
     }
     let is_configured = next

@@ -74,8 +74,9 @@ impl<'a> Quorum<'a> {
         Some(Quorum { image, listed, size })
     }
 
-    /// Uses the voter list that is declared by the most nodes on it, breaking ties by length. A node that is not on its
-    /// own list may have listed only contact addresses, so such nodes only break remaining ties.
+    /// Picks one of the voter lists that the nodes have declared: the one declared by the most of its own members, and
+    /// among those the longest. A node that is not on its own list may have listed only contact addresses, so such
+    /// nodes only break remaining ties.
     fn from_voter_lists(image: &'a Image) -> Self {
         let peer = |broker: &Broker| {
             let endpoint = broker.endpoint(PEER_LISTENER)?;
@@ -180,7 +181,8 @@ impl<'a> Quorum<'a> {
         self.has_declared_voter_list(node_id) && !self.is_barred_from_voting(node_id)
     }
 
-    /// A controller-only node may still have the cordon that moved its replicas away.
+    /// Whether the node is a cordoned broker. A controller-only node does not count: it may still have the cordon that
+    /// moved its replicas away.
     fn is_drained(&self, node_id: i32) -> bool {
         self.image.is_cordoned(node_id) && self.image.hosts_replicas(node_id)
     }

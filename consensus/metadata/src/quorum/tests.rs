@@ -139,7 +139,7 @@ fn voter_is_replaced_from_same_rack_only_after_long_outage() {
 }
 
 #[test]
-fn lists_of_any_length_give_one_three_or_five_voters() {
+fn voter_lists_of_any_length_give_one_three_or_five_voters() {
     let voters = |racks, list: &[i32]| Cluster::new(racks, list).next();
     assert_eq!(voters("ab", &[1, 2]), [1]);
     assert_eq!(voters("aabc", &[1]), [1, 3, 4]);

@@ -43,14 +43,14 @@ struct PlanExecution {
     job_id: i64,
     /// The number of plans for this job since the brokers last changed.
     plans: u32,
-    /// Whether earlier moves or reverts were in progress, whose partitions the plan had to leave out.
+    /// Whether the plan had to leave out partitions because their earlier moves or reverts were still in progress.
     is_partial: bool,
     stuck: u64,
     awaited: Vec<i32>,
-    progress_ms: u64,
+    last_progress_ms: u64,
     /// The lowest count so far of partitions not led by their preferred leader.
     min_imbalanced: usize,
-    /// The position in that list at which the next leader transfers start.
+    /// The index, among the partitions not led by their preferred leader, at which the next leadership transfers start.
     cursor: usize,
 }
 
@@ -129,7 +129,7 @@ impl Executor {
             is_partial: moves::has_moves(image) || planned.stuck.iter().any(is_changing),
             stuck: planned.stuck.len() as u64,
             awaited: planned.awaited,
-            progress_ms: now_ms,
+            last_progress_ms: now_ms,
             min_imbalanced: usize::MAX,
             cursor: 0,
         });
@@ -205,7 +205,7 @@ impl Executor {
         job.waiting_for.clone_from(&run.awaited);
         let is_busy = has_started || !pass.moving.is_empty() || run.is_waiting_for_brokers(job);
         if is_busy || self.queue.is_throttled(now_ms) {
-            run.progress_ms = now_ms;
+            run.last_progress_ms = now_ms;
         }
         if is_busy || (self.queue.is_empty() && self.needs_another_plan(run)) {
             return;
@@ -214,7 +214,7 @@ impl Executor {
             true => elect_preferred_leaders(pass, run),
             false => self.queue.partitions(),
         };
-        if left == 0 || now_ms >= run.progress_ms + pass.facts.settings.stall_ms {
+        if left == 0 || now_ms >= run.last_progress_ms + pass.facts.settings.stall_ms {
             job.waiting_for.clear();
             job.unfinished = left + run.stuck + self.queue.dropped;
             job.state = match job.unfinished {
@@ -247,7 +247,7 @@ fn elect_preferred_leaders(pass: &mut ExecutorPass<'_>, run: &mut PlanExecution)
         imbalanced.extend(needs_transfer.then_some((group, preferred)));
     }
     if imbalanced.len() < run.min_imbalanced {
-        (run.min_imbalanced, run.progress_ms) = (imbalanced.len(), pass.facts.now_ms);
+        (run.min_imbalanced, run.last_progress_ms) = (imbalanced.len(), pass.facts.now_ms);
     }
     // Rotate, so that transfers that keep failing do not block the others.
     run.cursor = (run.cursor + MAX_MOVES_PER_PASS) % imbalanced.len().max(1);

@@ -24,7 +24,7 @@ pub(super) struct Queue {
     /// When each broker may take part in its next move. Small logs are sent as Raft entries, which brokers do not throttle, so
     /// their moves are spaced out instead.
     next_start_ms: BTreeMap<i32, u64>,
-    /// The bytes per second on which those times are based.
+    /// The throttle, in bytes per second, from which `next_start_ms` was computed.
     rate: u64,
 }
 
@@ -142,7 +142,7 @@ fn is_partition_healthy(pass: &ExecutorPass<'_>, planned: &PlannedMove) -> bool 
 
 fn begin_move(pass: &mut ExecutorPass<'_>, PlannedMove { group, change, .. }: &PlannedMove, bytes: u64) {
     pass.records.extend(change.to.reassignment_records(pass.image, *group));
-    // A move that gets a new target keeps its origin.
+    // A move that gets a new target keeps its original replicas, which a cancellation restores.
     let earlier = pass.moving.iter().position(|(other, ..)| other == group);
     let earlier = earlier.map(|index| pass.moving.swap_remove(index).1.from);
     if change.added_replicas().next().is_none() && earlier.is_none() {

@@ -17,7 +17,7 @@ const KEY: &str = "job";
 #[serde(default)]
 #[non_exhaustive]
 pub struct Job {
-    /// The metadata offset at which it started.
+    /// The metadata offset at which the job started.
     pub id: i64,
     /// Whether the controller started the job, and no operator has taken it over since.
     pub automatic: bool,

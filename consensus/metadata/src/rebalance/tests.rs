@@ -455,7 +455,7 @@ fn cordoned_brokers_are_emptied_even_if_a_third_are_down() {
 }
 
 #[test]
-fn nothing_moves_during_an_outage() {
+fn nothing_moves_while_a_third_of_brokers_are_down() {
     let mut rig = Rig::new(6);
     rig.settings.is_continuous = true;
     rig.create("a", 6, &[1, 2, 3]);
@@ -501,7 +501,7 @@ fn continuous_rebalancing_yields_to_operators_and_converges() {
 }
 
 #[test]
-fn commands_need_level_2_and_a_positive_throttle() {
+fn rebalance_start_requires_weir_version_2_and_positive_throttle() {
     let start = |bytes_per_second| Command::Start { bytes_per_second };
     for (image, command) in [(Image::empty("old"), start(None)), (Rig::new(2).image, start(Some(0)))] {
         let decision = carry_out(&image, &command);

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// An ACL was created. Types and operations use the Kafka protocol's codes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct AccessControlEntryRecord {
     pub permission_type: i8,
 }
 
-plain_body! {
+impl_v0_body! {
     AccessControlEntryRecord, api_key = 18:
     id, resource_type, resource_name, pattern_type, principal, host, operation, permission_type
 }
@@ -34,4 +34,4 @@ pub struct RemoveAccessControlEntryRecord {
     pub id: Uuid,
 }
 
-plain_body!(RemoveAccessControlEntryRecord, api_key = 19: id);
+impl_v0_body!(RemoveAccessControlEntryRecord, api_key = 19: id);

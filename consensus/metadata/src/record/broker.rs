@@ -6,7 +6,7 @@
 
 use uuid::Uuid;
 
-use super::wire::{Field, Reader, Writer, encoded, plain_body};
+use super::wire::{Field, Reader, Writer, encoded, impl_v0_body};
 use super::{Body, RecordError};
 
 /// A broker registered, or its registration changed.
@@ -162,4 +162,4 @@ pub struct UnregisterBrokerRecord {
     pub broker_epoch: i64,
 }
 
-plain_body!(UnregisterBrokerRecord, api_key = 1: broker_id, broker_epoch);
+impl_v0_body!(UnregisterBrokerRecord, api_key = 1: broker_id, broker_epoch);

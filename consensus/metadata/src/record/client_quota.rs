@@ -1,7 +1,7 @@
 //! `ClientQuotaRecord` (api key 14, version 0).
 
 use super::RecordError;
-use super::wire::{Field, Reader, Writer, plain_body};
+use super::wire::{Field, Reader, Writer, impl_v0_body};
 
 /// A quota was set or removed. Equality compares `value` bitwise.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ impl PartialEq for ClientQuotaRecord {
 
 impl Eq for ClientQuotaRecord {}
 
-plain_body!(ClientQuotaRecord, api_key = 14: entity, key, value, remove);
+impl_v0_body!(ClientQuotaRecord, api_key = 14: entity, key, value, remove);
 
 impl Field for Vec<EntityPart> {
     fn write(&self, out: &mut Writer) -> Result<(), RecordError> {

@@ -1,6 +1,6 @@
 //! `ConfigRecord` (api key 4, version 0).
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// One configuration value of one resource was set, or removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct ConfigRecord {
     pub value: Option<String>,
 }
 
-plain_body! {
+impl_v0_body! {
     ConfigRecord, api_key = 4:
     resource_type, resource_name, name, value
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// A user's SCRAM credential (RFC 5802) was set for one mechanism. `Debug` omits the salt and keys.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl fmt::Debug for UserScramCredentialRecord {
     }
 }
 
-plain_body! {
+impl_v0_body! {
     UserScramCredentialRecord, api_key = 11:
     name, mechanism, salt, stored_key, server_key, iterations
 }
@@ -41,4 +41,4 @@ pub struct RemoveUserScramCredentialRecord {
     pub mechanism: i8,
 }
 
-plain_body!(RemoveUserScramCredentialRecord, api_key = 22: name, mechanism);
+impl_v0_body!(RemoveUserScramCredentialRecord, api_key = 22: name, mechanism);

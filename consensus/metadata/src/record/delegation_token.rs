@@ -2,7 +2,7 @@
 //!
 //! A token's secret is never stored: each broker derives it from the token id and a configured key.
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// A delegation token was created, or its expiry changed. Timestamps are Unix milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct DelegationTokenRecord {
     pub token_id: String,
 }
 
-plain_body! {
+impl_v0_body! {
     DelegationTokenRecord, api_key = 10:
     owner, requester, renewers, issue_timestamp, max_timestamp, expiration_timestamp, token_id
 }
@@ -32,4 +32,4 @@ pub struct RemoveDelegationTokenRecord {
     pub token_id: String,
 }
 
-plain_body!(RemoveDelegationTokenRecord, api_key = 26: token_id);
+impl_v0_body!(RemoveDelegationTokenRecord, api_key = 26: token_id);

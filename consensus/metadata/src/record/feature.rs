@@ -1,6 +1,6 @@
 //! `FeatureLevelRecord` (api key 12, version 0).
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// The level of a feature (such as `metadata.version`) that the whole cluster has agreed on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,4 +10,4 @@ pub struct FeatureLevelRecord {
     pub feature_level: i16,
 }
 
-plain_body!(FeatureLevelRecord, api_key = 12: name, feature_level);
+impl_v0_body!(FeatureLevelRecord, api_key = 12: name, feature_level);

@@ -149,7 +149,7 @@ trait Body: Sized {
 /// The body of a `NoOpRecord`: no field.
 struct NoOp;
 
-wire::plain_body!(NoOp, api_key = 20:);
+wire::impl_v0_body!(NoOp, api_key = 20:);
 
 impl Record {
     /// Sets a resource's configuration property, or removes it if `value` is `None`.

@@ -32,7 +32,7 @@ pub struct PartitionRecord {
 }
 
 /// Weir-specific tags, chosen far from Kafka's.
-const TAG_MOVED: u32 = 10_000;
+const TAG_REPLICA_HISTORY: u32 = 10_000;
 const TAG_REBUILD: u32 = 10_001;
 const TAG_RECOVERY: u32 = 10_002;
 
@@ -58,7 +58,7 @@ impl Body for PartitionRecord {
                 out.i32_array(&moved.founders);
                 out.i32_array(&epochs);
             });
-            fields.push((TAG_MOVED, value));
+            fields.push((TAG_REPLICA_HISTORY, value));
             if let Some(UncleanRecovery { member, term }) = moved.refounded {
                 let value = encoded(|out| {
                     out.i64(member as i64);
@@ -75,7 +75,7 @@ impl Body for PartitionRecord {
         let mut record = read_untagged_fields(input, version)?;
         let replicas = record.replicas.len();
         input.tagged_fields(|tag, value| {
-            if tag == TAG_MOVED {
+            if tag == TAG_REPLICA_HISTORY {
                 let founders = value.i32_array()?;
                 let epochs: Vec<u32> = value.i32_array()?.into_iter().map(|epoch| epoch as u32).collect();
                 // Ignore the field unless it has one epoch per replica.

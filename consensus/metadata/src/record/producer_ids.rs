@@ -1,6 +1,6 @@
 //! `ProducerIdsRecord` (api key 15, version 0).
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// A block of producer ids was allocated to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,4 +13,4 @@ pub struct ProducerIdsRecord {
     pub next_producer_id: i64,
 }
 
-plain_body!(ProducerIdsRecord, api_key = 15: broker_id, broker_epoch, next_producer_id);
+impl_v0_body!(ProducerIdsRecord, api_key = 15: broker_id, broker_epoch, next_producer_id);

@@ -84,7 +84,7 @@ impl SnapshotPart {
 
     /// Whether an uncompressed batch is the header of a snapshot.
     pub fn is_header_batch(batch: &[u8]) -> bool {
-        // After the value of the last record comes only the count of its headers.
+        // A batch ends with its last record's value, followed by that record's header count, which is 0 here.
         let up_to_value = batch.strip_suffix(&[0]);
         up_to_value.is_some_and(|bytes| bytes.ends_with(&SnapshotPart::Header.encode()))
     }

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::wire::plain_body;
+use super::wire::impl_v0_body;
 
 /// A topic was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct TopicRecord {
     pub topic_id: Uuid,
 }
 
-plain_body!(TopicRecord, api_key = 2: name, topic_id);
+impl_v0_body!(TopicRecord, api_key = 2: name, topic_id);
 
 /// A topic was removed, with its partitions and its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,4 +21,4 @@ pub struct RemoveTopicRecord {
     pub topic_id: Uuid,
 }
 
-plain_body!(RemoveTopicRecord, api_key = 9: topic_id);
+impl_v0_body!(RemoveTopicRecord, api_key = 9: topic_id);

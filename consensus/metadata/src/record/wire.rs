@@ -294,7 +294,7 @@ fields! {
 }
 
 /// Implements `Body` for a record that has only version 0 and no tagged fields. List the fields in wire order.
-macro_rules! plain_body {
+macro_rules! impl_v0_body {
     ($record:ident, api_key = $api_key:literal: $($field:ident),*) => {
         impl $crate::record::Body for $record {
             const API_KEY: u32 = $api_key;
@@ -315,4 +315,4 @@ macro_rules! plain_body {
         }
     };
 }
-pub(super) use plain_body;
+pub(super) use impl_v0_body;

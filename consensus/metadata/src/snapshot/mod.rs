@@ -55,7 +55,8 @@ impl From<TryGetError> for SnapshotError {
     }
 }
 
-/// The payload of a snapshot. It is decoded once and compared, because the records that it replaces will be deleted.
+/// Encodes a snapshot's payload, and checks that it decodes to the input, because the records that it replaces will be
+/// deleted.
 pub fn encode(image: &Image, history: &History) -> Result<Bytes, SnapshotError> {
     let mut out = vec![VERSION];
     for record in image.snapshot() {

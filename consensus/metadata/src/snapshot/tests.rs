@@ -153,7 +153,7 @@ fn payload_has_expected_encoding() {
 const FILTER_OF_A: [u8; 10] = [0x02, 0xc0, 0x21, 0x00, 0x00, 0x00, 0x00, 0x00, 0x01, 0x2c];
 
 #[test]
-fn parts_are_no_ops_to_a_reader_without_snapshots() {
+fn snapshot_parts_decode_as_no_op_records() {
     assert_eq!(SnapshotPart::Header.encode(), [1, 20, 0, 1, 0x90, 0x4e, 0][..]);
     let data = SnapshotPart::Data(vec![7; 100_000].into());
     for part in [SnapshotPart::Header, data, SnapshotPart::footer(9, b"payload")] {

@@ -18,7 +18,7 @@ use super::loading::{IDLE_EVICTION_MS, Loading, MAX_PENDING_DOWNLOADS, PIN_TIMEO
 use super::{BlockRef, Downloader, Polled};
 use crate::buffers::{Buffer, BufferPool};
 use crate::{Lane, ObjectId};
-use EvictionPriority::{Exhausted, Expected, Pinned};
+use EvictionPriority::{FullyRead, Pinned, ReadExpected};
 
 pub(super) const MAX_CHUNK_BYTES: usize = 8 << 20;
 /// Chunks in this size range, typical of sequential reads, get equal-sized buffers so that the buffers can be reused.
@@ -62,16 +62,16 @@ struct State {
     eviction_order: BTreeMap<(EvictionPriority, u64), Key>,
     sequence: u64,
     /// The size of the fully read entries.
-    exhausted_bytes: usize,
+    fully_read_bytes: usize,
     /// The number of cache misses waiting for memory.
     waiting: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum EvictionPriority {
-    Exhausted,
+    FullyRead,
     /// Prefetched, or read in part.
-    Expected,
+    ReadExpected,
     /// Downloaded for a reader that has not been served yet.
     Pinned,
 }
@@ -84,7 +84,7 @@ struct Entry {
     used_ms: u64,
 }
 
-/// Memory that counts against the bound until this is dropped.
+/// Memory that counts against the cache's capacity until the reservation is dropped.
 struct Reservation {
     reserved: Arc<AtomicUsize>,
     len: usize,
@@ -163,7 +163,7 @@ impl ChunkCache {
             return None;
         }
         let blocks = state.blocks_to_download(at, bytes);
-        let reservation = self.reserve(&mut state, at.footer.len_of(blocks.clone()), Exhausted)?;
+        let reservation = self.reserve(&mut state, at.footer.len_of(blocks.clone()), FullyRead)?;
         state.insert(at, &blocks, Vec::new());
         drop(state);
         self.download(at.clone(), blocks.clone(), Some((reservation, bytes)));
@@ -171,11 +171,11 @@ impl ChunkCache {
     }
 
     /// Updates a chunk's eviction priority after a read.
-    pub(super) fn mark_read(&self, at: &BlockRef, chunk: &Chunk, is_exhausted: bool) {
+    pub(super) fn mark_read(&self, at: &BlockRef, chunk: &Chunk, is_fully_read: bool) {
         let (now_ms, key) = (self.source.runtime.monotonic_ms(), at.key(chunk.blocks.start));
         let mut state = self.state.lock();
         if state.entries.get(&key).is_some_and(|it| !it.chunk.is_pending()) {
-            state.set_eviction_priority(key, if is_exhausted { Exhausted } else { Expected }, now_ms);
+            state.set_eviction_priority(key, if is_fully_read { FullyRead } else { ReadExpected }, now_ms);
         }
     }
 
@@ -189,7 +189,7 @@ impl ChunkCache {
 
     /// Memory that is free or holds fully read chunks.
     fn available_bytes(&self, state: &State) -> usize {
-        (self.capacity + state.exhausted_bytes).saturating_sub(self.bytes())
+        (self.capacity + state.fully_read_bytes).saturating_sub(self.bytes())
     }
 
     /// Reserves `len` bytes, evicting entries up to priority `evicts`. A cache miss also evicts entries whose pin has
@@ -198,13 +198,13 @@ impl ChunkCache {
         let now_ms = self.source.runtime.monotonic_ms();
         let is_pooled = POOLED_CHUNK_SIZES.contains(&len);
         let len = if is_pooled { POOLED_CHUNK_SIZES.end } else { len };
-        if is_pooled && state.exhausted_bytes > self.capacity / FULLY_READ_CACHE_DIVISOR {
+        if is_pooled && state.fully_read_bytes > self.capacity / FULLY_READ_CACHE_DIVISOR {
             let oldest = *state.eviction_order.values().next()?;
             state.remove(oldest);
         }
         while self.bytes() > 0 && self.bytes() + len > self.capacity {
             let (&(class, _), &key) = state.eviction_order.first_key_value()?;
-            let pin_expired = evicts == Expected && state.entries[&key].used_ms + PIN_TIMEOUT_MS <= now_ms;
+            let pin_expired = evicts == ReadExpected && state.entries[&key].used_ms + PIN_TIMEOUT_MS <= now_ms;
             if class > evicts && !pin_expired {
                 return None;
             }
@@ -227,7 +227,7 @@ impl ChunkCache {
         loop {
             {
                 let mut state = self.state.lock();
-                if let Some(reservation) = self.reserve(&mut state, len, Expected) {
+                if let Some(reservation) = self.reserve(&mut state, len, ReadExpected) {
                     state.waiting -= 1;
                     return reservation;
                 }
@@ -269,7 +269,7 @@ impl ChunkCache {
                 entry.bytes = 0;
             }
             let wakers = entry.chunk.finish(now_ms, outcome);
-            state.set_eviction_priority(key, if wakers.is_empty() { Expected } else { Pinned }, now_ms);
+            state.set_eviction_priority(key, if wakers.is_empty() { ReadExpected } else { Pinned }, now_ms);
             drop(state);
             wakers.into_iter().for_each(Waker::wake);
         };
@@ -312,8 +312,8 @@ impl State {
         let entry = self.entries.get_mut(&key).expect("the key is in the cache");
         (entry.rank, entry.used_ms) = (Some((class, self.sequence)), now_ms);
         self.eviction_order.insert((class, self.sequence), key);
-        if class == Exhausted {
-            self.exhausted_bytes += entry.bytes;
+        if class == FullyRead {
+            self.fully_read_bytes += entry.bytes;
         }
     }
 
@@ -321,8 +321,8 @@ impl State {
         let entry = self.entries.get_mut(&key).expect("the key is in the cache");
         let Some(rank) = entry.rank.take() else { return };
         self.eviction_order.remove(&rank);
-        if rank.0 == Exhausted {
-            self.exhausted_bytes -= entry.bytes;
+        if rank.0 == FullyRead {
+            self.fully_read_bytes -= entry.bytes;
         }
     }
 

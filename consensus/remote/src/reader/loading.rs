@@ -18,8 +18,8 @@ pub(super) const MAX_PENDING_DOWNLOADS: usize = if cfg!(test) { 4 } else { 20_00
 pub(super) const MAX_WAKERS: usize = if cfg!(test) { 4 } else { 4_096 };
 /// How long a reader waits after it has hit one of these two limits.
 const RETRY_MS: u64 = 100;
-/// Readers that wait for a retry. Further readers are woken at once.
-const MAX_RETRIES: usize = 1 << 16;
+/// The maximum number of readers that wait for a retry. Further readers are woken at once.
+const MAX_RETRY_WAITERS: usize = 1 << 16;
 
 pub(super) enum Loading<T> {
     Pending(Vec<Waker>),
@@ -67,11 +67,11 @@ impl Downloader {
     pub(super) fn retry_later<T>(self: &Arc<Self>, waker: &Waker) -> Poll<T> {
         let mut retries = self.retries.lock();
         let waiting = retries.len();
-        retries.extend((waiting < MAX_RETRIES).then(|| waker.clone()));
+        retries.extend((waiting < MAX_RETRY_WAITERS).then(|| waker.clone()));
         drop(retries);
         if waiting == 0 {
             self.runtime.spawn(Lane::Read, Box::pin(self.clone().wake_retries()));
-        } else if waiting == MAX_RETRIES {
+        } else if waiting == MAX_RETRY_WAITERS {
             waker.wake_by_ref();
         }
         Poll::Pending

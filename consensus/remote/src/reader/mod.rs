@@ -168,13 +168,13 @@ impl Reader {
         let mut chunk = ready!(self.chunks.get_or_download(&at, request.max_bytes, waker))?;
         let (offset, mut read) = (request.offset.max(at.segment.extent.start), Batches::default());
         loop {
-            let is_exhausted = take_batches(&at, &chunk, ReadRequest { offset, ..request }, &mut read);
-            self.chunks.mark_read(&at, &chunk, is_exhausted);
+            let is_fully_read = take_batches(&at, &chunk, ReadRequest { offset, ..request }, &mut read);
+            self.chunks.mark_read(&at, &chunk, is_fully_read);
             let next = BlockRef {
                 block: chunk.blocks.end,
                 ..at.clone()
             };
-            match is_exhausted.then(|| self.chunks.cached(&next)).flatten() {
+            match is_fully_read.then(|| self.chunks.cached(&next)).flatten() {
                 Some(cached) => (at, chunk) = (next, cached),
                 None => break,
             }
@@ -230,7 +230,7 @@ impl Reader {
     fn prefetch(&self, manifest: &Manifest, mut at: BlockRef, current: &Chunk, limit: i64) {
         let bytes = (2 * current.nominal_bytes).min(MAX_CHUNK_BYTES);
         let count = match bytes {
-            // One fetch after a seek does not show yet that the reader is sequential.
+            // Prefetch only one chunk after a cache miss: the reader may have seeked, and may not read sequentially.
             _ if !current.is_prefetched => 1,
             MAX_CHUNK_BYTES => MAX_CHUNKS_AHEAD,
             _ => 2,
@@ -268,7 +268,7 @@ fn take_batches(at: &BlockRef, chunk: &Chunk, request: ReadRequest, read: &mut B
         (read.len, read.next_offset) = (len, header.next_offset());
         taken.get_or_insert(batch.clone()).end = batch.end;
     }
-    let is_exhausted = taken.as_ref().is_some_and(|taken| taken.end == bytes.len());
+    let is_fully_read = taken.as_ref().is_some_and(|taken| taken.end == bytes.len());
     read.parts.extend(taken.map(|taken| bytes.slice(taken)));
-    is_exhausted
+    is_fully_read
 }

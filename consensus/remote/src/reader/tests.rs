@@ -10,12 +10,12 @@ use crate::{Block, Extent, Kind, Lane, ObjectId, Round};
 const GROUP: GroupId = GroupId::new(uuid::Uuid::nil(), 0);
 
 #[test]
-fn index_readers_beyond_the_limits_are_woken() {
+fn index_reads_finish_despite_download_and_waiter_limits() {
     assert_all_readers_finish(|reader, at, waker| reader.indexes.footer(GROUP, &at.segment, waker).map(drop));
 }
 
 #[test]
-fn block_readers_beyond_the_limits_are_woken() {
+fn block_reads_finish_despite_download_and_waiter_limits() {
     assert_all_readers_finish(|reader, at, waker| reader.chunks.get_or_download(at, 1, waker).map(drop));
 }
 

@@ -102,7 +102,8 @@ impl Encodable for Aborted {
             producer_id: i64::get(input)?,
             first_offset: i64::get(input)?,
             last_offset: i64::get(input)?,
-            // Not stored: only a search through later segments would need it.
+            // Not stored: it only ends a search through later segments, and a footer lists all overlapping transactions
+            // itself.
             last_stable_offset: 0,
         })
     }

@@ -59,10 +59,10 @@ impl Conversion<'_> {
     /// Encrypts all plaintext files, and re-encrypts files with an older key, using the newest data key.
     pub fn encrypt(&self) -> Result<Converted, EncryptionError> {
         let found = self.keyring()?;
-        let has_plain = !self.is_marked || found.as_ref().is_some_and(|ring| ring.is_converting);
-        let ring = self.persist_keyring(found, has_plain)?;
+        let allows_plaintext = !self.is_marked || found.as_ref().is_some_and(|ring| ring.is_converting);
+        let ring = self.persist_keyring(found, allows_plaintext)?;
         self.set_encrypted_marker(true)?;
-        let converted = self.convert_all_files(&ring, true, has_plain)?;
+        let converted = self.convert_all_files(&ring, true, allows_plaintext)?;
         self.persist_keyring(Some(ring), false)?;
         Ok(converted)
     }
@@ -97,11 +97,16 @@ impl Conversion<'_> {
         (self.mark)(is_encrypted).map_err(EncryptionError::io("mark", self.dir))
     }
 
-    fn convert_all_files(&self, ring: &Keyring, encrypts: bool, has_plain: bool) -> Result<Converted, EncryptionError> {
+    fn convert_all_files(
+        &self,
+        ring: &Keyring,
+        encrypts: bool,
+        allows_plaintext: bool,
+    ) -> Result<Converted, EncryptionError> {
         let mut walk = ConversionPass {
             disk: EncryptedDisk::new(self.disk.clone(), ring.clone(), self.entropy.clone()),
             encrypts,
-            has_plain,
+            allows_plaintext,
             converted: Converted::default(),
         };
         walk.convert_dir(self.dir, true)?;
@@ -115,7 +120,7 @@ struct ConversionPass {
     disk: EncryptedDisk,
     encrypts: bool,
     /// Whether a file without a header is treated as plaintext rather than as corrupt.
-    has_plain: bool,
+    allows_plaintext: bool,
     converted: Converted,
 }
 
@@ -206,7 +211,7 @@ impl ConversionPass {
                 "it is encrypted with a key that is not in {KEYRING}: restore the newest keyring, or move the file elsewhere"
             ))),
             None if stored.is_empty()? => Ok(None),
-            None if self.has_plain => Ok(self.encrypts.then_some(stored)),
+            None if self.allows_plaintext => Ok(self.encrypts.then_some(stored)),
             None => Err(io::Error::other(
                 "it is unencrypted or corrupt. If its disk was not mounted when the directory was encrypted, run `weir log \
                  decrypt` first; otherwise start the broker once, then run `weir log verify`",

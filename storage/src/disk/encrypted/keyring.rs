@@ -63,11 +63,11 @@ impl MasterKey {
     /// Encrypts and authenticates a secret with AES-256-GCM-SIV, under a key that is derived for `purpose`. The result is this key's
     /// fingerprint, a random nonce, and the ciphertext with its tag.
     pub fn seal(&self, purpose: &str, secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
-        self.seal_after(&self.id(), purpose.as_bytes(), secret, entropy)
+        self.seal_with_header(&self.id(), purpose.as_bytes(), secret, entropy)
     }
 
     /// Returns `head`, a random nonce, and the sealed secret. The tag also authenticates `head`.
-    fn seal_after(&self, head: &[u8], label: &[u8], secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
+    fn seal_with_header(&self, head: &[u8], label: &[u8], secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];
         entropy.fill(&mut nonce)?;
         let mut sealed = Zeroizing::new(Vec::with_capacity(secret.len() + TAG_LEN));
@@ -235,7 +235,7 @@ impl Keyring {
 
     fn encode(&self, master: &MasterKey, entropy: &Entropy) -> io::Result<Vec<u8>> {
         let head = [&MAGIC[..], &[VERSION, u8::from(self.is_converting)], &master.id()].concat();
-        let mut bytes = master.seal_after(&head, KEYRING_LABEL, &self.entries, entropy)?;
+        let mut bytes = master.seal_with_header(&head, KEYRING_LABEL, &self.entries, entropy)?;
         bytes.extend(crc32c(&bytes).to_be_bytes());
         Ok([&bytes[..], &[0; PADDING_BETWEEN_COPIES], &bytes].concat())
     }

@@ -70,7 +70,7 @@ impl RealFile {
             .open(&self.slot, || open_file(path, self.shared.access))
     }
 
-    /// Runs something that makes the file dirty.
+    /// Runs `change`, a write or truncation, with the file's descriptor, and marks the file as dirty.
     fn with_write_descriptor<T>(&self, change: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
         self.slot.begin_write();
         let guard = self.open_descriptor().inspect_err(|_| self.slot.cancel_write())?;

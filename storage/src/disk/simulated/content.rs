@@ -159,7 +159,7 @@ impl Content {
         self.error_reported = false;
     }
 
-    /// The page cache is emptied of what is clean, and dirty pages are written back without becoming durable.
+    /// Drops the page cache. Dirty pages are written back, but do not become durable.
     pub(super) fn drop_cache(&mut self) {
         self.cached = self.read_device(0, self.cached.len());
     }
@@ -188,7 +188,7 @@ impl Content {
             Keep::Random => random.survival_rate(),
             Keep::Everything => super::random::MILLION,
         };
-        // The length without any of the writes is the lower bound for a lost length update.
+        // If the length update is lost, the file is still at least as long as it would be without the pending writes.
         let mut min_len = self.durable.len();
         for change in &pending {
             if !random.chance(survival) {

@@ -430,7 +430,7 @@ impl Recovery<'_> {
             log.drop_snapshots_above(end)?;
             self.files.sync_dirs()?;
         }
-        // Otherwise the previous process may have left the newest snapshot's directory entry unsynced.
+        // After an unclean stop without a filesystem sync, the newest snapshot's directory entry may not be durable.
         if self.stop == StopKind::Clean || self.is_filesystem_synced {
             log.shared
                 .set_durable_snapshot(log.snapshots.last().copied().unwrap_or(0));

@@ -30,7 +30,8 @@ impl<'a> ReadAhead<'a> {
             self.start = position;
             self.window.resize(len as usize, 0);
             if read_exact_with(|buf, at| file.read_uncached_at(buf, at), &mut self.window, position).is_err() {
-                // Zeroes are no valid batch, and keep the failed read from being repeated for each batch in the window.
+                // Keep a zeroed window, so that the failed read is not repeated for each batch in it. Zeroes never
+                // parse as a batch.
                 self.window.fill(0);
             }
         }

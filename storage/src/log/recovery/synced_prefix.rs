@@ -111,7 +111,7 @@ impl Recovery<'_> {
             expected.offset = Some(header.next_offset());
             expected.epoch = header.leader_epoch;
             if header.base_offset >= from {
-                // Even a negative id may be a corrupted producer id.
+                // Only −1 means no producer: any other negative id may be a corrupted producer id.
                 if self.group.member.is_some()
                     && header.producer_id != -1
                     && let Err(reason) = read_batch(segment, position, false).map_err(io)?

@@ -79,7 +79,8 @@ impl Recovery<'_> {
                     return self.quarantine_at(log, corrupt_at(i, position, reason));
                 }
                 TailStatus::Torn { reason } => reason,
-                // The ring still has the batch: its sync has failed, and the page cache has dropped it since.
+                // A corrupt batch gets here only if the ring still has it. Then the segment's sync failed, and the page
+                // cache has dropped the batch since.
                 TailStatus::Lost { reason } | TailStatus::Corrupt { reason, .. } => {
                     self.mark_failed_sync()?;
                     has_failed_sync = true;

@@ -279,7 +279,7 @@ fn a_missing_tie_breaker_is_added_only_on_request_or_to_an_internal_topic() {
 }
 
 #[test]
-fn no_tie_breakers_if_disabled_or_below_level_2() {
+fn no_tie_breakers_if_disabled_or_below_weir_version_2() {
     let mut cluster = Cluster::with_partition(3, &[1, 2, 3]);
     cluster.apply(TieBreakerPlacer::new(&cluster.0, false).reassign(GROUP, &[1, 2]));
     assert_eq!((cluster.listed(), cluster.0.listed_change(GROUP)), (vec![1, 2], None));
@@ -330,7 +330,7 @@ fn growing_internal_topic_promotes_its_tie_breaker() {
 }
 
 #[test]
-fn shares_rack_only_if_listed_replicas_span_two_racks() {
+fn tie_breaker_shares_rack_only_if_listed_replicas_span_two_racks() {
     for (racks, shares) in [([0, 1, 2], false), ([0, 1, 0], true), ([0, 0, 0], false)] {
         let mut cluster = Cluster::with_racks(&racks.map(Some));
         let partition = Partition::created(&[1, 2], &[1, 2]);

@@ -149,7 +149,7 @@ fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
 }
 
 #[test]
-fn leader_sheds_only_uncommitted_entries() {
+fn blocked_leader_votes_only_for_chosen_successor_with_all_committed_entries() {
     assert!(blocked_leader_votes(true, 0));
     assert!(!blocked_leader_votes(true, 1));
     assert!(!blocked_leader_votes(false, 0));

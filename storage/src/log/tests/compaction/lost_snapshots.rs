@@ -61,7 +61,7 @@ fn a_corrupt_segment_quarantines_the_log_until_it_is_repaired() {
 
 #[cfg(feature = "test-support")]
 #[test]
-fn skipping_a_faulty_segment_is_caught() {
+fn catches_producer_replay_skipping_faulty_segment() {
     use std::panic::catch_unwind;
 
     use crate::planted::Defect;

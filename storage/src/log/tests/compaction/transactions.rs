@@ -88,7 +88,7 @@ fn markers_and_txn_index_entries_expire_after_their_records() {
 }
 
 #[test]
-fn below_a_missing_segment_no_aborted_record_is_read() {
+fn aborted_records_stay_hidden_if_compacted_segment_is_missing() {
     for seed in 0..10 {
         let mut world = World::new(seed, 1 << 20);
         world.has_transactions = true;
