@@ -59,7 +59,8 @@ impl ApiError {
         })
     }
 
-    /// Reports a missing or existing row as a failed precondition. A unique index violation is never one.
+    /// Converts an error, with status 412 (Precondition Failed) instead of 404 or 409, except for a unique index
+    /// violation.
     pub fn of_precondition(error: Error) -> Self {
         let mut error = ApiError::from(error);
         if matches!(error.status, 404 | 409) && !error.fields.contains_key("index") {

@@ -10,7 +10,8 @@ use serde_json::{Map, Value, json};
 use crate::ApiError;
 use crate::transaction::parse_revision;
 
-/// A page or a multi-get ends with the row that reaches this size. The client then requests the rest.
+/// A page or a multi-get stops after the row that brings its total size to this limit. The client then requests the
+/// rest.
 pub const PAGE_BYTES: usize = 4 << 20;
 
 /// A row, with the time of its write if that was requested.

@@ -43,7 +43,7 @@ struct TableBody<'a> {
     find: Option<&'a RawValue>,
     #[serde(default)]
     follower: bool,
-    /// A number or a string.
+    /// The point in time to read, as a JSON number or string.
     #[serde(borrow)]
     as_of: Option<&'a RawValue>,
     group: Option<String>,

@@ -110,7 +110,7 @@ impl Search {
             prefix: if prefix.is_empty() { keyed.prefix } else { prefix },
             order: find.order,
             after: find.after,
-            // Aggregating a whole table takes as long as any query without an index.
+            // Allow a full scan for an unfiltered, unsorted aggregate, because no index could make it faster.
             scan: find.scan || is_computed && keyed.condition == Condition::All && !is_sorted,
             limit: if is_unpaged {
                 limit

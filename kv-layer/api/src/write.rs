@@ -32,10 +32,10 @@ enum JsonKey {
 #[serde(deny_unknown_fields)]
 pub struct Write {
     pub key: Key,
-    /// A JSON object, or base64 in a table of bytes.
+    /// The new value: a JSON object, or base64 if the table has `kv.value=bytes`.
     #[serde(default, deserialize_with = "json_payload", skip_serializing_if = "Option::is_none")]
     pub put: Option<Payload>,
-    /// The stored bytes, in a table of either format.
+    /// The new value as base64, for a table with either value format.
     #[serde(
         default,
         deserialize_with = "base64_payload",
@@ -50,16 +50,16 @@ pub struct Write {
     pub touch: bool,
     #[serde(default, skip_serializing_if = "Not::not")]
     pub delete: bool,
-    /// `absent`, `present` or a revision.
+    /// The precondition: `absent`, `present` or a revision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only_if: Option<String>,
-    /// In seconds.
+    /// The row's TTL in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<f64>,
-    /// In milliseconds since 1970.
+    /// The row's expiry time in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
-    /// Only in a transaction.
+    /// The table to write to. Set only in a transaction.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
 }

@@ -78,7 +78,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The name of the generated operand type for a field with a [`parse_custom_serializer`](Self::serializer).
+    /// The name of the generated operand type for a field with a [custom serializer](Self::serializer).
     pub(crate) fn operand_name(&self) -> Ident {
         format_ident!("Written_{}", self.name.unraw())
     }

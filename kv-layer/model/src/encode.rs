@@ -23,8 +23,8 @@ use crate::{ExtendedTest, Found, Test, Value};
 
 /// Length in bytes of the prefix by which an index sorts a string.
 pub const TEXT_SORTED: usize = 256;
-/// Length of the prefix on which a sort key and an index always agree, given that sort keys are truncated at a
-/// character boundary.
+/// How many leading bytes of a string are kept in both its sort key and its index entry. This is less than
+/// [`TEXT_SORTED`] because sort keys are truncated at a character boundary.
 pub(crate) const COMPARABLE_PREFIX_LEN: usize = TEXT_SORTED - 6;
 
 /// Length of the prefix by which the key index sorts a key. Equals the maximum key size for Weir's own writers.

@@ -16,7 +16,7 @@ pub enum Error {
         key: String,
     },
     /// A row with this key, or with the same value in a unique index, already exists.
-    #[error("{}", exists(.key, .index.as_deref()))]
+    #[error("{}", exists_message(.key, .index.as_deref()))]
     Exists {
         /// The key of the rejected row.
         key: String,
@@ -24,7 +24,7 @@ pub enum Error {
         index: Option<String>,
     },
     /// A compare-and-set or a transaction failed because the row changed after it was read.
-    #[error("{}", conflict(.key, *.current))]
+    #[error("{}", conflict_message(.key, *.current))]
     Conflict {
         /// The row's key.
         key: String,
@@ -103,14 +103,14 @@ fn index_hint(fields: &[String]) -> String {
     }
 }
 
-fn exists(key: &str, index: Option<&str>) -> String {
+fn exists_message(key: &str, index: Option<&str>) -> String {
     match index {
         None => format!("row '{key}' already exists"),
         Some(index) => format!("row '{key}' violates a unique index: another row has the same {index}"),
     }
 }
 
-fn conflict(key: &str, current: Option<Revision>) -> String {
+fn conflict_message(key: &str, current: Option<Revision>) -> String {
     match current {
         Some(current) => {
             format!("row '{key}' was modified concurrently and is now at revision {current}: read it again and retry")

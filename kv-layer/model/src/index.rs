@@ -7,7 +7,8 @@ use std::str::FromStr;
 use crate::condition::Lexer;
 use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
 
-/// A row whose arrays would produce more entries is instead checked by every lookup.
+/// Maximum number of index entries for one row. A row whose arrays would produce more is instead a candidate in every
+/// lookup.
 const MAX_ENTRIES_PER_ROW: usize = 1_000;
 
 const MAX_ENTRY_BYTES: usize = 32 << 10;

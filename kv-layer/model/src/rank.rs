@@ -28,8 +28,8 @@ pub struct Rank {
     encoded_key: Bytes,
 }
 
-/// The prefix of a string on which sort keys and index entries agree.
-fn comparable_prefix(text: &str) -> &[u8] {
+/// Truncates a string to the leading bytes that both its sort key and its index entry keep.
+fn truncate_for_index_comparison(text: &str) -> &[u8] {
     &text.as_bytes()[..text.len().min(COMPARABLE_PREFIX_LEN)]
 }
 
@@ -141,7 +141,9 @@ impl Ranking {
         };
         let compared = match (first, second) {
             // Sort keys and index entries truncate long strings at slightly different lengths.
-            (Found::Text(one), Found::Text(other)) => comparable_prefix(one).cmp(comparable_prefix(other)),
+            (Found::Text(one), Found::Text(other)) => {
+                truncate_for_index_comparison(one).cmp(truncate_for_index_comparison(other))
+            }
             // An array is indexed under its elements, not at its sort position.
             (Found::Other, _) => return false,
             (one, other) => one.order(other),

@@ -6,7 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::{Error, Result, Revision};
 
-/// No table is older than this, so a smaller number must be seconds or an offset given by mistake.
+/// The smallest valid `as_of` time (in 1973). No table is older, so a smaller number must be seconds or an offset given
+/// by mistake.
 const MIN_TIMESTAMP_MS: i64 = 100_000_000_000;
 
 /// The consistency of a read.

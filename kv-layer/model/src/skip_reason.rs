@@ -19,7 +19,7 @@ pub fn expiry_of_header(value: &[u8]) -> Option<i64> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum SkipReason {
-    /// An earlier release listed the record, without a reason.
+    /// The record comes from a key list of an earlier release, which stored no reason.
     Unknown = 0,
     /// `kv.partitioner` assigns its key to another partition.
     WrongPartition = 1,

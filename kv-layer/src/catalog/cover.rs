@@ -25,7 +25,8 @@ pub struct PartitionSet {
 /// Which of a partition's replicas is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Preference {
-    /// The replica on this node, or else on as few nodes as possible. For short queries.
+    /// Prefer the replicas on the given node, and read the other partitions from as few nodes as possible. For short
+    /// queries.
     Node(i32),
     /// Partitions are spread evenly over the nodes. For scans.
     Even,
@@ -86,7 +87,7 @@ impl Cover {
         }
     }
 
-    /// Leaves only this partition to read, or the last one if there are fewer.
+    /// Restricts the query to one partition: the highest unread one that is not above `partition`.
     pub fn only(mut self, partition: i32) -> Self {
         self.missing = BTreeSet::from_iter(self.missing.range(..=partition).next_back().copied());
         self
@@ -104,8 +105,8 @@ impl Cover {
         }
     }
 
-    /// Records that a node has not returned these partitions. Other replicas come first from now on. Unless it `may_recover`, the
-    /// node is not asked for them again.
+    /// Records that a node failed to read these partitions, so that other replicas are preferred from now on. If
+    /// `may_recover` is false, the node is not asked for these partitions again.
     pub fn failed(&mut self, node: i32, set: &PartitionSet, may_recover: bool) {
         for partition in &set.partitions {
             let count = self.failures.entry((node, *partition)).or_insert(Some(0));
@@ -185,7 +186,7 @@ impl Tables {
         let shares = cover.assign_unread_partitions(|partition| {
             let mut nodes = replicas(known, partition).to_vec();
             let leader = leader_of(&self.node, known, partition);
-            // The leader of a partition that is moving may be a replica that the metadata here still lists as new.
+            // During a reassignment, the leader may be a replica that the local metadata still lists as being added.
             nodes.retain(|node| {
                 can_read(*node, partition)
                     || (Some(*node) == leader && self.working_replica_filter(known)(*node, partition))

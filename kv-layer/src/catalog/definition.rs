@@ -21,8 +21,8 @@ use crate::store::{
 };
 use crate::table::{DECISION_LOG_PARTITION, TEXT_ENABLED};
 
-/// The settings of a new table's topic. Only sealed segments are compacted, so with Kafka's default segment size a busy
-/// counter would keep 2 GB.
+/// The settings of a new table's topic. Only sealed segments are compacted, so with Kafka's default segment size one
+/// frequently updated row would occupy 2 GB.
 const TABLE_SETTINGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "uncompressed"),
@@ -39,7 +39,8 @@ pub struct TableSpec {
     pub keys: KeyFormat,
     pub values: Values,
     pub indexes: Vec<Index>,
-    /// The caller has created these indexes before. They are not added again, since one may have been dropped.
+    /// Whether the caller has created `indexes` before. If so, they are not added again, since one may have been
+    /// dropped on purpose.
     pub is_given: bool,
 }
 

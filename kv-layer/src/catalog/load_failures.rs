@@ -24,7 +24,7 @@ pub struct ClosedTable {
     pub reason: String,
 }
 
-/// The last failure of each partition. It stays during a retry, until one succeeds.
+/// The last load failure of each partition. An entry is kept until a retry succeeds.
 #[derive(Default)]
 pub(super) struct LoadFailures(Mutex<BTreeMap<GroupId, (Weak<Partition>, String)>>);
 

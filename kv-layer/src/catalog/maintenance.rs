@@ -40,7 +40,7 @@ impl Tables {
         for table in self.serving_tables() {
             // Lets requests that wait for a Kafka transaction check their timeout.
             table.transactions.wake();
-            table.evict_history();
+            table.evict_history_if_stale();
             table.expire_write_ids();
             table.log_skipped();
             let started = Instant::now();
@@ -79,7 +79,7 @@ impl Tables {
         let is_due = |partition: &&Arc<Partition>| {
             partition.settings().ttl_ms.is_some()
                 && partition.leader_epoch().is_some()
-                && !self.is_backing_off(partition)
+                && !self.is_in_reopen_backoff(partition)
         };
         for partition in partitions.iter().filter(is_due) {
             // A later pass retries after a failure.
@@ -87,7 +87,7 @@ impl Tables {
         }
     }
 
-    fn is_backing_off(&self, partition: &Partition) -> bool {
+    fn is_in_reopen_backoff(&self, partition: &Partition) -> bool {
         let opened = self.opened.read();
         opened
             .get(&partition.id)

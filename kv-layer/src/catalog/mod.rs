@@ -59,7 +59,7 @@ pub struct Tables {
     memory: Arc<Memory>,
     pub(crate) opened: Arc<RwLock<HashMap<GroupId, TableHandle>>>,
     failures: Arc<LoadFailures>,
-    /// An upper bound on the keys of the tables that are not loaded.
+    /// The total number of offsets in the tables that are not loaded, which is an upper bound on their number of keys.
     unloaded_offsets: AtomicUsize,
     secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Coordinates multi-partition transactions on a single node. Created on first use.

@@ -29,13 +29,13 @@ pub(crate) enum NeededPartitions<'k> {
     Available,
     Key(&'k [u8]),
     Keys(&'k [Bytes]),
-    /// Sorted.
+    /// These partitions, in ascending order.
     Partitions(&'k [i32]),
 }
 
 impl NeededPartitions<'_> {
     /// The partitions that are named by key or index, sorted.
-    fn named(self, layout: &Layout) -> Vec<i32> {
+    fn explicit_partitions(self, layout: &Layout) -> Vec<i32> {
         match self {
             NeededPartitions::All | NeededPartitions::Available => Vec::new(),
             NeededPartitions::Key(key) => partitions_of(layout, [key]),
@@ -118,14 +118,14 @@ impl LocalPartitions {
         Ok((partition, self.get(partition)?))
     }
 
-    /// Whether this snapshot is still valid for a request. At least one table must be checked, because a deleted topic
-    /// or a new layout shows only in retired tables.
+    /// Whether this snapshot is still valid for a request. At least one table must be checked, because a retired table
+    /// is the only sign that the topic was deleted or its layout has changed.
     pub(crate) fn can_serve(&self, needed: NeededPartitions<'_>) -> bool {
         let serves = |table: &Result<Arc<Table>>| table.as_ref().is_ok_and(|table| table.serves());
         if self.tables.iter().all(serves) {
             return true;
         }
-        let partitions = needed.named(&self.layout);
+        let partitions = needed.explicit_partitions(&self.layout);
         !partitions.is_empty()
             && partitions
                 .iter()
@@ -199,7 +199,7 @@ impl Tables {
         if let Some(tables) = self.tables_if_all_serving(topic_id, layout.partitions) {
             return Ok(Some(local(layout, tables)));
         }
-        let named = needed.named(&layout);
+        let named = needed.explicit_partitions(&layout);
         let start = |index: i32| {
             let partition = self.node.topics().partition_by_id(topic_id, index);
             let partition =
@@ -251,8 +251,8 @@ impl Tables {
         }
     }
 
-    /// The tables of all partitions of a topic, if each is open and serves. Every HTTP request comes here, so the broker-wide lock is
-    /// taken once, for reading, and not once for each partition.
+    /// The tables of all partitions of a topic, if each is open and in service. Every HTTP request calls this, so it
+    /// takes the broker-wide read lock once instead of once per partition.
     fn tables_if_all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
         let (topics, opened) = (self.node.topics(), self.opened.read());
         let serving = |index| {

@@ -213,7 +213,7 @@ pub(super) fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i
     Ok(layout.partition(&layout.keys.stored(key)?))
 }
 
-/// The partitions of some keys; without keys, all.
+/// The partitions of these keys, or all partitions if `keys` is `None`.
 fn touched_partitions(image: &Image, topic: &Topic, keys: Option<&[Bytes]>) -> Vec<i32> {
     match keys {
         Some(keys) if topic.partitions.len() > 1 => partitions_of(&Layout::of(image, &topic.name), keys),
@@ -231,8 +231,9 @@ pub(super) fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
     known.is_some_and(|it| it.replicas.contains(&node) && !it.adding_replicas.contains(&node))
 }
 
-/// As [`choose_reader_node`]. If only some partitions have finished a move, no node has them all assigned: then new replicas count once they are
-/// in sync. They come last because their table may still have to be loaded.
+/// Like [`choose_reader_node`], but falls back to in-sync replicas that are still being added: midway through a
+/// reassignment, there may be no node that is assigned all partitions. These replicas are the last resort because their
+/// table may not be loaded yet.
 fn choose_reader_during_reassignment(
     topic: &Topic,
     partitions: &[i32],

@@ -67,7 +67,7 @@ impl Tables {
             table.wake_waiters_if_follower();
             table.start_duplicate_scans();
         }
-        tables.retain(|table| table.needs_maintenance());
+        tables.retain(|table| table.needs_unique_index_maintenance());
         if let Some(first) = tables.first().cloned() {
             let task = async move {
                 for table in tables {

@@ -1,7 +1,8 @@
 //! Applies the memory budget to tables that Kafka producers write and that are not loaded.
 //!
-//! Such a table has at most one key per offset. It stays unloaded while that many keys of all such tables would fit. Otherwise it is
-//! loaded before the next batch, and then rejects new keys like any other table.
+//! A table has at most one key per offset. Tables stay unloaded as long as the budget has room for one key per offset
+//! of all unloaded tables. Beyond that, a table is loaded before its next batch, and then rejects new keys like any
+//! other table.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,12 +21,12 @@ impl Tables {
         if self.is_loaded(partition) || !is_table(&self.node.image(), &partition.topic) {
             return Ok(());
         }
-        // Kafka clients can use a topic whose table cannot be loaded. That is how its rows are deleted.
+        // Admit producers even if the table cannot be loaded, so that they can still delete its rows.
         if partition.leader_epoch().is_none() || self.failures.has_failed(partition) {
             return Ok(());
         }
         let records = batch.next_offset().abs_diff(batch.base_offset) as usize;
-        // The sum lags after a start, and on a new leader.
+        // `unloaded_offsets` may be too low after a restart, and on a new leader.
         let keys = self.unloaded_offsets.load(Relaxed).max(offset_count(partition)) + records;
         if self
             .memory

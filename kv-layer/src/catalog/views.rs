@@ -20,12 +20,12 @@ pub struct Freshness {
     pub min_offsets: Vec<(i32, i64)>,
     /// The view must include everything that is committed in the source now.
     pub fresh: bool,
-    /// The view may be building, paused or stopped.
+    /// Allows reading a view that is building, paused or stopped.
     pub stale: bool,
-    /// The view may be building, because a watch gets the remaining rows later.
+    /// Allows reading a view that is building. For watches, which get the remaining rows later.
     #[doc(hidden)]
     pub allows_building: bool,
-    /// The view may be paused, because the read is of its history.
+    /// Allows reading a view that is paused. For reads of the view's history.
     #[doc(hidden)]
     pub allows_paused: bool,
     /// How long to wait for the view to catch up.
@@ -46,7 +46,7 @@ impl Freshness {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewProblem {
     pub view: String,
-    /// Whether it needs an operator, or retries by itself.
+    /// True if the partition needs an operator to continue, false if it retries by itself.
     pub is_stopped: bool,
     pub reason: String,
 }
@@ -97,7 +97,7 @@ impl Tables {
         }
     }
 
-    /// An empty reservation.
+    /// Creates an empty memory reservation for a view's state.
     pub fn view_memory(&self) -> ViewMemory {
         ViewMemory(Reservation::new(&self.memory))
     }

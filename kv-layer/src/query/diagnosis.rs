@@ -1,6 +1,6 @@
 //! Explains why a search cannot match: in a sample of the table a field is missing, or never has the type that its test needs.
 //!
-//! This is a warning, not an error. Rows have no schema, so a correct query can meet the same data: an optional field
+//! This is a warning, not an error. Rows have no schema, so a correct query can trigger it too: with an optional field
 //! that no row has yet, or an enum that is a string in some rows and an object in others.
 
 use model::{AsStored, Condition, ExtendedTest, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};

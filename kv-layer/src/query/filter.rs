@@ -85,7 +85,8 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
         Ok(count)
     }
 
-    /// The next match, converted by one of the two functions.
+    /// Returns the next match, converted by `of_row` if the candidates are single rows, or by `of_block` if they come
+    /// in blocks.
     async fn map_next_match<T>(
         &mut self,
         of_row: impl Fn(KvRow) -> T,

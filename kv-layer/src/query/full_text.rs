@@ -44,7 +44,7 @@ pub(super) struct Hit {
 /// The matches in one partition.
 pub(super) struct PartitionHits {
     pub(super) table: Arc<Table>,
-    /// Each with its position in [`TextPlan::terms`].
+    /// The matches for each searched element of [`TextPlan::terms`], with that element's position.
     matches: Vec<(usize, TextMatches)>,
     /// All records below this offset were searched for all terms.
     end: i64,

@@ -31,7 +31,8 @@ impl Topic {
 
 /// Merges the pages of disjoint sets of partitions into one page.
 pub fn merge_pages(find: &Find, ranking: &Ranking, pages: Vec<Page<KvRow>>) -> Result<Page<KvRow>> {
-    // The rows that a page has left out come after its cursor, and maybe before the later rows of other pages.
+    // End the merged page at the lowest `next` cursor. Beyond it, rows that one node has not returned yet may sort
+    // before the rows of other nodes.
     let ends = pages.iter().filter_map(|page| page.next.as_ref());
     let ends = ends.map(|next| ranking.rank_of(next)).collect::<Result<Vec<_>>>()?;
     let end = ends.into_iter().min_by(|one, other| ranking.compare(one, other));

@@ -2,8 +2,9 @@
 //!
 //! Invariant: a key that exists throughout is returned at least once, and exactly once if each partition is read on one replica.
 //!
-//! The order depends on a node's hash secret. The cursor therefore names the replica, and another replica starts its partition again.
-//! It is a number, and survives a restart:
+//! The order depends on a node's hash secret, so the cursor identifies the replica. Any other replica restarts the
+//! cursor's partition from its beginning. The cursor stays valid across a restart, and is a `u64` with these bit
+//! fields:
 //!
 //! ```text
 //! 12 partition │ 6 shard │ 28 high bits of the next hash │ 6 bits that depend on the secret │ 12 low bits of the node id
@@ -67,7 +68,8 @@ fn replica_tag(table: &Table) -> u64 {
     )
 }
 
-/// `tables` may be a subset. A page ends before a missing partition, and skips it if it starts there.
+/// Reads one page of keys. `tables` may lack some partitions: a page ends before a missing partition, and a cursor that
+/// points into one continues in the next table.
 pub(crate) fn scan_key_page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<Keys> {
     let tables = &tables[tables.partition_point(|table| table.partition_index() < Keys::partition(cursor))..];
     let mut keys = Vec::new();

@@ -163,7 +163,8 @@ impl Topic {
     async fn plan(&self, find: &Find, is_page: bool) -> Result<Plan> {
         let plan = Plan::choose(find, self, is_page);
         plan.check_scan_limit(find, self).await?;
-        // Without the key index, a walk to the first matches could take many scans. One is enough to sort them.
+        // If the key index does not fit into memory, reading in key order could take many table scans. Scan once and
+        // sort the matches instead.
         if matches!(plan, Plan::KeyOrder) && plan.is_subject_to_scan_limit(find) && self.past().is_none() {
             for table in self.tables().await?.unwrap_or_default().iter() {
                 if !table.try_build_index(&IndexKind::Keys).await? {

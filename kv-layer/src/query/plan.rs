@@ -165,7 +165,8 @@ fn is_paged(find: &Find) -> bool {
     find.limit.is_some() || find.after.is_some() || find.most_bytes < usize::MAX
 }
 
-/// No index could help a query that does neither, so it is always allowed.
+/// Whether the query has a condition or a sort order. Otherwise no index could help it, so a full scan is always
+/// allowed.
 fn filters_or_sorts(find: &Find) -> bool {
     find.condition != Condition::All || !find.order.is_empty()
 }

@@ -27,7 +27,7 @@ impl AppendCache {
     pub(crate) fn push(&self, appended: Appended, bytes: Bytes) {
         let mut batches = self.0.lock();
         if batches.iter().map(|cached| cached.bytes.len()).sum::<usize>() + bytes.len() > MAX_BYTES {
-            // The cached batches are not being applied.
+            // The batch is too large, or applying has fallen behind. The batches are then read from the log.
             batches.clear();
             return;
         }

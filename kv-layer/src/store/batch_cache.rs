@@ -143,7 +143,7 @@ impl DecompressedBatch {
     pub(crate) fn record(&self, offset: i64) -> Option<&[u8]> {
         let delta = i32::try_from(offset - self.header.base_offset).ok()?;
         let found = match self.index.get(usize::try_from(delta).ok()?) {
-            // Without gaps the delta is the position.
+            // If the batch has no offset gaps, a record's offset delta is its position in `index`.
             Some((found, _)) if *found == delta => delta as usize,
             _ => self.index.binary_search_by_key(&delta, |(delta, _)| *delta).ok()?,
         };

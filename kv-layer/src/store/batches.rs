@@ -66,7 +66,8 @@ pub(crate) struct Value<'r> {
     pub(crate) expiry_ms: Option<i64>,
 }
 
-/// Whether a record's header `expires`, if it has one, is a whole number. One below [`model::MIN_EXPIRY_MS`] is accepted and ignored.
+/// Whether a record's `expires` header is absent or an integer. A value below [`model::MIN_EXPIRY_MS`] is accepted, but
+/// does not expire the row.
 pub fn says_end(headers: &[RecordHeader]) -> bool {
     let expires = headers.iter().rfind(|header| header.key == EXPIRES_HEADER);
     let is_number = |value: &[u8]| str::from_utf8(value).is_ok_and(|text| text.trim().parse::<i64>().is_ok());

@@ -39,7 +39,8 @@ pub(crate) struct Expiries {
     ttl: Mutex<Ttl>,
     /// The TTL of those rows, or 0 if none is in effect.
     ttl_ms: AtomicI64,
-    /// The setting is suspended while this node's metadata is not confirmed: it may have been raised.
+    /// Used to suspend `kv.ttl.ms` until this node has confirmed that its metadata is current, because the TTL may have
+    /// been raised.
     node: Option<Arc<Node>>,
 }
 
@@ -48,7 +49,7 @@ struct Ttl {
     /// The value of `kv.ttl.ms`.
     setting_ms: Option<i64>,
     /// The offsets of the records whose timestamps have not been read yet. `None` if write times are not tracked.
-    untimed: Option<Range<i64>>,
+    offsets_missing_write_times: Option<Range<i64>>,
 }
 
 #[derive(Default)]
@@ -164,7 +165,7 @@ impl Expiries {
     pub(crate) fn ttl_ms(&self) -> Option<i64> {
         let ttl_ms = || Some(self.ttl_ms.load(Ordering::Acquire)).filter(|ttl_ms| *ttl_ms > 0);
         ttl_ms()?;
-        // Read again, because the confirmation may have come with a new value.
+        // Read the TTL again after this check: catching up with the metadata may have changed it.
         let is_confirmed = self.node.as_ref().is_none_or(|node| node.is_metadata_confirmed());
         is_confirmed.then(ttl_ms)?
     }
@@ -184,25 +185,31 @@ impl Expiries {
 
     /// Starts or stops tracking write times, and clears them. No batch may be applied concurrently.
     pub(crate) fn set_write_time_tracking(&self, enable: bool) {
-        self.change_ttl(|ttl| ttl.untimed = enable.then_some(0..i64::MAX));
+        self.change_ttl(|ttl| ttl.offsets_missing_write_times = enable.then_some(0..i64::MAX));
         self.tracks_times.store(enable, Ordering::Release);
         let _freed_without_the_lock = std::mem::take(&mut *self.write_times.lock());
     }
 
     /// Sets the range of records whose write times are still unknown, if write times are tracked.
     pub(crate) fn set_offsets_missing_write_times(&self, offsets: Range<i64>) {
-        self.change_ttl(|ttl| ttl.untimed = ttl.untimed.take().map(|_| offsets));
+        self.change_ttl(|ttl| {
+            ttl.offsets_missing_write_times = ttl.offsets_missing_write_times.take().map(|_| offsets)
+        });
     }
 
     /// The range of records whose write times are still unknown, unless it is empty.
     pub(crate) fn offsets_missing_write_times(&self) -> Option<Range<i64>> {
-        self.ttl.lock().untimed.clone().filter(|offsets| !offsets.is_empty())
+        self.ttl
+            .lock()
+            .offsets_missing_write_times
+            .clone()
+            .filter(|offsets| !offsets.is_empty())
     }
 
     fn change_ttl<T>(&self, change: impl FnOnce(&mut Ttl) -> T) -> T {
         let mut ttl = self.ttl.lock();
         let result = change(&mut ttl);
-        let has_all = ttl.untimed.as_ref().is_some_and(Range::is_empty);
+        let has_all = ttl.offsets_missing_write_times.as_ref().is_some_and(Range::is_empty);
         let in_force = ttl.setting_ms.filter(|_| has_all);
         self.ttl_ms.store(in_force.unwrap_or(0), Ordering::Release);
         result
@@ -239,7 +246,7 @@ impl ExpiryClock {
         if (ahead - trusted).abs() <= MAX_CLOCK_DRIFT_MS {
             (self.ahead_ms, self.jumped_at) = (Some(ahead), None);
         } else if monotonic_ms - *self.jumped_at.get_or_insert(monotonic_ms) >= TRUST_CLOCK_JUMP_AFTER_MS {
-            // The clock was really set, possibly backwards.
+            // The jump has persisted, so accept it, even if it goes backwards.
             (self.ahead_ms, self.jumped_at, self.latest) = (Some(ahead), None, 0);
         }
         let now = monotonic_ms as i64 + self.ahead_ms.unwrap_or(ahead);

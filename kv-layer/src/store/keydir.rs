@@ -351,7 +351,8 @@ impl Keydir {
         rows
     }
 
-    /// The offsets of all rows, each as of the moment when its shard is read. `end` is about the highest.
+    /// The offsets of all rows, each as of the moment when its shard is read. `end` is an estimate of the highest
+    /// offset.
     pub(crate) fn live_offsets(&self, end: i64) -> LiveOffsets {
         let mut offsets = LiveOffsets::new(self.len(), end);
         for shard in &self.shards {

@@ -34,7 +34,7 @@ impl LiveOffsets {
         self.bits[bit / 64] |= 1 << (bit % 64);
     }
 
-    /// Must follow the last insertion.
+    /// Prepares the set for iteration. Call it after the last insertion.
     pub(crate) fn sorted(mut self) -> Self {
         self.older.sort_unstable_by(|one, other| other.cmp(one));
         self

@@ -19,7 +19,7 @@ use super::BatchCache;
 
 /// A cache that was used within this time is not evicted for another of its kind. Otherwise two could keep evicting each other.
 const RECENT_USE_WINDOW_MS: u64 = 60_000;
-/// Loading from the log may exceed the limit by this fraction.
+/// Loading from the log may exceed the memory limit by `limit / LIMIT_SLACK_DIVISOR`.
 const LIMIT_SLACK_DIVISOR: usize = 8;
 
 /// The memory of a node's tables.

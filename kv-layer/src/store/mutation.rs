@@ -88,7 +88,8 @@ impl From<Vec<(Bytes, OnlyIf)>> for ReadSet {
 pub struct Decided {
     pub outcome: Outcome,
     pub(crate) depends_on: Option<BatchEnd>,
-    /// Whether a batch was appended too. Its commit proves the leadership, which must otherwise be confirmed.
+    /// Whether a batch was appended along with this decision. If so, the batch's commit proves that this node was still
+    /// the leader. Otherwise the leadership must be confirmed separately.
     pub(crate) is_appended: bool,
     /// The leader epoch of the decision, in a replicated partition.
     pub(crate) write_epoch: i64,
@@ -124,7 +125,7 @@ impl Write {
         id: Option<&WriteId>,
         txn_header: Option<Header>,
     ) {
-        // Readers ignore an earlier expiry, and the row would stay.
+        // Readers ignore an expiry time below `MIN_EXPIRY_MS`, so such a row would never expire.
         let expiry_ms = self.ends_ms.map(|expiry_ms| expiry_ms.max(model::MIN_EXPIRY_MS));
         let ends = expiry_ms.map(|expiry_ms| (EXPIRES_HEADER, Some(expiry_ms.to_string().into())));
         let is_expired = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED_HEADER, None));

@@ -12,7 +12,7 @@ use super::SchemaCodec;
 
 /// The maximum bytes of rows to check in one step, with or without the gate. It is divided by the number of queries.
 const MAX_BYTES_PER_STEP: usize = 16 << 20;
-/// The lower limit of that quotient.
+/// The minimum size of a step, however many queries share [`MAX_BYTES_PER_STEP`].
 const MIN_BYTES_PER_STEP: usize = 64 << 10;
 
 /// The queries of a transaction in one partition.

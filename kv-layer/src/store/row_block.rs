@@ -109,7 +109,7 @@ impl RowBlock {
         rows.map(|row| (&self.keys[row.key.clone()], &self.values[row.value.clone()]))
     }
 
-    /// The approximate memory that it holds.
+    /// The block's approximate memory usage in bytes.
     pub fn size(&self) -> usize {
         self.values.len() + self.rows.capacity() * size_of::<RowSpan>()
     }

@@ -30,8 +30,8 @@ impl LastBatch {
         }
     }
 
-    /// The last committed batch of a log; `None` where that cannot be read, or the cleaner has removed it, or the log begins
-    /// within it.
+    /// The last committed batch of a log. `None` if the batch is unreadable, was removed by the cleaner, or begins
+    /// before the log start offset.
     pub(crate) fn of(reader: &LogReader) -> Option<Self> {
         let last = Self::at_or_after(reader, reader.high_watermark().offset.checked_sub(1)?);
         last.filter(|last| last.is_committed_in_log(reader))

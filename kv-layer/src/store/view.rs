@@ -23,7 +23,8 @@ pub fn view_is_read_only(topic: &str) -> String {
     )
 }
 
-/// Why a view has stopped, for a user who may not read its source. Earlier releases quote the invalid record.
+/// Redacts a view's stop reason for a user without permission to read its source. Reasons written by earlier releases
+/// quote the invalid record.
 #[doc(hidden)]
 pub fn redact_view_reason(reason: &str) -> &str {
     const INVALID_RECORD_MARKER: &str = ": invalid record";

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 use super::{Blocked, Decided, MAX_BATCH_BYTES, OnlyIf, ReadSet, UniqueKeys, Write, WriteId};
 
-/// More writes than this make an efficient batch by themselves.
-const MAX_WAITING_WRITES: usize = 16;
+/// A request with more writes than this makes an efficient batch by itself, so it does not wait for other writers.
+const MAX_WRITES_TO_WAIT_FOR_BATCH: usize = 16;
 
 /// Writes in arrival order.
 #[derive(Default)]
@@ -67,13 +67,13 @@ impl QueuedWrites {
         self.writes.iter().map(Write::size).sum()
     }
 
-    /// Whether it gains from a shared batch and loses nothing by waiting for one. A write that depends on the row that it changes does
-    /// not wait: of several such writes to a hot row, all but one would be refused.
+    /// Whether these writes should wait to share a batch with other writers. A write that depends on the row that it
+    /// changes does not wait: of several such writes to a hot row, all but one would be rejected.
     pub(crate) fn may_wait_for_batch(&self) -> bool {
         let reads = self.read_set.as_ref().map_or(&[][..], |read_set| &read_set.reads);
         let is_blind =
             |write: &Write| write.only_if == OnlyIf::Always && reads.iter().all(|(key, _)| *key != write.key);
-        (1..=MAX_WAITING_WRITES).contains(&self.writes.len())
+        (1..=MAX_WRITES_TO_WAIT_FOR_BATCH).contains(&self.writes.len())
             && self.unique.clearance.is_none()
             && self.writes.iter().all(is_blind)
     }

@@ -120,7 +120,8 @@ impl Table {
     /// The keys of all records from offset `from` on, at least as far as any index has applied.
     pub(crate) fn keys_written_since(&self, mut from: i64) -> Result<Vec<KeyHash>> {
         let mut written = HashSet::new();
-        // An index can be ahead of `applied`, but not of the commit. The loop ends because reads outpace writes.
+        // An index can be ahead of `applied`, but not of the last stable offset. The loop ends because reads outpace
+        // writes.
         while from < self.last_stable_position().offset {
             let limit = self.last_stable_position();
             let Some(bytes) = read_log(&self.reader, from, limit)? else {

@@ -149,6 +149,7 @@ pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i3
 pub(crate) struct ActiveTxn {
     /// The partitions that were asked for their votes.
     pub(crate) voters: Vec<GroupId>,
-    /// A voter that has since lost its locks.
+    /// A voter whose leader has requested a fence since the vote began. Its locks are lost, so the transaction must
+    /// abort.
     pub(crate) fenced: Option<GroupId>,
 }

@@ -47,7 +47,7 @@ impl TableHandle {
         self.table.borrow().clone()?.ok()
     }
 
-    /// Returns `keep`. Otherwise the table is retired, so that remaining references cannot write to it.
+    /// Retires the table if `keep` is false, so that remaining references cannot write to it. Returns `keep`.
     pub(crate) fn keep_or_retire(&self, keep: bool) -> bool {
         if !keep && let Some(Ok(table)) = &*self.table.borrow() {
             table.retire();

@@ -90,7 +90,7 @@ pub struct Table {
     pub(crate) applied: AtomicI64,
     pub(crate) applying: Mutex<()>,
     pub(crate) append_cache: AppendCache,
-    /// Identifies its decompressed batches in the node's cache.
+    /// Identifies this table's decompressed batches in the node's cache.
     pub(crate) cache_owner: CacheOwner,
     pub(crate) history: HistoryCache,
     pub(crate) key_lists: Mutex<KeyLists>,
@@ -114,7 +114,7 @@ pub struct Table {
     pub(crate) catch_up: Arc<Errand>,
     pub(crate) max_decompressed: usize,
     pub(crate) layout: Layout,
-    /// Only [`Table::append_to_view`] writes to it.
+    /// Whether the table is a materialized view, to which only [`Table::append_to_view`] writes.
     pub(crate) is_view: bool,
     pub(crate) skip_log: Mutex<SkipLog>,
     pub(crate) value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,

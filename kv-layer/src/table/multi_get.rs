@@ -22,7 +22,8 @@ pub(crate) struct PinnedRow {
 }
 
 impl Table {
-    /// Pins these keys' versions at one instant: committed, or with `uncommitted` the [newest](Table::newest).
+    /// Pins the versions that these keys have at one instant: the committed versions, or the [newest](Table::newest)
+    /// ones if `uncommitted` is set.
     pub(crate) fn pin_rows(&self, keys: &[Bytes], uncommitted: bool) -> Result<Vec<Option<PinnedRow>>> {
         let hashes: Vec<KeyHash> = keys.iter().map(|key| self.keydir.hash(key)).collect();
         let mut rows: Vec<Option<PinnedRow>> = if uncommitted {
@@ -37,7 +38,8 @@ impl Table {
             hashes.iter().map(|hash| self.pin_newest(*hash)).collect()
         } else {
             self.apply_for_keys(&hashes)?;
-            // A batch enters the keydir key by key. The lock is needed unless there was nothing to apply during the lookups.
+            // A batch enters the keydir key by key. To avoid seeing part of one, lock `applying`, unless there was
+            // nothing to apply throughout the lookups.
             let applied = self.applied_offset();
             let is_idle = || applied >= self.reader.high_watermark().offset;
             let pin_all = || hashes.iter().map(|hash| self.pin_applied(*hash)).collect::<Vec<_>>();

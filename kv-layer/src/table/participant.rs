@@ -180,7 +180,8 @@ impl Participant {
             .is_some()
     }
 
-    /// Allows compaction below an offset, unless a fence is running: it may search for a deleted decision's rows.
+    /// Allows compaction below an offset. Does nothing while a fence is running, because the fence may still search the
+    /// log for the rows of a decision that has since been deleted.
     pub(crate) fn allow_compaction(&self, below: i64) {
         let state = self.state.lock();
         if state.fence.is_none() {

@@ -12,7 +12,7 @@ use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, Recor
 use super::Table;
 use crate::store::{DecompressedBatch, KeyHash, Row, copy_row, read_row, read_up_to, unavailable};
 
-/// How often a read looks up a row whose record keeps moving.
+/// The maximum number of lookups in one read of a row whose record keeps moving.
 const MAX_ATTEMPTS: usize = 16;
 
 impl Table {
@@ -229,7 +229,8 @@ impl Table {
         Err(self.moved_too_often_error())
     }
 
-    /// Applies the successor of a record that compaction has removed. If that is gone too, it was a tombstone.
+    /// Updates the keydir after compaction has removed the record that it points to, by applying the key's newer
+    /// record. If that is gone too, it was a tombstone, so the key is removed.
     fn resolve_compacted(&self, hash: KeyHash, offset: i64) -> Result<()> {
         self.apply_committed()?;
         let _applying = self.applying.lock();

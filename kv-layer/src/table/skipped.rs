@@ -10,7 +10,7 @@ use super::Table;
 /// The least time between two warnings about one partition.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// When a partition's skipped keys were last counted for the log, and the counts then.
+/// Rate-limits a partition's warnings about skipped keys: the time and the counts of the last check.
 #[derive(Default)]
 pub(crate) struct SkipLog {
     checked: Option<Instant>,

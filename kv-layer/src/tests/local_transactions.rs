@@ -600,7 +600,7 @@ fn commit_aborts_if_table_is_retired_after_locking() {
 }
 
 #[test]
-fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
+fn reopened_partition_holds_back_compaction_until_the_decision_is_deleted() {
     let env = TestEnv::start(&mut World::new(0, false));
     let (node, tables) = (&env.host.node, &env.tables.all);
     let part = |place: usize| TxnPart {

@@ -253,6 +253,6 @@ fn history_is_built_on_demand_and_evicted_when_idle() {
     assert_eq!((offset(0), used()), (0, before), "an unchanged row needs no history");
     assert!(offset(1) == 1 && used() > before);
     clock.advance(301_000);
-    env.table.evict_history();
+    env.table.evict_history_if_stale();
     assert_eq!(used(), before);
 }

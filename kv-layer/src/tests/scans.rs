@@ -148,7 +148,7 @@ fn a_scan_returns_each_key_once_while_the_log_is_compacted() {
 }
 
 #[test]
-fn scan_applies_the_successors_of_compacted_records() {
+fn scan_of_lagging_table_finds_rows_whose_old_versions_were_compacted() {
     let mut world = World::new(0, Memory::new(None));
     world.write_all_rows();
     let scan = world.env.table.scan().unwrap();

@@ -26,7 +26,8 @@ pub use commit::Settling;
 const MAX_LINEAR_SEARCH: usize = 8;
 /// The maximum number of rows that a batch writes to one partition. [`MAX_BYTES_TOGETHER`] is usually reached first.
 const MAX_WRITES: usize = 128 << 10;
-/// Redis commands read several rows for each that they write.
+/// The read set's size limit, as a multiple of the write limit. Redis commands read several rows for each one that they
+/// write.
 const READS_PER_WRITE: usize = 5;
 
 /// Why a command cannot be added to a batch.
@@ -52,7 +53,7 @@ impl From<Error> for BatchPause {
 
 /// Reads and writes that are validated and appended together.
 pub struct CommandBatch {
-    /// Validates the values, if they are JSON.
+    /// The topic handle that validates written values. Set only if they must be JSON.
     json: Option<Topic>,
     /// `None` if the topic does not exist.
     tables: Option<Arc<LocalPartitions>>,
@@ -149,7 +150,10 @@ impl Topic {
 
     /// The open tables that a batch may use: those of [its keys](Topic::for_keys), or else all that have a leader.
     fn tables_in_scope<'t>(&self, tables: &'t LocalPartitions) -> Vec<(i32, &'t Arc<Table>)> {
-        let of_keys = self.scope.as_deref().map(|keys| partitions_of(&tables.layout, keys));
+        let of_keys = self
+            .selected_keys
+            .as_deref()
+            .map(|keys| partitions_of(&tables.layout, keys));
         let used = tables.opened_tables().filter(|(partition, table)| match &of_keys {
             Some(partitions) => partitions.binary_search(partition).is_ok(),
             None => has_leader(&table.partition),
@@ -206,7 +210,8 @@ impl Topic {
         }
     }
 
-    /// The partitions that this node leads before a batch, to validate its reads with [`LedPartitions::still`].
+    /// The replicated partitions that this node leads now. Call it before a command batch, and [`LedPartitions::still`]
+    /// afterwards to validate the batch's reads.
     pub async fn led_now(&self) -> Result<LedPartitions> {
         let tables = self.local_partitions(self.needed_partitions()).await?;
         let tables = tables.iter().flat_map(|tables| self.tables_in_scope(tables));

@@ -53,17 +53,17 @@ pub struct Topic {
     declared: Arc<DeclaredIndexes>,
     /// The caller writes only JSON rows.
     only_json: bool,
-    /// See [`Topic::as_of_now`].
+    /// Whether reads skip the read barrier. See [`Topic::as_of_now`].
     is_fresh: bool,
-    /// See [`Topic::apart`].
+    /// Whether the handle is for a transaction that spans partitions of a cluster. See [`Topic::apart`].
     is_distributed: bool,
     /// See [`Topic::reading`].
     reading: model::Reading,
-    /// See [`Topic::for_keys`].
-    scope: Option<Arc<[Bytes]>>,
-    /// See [`Topic::for_partitions`].
-    subset: Option<Arc<subset::Subset>>,
-    /// The partitions that [`Topic::as_of_now`] has covered, if it had a scope.
+    /// The keys to which [`Topic::for_keys`] has limited this handle.
+    selected_keys: Option<Arc<[Bytes]>>,
+    /// The partitions to which [`Topic::for_partitions`] has limited this handle.
+    selected_partitions: Option<Arc<subset::Subset>>,
+    /// The partitions whose read barrier [`Topic::as_of_now`] has passed, if the handle had `selected_keys`.
     fresh_partitions: Option<Arc<[i32]>>,
     cached: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
     /// The tables in which command batches have read uncommitted rows since the last [`Topic::settle_all`].
@@ -87,8 +87,8 @@ impl Topic {
             is_fresh: false,
             is_distributed: false,
             reading: model::Reading::Newest,
-            scope: None,
-            subset: None,
+            selected_keys: None,
+            selected_partitions: None,
             fresh_partitions: None,
             cached: Arc::default(),
             dirty_reads: Arc::default(),
@@ -117,7 +117,7 @@ impl Topic {
     /// Limits the handle to these keys. [`Topic::exists`], [`Topic::as_of_now`] and [command batches](Topic::turn) then
     /// depend only on their partitions.
     pub fn for_keys(mut self, keys: impl IntoIterator<Item = Bytes>) -> Self {
-        self.scope = Some(keys.into_iter().collect());
+        self.selected_keys = Some(keys.into_iter().collect());
         self
     }
 
@@ -305,7 +305,7 @@ impl Topic {
             return Ok(None);
         };
         self.read_barriers(&tables).await?;
-        Watch::open(&tables, from, prefix, self.subset.is_some()).map(Some)
+        Watch::open(&tables, from, prefix, self.selected_partitions.is_some()).map(Some)
     }
 
     /// The candidate rows of an index lookup.
@@ -384,7 +384,7 @@ impl Topic {
     /// The tables of all partitions, or `None` if the topic does not exist.
     pub(crate) async fn tables(&self) -> Result<Option<Partitions>> {
         let local = self.local_partitions(self.query_scope()).await?;
-        local.map(|local| local.select(self.subset())).transpose()
+        local.map(|local| local.select(self.selected_partitions())).transpose()
     }
 
     /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
@@ -406,20 +406,20 @@ impl Topic {
     /// The partitions needed by an operation that is given no keys.
     fn needed_partitions(&self) -> NeededPartitions<'_> {
         let unscoped = self
-            .subset()
+            .selected_partitions()
             .map_or(NeededPartitions::Available, |_| self.query_scope());
-        self.scope.as_deref().map_or(unscoped, NeededPartitions::Keys)
+        self.selected_keys.as_deref().map_or(unscoped, NeededPartitions::Keys)
     }
 
     /// The partitions needed by a query.
     fn query_scope(&self) -> NeededPartitions<'_> {
-        self.subset().map_or(NeededPartitions::All, |set| {
+        self.selected_partitions().map_or(NeededPartitions::All, |set| {
             NeededPartitions::Partitions(set.partitions())
         })
     }
 
-    fn subset(&self) -> Option<&PartitionSet> {
-        self.subset.as_ref().map(|subset| &subset.set)
+    fn selected_partitions(&self) -> Option<&PartitionSet> {
+        self.selected_partitions.as_ref().map(|subset| &subset.set)
     }
 
     /// Like [`Topic::tables`], after the read barrier and after all current write locks are released.
@@ -444,20 +444,28 @@ impl Topic {
     /// Passes the read barrier once for several reads, which then see at least the current state. Otherwise each read
     /// in a cluster needs its own barrier.
     pub async fn as_of_now(mut self) -> Result<Self> {
-        if self.scope.is_none() && !self.is_fresh {
-            self.tables.wait_for_leaders(&self.name, self.subset()).await?;
+        if self.selected_keys.is_none() && !self.is_fresh {
+            self.tables
+                .wait_for_leaders(&self.name, self.selected_partitions())
+                .await?;
         }
-        let needed = self.scope.as_deref().map_or(self.query_scope(), NeededPartitions::Keys);
+        let needed = self
+            .selected_keys
+            .as_deref()
+            .map_or(self.query_scope(), NeededPartitions::Keys);
         let Some(local) = self.local_partitions(needed).await? else {
             return Ok(self);
         };
-        let partitions = self.scope.as_deref().map(|keys| partitions_of(&local.layout, keys));
+        let partitions = self
+            .selected_keys
+            .as_deref()
+            .map(|keys| partitions_of(&local.layout, keys));
         let tables: Partitions = match &partitions {
             Some(partitions) => partitions
                 .iter()
                 .map(|it| local.get(*it).cloned())
                 .collect::<Result<_>>()?,
-            None => local.select(self.subset())?,
+            None => local.select(self.selected_partitions())?,
         };
         if tables.iter().any(|table| table.is_replicated()) {
             match self.past() {
@@ -516,7 +524,9 @@ impl Topic {
 
     /// The tables of all partitions, if they are open.
     fn cached_tables(&self) -> Option<Partitions> {
-        self.cached_partitions(self.query_scope())?.select(self.subset()).ok()
+        self.cached_partitions(self.query_scope())?
+            .select(self.selected_partitions())
+            .ok()
     }
 
     fn cached_partitions(&self, needed: NeededPartitions<'_>) -> Option<Arc<LocalPartitions>> {

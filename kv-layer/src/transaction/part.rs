@@ -103,7 +103,7 @@ impl TxnPart {
         };
         Ok(PartResult {
             is_refused: refused.is_some(),
-            outcomes: refused.unwrap_or_else(|| table.provisional_outcomes(reads.len(), writes, now_ms)),
+            outcomes: refused.unwrap_or_else(|| table.outcomes_with_placeholder_offsets(reads.len(), writes, now_ms)),
             depends_on: table.uncommitted_end(),
             from: table.reader.end_offset(),
         })

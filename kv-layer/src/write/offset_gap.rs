@@ -28,7 +28,7 @@ impl Table {
             Some(batch) => self
                 .node
                 .append_past_gate(&self.partition, &batch, led)
-                .map(assert_skipped),
+                .map(assert_enough_offsets_skipped),
             None => Ok(()),
         }
     }
@@ -38,12 +38,12 @@ impl Table {
 pub fn skip_reused_offsets(node: &Node, partition: &Arc<Partition>) -> Result<(), AppendError> {
     let epoch = partition.leader_epoch();
     match epoch.and_then(|epoch| build_gap_batch(node, partition, epoch)) {
-        Some(batch) => node.append(partition, &batch).map(assert_skipped),
+        Some(batch) => node.append(partition, &batch).map(assert_enough_offsets_skipped),
         None => Ok(()),
     }
 }
 
-fn assert_skipped(gap: Append) {
+fn assert_enough_offsets_skipped(gap: Append) {
     if let Append::Written(gap) = gap {
         let count = gap.end.offset - gap.start.offset;
         assert!(count >= MIN_SKIPPED_OFFSETS as i64, "only {count} offsets were skipped");

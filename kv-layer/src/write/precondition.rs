@@ -35,7 +35,12 @@ impl Table {
     }
 
     /// The outcomes of validated reads and writes, with placeholder offsets. The caller must hold the gate.
-    pub(crate) fn provisional_outcomes(&self, reads: usize, writes: &[Write], now_ms: i64) -> Vec<Outcome> {
+    pub(crate) fn outcomes_with_placeholder_offsets(
+        &self,
+        reads: usize,
+        writes: &[Write],
+        now_ms: i64,
+    ) -> Vec<Outcome> {
         let writes = writes.iter().map(|write| {
             let newest = self.newest_visible_offset(self.keydir.hash(&write.key), write.only_if, now_ms);
             no_op_outcome(write.only_if, newest, write.value.is_none()).unwrap_or(Outcome::Written(0))

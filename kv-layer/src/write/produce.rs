@@ -31,14 +31,15 @@ impl Table {
             });
         }
         if self.partition.settings().row_check == RowCheck::None {
-            // Never reset while the table is open: other batches may have passed the check before the setting changed.
+            // This flag is never cleared while the table is open: batches admitted without a row check may still arrive
+            // after the setting has changed.
             self.has_unchecked.store(true, Ordering::Release);
         }
         self.append_external(batch, true, |epoch| self.partition.append_ungated(batch, epoch, now_ms))
     }
 
-    /// Appends a batch. If it `is_new`, from a producer, it must pass the locks and constraints. `append` gets the
-    /// epoch of that validation.
+    /// Appends a batch. `is_new` marks a producer's batch, which is first checked against row locks and unique
+    /// constraints. `append` gets the leader epoch in which the batch was validated.
     pub(crate) fn append_external(
         &self,
         batch: &ProducedBatch,

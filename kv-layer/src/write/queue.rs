@@ -49,7 +49,8 @@ impl Table {
                 return decided;
             }
             if self.is_retired() {
-                // The other writers get the same error here, and nobody must wait for their unique values.
+                // Drop the queued writes, so that nobody waits for their unique values. Their writers get the same
+                // error here.
                 self.queue.0.lock().clear();
                 let partition = &self.partition;
                 return unavailable(format!("table {partition} was just deleted or redefined: retry"));

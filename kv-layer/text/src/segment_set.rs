@@ -13,8 +13,8 @@ use crate::{Mark, Segment};
 const MERGE_RATIO: usize = 3;
 /// Segments of this size are not merged with others, which bounds a merge's time and memory.
 const LARGE_SEGMENT_BYTES: usize = 16 << 20;
-/// A segment is rewritten when 1 in this many of its rows is dead. The check runs after enough records to kill that
-/// fraction of the index.
+/// A segment is rewritten when 1 in this many of its rows is dead. Segments are checked each time enough records were
+/// applied to have superseded that fraction of the index.
 const PURGE_AT_ONE_DEAD_ROW_IN: usize = 4;
 
 /// The segments of one index, large ones first. A clone is a snapshot that shares them.

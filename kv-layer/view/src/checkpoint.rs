@@ -127,8 +127,8 @@ impl Checkpoint {
         self.started_ms.max(self.caught_up_ms)
     }
 
-    /// The "current time" for tombstone expiry on a replica that has applied this checkpoint. `absent_ms` is a local
-    /// time at which it had not yet applied it.
+    /// The "current time" for tombstone expiry on a replica that has applied this checkpoint. `absent_ms` is a time, by
+    /// the replica's clock, at which the checkpoint was not applied yet.
     ///
     /// A tombstone must outlive older records that are still unread in lagging source partitions, so the result is
     /// capped at the caught-up time. That comes from another broker's clock; the cap at `absent_ms` protects this

@@ -169,7 +169,7 @@ impl Definition {
             "an aggregate is keyed by --group-by and --window: omit --key",
         )?;
         if self.unwrap == Some(Envelope::Debezium) {
-            self.require_source_key("Debezium events update and delete rows")?;
+            self.require_latest_value_by_source_key("Debezium events update and delete rows")?;
         }
         require(
             self.window_ms.is_some() || (self.retain_ms.is_none() && self.time_field.is_none()),
@@ -189,7 +189,7 @@ impl Definition {
     /// Checks that the view can be computed from a source with this cleanup policy.
     pub fn check_source(&self, is_compacted: bool) -> Result<(), DefinitionError> {
         match is_compacted {
-            true => self.require_source_key(&format!(
+            true => self.require_latest_value_by_source_key(&format!(
                 "'{}' is compacted, so its records replace each other",
                 self.source
             )),
@@ -210,7 +210,7 @@ impl Definition {
         )
     }
 
-    fn require_source_key(&self, because: &str) -> Result<(), DefinitionError> {
+    fn require_latest_value_by_source_key(&self, because: &str) -> Result<(), DefinitionError> {
         let problem = format!(
             "{because}, but aggregates and --key never retract an earlier record: create a latest-value view, and use an index \
              or a group-by query on it"

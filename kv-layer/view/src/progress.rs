@@ -12,7 +12,7 @@ pub(crate) struct Progress {
     /// The oldest sampled high watermark not yet reached, and the time at which it was requested.
     sample: Option<(i64, i64)>,
     pub(crate) caught_up_ms: Option<i64>,
-    /// The first last stable offset seen. The initial build ends there.
+    /// The source's last stable offset when this leader first saw it. The initial build ends there.
     build_until: Option<i64>,
     pub(crate) is_built: bool,
     pub(crate) last_stable: i64,

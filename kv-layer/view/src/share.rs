@@ -141,7 +141,8 @@ impl MappedBatch {
 }
 
 impl ShareBuilder {
-    /// An empty share of `view_partition`. It is full after the first change that reaches `max_bytes`.
+    /// Starts an empty share for `view_partition`. The share is full once the total size of its changes reaches
+    /// `max_bytes`.
     pub fn new(partition: i32, from: Position, bounds: SourceBounds, view_partition: i32, max_bytes: usize) -> Self {
         let loss = bounds.loss(from);
         let next = match loss {

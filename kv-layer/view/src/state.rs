@@ -117,7 +117,7 @@ impl State {
     pub fn bytes(&self) -> usize {
         self.stamps.iter().map(map_bytes).sum::<usize>()
             + self.tallies.iter().map(map_bytes).sum::<usize>()
-            // Ascending inserts leave the nodes half full.
+            // Doubled, because ascending inserts leave the B-tree's nodes half full.
             + self.windows.len() * 2 * size_of::<(i64, Box<[u8]>)>()
             + self.heap_bytes
     }
@@ -186,7 +186,8 @@ fn shard_index(hash: u128) -> usize {
     (uniform * (2.0 + uniform) / 3.0 * SHARDS as f64) as usize
 }
 
-/// A map has a power of two of buckets, more than its capacity, each with a control byte.
+/// The memory of a hash map. Its bucket count is the next power of two above its capacity, and each bucket has a
+/// control byte.
 fn map_bytes<V>(map: &HashMap<u128, V, RandomState>) -> usize {
     match map.capacity() {
         0 => 0,

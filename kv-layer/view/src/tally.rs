@@ -18,7 +18,7 @@ const AMOUNT_BYTES: usize = 17;
 #[derive(Debug)]
 pub(crate) struct AggregateInput<'a> {
     pub(crate) window_end_ms: Option<i64>,
-    /// One for each measure.
+    /// The encoded [`Amount`] for each measure.
     amounts: &'a [[u8; AMOUNT_BYTES]],
     /// The fields that identify the group, as a JSON object.
     pub(crate) group: &'a [u8],

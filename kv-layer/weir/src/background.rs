@@ -12,8 +12,8 @@ use model::{Error, Result};
 /// open.
 #[derive(Debug)]
 pub(crate) struct BackgroundTask {
-    /// Returns the task, so that the joining thread drops it. If the task has the last handle of a database, the
-    /// shutdown then ends before that drop returns.
+    /// The thread returns the task's future, so that the joining thread drops it. If the future holds the last handle
+    /// of a database, the database has then shut down by the time this `BackgroundTask` is dropped.
     thread: Option<JoinHandle<Box<dyn Send>>>,
     is_cancelled: Arc<AtomicBool>,
 }

@@ -159,7 +159,8 @@ impl KvChanges {
         }
         let watch = self.table.watch(&from, &self.prefix, self.filter.as_ref()).await?;
         if let (Some(group), From::Now) = (&self.group, from) {
-            // Otherwise a watcher that exits before its first `confirm` would miss changes when it restarts.
+            // Commit the starting position. Otherwise a watcher that exits before its first `confirm` would miss
+            // changes when it restarts.
             self.table.commit_position(group, &watch.position()).await?;
         }
         Ok(watch)

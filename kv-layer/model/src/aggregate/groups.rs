@@ -9,7 +9,7 @@ use super::accumulator::{Accumulator, PartialAggregate};
 use super::{MAX_RESULT_BYTES, Measure, Summary, text_len, to_json_text};
 use crate::{Column, Condition, Error, Filter, Found, KvRow, Result, Value};
 
-/// Also limits the number of distinct values.
+/// Maximum number of groups. This also limits `distinct`, which makes one group per value.
 pub(super) const MAX_GROUPS: usize = 100_000;
 
 /// The running state of an aggregation.
@@ -233,7 +233,7 @@ fn encode_group_value(value: &Found<'_>, out: &mut Vec<u8>) {
         Found::Text(text) => {
             out.push(4);
             out.extend_from_slice(text.as_bytes());
-            // Never part of UTF-8.
+            // Terminate the string with a byte that never occurs in UTF-8.
             out.push(0xff);
         }
     }

@@ -1,4 +1,5 @@
-//! The tests that have no variant of their own, because [`Test`] was released as an exhaustive enum.
+//! The predicates `like` and `between`. They are not variants of [`Test`], because that enum was released as
+//! exhaustive.
 //!
 //! They are stored in the opaque [`Words`] of [`Test::Matches`]. Code that handles that variant must ask [`Test::extended`] first.
 

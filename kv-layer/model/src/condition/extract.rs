@@ -29,7 +29,8 @@ pub enum Found<'r> {
 }
 
 impl Found<'_> {
-    /// Assigns a value. For most old values this saves a call to the destructor, which is recursive and therefore not inlined.
+    /// Like `*self = value`, but skips the destructor if the old value owns no memory. The destructor is recursive, and
+    /// therefore not inlined.
     #[inline(always)]
     pub(crate) fn set(&mut self, value: Self) {
         let old = std::mem::replace(self, value);
@@ -239,8 +240,8 @@ impl PathNode {
         }
     }
 
-    /// Like [`Node::extract`] for the scanner's next value, with fast paths for integers and for strings, which have no
-    /// escapes here.
+    /// Like [`PathNode::extract`] for the scanner's next value, with fast paths for integers and strings. The row must
+    /// contain no escapes.
     #[inline]
     fn extract_trusted<'r>(&self, mut scanner: Scanner<'r>, found: &mut [Found<'r>]) {
         if let Some(integer) = scanner.clone().number().and_then(|number| number.int()) {

@@ -55,7 +55,7 @@ impl FieldPath {
         !self.lists.is_empty()
     }
 
-    /// The number of names before the first `[]` that follows more than `after` names.
+    /// Finds the first `[]` deeper than `after`, and returns its depth: the number of names before it.
     pub(super) fn next_list_depth(&self, after: usize) -> Option<usize> {
         self.lists.iter().copied().find(|names| *names > after)
     }

@@ -1,7 +1,8 @@
 //! The patterns of `like`, as in PostgreSQL: `%` matches any characters, `_` matches one, and a backslash escapes the next one.
 //!
-//! The segments between the `%` are matched at their leftmost positions, without backtracking. That takes linear time. A segment
-//! between two `%` that has a `_` after a literal takes one step per character of the text and 64 characters of the segment.
+//! The segments between the `%` are matched at their leftmost positions, without backtracking, in linear time. The
+//! exception is a segment between two `%` that has a `_` after a literal: it takes (text length × segment length / 64)
+//! steps.
 
 use std::collections::BTreeMap;
 

@@ -286,7 +286,7 @@ fn rejects_too_deep_or_too_long_conditions() {
 }
 
 #[test]
-fn operators_keep_chains_flat() {
+fn chained_and_or_operators_do_not_nest_conditions() {
     let [a, b, c] = ["a", "b", "c"].map(|name| field(name, Test::IsNull));
     assert_eq!(
         (a.clone() & b.clone() & c.clone()).to_string(),

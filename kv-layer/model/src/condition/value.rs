@@ -33,7 +33,7 @@ impl Value {
         Value::try_from_scalar(parse_value(&text)).map_err(not_a_scalar)
     }
 
-    /// Fails with a description of an array or object.
+    /// Converts a scalar. For any other value, the error names its type: "an array" or "an object".
     pub(crate) fn try_from_scalar(found: Found<'_>) -> Result<Self, &'static str> {
         match found {
             Found::Null => Ok(Value::Null),

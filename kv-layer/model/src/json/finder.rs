@@ -13,14 +13,14 @@ use super::masks::{BLOCK_BYTES, Masks};
 /// Each name needs one bit in an entry of [`FieldFinder::candidates`].
 const MAX_NAMES: usize = u8::BITS as usize;
 /// Each name costs one substring search; with more names, the bit masks are faster.
-const MAX_SEARCHED_NAMES: usize = 3;
+const MAX_NAMES_FOR_SUBSTRING_SEARCH: usize = 3;
 
 /// Finds the same fields in many rows.
 #[derive(Debug, Clone)]
 pub struct FieldFinder {
     /// The field names, including their quotes.
     names: Vec<Vec<u8>>,
-    /// For each [`suffix_hash`], one bit per name that has it.
+    /// Maps each [`suffix_hash`] to a bit set of the `names` with that hash.
     candidates: Box<[u8; 256]>,
     /// One substring searcher per name. Empty if the substring search cannot be used.
     searches: Vec<memmem::Finder<'static>>,
@@ -44,7 +44,7 @@ impl FieldFinder {
         }
         // Only these bytes can follow a closing quote, so a quote before any other byte opens a string.
         let starts_a_string = |quoted: &Vec<u8>| !b" \t\r\n,:]}".contains(&quoted[1]);
-        if finder.names.len() <= MAX_SEARCHED_NAMES && finder.names.iter().all(starts_a_string) {
+        if finder.names.len() <= MAX_NAMES_FOR_SUBSTRING_SEARCH && finder.names.iter().all(starts_a_string) {
             finder.searches = Vec::from_iter(finder.names.iter().map(|name| memmem::Finder::new(name).into_owned()));
         }
         Some(finder)

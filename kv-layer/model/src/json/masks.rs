@@ -9,7 +9,7 @@ pub(super) struct Masks {
     pub(super) quotes: u64,
     pub(super) colons: u64,
     pub(super) braces: u64,
-    /// May also be true for a backslash before the block.
+    /// Whether the block contains a backslash. May also be true for a backslash before the block.
     pub(super) has_backslash: bool,
 }
 
@@ -21,7 +21,8 @@ impl Masks {
         let mut padded;
         let (block, overlap) = match (rest.first_chunk(), text.last_chunk()) {
             (Some(block), _) => (block, 0),
-            // Reading some bytes again is cheaper than copying the rest.
+            // Use the last full block of `text`: classifying some bytes twice is cheaper than copying `rest` into a
+            // padded block.
             (None, Some(last)) => (last, BLOCK_BYTES - rest.len()),
             (None, None) => {
                 padded = [b' '; BLOCK_BYTES];

@@ -40,7 +40,7 @@ struct Generation {
 /// The latest request with an id.
 struct RecordedRequest {
     sequence: u64,
-    /// Attempts with a lower age are rejected.
+    /// Fences earlier attempts: one that reports less time since the first attempt than this is rejected.
     age_ms: u32,
     /// Sorted by key hash and ordinal.
     rows: Vec<RecordedWrite>,
@@ -83,7 +83,8 @@ impl Ledger {
             number: number.and_then(|value| str::from_utf8(value).ok()?.parse().ok()),
         };
         self.update_request(write_id, written_ms, |request| {
-            // The last admitted request can add another `MAX_ROWS_PER_ID`. Only a Kafka producer's records can exceed that.
+            // A request admitted just below `MAX_ROWS_PER_ID` can add that many rows again. Only records from a Kafka
+            // producer can exceed twice the limit.
             if request.rows.len() < 2 * MAX_ROWS_PER_ID
                 && let Err(position) = request.find_row_index(row.key, row.ordinal)
             {

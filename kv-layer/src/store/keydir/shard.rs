@@ -8,7 +8,8 @@ use super::{KeyHash, Slot};
 
 /// The load factor above which a shard grows, as a fraction.
 const MAX_LOAD_FACTOR: (usize, usize) = (7, 8);
-/// The ratio of one size to the one before. It keeps a key within [`super::MEMORY_BYTES_PER_ROW`].
+/// The factor by which a full shard grows, as a fraction. It keeps the memory per key within
+/// [`super::MEMORY_BYTES_PER_ROW`].
 const GROWTH_FACTOR: (usize, usize) = (5, 3);
 const MIN_SLOTS: usize = 8;
 /// A shard with more slots than this shrinks when three quarters are free.

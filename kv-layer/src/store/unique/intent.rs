@@ -77,7 +77,7 @@ impl UniquenessClearance {
         ValueQuery(self.values.iter().map(entry).collect())
     }
 
-    /// Whether lookups of each value find the intent.
+    /// Whether the intent is still registered for all its values, so that competing writers find it.
     pub(crate) fn is_intent_registered(&self) -> bool {
         let is_own = |intent: &Arc<Intent>| Arc::ptr_eq(intent, &self.intent);
         self.values.iter().all(|(constraint, values)| {

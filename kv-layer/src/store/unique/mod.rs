@@ -182,7 +182,8 @@ impl UniqueKeys {
 pub(crate) type RowUniqueValues = Vec<Vec<Vec<u8>>>;
 
 impl Constraints {
-    /// Makes those who wait for a constraint's state check their table again.
+    /// Wakes the tasks that wait for a constraint's state, so that they recheck whether the table still leads and is in
+    /// service.
     pub(crate) fn wake_waiters(&self) {
         for constraint in self.0.load().iter() {
             constraint.state.send_modify(|_| ());

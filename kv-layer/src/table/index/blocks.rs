@@ -70,7 +70,8 @@ impl Blocks {
         true
     }
 
-    /// Schedules `count` more entries for sweeping. Two per added or stale entry keep half of all entries live.
+    /// Schedules `count` more entries for sweeping. Sweeping two entries for each one that is added or becomes stale
+    /// keeps half of all entries live.
     pub(super) fn add_sweep_debt(&mut self, count: usize) {
         self.sweep_debt += count;
     }

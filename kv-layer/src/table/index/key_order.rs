@@ -12,7 +12,8 @@ use crate::runtime::yield_now;
 use crate::store::{IndexKind, KeyHash, Row};
 use crate::table::{Scan, Table};
 
-/// Without an index, one scan sorts at least this many bytes of keys, and at most this fraction of the tables' memory.
+/// Without the key index, each table scan sorts the next range of keys. It may use at least this many bytes, and
+/// otherwise the partition's share of the memory budget divided by [`SORT_PASS_MEMORY_DIVISOR`].
 const MIN_SORT_PASS_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
 const SORT_PASS_MEMORY_DIVISOR: usize = 64;
 

@@ -31,7 +31,8 @@ pub struct Search {
     seen: HashSet<KeyHash>,
     /// The applied offset at the start. `None` after the later writes were read.
     start_offset: Option<i64>,
-    /// The offset in the last row's entry, if that came from the last range, which is the ordered one.
+    /// The record offset in the index entry of the row returned last. `None` unless that entry is in the final range,
+    /// the only one that is in sort order.
     ordered_offset: Option<i64>,
     /// Returns the remaining rows if the index is not in memory.
     scan: Option<Scan>,

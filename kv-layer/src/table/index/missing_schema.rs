@@ -41,7 +41,7 @@ impl Table {
         let entries = definition.entries(&self.layout.keys, hash, &row.key, &row.value);
         let catch_all = [CATCH_ALL_PREFIX, &hash.to_bytes()[..]].concat();
         let mut list = self.indexes.list.write();
-        let index = list.iter_mut().find(|index| index.is(definition));
+        let index = list.iter_mut().find(|index| index.has_definition(definition));
         let Some(index) = index.filter(|_| !entries.contains(&catch_all) && self.keydir.is_latest(hash, row.offset))
         else {
             return Ok(());
@@ -49,7 +49,8 @@ impl Table {
         for entry in &entries {
             index.blocks.put(entry, row.offset);
         }
-        // A different offset makes the entry stale. Any later record of the key has at least this offset.
+        // Make the catch-all entry stale by raising its offset. Any later record of the key is at `row.offset + 1` or
+        // above, so it can still reuse the entry.
         index.blocks.put(&catch_all, row.offset + 1);
         index.sweep(&self.keydir, entries.len() + 1);
         Ok(())

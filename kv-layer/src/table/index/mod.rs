@@ -70,7 +70,7 @@ struct Index {
 
 impl Index {
     /// Compares by identity, because an index of the same kind may have been dropped and added again.
-    fn is(&self, definition: &Arc<IndexDefinition>) -> bool {
+    fn has_definition(&self, definition: &Arc<IndexDefinition>) -> bool {
         Arc::ptr_eq(&self.definition, definition)
     }
 
@@ -317,7 +317,7 @@ impl Table {
         }
         let _applying = self.applying.lock();
         let list = self.indexes.list.write();
-        if let Some(index) = list.iter().find(|index| index.is(definition)) {
+        if let Some(index) = list.iter().find(|index| index.has_definition(definition)) {
             index.built.send_replace(Some(Ok(())));
         }
     }
@@ -326,7 +326,7 @@ impl Table {
     fn remove_index(&self, definition: &Arc<IndexDefinition>, reason: impl FnOnce() -> Option<Error>) {
         let applying = self.applying.lock();
         let mut list = self.indexes.list.write();
-        let position = list.iter().position(|index| index.is(definition));
+        let position = list.iter().position(|index| index.has_definition(definition));
         let Some(position) = position else { return };
         let Some(error) = reason() else { return };
         let Index { blocks, built, .. } = list.remove(position);
@@ -367,7 +367,7 @@ impl Table {
             ));
         }
         let mut list = self.indexes.list.write();
-        let index = list.iter_mut().find(|index| index.is(definition));
+        let index = list.iter_mut().find(|index| index.has_definition(definition));
         let Some(index) = index else { return Ok(false) };
         for (offset, entries) in &batch {
             // If the row was overwritten meanwhile, its new entries exist already, and these are stale.

@@ -15,7 +15,8 @@ use crate::table::Table;
 pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 
 impl Table {
-    /// At the leader: the time up to which rows are to be hidden, if an open transaction keeps it from deleting them.
+    /// On the leader: if an open Kafka transaction prevents deleting expired rows, returns the expiry time up to which
+    /// replicas must hide them instead.
     pub(crate) fn blocked_expiry_cutoff_ms(&self) -> Option<i64> {
         let is_blocked = self.reader.is_in_transaction() || self.reader.has_unstable();
         is_blocked.then(|| self.now_ms() - MAX_CLOCK_SKEW_MS)
@@ -27,7 +28,8 @@ impl Table {
         self.transactions.hidden_until_ms.fetch_max(until_ms, Ordering::AcqRel);
     }
 
-    /// Rows that expire by this time are absent for readers, though they are not deleted yet. `None`: only deleted rows are.
+    /// Rows that expire by this time are hidden from readers, although they are not deleted yet. `None` if rows stay
+    /// visible until they are deleted.
     pub(crate) fn expiry_cutoff_ms(&self) -> Option<i64> {
         if self.expires_by_clock() {
             return Some(self.now_ms());

@@ -43,7 +43,7 @@ pub(crate) struct KafkaTransactions {
     /// Waiting writers have priority over new transactions until this monotonic time.
     priority_until_ms: AtomicU64,
     unstable: Mutex<UnstableKeys>,
-    /// See [`expired`]; 0 until a leader has named a time.
+    /// Rows that expire by this time are hidden from readers (see [`expired`]). 0 until a leader has sent a time.
     hidden_until_ms: AtomicI64,
 }
 

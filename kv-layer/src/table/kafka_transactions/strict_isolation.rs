@@ -22,7 +22,7 @@ const MAX_TRACKED_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
 pub(super) struct UnstableKeys {
     /// The offset of each key's last record, and the producer id if that record is transactional.
     keys: HashMap<KeyHash, (i64, Option<i64>)>,
-    /// The offset of the last record whose key exceeded [`MAX_TRACKED_KEYS`].
+    /// The offset of the last record whose key was left out because `keys` had reached [`MAX_TRACKED_KEYS`].
     overflow: Option<i64>,
     /// The log has been read up to this offset.
     end: i64,

@@ -56,8 +56,8 @@ pub(super) struct SegmentCoverage {
     pub(super) size: u64,
     /// The first offset after the prefix.
     pub(super) next_offset: i64,
-    /// The journal's fingerprint of a compacted segment.
-    pub(super) stamps: Option<u32>,
+    /// The segment's fingerprint from the compaction journal, or `None` if the segment is not compacted.
+    pub(super) compaction_fingerprint: Option<u32>,
     pub(super) last: LastBatch,
 }
 
@@ -67,7 +67,10 @@ impl SegmentCoverage {
         out.put_i64_le(self.base);
         out.put_u64_le(self.size);
         out.put_i64_le(self.next_offset);
-        out.put_u64_le(self.stamps.map_or(0, |stamps| 1 << 32 | u64::from(stamps)));
+        out.put_u64_le(
+            self.compaction_fingerprint
+                .map_or(0, |stamps| 1 << 32 | u64::from(stamps)),
+        );
         self.last.encode(out);
         out.resize(end, 0);
     }
@@ -78,7 +81,7 @@ impl SegmentCoverage {
             base: bytes.get_i64_le(),
             size: bytes.get_u64_le(),
             next_offset: bytes.get_i64_le(),
-            stamps: Some(bytes.get_u64_le()).filter(|it| it >> 32 != 0).map(|it| it as u32),
+            compaction_fingerprint: Some(bytes.get_u64_le()).filter(|it| it >> 32 != 0).map(|it| it as u32),
             last: LastBatch::decode(bytes),
         }
     }
@@ -87,7 +90,7 @@ impl SegmentCoverage {
     fn matches(&self, segment: &Segment) -> bool {
         let size = segment.size();
         let cleaned = segment.cleaned().map(|cleaned| cleaned.stamps);
-        if self.base != segment.base_offset() || self.stamps != cleaned || self.size > size {
+        if self.base != segment.base_offset() || self.compaction_fingerprint != cleaned || self.size > size {
             return false;
         }
         if cleaned.is_some() && self.size != size {

@@ -20,11 +20,12 @@ use write::KeyListWriter;
 
 const LOG_TARGET: &str = "tables::lists";
 
-/// At shutdown, the active segment gets a key list only if this many bytes lack one. Less is read just as fast.
+/// At shutdown, the active segment gets a key list only if at least this many of its bytes are unlisted. With fewer,
+/// reading the segment at startup is just as fast.
 const MIN_UNLISTED_BYTES: u64 = if cfg!(test) { 1 } else { 4 << 20 };
 /// From this many entries on, key lists are loaded by several threads.
 const PARALLEL_LOAD_MIN_ENTRIES: usize = 200_000;
-/// More threads than these gain little.
+/// The maximum number of threads that load key lists. More would gain little.
 const MAX_THREADS: usize = 4;
 
 /// Which segments have a key list, and the list that is being written.

@@ -51,7 +51,7 @@ impl KeyListWriter {
                 base,
                 size: 0,
                 next_offset: base,
-                stamps: segment.cleaned().map(|cleaned| cleaned.stamps),
+                compaction_fingerprint: segment.cleaned().map(|cleaned| cleaned.stamps),
                 last: LastBatch::default(),
             },
             shards: vec![Vec::new(); SHARDS],

@@ -26,7 +26,7 @@ use history::History;
 const MAX_CLOCK_SKEW_MS: i64 = 5_000;
 /// An unused history is evicted after this time.
 const HISTORY_IDLE_TIMEOUT_MS: u64 = 300_000;
-/// How often one read rebuilds the history after compaction has replaced its files.
+/// The maximum number of times that one read rebuilds the history because compaction has replaced its files.
 const MAX_HISTORY_REBUILDS: usize = 8;
 
 /// A table's history, if it is built, and the monotonic time of its last use.
@@ -41,7 +41,7 @@ pub(crate) struct TableAsOf {
     until: i64,
     /// The Unix time at which expiry is evaluated.
     at_ms: i64,
-    /// The state was current at least until this time: the next record is newer.
+    /// The table stayed in this state at least until this time, because the next record has a later timestamp.
     valid_to_ms: i64,
 }
 
@@ -134,7 +134,7 @@ impl Table {
     }
 
     /// Drops a history that is idle, or that keeps files on disk which compaction has replaced.
-    pub(crate) fn evict_history(&self) {
+    pub(crate) fn evict_history_if_stale(&self) {
         let is_stale = |(history, used_ms): &mut (Arc<History>, u64)| {
             self.node.clock().monotonic_ms() > *used_ms + HISTORY_IDLE_TIMEOUT_MS || history.is_outdated(self)
         };
@@ -173,7 +173,7 @@ impl TableAsOf {
     async fn history(&self) -> Result<Arc<History>> {
         let table = &self.table;
         for _ in 0..MAX_HISTORY_REBUILDS {
-            table.evict_history();
+            table.evict_history_if_stale();
             let history = {
                 let mut cached = table.history.0.lock();
                 let (history, used_ms) = cached.get_or_insert_with(|| (Arc::new(History::new(table.memory())), 0));
@@ -187,7 +187,8 @@ impl TableAsOf {
             {
                 yield_now().await;
             }
-            // If it is outdated, compaction may have removed a tombstone after the row that it deletes was read.
+            // An outdated history may contain a row but lack its tombstone, which compaction removed before it was
+            // read.
             if !history.is_outdated(table) {
                 return self.check_retained().map(|()| history);
             }

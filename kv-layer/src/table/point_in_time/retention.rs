@@ -50,7 +50,8 @@ impl Table {
         own.map_or(0, |_| self.partition.settings().log.compaction.min_lag_ms)
     }
 
-    /// Under the topic's earlier lags, the cleaner may have read records with timestamps up to this one.
+    /// The highest record timestamp that the cleaner may have reached under the topic's earlier values of
+    /// `min.compaction.lag.ms`.
     fn compactable_until_ms(&self) -> Result<i64> {
         let history = self.node.metadata_history().map_err(unavailable)?;
         Ok(history.compactable_until_ms(self.partition.id.topic_id))

@@ -12,7 +12,8 @@ const BLOCK_ROWS: usize = 64;
 const BLOCK_BYTES: usize = 64 << 10;
 
 pub(super) struct KeyReader {
-    /// The rows of this many keydir shards are sorted by offset together, so that a compressed batch is needed once for all.
+    /// The rows of this many keydir shards are sorted by offset together, so that they share one decompression of each
+    /// batch.
     shards_per_step: usize,
     next_shard: usize,
     rows: std::vec::IntoIter<(KeyHash, Location)>,

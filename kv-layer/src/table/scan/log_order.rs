@@ -27,7 +27,7 @@ const READ_BYTES: usize = if cfg!(test) { 400 } else { 256 << 10 };
 const LARGE_BATCH_BYTES: usize = READ_BYTES / 2;
 /// How many bytes of earlier reads are kept for reuse while the caller still has their rows.
 const MAX_REUSABLE_BUFFER_BYTES: usize = 8 << 20;
-/// How often the scan starts again because compaction overtook it.
+/// The maximum number of times that a scan restarts because compaction has overtaken it.
 const MAX_SCAN_RESTARTS: usize = 16;
 
 pub(super) struct LogOrderReader {
@@ -70,7 +70,8 @@ impl LogOrderReader {
 
             segments.retain(|segment| segment.base_offset() <= committed.segment_base);
             let pin = |(number, segment): (usize, &Arc<Segment>)| {
-                // This opens the file if its descriptor was closed: that is impossible after compaction has deleted it.
+                // `len` reopens the file if its descriptor was closed. Do that now, before compaction can delete the
+                // file.
                 segment.file().len().map_err(unavailable)?;
                 let next = segments.get(number + 1);
                 Ok(PinnedSegment {

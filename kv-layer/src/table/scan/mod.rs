@@ -57,7 +57,8 @@ impl Scan {
         self
     }
 
-    /// For a caller that needs only the first few rows: the scan starts sooner, and they are spread over more of the log.
+    /// Scans by key lookups, for a caller that needs only a few rows: the scan starts sooner, and the first rows are
+    /// spread over more of the log.
     pub(crate) fn for_sample(mut self) -> Self {
         self.reader = Reader::ByKey(KeyReader::new(1));
         self

@@ -25,8 +25,9 @@ impl Topic {
             .map_or(0, |(_, table)| table.last_stable_position().offset))
     }
 
-    /// Whether any of these keys may have been given a value at or after its offset, even if it was deleted again. That is also assumed
-    /// if the log has lost records since, or has grown by more than 256 MiB. It is for the leader, and may wait for the disk.
+    /// Whether any key may have been given a value at or after the offset paired with it, even if it was deleted again.
+    /// Also returns true if the log has since lost records, or grown by more than 256 MiB. Must run on the leader, and
+    /// may block on the disk.
     pub async fn may_be_written_since(&self, keys: &[(Bytes, i64)]) -> Result<bool> {
         let mut partitions = BTreeMap::new();
         for (key, since) in keys {

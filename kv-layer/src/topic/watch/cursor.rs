@@ -60,7 +60,8 @@ fn log_fingerprint<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epo
     )
 }
 
-/// The last bits of the topic id, changed by the epochs from `min_epoch` on.
+/// The low 16 bits of the topic id, XORed with a hash of the partitions' leader epochs. Epochs below `min_epoch` are
+/// ignored.
 pub(super) fn fingerprint_epochs(epochs: impl Iterator<Item = (GroupId, Option<i32>)>, min_epoch: i32) -> u16 {
     let (mut topic, mut digest) = (0, None);
     for (id, epoch) in epochs {
@@ -70,7 +71,7 @@ pub(super) fn fingerprint_epochs(epochs: impl Iterator<Item = (GroupId, Option<i
             digest = Some(XxHash3_128::oneshot_with_seed(digest.unwrap_or(0), &bytes) as u64);
         }
     }
-    // The mask is never 0, which would give the tag of a cursor without such epochs.
+    // Never XOR a digest as 0, which would give the fingerprint of a cursor without such epochs.
     topic ^ digest.map_or(0, |digest| (digest % u64::from(u16::MAX)) as u16 + 1)
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Invariant: its cursors equal those of a watch on one node, so a watcher can resume whatever the placement is.
 //!
-//! A cursor's tag depends on an epoch in each partition ([`cursor`](super::cursor)), so a part can neither compute nor
-//! check it. In a part's cursor, the offsets of its partitions are followed by their epochs plus one, or 0 if there is
-//! none.
+//! Each node watches some of the partitions: a *part*. A cursor's log fingerprint depends on an epoch in every
+//! partition ([`cursor`](super::cursor)), so a part can neither compute nor check it. A part's cursor therefore lists
+//! the offsets of its partitions, followed by each partition's `epoch + 1`, or 0 if it has no epoch.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::catalog::PartitionSet;
 use crate::rpc::unexpected_response;
 use crate::table::Table;
 
-/// What has been delivered from each partition.
+/// The position of a gathered watch: how far each partition's changes have been delivered.
 #[derive(Debug, Default)]
 pub struct GatheredPlace(Vec<Position>);
 
@@ -86,7 +86,8 @@ pub(super) fn subset_cursor<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)
     }
 }
 
-/// A part's offsets in the cursor of a whole table. The tag is left to [`GatheredPlace::resumes`].
+/// Extracts these tables' offsets from the cursor of the whole topic. [`GatheredPlace::resumes`] checks its log
+/// fingerprint.
 pub(super) fn subset_resume_offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
     let offset = |table: &Arc<Table>| {
         let fits = cursor.at_ms > 0 && cursor.offsets.len() == table.layout.partitions as usize;

@@ -38,8 +38,8 @@ pub struct Watch {
     complete_ms: i64,
     /// Like `complete_ms`, but valid for all replicas, whose compaction may be further ahead.
     replicas_complete_ms: i64,
-    /// Becomes `replicas_complete_ms` once each partition is read up to [`WatchedPartition::goal`].
-    goal_ms: i64,
+    /// Becomes `replicas_complete_ms` once each partition is read up to [`WatchedPartition::target_offset`].
+    target_ms: i64,
 }
 
 struct WatchedPartition {
@@ -51,8 +51,8 @@ struct WatchedPartition {
     delivered: i64,
     /// Below this offset, only the latest record of each key is delivered.
     snapshot_end: i64,
-    /// Records from this offset on were written after [`Watch::goal_ms`].
-    goal: i64,
+    /// Records from this offset on were written after [`Watch::target_ms`].
+    target_offset: i64,
 }
 
 impl Watch {
@@ -70,7 +70,7 @@ impl Watch {
                 next: end,
                 delivered: end,
                 snapshot_end: end,
-                goal: end,
+                target_offset: end,
             }
         };
         let mut watch = Watch {
@@ -81,7 +81,7 @@ impl Watch {
             last_read: 0,
             complete_ms: now_ms(tables),
             replicas_complete_ms: now_ms(tables),
-            goal_ms: now_ms(tables),
+            target_ms: now_ms(tables),
         };
         match from {
             From::Now => {}
@@ -106,7 +106,7 @@ impl Watch {
             watched.snapshot_end = watched.table.last_stable_position().offset;
         }
         self.complete_ms = self.now_ms();
-        self.replicas_complete_ms = self.goal_ms;
+        self.replicas_complete_ms = self.target_ms;
     }
 
     /// Tells the watcher to discard its state, and delivers all current rows again.
@@ -154,27 +154,32 @@ impl Watch {
         Ok(())
     }
 
-    /// Sets the next goal. The local replicas must have all records that were written by `now_ms`.
+    /// If the target offsets are reached, moves them to the last stable offsets. The local replicas must have all
+    /// records that were written by `now_ms`.
     fn advance_target_offsets(&mut self, now_ms: i64) {
         self.replicas_complete_ms = self.replicas_complete_ms();
         if self.has_reached_target_offsets() {
-            self.goal_ms = now_ms;
+            self.target_ms = now_ms;
             for watched in &mut self.partitions {
-                watched.goal = watched.table.last_stable_position().offset;
+                watched.target_offset = watched.table.last_stable_position().offset;
             }
         }
     }
 
     fn replicas_complete_ms(&self) -> i64 {
         match self.has_reached_target_offsets() {
-            true => self.replicas_complete_ms.max(self.goal_ms),
+            true => self.replicas_complete_ms.max(self.target_ms),
             false => self.replicas_complete_ms,
         }
     }
 
     fn has_reached_target_offsets(&self) -> bool {
-        // Undelivered changes may be older than the goal.
-        self.changes.is_empty() && self.partitions.iter().all(|watched| watched.next >= watched.goal)
+        // Undelivered changes may be below the target offsets.
+        self.changes.is_empty()
+            && self
+                .partitions
+                .iter()
+                .all(|watched| watched.next >= watched.target_offset)
     }
 
     /// Restarts if compaction may have removed tombstones after the watcher's position.

@@ -10,7 +10,11 @@ use crate::topic::watch::cursor::{cursor_at, matches_logs};
 impl Topic {
     /// Builds a cursor from each partition's next offset. A partition without an offset starts at its beginning.
     pub async fn place_at(&self, offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
-        cursor_at(&self.caught_up_tables().await?, offset_of, self.subset().is_some())
+        cursor_at(
+            &self.caught_up_tables().await?,
+            offset_of,
+            self.selected_partitions().is_some(),
+        )
     }
 
     /// The number of partitions, as far as this node knows.
@@ -34,7 +38,8 @@ impl Topic {
         }
     }
 
-    /// Whether the local logs match this cursor, or cannot tell. A wrong cursor only makes its watcher restart.
+    /// False only if the local logs prove that the cursor does not match them. Accepting a wrong cursor only makes its
+    /// watcher restart.
     fn cursor_may_match_logs(&self, cursor: &WatchPlace) -> bool {
         let topics = self.tables.node.topics();
         let local = (0..cursor.offsets.len() as i32).map(|index| topics.partition(&self.name, index));

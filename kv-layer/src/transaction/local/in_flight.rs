@@ -33,7 +33,8 @@ pub(crate) struct InFlight {
     /// Transactions whose decision is being deleted, each with the log offset at which that is committed.
     deleted: Vec<(i64, Vec<InFlightPart>)>,
     pub(super) last: u64,
-    /// Partitions that were reopened while commits had rows in them. The parts still name their closed predecessors.
+    /// Partitions that were reopened while unfinished transactions had rows in them. [`InFlightPart::partition`] still
+    /// refers to the closed instance.
     reopened: HashMap<GroupId, Arc<Partition>>,
 }
 

@@ -88,8 +88,8 @@ impl Cluster {
         }
     }
 
-    /// Allows compaction of the ranges that no fence will search. Rows of later decisions are above the high watermarks
-    /// that are read before the request.
+    /// Allows compaction of the ranges that no fence will search. The high watermarks are read before the coordinator
+    /// is asked, so the rows of any decision made after its response are above them.
     async fn allow_compaction(self: &Arc<Self>) {
         let mut lagging = Vec::new();
         for participant in self.participants_in_use() {

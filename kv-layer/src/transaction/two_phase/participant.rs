@@ -124,7 +124,8 @@ impl Cluster {
             .as_ref()
             .and_then(|prepared| Some((prepared, prepared.rows.as_ref()?)))
         else {
-            // The fence has written the rows, unless this leader is older than the one that voted.
+            // Nothing is prepared here, so either this leader's fence has written the rows, or this leader is older
+            // than the one that voted. Confirming the leadership rules out the latter.
             let end = table.partition.end();
             self.make_durable(&table, term, end).await?;
             table.confirm_leadership(term.epoch.into()).await?;

@@ -67,7 +67,7 @@ impl Table {
     }
 
     /// Whether [`Table::maintain_unique_indexes`] has work to do. Marks retriable failed constraints as building.
-    pub(crate) fn needs_maintenance(&self) -> bool {
+    pub(crate) fn needs_unique_index_maintenance(&self) -> bool {
         let mut is_needed = false;
         for constraint in self
             .uniques
@@ -187,7 +187,8 @@ impl Table {
         }
         self.index_all_appended().await?;
         let duplicates = match self.is_partitioned() {
-            // Other partitions rely on this one even with duplicates, which the table-wide scan reports.
+            // Keep enforcing the constraint even with duplicates, because other partitions rely on it. The table-wide
+            // scan reports them.
             true => Duplicates::default(),
             false => self.find_duplicates(constraint).await?,
         };
@@ -214,7 +215,7 @@ impl Table {
         }
         // Multi-partition transactions in flight were validated without this constraint.
         self.all_released().await?;
-        // So were open Kafka transactions, which can add no more records now.
+        // Open Kafka transactions were not checked against it either. They can add no more records now.
         self.await_kafka_transactions().await?;
         self.settle_all().await?;
         self.apply_committed()

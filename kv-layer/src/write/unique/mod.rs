@@ -181,7 +181,7 @@ impl Table {
                 .await?;
             let state = constraint.state.borrow().clone();
             if state.blocks_writes() {
-                // A decoding error names another row, and the writer may lack Read.
+                // Hide the details: a decoding error names another row, and the writer may lack the Read permission.
                 let state = match self.layout.by_schema {
                     true => "building; see `weir kv stats`".to_owned(),
                     false => state.to_string(),

@@ -202,8 +202,8 @@ fn decode_result<N: DeserializeOwned>(name: &str, json: Option<&str>) -> Result<
     })
 }
 
-/// A plain count takes no cursor, but an aggregate does, and includes the count. A broker requires a measure, so this
-/// requests the minimum of a key field, which every row has.
+/// Counts the rows after the query's cursor. This runs an aggregation, because a plain count takes no cursor. A broker
+/// requires an aggregate function, so it requests the minimum of a key field, which every row has.
 pub(super) async fn count_after_cursor<T: Row>(table: &Table, find: &Find) -> Result<u64> {
     let key = Column {
         field: FieldPath::named(T::KEY[0].name()),

@@ -12,7 +12,7 @@ use crate::background::lock;
 
 /// Concurrent writes share an fsync.
 const WRITE_CONCURRENCY: usize = 256;
-/// Lower, so that a schema upgrade leaves capacity for other writers.
+/// Lower than [`WRITE_CONCURRENCY`], so that a schema upgrade leaves capacity for other writers.
 const UPGRADE_CONCURRENCY: usize = 64;
 
 impl<T: Row> Collection<T> {
@@ -73,7 +73,7 @@ impl<T: Row> Collection<T> {
     async fn rewrite_where(&self, condition: &Condition, concurrency: usize) -> Result<u64> {
         let matcher = &Matcher::new(condition, TypedShape::<T>::new(condition, &[]));
         let change = |key: &[u8], value: &[u8]| match stored::modify::<T>(key, value, |_| Ok(())) {
-            // The row was not modified, so report the stored row as invalid.
+            // The caller changed nothing, so a validation error is the fault of the stored row.
             Err(Error::Invalid { reason, .. }) => Err(stored::decode_error(key, reason)),
             changed => changed,
         };

@@ -148,7 +148,8 @@ impl<T: Row> Changes<T> {
     fn prepare_filter(&mut self) -> Result<()> {
         let condition = self.condition.as_ref().map_err(Clone::clone)?;
         if self.filter.is_none() && *condition != Condition::All {
-            // A watch that has already started, or belongs to a group, may already hold rows regardless of `from`.
+            // If the watch has started or belongs to a group, the watcher may already hold rows. `From::Now` keeps the
+            // filter from assuming that it starts empty.
             let from = match self.changes.cursor().is_some() || self.changes.group.is_some() {
                 true => &model::From::Now,
                 false => &self.changes.from,

@@ -118,7 +118,7 @@ impl<T: Row> Query<T> {
         })
     }
 
-    /// Like `rows`, but decodes with the given shape.
+    /// Like [`Query::fetch_rows`], but decodes with the given shape.
     pub(super) async fn fetch<S: Shape>(self, shape: S, is_page: bool) -> Result<Page<S::Row>> {
         let find = self.find?;
         match &self.source {

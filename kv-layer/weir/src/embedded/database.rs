@@ -24,7 +24,7 @@ use crate::declared_indexes::DeclaredIndexes;
 const NODE_ID: i32 = 1;
 /// Disk space reserved so that deletes still succeed on a full disk.
 const DISK_RESERVE_BYTES: u64 = 64 << 20;
-/// Size of the write-ahead ring. A program's data directory is often small, so it is less than a broker's.
+/// Size of the write-ahead ring. Smaller than a broker's, because an embedded database is often small.
 const WAL_RING_BYTES: u64 = 16 << 20;
 /// Assumed if the system reports no limit on open files.
 const DEFAULT_FILE_LIMIT: usize = 1024;
@@ -133,7 +133,7 @@ impl Database {
     }
 }
 
-/// Forwards topic changes to the tables. They own the node, so it must not keep them alive.
+/// Forwards the node's topic changes to the tables. The reference is weak because the tables own the node.
 struct TableObserver(Weak<Tables>);
 
 impl TopicObserver for TableObserver {
@@ -159,7 +159,7 @@ impl TopicObserver for TableObserver {
 impl Drop for Database {
     fn drop(&mut self) {
         // A library thread can drop the last reference when it wakes a task. The shutdown may wait for that thread, so
-        // it needs a new one.
+        // it must run on a new thread.
         if std::thread::current().name().is_some_and(is_library_thread) {
             // If no thread can start, the shutdown is skipped, and the next start recovers as after a crash.
             let shutdown = ManuallyDrop::new(self.shutdown.take());

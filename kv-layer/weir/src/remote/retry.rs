@@ -99,7 +99,8 @@ impl Pool {
                 Ok((status, body)) if is_outcome_final(status, &body, is_retry) => return Ok((status, body)),
                 Ok((status, body)) => (error_reason(status, body), true),
                 Err(Error::Unavailable(reason)) if is_retry || reports_unknown_outcome(reason.as_bytes()) => {
-                    // Otherwise no broker was reachable, and the pool has already retried connecting.
+                    // Any other reason means that no broker was reachable, although the pool has already retried
+                    // connecting.
                     let is_reached = reports_unknown_outcome(reason.as_bytes());
                     (reason, is_reached)
                 }

@@ -12,7 +12,7 @@ use crate::background::lock;
 #[derive(Debug, Clone)]
 pub struct Savepoint {
     token: Arc<()>,
-    /// The length of the undo log. `last` is the number of its last entry.
+    /// The length of the undo log when the savepoint was created. `last` is the number of its last entry at that time.
     steps: usize,
     last: Option<u64>,
 }

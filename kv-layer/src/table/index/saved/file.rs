@@ -47,7 +47,8 @@ pub(super) struct Checkpoint {
     pub(super) identity: IndexFingerprint,
     /// The file has the entries of all rows below this offset.
     pub(super) from: i64,
-    /// The last batch that may have caused entries to be removed.
+    /// The log's last committed batch when the file was finished. The file may lack the entries of rows that were
+    /// overwritten up to this batch.
     pub(super) last: LastBatch,
 }
 
@@ -62,7 +63,7 @@ impl Checkpoint {
     }
 }
 
-/// The batch that ends a checkpoint. An index has only committed records.
+/// The value for [`Checkpoint::last`]: the last committed batch, because an index reflects only committed records.
 pub(super) fn last_batch(table: &Table) -> model::Result<LastBatch> {
     LastBatch::of(&table.reader).ok_or_else(|| unavailable("the log's last batch was removed"))
 }

@@ -34,7 +34,8 @@ const LOG_TARGET: &str = "tables::index::saved";
 
 /// With fewer entries, or fewer new records, reading the log is just as fast.
 const MIN_ENTRIES_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
-/// While serving, an index is saved after one new record per this many entries. That costs about an entry per record.
+/// While serving, an index is saved again after `entries / SAVE_RATIO` new records. That writes about one entry per
+/// record.
 const SAVE_RATIO: usize = 1;
 /// Like [`SAVE_RATIO`] at a clean shutdown, where saving pays off if it takes less time than the next start would lose.
 const SHUTDOWN_SAVE_RATIO: usize = 50;
@@ -52,7 +53,7 @@ pub(super) struct SavedIndexes {
 /// The offset up to which an index is saved.
 struct SavedPosition {
     from: i64,
-    /// `None` if saving failed. The index counts as saved anyway.
+    /// The file's [`Checkpoint::last`], or `None` if saving failed. The index counts as saved anyway.
     last: Option<LastBatch>,
 }
 
@@ -194,7 +195,7 @@ impl Table {
         {
             let _applying = self.applying.lock();
             let mut list = self.indexes.list.write();
-            let index = list.iter_mut().find(|index| index.is(definition))?;
+            let index = list.iter_mut().find(|index| index.has_definition(definition))?;
             // The entries that this discards are newer than the file, and will be added again.
             index.blocks = blocks;
             let new = (self.applied_offset() - saved.checkpoint.from).max(0) as usize;

@@ -44,7 +44,7 @@ impl IndexFileWriter {
     /// Writes the next chunk, and returns whether there are more.
     pub(super) fn write_chunk(&mut self, table: &Table) -> Result<bool> {
         let list = table.indexes.list.read();
-        let index = list.iter().find(|index| index.is(&self.definition));
+        let index = list.iter().find(|index| index.has_definition(&self.definition));
         let index = index.ok_or_else(|| unavailable("the index was dropped"))?;
         let (entries, next) = index.blocks.encode_chunk(&self.next, CHUNK_BYTES);
         drop(list);

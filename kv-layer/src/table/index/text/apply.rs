@@ -11,7 +11,7 @@ use crate::table::Table;
 const CHUNKS_PER_STEP: usize = if cfg!(test) { 1 } else { 4 };
 /// With fewer rows, or fewer new records, reading the log is just as fast.
 const MIN_ROWS_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
-/// An index is saved again after one new record per this many rows.
+/// An index is saved again after `rows / SAVE_RATIO` new records.
 const SAVE_RATIO: usize = 2;
 
 impl TextIndex {

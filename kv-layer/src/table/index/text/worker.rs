@@ -51,7 +51,7 @@ fn pop_queued_index() -> Option<Arc<TextIndex>> {
 
 fn run_worker() {
     while let Some(text) = pop_queued_index() {
-        // A waiter would keep the table alive, so there is none to notify.
+        // If the table is gone, there is no waiter to notify: a waiter would have kept it alive.
         let Some(table) = text.table.upgrade() else { continue };
         let stepped = catch_unwind(AssertUnwindSafe(|| text.index_next_records(&table)));
         let panicked = |_| Err(Error::Unavailable(format!("cannot build index {}", text.index)));

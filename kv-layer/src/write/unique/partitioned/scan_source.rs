@@ -51,8 +51,8 @@ impl Table {
         }
     }
 
-    /// Handles another node's request. Once a leader checks its writes, its index has all rows that were written
-    /// unchecked, so the scan can continue after a change of leader.
+    /// Runs one step of another node's duplicate scan. A leader that enforces the constraint has indexed all rows
+    /// written before the enforcement began, so the scan can continue after a change of leader.
     pub(crate) async fn handle_scan_step(
         self: &Arc<Self>,
         index: &str,

@@ -78,7 +78,7 @@ fn decodes_composite_key_delete_truncate_and_message() {
 }
 
 #[test]
-fn flattened_events_are_connect_records() {
+fn flattened_debezium_events_unwrap_only_as_connect_records() {
     let value = recorded("flat").1;
     assert_eq!(
         row(Unwrap::Connect, value).unwrap(),
