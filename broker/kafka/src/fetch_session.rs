@@ -32,7 +32,7 @@ pub const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
 
 /// The idle time after which a session can be evicted for a new one, as in Kafka.
-const MIN_EVICTION_MS: u64 = 120_000;
+const MIN_IDLE_BEFORE_EVICTION_MS: u64 = 120_000;
 
 /// The maximum number of unknown partitions in a request that creates or extends a session.
 const MAX_UNKNOWN_PARTITIONS: usize = 1_000;
@@ -107,7 +107,7 @@ pub struct FetchSessions {
     slots: usize,
     max_partitions: usize,
     limits: Arc<LimitCounters>,
-    /// An incremental fetch needs only this map, unless its partition count changes.
+    /// The sessions by id. An incremental fetch does not lock `totals` unless its partition count changes.
     sessions: DashMap<i32, Arc<Mutex<Session>>>,
     /// Locked to add, remove or recount a session, so that the limits hold. Acquire it before a session's lock.
     totals: Mutex<SessionCacheTotals>,
@@ -310,7 +310,7 @@ impl FetchSessions {
         let sessions = self.sessions.iter();
         let oldest = sessions.map(|entry| (entry.lock().last_used_ms, *entry.key())).min();
         match oldest {
-            Some((used, id)) if now_ms.saturating_sub(used) >= MIN_EVICTION_MS => {
+            Some((used, id)) if now_ms.saturating_sub(used) >= MIN_IDLE_BEFORE_EVICTION_MS => {
                 self.remove_and_update_totals(totals, id);
                 totals.evicted += 1;
                 true

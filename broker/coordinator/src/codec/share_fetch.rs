@@ -34,7 +34,7 @@ pub struct ShareRequest {
     pub member: Option<Arc<str>>,
     /// The share session epoch.
     pub epoch: i32,
-    /// All 0 in a ShareAcknowledge.
+    /// The size and wait limits of the fetch; all 0 in a ShareAcknowledge.
     pub limits: Limits,
     /// `IsRenewAck`: the request may renew locks, and fetches no records.
     pub renews: bool,
@@ -97,8 +97,8 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
     Ok(request)
 }
 
-/// Reads a partition's acknowledgement batches; each has one type for all offsets, or one per offset. `budget` is the
-/// number of types that the request may still contain.
+/// Reads a partition's acknowledgement batches. A batch has one acknowledge type for all its offsets, or one per
+/// offset. `budget` is the number of type entries that the rest of the request may contain.
 fn read_acknowledgements(
     reader: &mut Reader<'_>,
     renews: bool,
@@ -158,7 +158,7 @@ pub struct PartitionResponse {
     pub not_acknowledged: Option<Refused>,
     /// The current leader's id and epoch, if the client should go to another broker.
     pub leader: Option<(i32, i32)>,
-    /// Whole batches.
+    /// The fetched records, in whole batches.
     pub records: Vec<Part>,
     /// The offset ranges in `records` that the member acquired.
     pub acquired: Vec<Acquired>,

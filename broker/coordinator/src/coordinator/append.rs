@@ -16,7 +16,7 @@ use node::{Commit, Node, Partition};
 
 const LOG_TARGET: &str = "broker::coordinator::append";
 
-/// The offset of a batch's first record, and its end.
+/// The base offset and the end of the appended batch.
 type AppendResult = Result<(i64, BatchEnd), ResponseError>;
 
 /// When an append is flushed.
@@ -34,7 +34,7 @@ pub(super) enum FlushUrgency {
 pub(super) struct Appender<'a> {
     pub(super) node: &'a Node,
     pub(super) partition: &'a Arc<Partition>,
-    /// See [`Partition::append_ungated`].
+    /// The leader epoch to append in; see [`Partition::append_ungated`].
     pub(super) leader_epoch: Option<i32>,
 }
 
@@ -103,8 +103,8 @@ impl Appender<'_> {
         if self.partition.lacks_replicas() {
             return Err(ResponseError::NotEnoughReplicas);
         }
-        // Do not defer in a replicated partition: most leader changes would lose the record, and its work would be
-        // repeated.
+        // Do not defer the flush in a replicated partition: most leader changes would lose the record, and the next
+        // coordinator would repeat the work that the record marks as done.
         let appended = match flush == FlushUrgency::Deferred && !self.partition.has_company() {
             true => self.node.append_past_gate(self.partition, batch, self.leader_epoch),
             false => self.node.append_in_lead(self.partition, batch, self.leader_epoch),

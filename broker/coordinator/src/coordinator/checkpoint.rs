@@ -27,8 +27,8 @@ const LOG_TARGET: &str = "broker::coordinator::checkpoint";
 const MIN_RECORDS_SINCE_CHECKPOINT: i64 = 20_000;
 /// The minimum number of new log bytes that triggers a checkpoint, regardless of the record count.
 const MIN_BYTES_SINCE_CHECKPOINT: u64 = 32 << 20;
-/// Used to estimate a checkpoint's record count. Rewriting a checkpoint for fewer new records than it contains would
-/// cost more than those records.
+/// Converts a checkpoint's size to an estimated record count. With fewer new records than that, rewriting the
+/// checkpoint would cost more than replaying them.
 const TYPICAL_RECORD_BYTES: u64 = 128;
 /// Size of the offset and epoch that precede the shard's data.
 const CHECKPOINT_HEADER_LEN: usize = 12;

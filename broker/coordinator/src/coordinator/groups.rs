@@ -103,7 +103,7 @@ impl Coordinators {
 
     /// If the coordinator has just loaded, queues the removal of its offsets for topics that no longer exist.
     pub(super) fn queue_deleted_topics(&self, coordinator: &Coordinator) {
-        if let Some(node) = self.node.upgrade().filter(|_| coordinator.take_was_loaded()) {
+        if let Some(node) = self.node.upgrade().filter(|_| coordinator.take_just_loaded()) {
             let image = node.image();
             let topics = coordinator.read(Shard::topics).unwrap_or_default().into_iter();
             self.deleted_topics

@@ -117,8 +117,8 @@ impl<M: Machine> ShardLoader<M> {
         let records = Records::new(bytes, MAX_BATCH_BYTES).map_err(failed)?;
         // `Records::new` has checked that the batch is complete.
         let batch = bytes.split_to(header.size());
-        // A flipped bit could change a committed offset and make a group skip records. The CRC does not cover the first
-        // 16 bytes.
+        // Verify the CRC, because a flipped bit could change a committed offset and make a group skip records. The CRC
+        // does not cover the batch's first 16 bytes, so the base offset is checked separately.
         verify_crc(&batch, &header).map_err(failed)?;
         let (base, end) = (header.base_offset, header.next_offset());
         if !(base <= offset.max(gaps_below) && offset < end) {

@@ -158,7 +158,8 @@ impl Coordinators {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Calls [`Coordinators::tick`] whenever a timer is due, for as long as it is polled. One task at a time.
+    /// Calls [`Coordinators::tick`] whenever a timer is due, for as long as the future is polled. Only one task may run
+    /// this at a time.
     pub async fn run_timers(self: Arc<Self>) {
         loop {
             // From here on, setting any timer notifies `wakeup`, which keeps the permit until we wait.

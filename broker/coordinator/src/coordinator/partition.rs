@@ -33,7 +33,7 @@ pub struct Coordinator<M: Machine = group::Shard> {
     /// Locked while a checkpoint is being written.
     pub(super) last_checkpoint: Mutex<LastCheckpoint>,
     /// Set when loading completes; cleared by the check for offsets of deleted topics.
-    was_loaded: AtomicBool,
+    just_loaded: AtomicBool,
 }
 
 struct State<M: Machine> {
@@ -133,7 +133,7 @@ impl<M: Machine> Coordinator<M> {
                 weight: 0,
             }),
             last_checkpoint: Mutex::default(),
-            was_loaded: AtomicBool::new(false),
+            just_loaded: AtomicBool::new(false),
         })
     }
 
@@ -144,8 +144,8 @@ impl<M: Machine> Coordinator<M> {
     }
 
     /// Returns whether a load has completed since the last call.
-    pub(super) fn take_was_loaded(&self) -> bool {
-        self.was_loaded.swap(false, Ordering::AcqRel)
+    pub(super) fn take_just_loaded(&self) -> bool {
+        self.just_loaded.swap(false, Ordering::AcqRel)
     }
 
     /// See [`Node::may_say`].
@@ -210,7 +210,7 @@ impl<M: Machine> Coordinator<M> {
             let now = self.context.shared.now_for_expiry(&mut shard);
             shard.load_finished(now);
             state.phase = Phase::Serving(Box::new(shard));
-            self.was_loaded.store(true, Ordering::Release);
+            self.just_loaded.store(true, Ordering::Release);
             return self.run_effects(state);
         }
     }
@@ -374,7 +374,8 @@ impl<M: Machine> Coordinator<M> {
         }
         let epoch = self.partition.established_epoch();
         let mut state = self.state.lock();
-        // A coordinator whose partition was unreplicated at first is serving without an epoch.
+        // Comparing epochs is not enough: if the partition was unreplicated at first, the coordinator serves with epoch
+        // `None`, and must unload unless this node still leads.
         let is_unchanged = state.epoch == epoch && (epoch.is_some() || matches!(state.phase, Phase::NotLeader));
         if is_unchanged || matches!(state.phase, Phase::Closed(_)) {
             return;
@@ -497,7 +498,8 @@ impl<M: Machine> Coordinator<M> {
         };
         match result {
             Ok((base_offset, end)) => {
-                // Another leader may have overwritten the appends of earlier epochs.
+                // Check the order only within one epoch: another leader may have overwritten the appends of earlier
+                // epochs.
                 let last = state.uncommitted.back().filter(|last| last.end.epoch == end.epoch);
                 let last = last.map_or(0, |last| last.end.offset);
                 assert!(

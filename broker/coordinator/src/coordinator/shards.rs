@@ -32,9 +32,11 @@ pub(super) struct ShardContext<M: Machine> {
     pub(super) shared: Arc<Shared>,
     /// Creates an empty shard.
     pub(super) new_shard: Box<dyn Fn() -> M + Send + Sync>,
-    /// The sum of [`Machine::weight`] over all shards, its maximum, and the setting that defines the maximum.
+    /// The sum of [`Machine::weight`] over all shards.
     pub(super) weight: AtomicUsize,
+    /// The maximum for `weight`.
     pub(super) max_weight: usize,
+    /// The setting that defines `max_weight`.
     pub(super) limit: Limit,
     /// Number of undecodable records skipped during loading.
     pub(super) skipped_records: AtomicU64,

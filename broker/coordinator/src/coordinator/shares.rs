@@ -33,8 +33,8 @@ impl Coordinator<Shard> {
 }
 
 impl Coordinators {
-    /// Covers only topics whose deletion this node has seen: a topic that is merely missing may be newer than this
-    /// node's metadata.
+    /// Deletes the share state of the topics whose deletion this node has seen. A topic that is merely missing keeps
+    /// its state, because the topic may be newer than this node's metadata.
     pub(super) fn purge_deleted_share_topics(&self) {
         if let Some(node) = self.node.upgrade() {
             let forget = |shard: &mut Shard, now| shard.forget_topics(|id| node.is_deleted(id), now);

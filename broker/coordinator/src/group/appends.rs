@@ -92,9 +92,9 @@ pub(crate) enum Waiter {
         token: Token,
         request: OffsetFetchRequestGroup,
     },
-    /// A request whose records, or whose group's records, are pending; with the response to send on success.
+    /// A request that waits for its own records, or its group's, to commit. `response` is sent on success.
     Stored { token: Token, response: Response },
-    /// One of the tombstone appends of the deletion with this id.
+    /// The [`PendingDeletion`] with this id, which may wait for other tombstone appends too.
     Deletion(u64),
     /// This share group's pending share state operation, rather than a client request.
     StateOrder(Arc<str>),

@@ -16,7 +16,7 @@ use weir_wire::Writer;
 use super::classic::member::Protocol;
 use crate::machine::Reader;
 
-/// Later versions only append fields.
+/// The newest known version of both formats. Later versions only append fields.
 const NEWEST_VERSION: i16 = 3;
 
 /// The protocol type of consumers (Kafka: `ConsumerProtocol.PROTOCOL_TYPE`).

@@ -66,7 +66,8 @@ impl Shard {
         self.append_commit(token, request, checked, Some(producer));
     }
 
-    /// Appends the offsets if `checked` is not an error; in the transaction of `producer`, if set.
+    /// Appends the request's offsets, or responds with the error in `checked`. If `producer` is set, the append is part
+    /// of its transaction.
     fn append_commit(
         &mut self,
         token: Token,
@@ -161,8 +162,8 @@ impl Shard {
                 }
                 let offset = CommittedOffset {
                     offset: partition.committed_offset,
-                    // A record with an expiry has no leader epoch or topic id, and neither do the request versions that
-                    // set one.
+                    // The record version with an expiry has no leader epoch or topic id. Nothing is lost, because the
+                    // request versions that can set an expiry lack them too.
                     leader_epoch: if has_expiry {
                         NO_LEADER_EPOCH
                     } else {

@@ -89,7 +89,7 @@ impl Shard {
             bumps_epoch,
             decided_ms,
         });
-        // Fetches with `require_stable` then wait for the marker instead of having to retry.
+        // Make fetches with `require_stable` wait for the marker, so that they need not retry.
         for group_id in self.pending_groups.get(&marker.producer_id).into_iter().flatten() {
             if let Some(group) = self.groups.get_mut(group_id) {
                 group.offsets_append = Some(id);

@@ -18,7 +18,7 @@ pub use reader::RecordError;
 /// change must be one atomic batch, and a group whose change is rejected can never make progress.
 pub(crate) const MAX_BATCH_BYTES: usize = 32 << 20;
 
-/// The time of a call.
+/// The current time on both clocks. Callers pass it in, because a state machine never reads a clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
     /// For timers: milliseconds on a clock that only goes forward.

@@ -12,7 +12,7 @@ use weir_wire::{RequestHeader, schema, versions};
 
 use super::{Broker, timeout};
 
-/// Longer than the remote node's commit timeout.
+/// How long to wait for a response. Longer than the remote node's commit timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How often a pending request checks that its node is still the leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -236,7 +236,8 @@ impl BatchCollector {
     /// permanently.
     fn is_valid_next_batch(&self, partition: &Partition, header: &BatchHeader) -> bool {
         let (reader, next) = (partition.reader(), self.wanted.start);
-        // Compaction may have emptied the end of the remote log.
+        // Offset gaps are valid below `compacted_end`. That includes the end of the remote log, which compaction may
+        // have emptied.
         let compacted_end = reader.first_uncleaned().max(partition.first_local_read());
         let is_after_last = self.found.batches.is_empty() || header.base_offset >= next;
         is_after_last

@@ -31,7 +31,8 @@ pub struct Sessions<C> {
     limits: Arc<Limits>,
 }
 
-/// Shared by all shards. Written only if a session opens, closes or changes its number of partitions.
+/// The session and partition budgets, shared by all shards. Written only if a session opens, closes or changes its
+/// number of partitions.
 #[derive(Debug)]
 struct Limits {
     sessions_left: AtomicUsize,

@@ -192,7 +192,8 @@ fn add_partitions(stored: &Transaction, partitions: &Partitions, bumps_epoch: bo
     })
 }
 
-/// Before version 2, a retried EndTxn differs from the next transaction's only in that no transaction is open.
+/// Handles an EndTxn before transaction version 2. The epoch does not change between transactions, so the request
+/// counts as a retry if no transaction is open and the last one had the same outcome.
 fn end_txn_v1(stored: &Transaction, commits: bool, input: DecisionInput) -> Decision {
     match (stored.status, commits) {
         (Status::Ongoing, _) => Decision::Write(to_prepared_state(stored, commits, input)),

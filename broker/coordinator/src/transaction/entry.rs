@@ -31,8 +31,9 @@ pub(super) struct Entry {
     pub(super) tries: u32,
     /// A producer id allocated for this entry and not used yet.
     pub(super) new_id: Option<i64>,
-    /// The deadline and memory size currently registered with the shard.
+    /// The deadline currently registered in the shard's timers.
     pub(super) timer_ms: Option<u64>,
+    /// The size currently included in the shard's memory usage.
     pub(super) bytes: usize,
 }
 
@@ -52,7 +53,7 @@ pub(super) enum InFlight {
 pub(super) struct QueuedRequest {
     pub(super) token: Token,
     pub(super) request: TransactionRequest,
-    /// On the monotonic clock.
+    /// When the request times out, on the monotonic clock.
     pub(super) deadline_ms: u64,
 }
 
@@ -88,8 +89,8 @@ impl Entry {
         }
     }
 
-    /// Sets the deadline of a new state. `remaining` receives the wall-clock start, the full timeout and the grace
-    /// period after a load.
+    /// Sets the deadline of a new state. `remaining` computes the time left from the timeout's wall-clock start, its
+    /// full length, and the grace period after a load.
     fn reset_deadline(&mut self, config: &TransactionConfig, now: Now, remaining: impl FnOnce(i64, u64, u64) -> u64) {
         let Some(stored) = &self.stored else { return };
         self.tries = 0;

@@ -94,8 +94,8 @@ impl Status {
 pub struct Transaction {
     /// The current producer. In a Prepare state, the id and epoch that the markers carry.
     pub producer: Producer,
-    /// The producer before an epoch bump caused by its own request or a timeout. A request from it means a missed
-    /// response, not a zombie.
+    /// The producer id and epoch before a bump that the producer's own request or a timeout caused. A client that still
+    /// uses them has missed a response, and is not a zombie.
     pub(super) previous: Option<Producer>,
     /// The producer id to use after the markers are written, if the epochs are exhausted.
     pub(super) next_id: Option<i64>,

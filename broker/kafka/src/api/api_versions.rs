@@ -53,7 +53,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let wants_metrics = context.telemetry.has_subscriptions();
     let is_clustered = context.cluster.is_some();
-    let is_controller = controller_listener::received_request(context, &request);
+    let is_controller = controller_listener::is_origin_of(context, &request);
     let advertised = served_apis()
         .filter(|spec| !is_controller || controller_listener::serves_api(spec))
         .filter(|spec| wants_metrics || !is_telemetry_api(spec))

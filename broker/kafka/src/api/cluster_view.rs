@@ -16,8 +16,8 @@ use weir_network::peers::Cluster;
 use super::Context;
 use crate::controller::describe::{LeaderAndEpoch, PartitionLeaders, View};
 
-/// Reports a partition as leaderless since this epoch. The epoch is never -1, which makes a client forget its known
-/// epoch: librdkafka would then validate its position again while fetching, and might skip prefetched records.
+/// Reports a partition as leaderless since this epoch. Never reports epoch -1, because that makes a client forget its
+/// known epoch: librdkafka would then validate its position again while fetching, and might skip prefetched records.
 fn no_leader(since: i32) -> LeaderAndEpoch {
     LeaderAndEpoch {
         leader: -1,

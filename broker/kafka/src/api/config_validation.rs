@@ -43,7 +43,7 @@ pub(super) fn change_to_validate(context: &Context, request: &Request) -> Option
     let cluster = authorization::ResourceType::Cluster;
     let is_allowed = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
     let alters_listeners = change.listener_changes().next().is_some();
-    // Check the paths last, because a request may have millions.
+    // Check the cordoned paths last, because a request may list millions.
     let checks_broker = (alters_listeners || change.cordoned_dir_values(context).next().is_some())
         && is_allowed()
         && (alters_listeners || change.cordon_error(context).is_some());
@@ -104,7 +104,8 @@ impl ConfigChange {
 
     /// The topics that the request converts to tables, among those that its sender may alter.
     fn topics_becoming_tables(&self, context: &Context, request: &Request) -> Vec<String> {
-        // The `weir` CLI has its own check and prompt, and a link copies an existing table. Not access control.
+        // Exempt the `weir` CLI, which has its own check and prompt, and cluster links, which copy an existing table.
+        // Trusting the client id is safe, because this check is not access control.
         if matches!(request.header.client_id.as_deref(), Some("weir" | "weir-link")) {
             return Vec::new();
         }

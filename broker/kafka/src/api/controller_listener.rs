@@ -56,7 +56,7 @@ pub(super) fn name(config: &BrokerConfig) -> Option<String> {
 }
 
 /// Whether a request has arrived on this node's controller listener.
-pub(super) fn received_request(context: &Context, request: &Request) -> bool {
+pub(super) fn is_origin_of(context: &Context, request: &Request) -> bool {
     context.controller_listener.as_deref() == Some(&*request.connection.listener) && !forward::is_forwarded(request)
 }
 
@@ -104,7 +104,8 @@ pub(super) fn describe_cluster(
         Some(described)
     });
     let controllers: Vec<_> = controllers.collect();
-    // This node can forward requests to any controller, and waits for an election.
+    // If the active controller is unknown or not listed, name this node, which waits for an election and forwards
+    // requests.
     let leader = node.metadata_partition().known_leader().map(|(leader, _)| leader);
     let leader = leader.filter(|leader| controllers.iter().any(|it| it.broker_id.0 == *leader));
     DescribeClusterResponse::default()

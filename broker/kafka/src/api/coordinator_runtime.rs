@@ -65,7 +65,8 @@ impl Broker for Context {
         self.config.load().node.log.max_decompressed_batch_bytes
     }
 
-    /// The marker may be the first batch of a table that was recreated or recovered while its transaction was open.
+    /// Makes a table skip the offsets that it would otherwise reuse. The marker may be the first batch of a table that
+    /// was recreated or recovered while its transaction was open.
     fn prepare_for_marker(&self, partition: &Arc<Partition>) -> Result<(), AppendError> {
         match partition.settings().row_check {
             RowCheck::None => Ok(()),

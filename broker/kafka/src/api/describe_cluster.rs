@@ -10,7 +10,7 @@ use crate::controller::describe::describe_cluster;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeClusterRequest = or_close!(request.decode());
-    let mut response = match controller_listener::received_request(context, &request) {
+    let mut response = match controller_listener::is_origin_of(context, &request) {
         true => controller_listener::describe_cluster(context, &request, &body),
         false => cluster_view::with_cluster_view(context, &request, |view| describe_cluster(view, &body)),
     };

@@ -38,7 +38,7 @@ use crate::controller::describe::BROKER_LOGGER;
 use crate::error_fields::ErrorFields;
 use crate::loggers::Level;
 
-/// Larger requests take too long for the connection's task.
+/// The maximum number of resources that are described on the connection's task. More would block it too long.
 const MAX_INLINE_RESOURCES: usize = 4;
 
 /// The first version with compact types.
@@ -88,7 +88,7 @@ async fn links_from_controller(context: &Context, request: &Request) -> Option<V
     Some(results)
 }
 
-/// `relayed`: the links as a dedicated controller describes them.
+/// Builds the response. `relayed` has the cluster link descriptions from a controller-only node.
 fn respond(
     context: &Arc<Context>,
     request: Request,

@@ -103,11 +103,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         fetching.claim(principal);
         auth_errors = authorize(authorizer, &fetching.asked, version, from_replica);
     }
-    let metered = context.quota_client(&request).map(Box::new);
-    let quota_cap = metered.as_ref().map_or(u64::MAX, |client| client.most_read());
+    let quota_client = context.quota_client(&request).map(Box::new);
+    let quota_cap = quota_client.as_ref().map_or(u64::MAX, |client| client.most_read());
     let fetch = Fetch {
         auth_errors,
-        metered,
+        quota_client,
         connection: request.connection.clone(),
         header: request.header,
         limits: Limits {
@@ -167,8 +167,8 @@ fn authorize(
     auth_errors
 }
 
-/// Whether a replicated partition returns OFFSET_OUT_OF_RANGE, which resets the consumer's position. Another replica
-/// may have become leader and have that offset.
+/// Whether a replicated partition returns OFFSET_OUT_OF_RANGE. That error resets the consumer's position, so leadership
+/// must be confirmed first: another replica may have become leader and have that offset.
 fn needs_leader_check(found: &[PartitionRead]) -> bool {
     found.iter().any(|found| found.unconfirmed.is_some())
 }
@@ -240,7 +240,7 @@ struct Fetch {
     /// Each partition's authorization error. Empty without an authorizer.
     auth_errors: Vec<Option<ResponseError>>,
     /// The consumer, if it has quotas.
-    metered: Option<Box<Client>>,
+    quota_client: Option<Box<Client>>,
 }
 
 struct PartitionRead {
@@ -355,7 +355,7 @@ impl Fetch {
 
     fn respond(&self, context: &Context, mut found: Vec<PartitionRead>) -> Outcome {
         let mut response = FetchResponse::default();
-        if let Some(client) = &self.metered
+        if let Some(client) = &self.quota_client
             && let bytes @ 1.. = found.iter().flat_map(|it| &it.data.records).map(Part::len).sum::<u64>()
         {
             let verdict = client.ask(Kind::Consume, bytes as f64);

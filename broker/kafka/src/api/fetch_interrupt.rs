@@ -10,7 +10,7 @@ use weir_metrics::Sharded;
 #[derive(Debug, Default)]
 pub(crate) struct FetchInterrupter(Sharded<Signals>);
 
-/// Sharded by thread, because each fetch that subscribes writes to them.
+/// The channels that interrupt fetches. Sharded by thread, because subscribing to a channel writes to it.
 #[derive(Debug, Default)]
 struct Signals {
     draining: watch::Sender<bool>,

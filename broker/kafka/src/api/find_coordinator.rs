@@ -113,8 +113,9 @@ fn is_valid_key<M: Machine>(key: &str) -> bool {
     M::TOPIC != SHARE_GROUP_STATE_TOPIC || weir_coordinator::share::Key::parse(key).is_some()
 }
 
-/// Whether to direct clients to this node. This stays true during shutdown, when clients are disconnected and
-/// reconnect. After an error they would retry on a closed connection, which permanently stops a kafkajs consumer.
+/// Whether to direct clients to this node. Stays true during shutdown, when clients are disconnected and reconnect
+/// anyway. If FindCoordinator failed instead, they would retry on a closed connection, which permanently stops a
+/// kafkajs consumer.
 fn is_serving<M: Machine>(coordinator: &coordinator::Coordinator<M>) -> bool {
     coordinator.service() == Service::Serving
 }
@@ -152,8 +153,8 @@ fn remote_leader<M: Machine>(context: &Context, shards: ShardSelector<M>, key: &
     (node_id != context.config.load().node_id).then_some(RemoteLeader { node_id, is_trusted })
 }
 
-/// Whether too few replicas of this key's partition run to elect a leader. An election is waited for, because librdkafka retries
-/// only a few times.
+/// Whether too few replicas of this key's partition are running to elect a leader. Otherwise the request waits for the
+/// election, because librdkafka retries only a few times.
 fn lacks_majority<M: Machine>(context: &Context, shards: ShardSelector<M>, key: &str) -> bool {
     let image = context.node.image();
     let partition = || image.topic(M::TOPIC)?.partition(shards(context).partition_of(key)?);

@@ -41,7 +41,7 @@ const CONTROLLER_APIS: [ApiKey; 20] = [
     ApiKey::ExpireDelegationToken,
 ];
 /// The APIs that are acknowledged only after every broker has applied their change.
-const SYNC_PROPAGATED_APIS: [ApiKey; 7] = [
+const APIS_AWAITING_PROPAGATION: [ApiKey; 7] = [
     ApiKey::AlterClientQuotas,
     ApiKey::AlterUserScramCredentials,
     ApiKey::ExpireDelegationToken,
@@ -56,9 +56,9 @@ const APIS_EXEMPT_FROM_TRANSFER_WAIT: [ApiKey; 3] = [
     ApiKey::DescribeQuorum,
     ApiKey::InitProducerId,
 ];
-/// How long a change waits for a controller that cannot append, and how often it checks.
+/// How long a metadata change waits while the controller cannot append, as during a leadership transfer.
 const MAX_TRANSFER_WAIT: Duration = Duration::from_secs(3);
-const TRANSFER_POLL: Duration = Duration::from_millis(10);
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The placeholder local address that marks a forwarded request.
 const FORWARDED_MARKER_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -81,7 +81,7 @@ impl Context {
 /// Forwards a controller request to the controller, and runs any other request locally.
 pub(super) fn route(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
     let must_propagate = |_: &&Arc<Cluster>| {
-        SYNC_PROPAGATED_APIS.iter().any(|key| request.header.api.is(*key)) && !is_forwarded(&request)
+        APIS_AWAITING_PROPAGATION.iter().any(|key| request.header.api.is(*key)) && !is_forwarded(&request)
     };
     let cluster = context.cluster.as_ref().filter(must_propagate);
     let propagation = cluster.map(|cluster| (cluster.clone(), *context.node.applied().borrow()));
@@ -112,11 +112,12 @@ fn is_blocked_by_leader_transfer(context: &Context, request: &Request) -> bool {
         && !context.node.metadata_partition().is_writable()
 }
 
-/// Kafka's brokers retry in this case, so not every client retries `NOT_CONTROLLER`.
+/// Waits up to [`MAX_TRANSFER_WAIT`] for the controller's leadership transfer, then dispatches the request. Not every
+/// client retries `NOT_CONTROLLER`, because Kafka's brokers retry on their behalf.
 async fn dispatch_after_leader_transfer(context: Arc<Context>, request: Request, handler: Handler) -> Outcome {
     let begun = Instant::now();
     while is_blocked_by_leader_transfer(&context, &request) && begun.elapsed() < MAX_TRANSFER_WAIT {
-        tokio::time::sleep(TRANSFER_POLL).await;
+        tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
     }
     dispatch(&context, request, handler)
 }

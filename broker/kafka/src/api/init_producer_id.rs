@@ -74,7 +74,8 @@ async fn next_id(context: &Context) -> Result<i64, ResponseError> {
     id.unwrap_or(Err(ResponseError::RequestTimedOut))
 }
 
-/// Returns an unused producer id for a transaction coordinator. Without reserves, it must come from the controller.
+/// Returns an unused producer id for a transaction coordinator. If the cluster's brokers keep no [reserve], the id
+/// comes from the controller.
 pub(super) async fn allocate_id_for_coordinator(context: &Context) -> Result<i64, ResponseError> {
     let controller = context.cluster_if_not_controller();
     let Some(cluster) = controller.filter(|_| context.cluster_if_reserving_ids().is_none()) else {

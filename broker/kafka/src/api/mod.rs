@@ -406,7 +406,7 @@ impl Api {
             // Clients treat an authorization error as fatal, but try another broker after a disconnect.
             return Outcome::Close(STALE_ACLS.into());
         }
-        if controller_listener::received_request(&self.context, &request) && !controller_listener::serves_api(api) {
+        if controller_listener::is_origin_of(&self.context, &request) && !controller_listener::serves_api(api) {
             return Outcome::Close(format!("API {} is not served on the controller listener", api.name).into());
         }
         match self.handlers.get(api.key as usize).copied().flatten() {

@@ -164,7 +164,8 @@ enum BatchKind {
     Transactional,
 }
 
-/// Like Kafka, inspects each partition's first batch up to a transactional one. Bad framing fails the request.
+/// Like Kafka, inspects each partition's first batch, and stops at the first transactional one. Bad framing fails the
+/// request.
 fn classify_batches(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for batch in partitions.filter_map(|partition| partition.records.as_ref()) {
@@ -290,7 +291,7 @@ impl ProduceJob {
     /// Appends the remaining batches: the first with the limits of `site`, the rest with those of the connection's
     /// task. Stops at a batch that exceeds them, and returns the bytes that it may need.
     ///
-    /// `context` is passed in because all threads contend for its reference count.
+    /// `context` is passed in to avoid cloning `self.context`, whose reference count all threads contend for.
     fn run(&mut self, context: &Context, mut site: ValidationSite) -> Option<usize> {
         let topics = std::mem::take(&mut self.topics);
         let mut stopped = None;
@@ -372,7 +373,8 @@ impl ProduceJob {
         None
     }
 
-    /// Like [`ProduceJob::append_partition_batch`], but rejects a batch after one that was rejected or lost in an election.
+    /// Like [`ProduceJob::append_partition_batch`], but rejects a batch that would overtake an earlier one that was
+    /// rejected, or lost in a leader change.
     fn append_in_order(
         &mut self,
         partition: &Arc<Partition>,
@@ -386,7 +388,7 @@ impl ProduceJob {
                 partition.has_company().then(|| partition.leader_epoch())??,
             ))
         };
-        // A partition accepts any sequence number from an unknown producer.
+        // A partition accepts any sequence number from an unknown producer, so it cannot detect that producer's gaps.
         let is_new = |id| partition.with_producers(|known| known.get(id).is_none()) == Some(true);
         let term_before = term();
         if let Some(error) = self

@@ -92,7 +92,7 @@ async fn apply_change(
     let changed = async {
         let (decided, committed) = proposed.await_applied(node, DEFAULT_TIMEOUT).await;
         decided.map_err(to_api_error).and(committed)?;
-        // A leader that removes itself learns the result as a learner.
+        // This also ends on a leader that removes itself, because it keeps following the log as a Raft learner.
         while node.metadata_voters().contains(&change.node_id) != change.votes || node.are_voters_changing() {
             sleep(POLL_INTERVAL).await;
         }

@@ -27,7 +27,7 @@ struct RejectionCounter {
 }
 
 impl RejectedRecords {
-    /// Counts one record. `fix` is called only if a warning is due.
+    /// Counts one rejected record. `fix` builds the advice for the warning, and is called only if a warning is due.
     pub(super) fn record_rejection(&self, topic: &Arc<str>, reason: &'static str, fix: impl FnOnce() -> String) {
         let key = (topic.clone(), reason);
         let mut all = self.0.lock();

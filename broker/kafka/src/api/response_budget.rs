@@ -12,7 +12,7 @@ use weir_network::connection::Outcome;
 /// The approximate limit for one response, counting both its in-memory and its encoded form.
 pub(super) const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
-/// The maximum number of groups, resources or keys in a request. Above all default limits on their numbers.
+/// The maximum number of groups, resources or keys in a request. Higher than the default limits on how many can exist.
 pub(super) const MAX_ITEMS: usize = 100_000;
 
 /// The error for items that do not fit into the response.
@@ -60,7 +60,8 @@ pub(super) fn encoded_len(item: &impl Encodable, version: i16) -> usize {
     item.compute_size(version).unwrap_or(0)
 }
 
-/// Weights `count` keys by the length of their shared name, which is copied and hashed for every key.
+/// Returns how many items `count` keys with the same `name` count as. A key counts once more per KiB of the name, which
+/// is copied and hashed for every key.
 pub(super) fn weighted_count(name: &str, count: usize) -> usize {
     count.saturating_mul(1 + name.len() / 1024)
 }

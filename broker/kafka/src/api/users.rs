@@ -44,7 +44,7 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-/// The error is sent to the client, so it contains no path.
+/// Encrypts all users' credentials for a backup. The error is sent to the client, so it contains no path.
 fn seal_users(context: &Context) -> Result<Vec<u8>, String> {
     let (setting, node) = (sealed_users::KEY_FILE, context.node.meta().node_id);
     let path = context.config.load().settings().text(setting);

@@ -110,7 +110,13 @@ fn full_cache_evicts_only_idle_sessions() {
     );
     assert!(
         sessions
-            .begin(&request(0, 0, &[(0, 0)]), 12, MIN_EVICTION_MS, |_| true, || 3)
+            .begin(
+                &request(0, 0, &[(0, 0)]),
+                12,
+                MIN_IDLE_BEFORE_EVICTION_MS,
+                |_| true,
+                || 3
+            )
             .unwrap()
             .session
             .is_some()

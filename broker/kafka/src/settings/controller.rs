@@ -5,7 +5,8 @@ use node::metadata::image::Image;
 use node::metadata::quorum::topic_default;
 use weir_config::{BrokerConfig, Origin};
 
-/// The replication factor if none is configured and there are this many brokers. It tolerates one broker failure.
+/// The replication factor if none is configured and there are at least this many brokers. It tolerates one broker
+/// failure.
 const AUTO_REPLICATION_FACTOR: usize = 3;
 
 /// The controller settings that apply to this image.

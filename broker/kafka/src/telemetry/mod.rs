@@ -98,7 +98,7 @@ pub struct ClientTelemetry {
     limits: Arc<LimitCounters>,
     /// Whether any subscription requests metrics.
     wants_metrics: AtomicBool,
-    /// Without a clock, series expire only at the next push.
+    /// Lets a scrape drop expired series. Without a clock, series expire only at the next push.
     clock: Option<Arc<dyn Clock>>,
 }
 

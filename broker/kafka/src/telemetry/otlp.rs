@@ -21,7 +21,7 @@
 
 use std::fmt;
 
-/// Further resource attributes are ignored.
+/// The maximum number of attributes per resource. Further ones are ignored.
 pub const MAX_RESOURCE_ATTRIBUTES: usize = 16;
 
 /// The payload is not valid OTLP.

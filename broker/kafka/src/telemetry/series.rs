@@ -16,7 +16,7 @@ pub(super) const MAX_SERIES: usize = 20_000;
 pub(super) const MAX_SERIES_PER_CLIENT: usize = 1_000;
 /// The memory limit for all names, labels and client entries.
 pub(super) const MAX_BYTES: usize = 16 << 20;
-/// Further attributes of a series are ignored.
+/// The maximum number of attributes per series. Further ones are ignored.
 const MAX_ATTRIBUTES: usize = 16;
 /// Longer names and label values are truncated.
 const MAX_TEXT_BYTES: usize = 255;

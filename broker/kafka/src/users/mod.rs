@@ -70,7 +70,7 @@ impl Credentials for MetadataCredentials {
         })
     }
 
-    /// The cluster id is random, and a SASL listener reveals it only to authenticated clients.
+    /// The seed must be secret. The cluster id is random, and a SASL listener reveals it only to authenticated clients.
     fn decoy_seed(&self) -> Vec<u8> {
         self.node.meta().cluster_id.clone().into_bytes()
     }

@@ -42,8 +42,8 @@ pub(crate) fn epoch_after(epoch: i32) -> i32 {
     epoch.checked_add(1).filter(|next| *next > 0).unwrap_or(FIRST_EPOCH)
 }
 
-/// Accepts the member's current epoch. Also accepts the previous epoch, because a response may have been lost, if the
-/// member `owns_only_assigned`.
+/// Checks the epoch in a request. Accepts the member's current epoch. If `owns_only_assigned` returns true, also
+/// accepts the previous epoch, because a response may have been lost.
 ///
 /// # Errors
 /// FENCED_MEMBER_EPOCH, with a message that tells the member to do `remedy`.
@@ -74,8 +74,8 @@ impl fmt::Display for TargetEpoch {
 }
 
 impl MemberState {
-    /// Whether the next heartbeat response is likely to carry a new assignment. For a stable member that is
-    /// `expects_target`.
+    /// Whether the next heartbeat response is likely to carry a new assignment. `expects_target` says whether a new
+    /// target assignment is likely, which matters only for a stable member.
     pub(crate) fn expects_assignment(self, expects_target: bool) -> bool {
         match self {
             MemberState::Stable => expects_target,

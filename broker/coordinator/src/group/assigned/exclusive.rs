@@ -32,11 +32,11 @@ pub(crate) trait ExclusiveGroupType:
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ownership<O> {
     pub(crate) epoch: i32,
-    /// Still accepted from a member that missed a response.
+    /// The member's previous epoch, which is still accepted in case the member missed a response.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) assigned: O,
-    /// Pending revocation, until the member acknowledges.
+    /// The partitions or tasks whose revocation the member has not acknowledged yet.
     pub(crate) revoking: O,
 }
 
@@ -54,7 +54,7 @@ impl<O: Default> Ownership<O> {
 }
 
 impl<T: ExclusiveGroupType> AssignedGroup<T> {
-    /// Linear in the number of members.
+    /// Derives the group's state from its epochs and members. Linear in the number of members.
     pub(crate) fn reconciliation_state(&self) -> State {
         if self.size() == 0 {
             State::Empty

@@ -113,7 +113,7 @@ impl<T: GroupType> AssignedGroup<T> {
         self.members.values()
     }
 
-    /// Only for changing fields that are not persisted.
+    /// Do not change persisted fields through these references: no record would be written.
     pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut GroupMember<T>> {
         self.members.values_mut()
     }
@@ -122,7 +122,7 @@ impl<T: GroupType> AssignedGroup<T> {
         self.members.get(member_id)
     }
 
-    /// Only for changing fields that are not persisted.
+    /// Do not change persisted fields through this reference: no record would be written.
     pub(crate) fn member_mut(&mut self, member_id: &str) -> Option<&mut GroupMember<T>> {
         self.members.get_mut(member_id)
     }
@@ -259,7 +259,8 @@ impl<T: GroupType> AssignedGroup<T> {
         changed.map(|key| (T::KEY(key.clone()), encode(self, &key))).collect()
     }
 
-    /// Returns `extra`, the keys of the epochs and members, and those whose tombstones are not written yet.
+    /// Returns the keys of the group's epoch and member records, of the `extra` records, and of the records whose
+    /// tombstones are not written yet.
     pub(crate) fn record_keys_with(
         &self,
         extra: impl IntoIterator<Item = RecordKind>,

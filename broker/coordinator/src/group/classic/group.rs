@@ -66,7 +66,7 @@ pub(crate) struct ClassicGroup {
     pub(crate) pending_syncs: BTreeSet<Arc<str>>,
     awaiting_join: usize,
     protocol_support: BTreeMap<Arc<str>, usize>,
-    /// `None` if the topics cannot be read from the members' metadata.
+    /// The topics that the members subscribe to; `None` if their metadata cannot be parsed.
     subscribed_topics: Option<BTreeSet<String>>,
     /// A member joined during the initial rebalance delay, so the delay may be extended.
     pub(crate) new_member_added: bool,
@@ -74,8 +74,8 @@ pub(crate) struct ClassicGroup {
     pub(crate) sync_timer: Option<TimerKey>,
     /// The append that stores this generation's assignment.
     pub(crate) assignment_append: Option<AppendId>,
-    /// The last assignment could not be stored. The group keeps rebalancing until one is, and those rebalances are not
-    /// logged.
+    /// The last assignment could not be stored. The group keeps rebalancing until an assignment is stored, and those
+    /// rebalances produce no log messages.
     pub(crate) store_failed: bool,
     /// The stored record has members but no leader, which marks a consumer group that was downgraded during
     /// reconciliation.
@@ -417,7 +417,7 @@ impl ClassicGroup {
 
     /// Begins the next generation with the current members.
     pub(crate) fn begin_generation(&mut self, wall_ms: i64) {
-        // Kafka's generation would turn negative, which no client could use.
+        // Wrap to 0 on overflow. In Kafka the generation would turn negative, which no client could use.
         self.generation = self.generation.checked_add(1).unwrap_or(0);
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();

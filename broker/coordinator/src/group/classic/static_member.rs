@@ -48,8 +48,8 @@ pub(crate) fn replace(
             }));
             rebalance::store_group_metadata(group, runtime, &group.assignment(), completion);
         }
-        // CompletingRebalance too: the leader may have received the old id, and partitions assigned to that id would be
-        // lost.
+        // Rebalance in CompletingRebalance too: the leader may have received the old id, and partitions assigned to
+        // that id would be lost.
         State::Stable | State::CompletingRebalance => {
             rebalance::prepare(group, runtime, "a static member rejoined");
         }

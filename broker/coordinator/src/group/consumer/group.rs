@@ -143,7 +143,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Linear in the number of members.
+    /// Computes the group's state. Linear in the number of members.
     pub(crate) fn state(&self) -> State {
         self.reconciliation_state()
     }

@@ -138,7 +138,8 @@ impl<'a> CheckedHeartbeat<'a> {
         })
     }
 
-    /// Also accepts the previous epoch (a lost response), if the member owns only partitions that are assigned to it.
+    /// Checks the request's member epoch. The previous epoch is accepted too, in case a response was lost, if the
+    /// member owns only partitions that are assigned to it.
     fn check_epoch(&self, current: &CurrentAssignment) -> Result<(), GroupError> {
         let is_own = |owned: &Vec<TopicPartition>| owned.iter().all(|&partition| current.assigned.contains(partition));
         check_member_epoch(

@@ -19,7 +19,8 @@ pub(crate) type Member = GroupMember<ConsumerData>;
 /// Member state that is not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct TransientMemberState {
-    /// Monotonic time until which the member counts as new, because more members are likely to join with it.
+    /// Monotonic time until which the member counts as new. A new member gets a shorter heartbeat interval, because
+    /// more members are likely to join and change its assignment.
     pub(crate) new_until_ms: u64,
 }
 

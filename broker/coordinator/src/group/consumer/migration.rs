@@ -28,8 +28,8 @@ use crate::group::topics::{group_by_topic_with_names, metadata_hash, resolve_top
 
 const LOG_TARGET: &str = "broker::group::consumer::migration";
 
-/// A group that needs a larger batch is not downgraded: if the append were rejected, the rollback would restore the
-/// departed member.
+/// Maximum size of a downgrade's batch. A group that needs a larger batch is not downgraded: if the append were
+/// rejected, the rollback would restore the departed member.
 const MAX_DOWNGRADE_BYTES: usize = crate::machine::MAX_BATCH_BYTES / 2;
 /// Size of a member's tombstone with a typical member id, excluding the group id.
 const TOMBSTONE_BYTES: usize = 128;
@@ -64,7 +64,7 @@ pub(super) fn upgrade_classic_group(
     for member in classic.members() {
         upgrade_member(&mut group, classic, member, image).map_err(reject)?;
     }
-    // A deliberately wrong hash forces an immediate epoch bump.
+    // If the classic group was rebalancing, store a wrong metadata hash, which forces an immediate epoch bump.
     let is_rebalancing = classic.state() != classic::State::Stable;
     let hash = metadata_hash(group.data.subscriptions.topics(), image);
     group.set_epoch(classic.generation, hash ^ i64::from(is_rebalancing));

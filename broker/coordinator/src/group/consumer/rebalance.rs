@@ -39,7 +39,8 @@ pub(super) fn check_group_size(
     Ok(())
 }
 
-/// Checks the memory limits for a member with this profile, crediting the memory of `before`.
+/// Checks the memory limits for a member with this profile. The profile of `before`, the member that is updated or
+/// replaced, counts as freed.
 pub(super) fn check_memory(
     member_id: &str,
     profile: &Profile,
@@ -73,7 +74,8 @@ pub(super) fn upsert_member(
         has_resubscribed: topics_changed || regex_changed,
         needs_bump: topics_changed || (regex_changed && is_resolved),
     };
-    // If another member already had this id, the group shrinks by one.
+    // If a static member rejoins with another member's id, it replaces both that member and its own predecessor, so the
+    // group shrinks.
     change.needs_bump |= replaced.is_some_and(|id| *id != **member_id) && group.member(member_id).is_some();
     // Add the new member before removing the old one, so that its resolved regex is not dropped in between.
     group.set_profile(member_id, profile);

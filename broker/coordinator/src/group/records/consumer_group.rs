@@ -127,7 +127,8 @@ pub(crate) fn encode_target_epoch(targets: TargetEpoch) -> Bytes {
     encode_epoch(targets.number, targets.computed_ms)
 }
 
-/// Encodes the value of [`RecordKind::Epoch`]; `tagged` is the metadata hash.
+/// Encodes an epoch, with `tagged` as tagged field 0: the metadata hash in [`RecordKind::Epoch`], or the timestamp in
+/// [`RecordKind::TargetEpoch`].
 pub(crate) fn encode_epoch(epoch: i32, tagged: i64) -> Bytes {
     encode_value(|out| {
         out.i32(epoch);

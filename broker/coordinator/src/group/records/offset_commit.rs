@@ -49,7 +49,7 @@ pub(crate) fn offset_value(offset: &CommittedOffset) -> Bytes {
             out.i16(4);
             out.i64(offset.offset);
             out.i32(offset.leader_epoch);
-            // Metadata may exceed the length at which `string` truncates.
+            // Do not use `Writer::string`, which would truncate long metadata.
             out.byte_array(offset.metadata.as_bytes());
             out.i64(offset.commit_timestamp_ms);
             if offset.topic_id.is_nil() {

@@ -41,9 +41,9 @@ pub(crate) struct ShareData {
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatCache {
     /// The metadata offset at which the subscribed topics were last hashed.
-    pub(super) hashed_at: Option<i64>,
+    pub(super) hashed_at_offset: Option<i64>,
     /// The metadata offset at which all subscribed partitions were found initialized.
-    pub(super) initialized_at: Option<i64>,
+    pub(super) initialized_at_offset: Option<i64>,
     /// The target assignment covers exactly the initialized partitions.
     pub(super) targets_current: bool,
     /// Share state was initialized after the target assignment was computed.
@@ -176,7 +176,7 @@ impl ShareGroup {
     pub(super) fn update_state_partitions(&mut self, change: impl FnOnce(&mut StatePartitions)) {
         change(&mut self.data.states);
         self.data.states_charge.set(self.data.states.memory_bytes());
-        (self.data.cache.initialized_at, self.data.cache.targets_current) = (None, false);
+        (self.data.cache.initialized_at_offset, self.data.cache.targets_current) = (None, false);
         self.mark_changed(RecordKind::States);
     }
 
@@ -185,7 +185,7 @@ impl ShareGroup {
         for topic in &profile.topics {
             increment(&mut self.data.topics, topic);
         }
-        self.data.cache.initialized_at = None;
+        self.data.cache.initialized_at_offset = None;
         if let Some(before) = self.store_profile(member_id, profile) {
             self.unsubscribe(&before);
         }

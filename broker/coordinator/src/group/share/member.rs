@@ -30,7 +30,7 @@ pub(crate) struct Profile {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// Still accepted from a member that missed a response.
+    /// The member's previous epoch, which is still accepted in case the member missed a response.
     pub(crate) previous_epoch: i32,
     /// Sorted by topic id and partition.
     pub(crate) assigned: Vec<TopicPartition>,

@@ -13,10 +13,10 @@ const LOG_TARGET: &str = "broker::group::share::advance";
 
 /// Bumps the group epoch if `needs_bump` is set or the subscribed topics' metadata has changed. Returns whether it did.
 pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: &Image, runtime: &mut Runtime) -> bool {
-    if group.data.cache.hashed_at == Some(image.offset()) && !needs_bump {
+    if group.data.cache.hashed_at_offset == Some(image.offset()) && !needs_bump {
         return false;
     }
-    group.data.cache.hashed_at = Some(image.offset());
+    group.data.cache.hashed_at_offset = Some(image.offset());
     let hash = metadata_hash(group.topics(), image);
     let bump = needs_bump || hash != group.metadata_hash();
     if bump {

@@ -110,7 +110,7 @@ impl StateChangeQueue {
 /// Starts the share state change that the group needs: unfinished deletions first, otherwise initialization of
 /// subscribed partitions.
 pub(super) fn sync_states(group: &mut ShareGroup, image: &Image, runtime: &mut Runtime) {
-    let is_complete = group.data.cache.initialized_at == Some(image.offset());
+    let is_complete = group.data.cache.initialized_at_offset == Some(image.offset());
     if is_complete || group.data.backoff.is_some() || runtime.share_orders.is_pending(&group.id) {
         return;
     }
@@ -129,7 +129,7 @@ pub(super) fn sync_states(group: &mut ShareGroup, image: &Image, runtime: &mut R
         offsets.extend(missing.map(|partition| (partition, if is_added(partition) { 0 } else { UNSET_START_OFFSET })));
     }
     if offsets.is_empty() {
-        group.data.cache.initialized_at = Some(image.offset());
+        group.data.cache.initialized_at_offset = Some(image.offset());
     } else if fits_in_memory(group, &offsets, image, runtime) {
         initialize(group, offsets, None, image, runtime);
     } else {

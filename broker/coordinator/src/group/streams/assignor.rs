@@ -72,7 +72,7 @@ struct Process {
     tasks: usize,
 }
 
-/// The task count of a process's least loaded member, then 1000 times its average per member.
+/// Orders processes by load: (task count of the least loaded member, 1000 × average task count per member).
 type ProcessLoad = (usize, usize);
 
 impl Process {
@@ -120,7 +120,11 @@ impl Assigner {
             |state, task| state.previous_owners(task, Role::Active).next(),
             |state, task| state.least_loaded_of(state.previous_owners(task, Role::Standby)),
             |state, task| {
-                state.least_loaded_of(state.all_previous_owners(task).map(|it| state.least_loaded_sibling(it)))
+                state.least_loaded_of(
+                    state
+                        .all_previous_owners(task)
+                        .map(|it| state.least_loaded_in_same_process(it)),
+                )
             },
         ];
         for choose in choices {
@@ -202,7 +206,7 @@ impl Assigner {
         members.min_by_key(|&member| self.task_count(member))
     }
 
-    fn least_loaded_sibling(&self, member: usize) -> usize {
+    fn least_loaded_in_same_process(&self, member: usize) -> usize {
         self.processes[self.process_of[member]].least_loaded_member()
     }
 

@@ -52,8 +52,8 @@ pub(crate) type StreamsGroup = AssignedGroup<StreamsData>;
 #[derive(Debug)]
 pub(crate) struct StreamsData {
     topology: Option<Arc<Topology>>,
-    /// This and `standby_replicas` are stored with the group epoch; see [`Epoch`].
-    ready_topology: Option<i32>,
+    /// See [`Epoch`], which stores this field and `standby_replicas` with the group epoch.
+    ready_topology_epoch: Option<i32>,
     standby_replicas: Option<i32>,
     owners: HashMap<Task, Vec<(Role, Arc<str>)>>,
     /// Computed at the first heartbeat.
@@ -113,7 +113,7 @@ impl StreamsGroup {
     pub(super) fn new(id: Arc<str>, config: &GroupConfig) -> Self {
         let data = StreamsData {
             topology: None,
-            ready_topology: None,
+            ready_topology_epoch: None,
             standby_replicas: None,
             owners: HashMap::new(),
             cached_layout: None,
@@ -172,9 +172,9 @@ impl StreamsGroup {
         })
     }
 
-    /// Linear in the number of members.
+    /// Computes the group's state. Linear in the number of members.
     pub(crate) fn state(&self) -> State {
-        if self.size() > 0 && self.data.ready_topology != self.topology().map(|topology| topology.epoch()) {
+        if self.size() > 0 && self.data.ready_topology_epoch != self.topology().map(|topology| topology.epoch()) {
             return State::NotReady;
         }
         self.reconciliation_state()
@@ -224,14 +224,15 @@ impl StreamsGroup {
         Epoch {
             number: self.epoch(),
             metadata_hash: self.metadata_hash(),
-            ready_topology: self.data.ready_topology,
+            ready_topology_epoch: self.data.ready_topology_epoch,
             standby_replicas: self.data.standby_replicas,
         }
     }
 
     pub(super) fn set_epoch_record(&mut self, epoch: Epoch) {
         self.set_epoch(epoch.number, epoch.metadata_hash);
-        (self.data.ready_topology, self.data.standby_replicas) = (epoch.ready_topology, epoch.standby_replicas);
+        (self.data.ready_topology_epoch, self.data.standby_replicas) =
+            (epoch.ready_topology_epoch, epoch.standby_replicas);
     }
 }
 

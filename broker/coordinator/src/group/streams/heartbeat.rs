@@ -177,7 +177,8 @@ impl CheckedStreamsHeartbeat<'_> {
                 &cached_layout.layout,
             )?;
         }
-        // If another member already had this id, the group shrinks by one.
+        // If a static member rejoins with another member's id, it replaces both that member and its own predecessor, so
+        // the group shrinks.
         let displaces =
             replaced.is_some_and(|it| it.id != request.member_id) && group.member(&request.member_id).is_some();
         let needs_bump = profile.as_ref().is_some_and(|new| match before {
@@ -260,8 +261,8 @@ impl CheckedStreamsHeartbeat<'_> {
             member.transient.new_until_ms = now_ms.saturating_add(non_negative_ms(interval_ms));
         }
         let expects_target = delay.is_some() || now_ms < member.transient.new_until_ms;
-        // Kafka Streams stops after two heartbeat intervals without its source topics, so do not shorten the interval
-        // then.
+        // Do not shorten the interval while source topics are missing: Kafka Streams stops after two heartbeat
+        // intervals without them.
         if member.current.state.expects_assignment(expects_target) && !layout.has_problem(Status::MISSING_SOURCE_TOPICS)
         {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
@@ -340,7 +341,8 @@ impl From<GroupError> for StreamsGroupHeartbeatResponse {
     }
 }
 
-/// Also accepts the previous epoch (a lost response), if the member owns only tasks that are assigned to it.
+/// Checks the request's member epoch. The previous epoch is accepted too, in case a response was lost, if the member
+/// owns only tasks that are assigned to it.
 fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &CurrentAssignment) -> Result<(), GroupError> {
     let is_own = |owned: &Tasks| owned.iter().all(|task| current.assigned.contains_key(task));
     check_member_epoch(

@@ -19,7 +19,7 @@ const DEFAULT_REPLICATION: i16 = -1;
 /// The state of a group's attempts to create its internal topics.
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
-    /// On the monotonic clock.
+    /// The earliest time of the next attempt, on the monotonic clock.
     not_before_ms: u64,
     last_error: Option<String>,
 }

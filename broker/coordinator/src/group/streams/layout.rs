@@ -43,7 +43,7 @@ struct LayoutBuilder<'a> {
 }
 
 impl Layout {
-    /// Linear in the size of the topology.
+    /// Computes the layout for the topics in `image`. Linear in the size of the topology.
     ///
     /// # Errors
     /// STREAMS_INVALID_TOPOLOGY.

@@ -46,7 +46,8 @@ pub(crate) type Member = GroupMember<StreamsData>;
 /// Member state that is not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct TransientMemberState {
-    /// Monotonic time until which the member counts as new, because more members are likely to join with it.
+    /// Monotonic time until which the member counts as new. A new member gets a shorter heartbeat interval, because
+    /// more members are likely to join and change its assignment.
     pub(super) new_until_ms: u64,
     /// The member has reported owning its assignment. Until then every response repeats the assignment, in case one was
     /// lost.

@@ -56,7 +56,7 @@ pub(super) fn maybe_bump_epoch(
     let current = Epoch {
         number: group.epoch(),
         metadata_hash: cached.metadata_hash,
-        ready_topology: ready.map(|topology| topology.epoch()),
+        ready_topology_epoch: ready.map(|topology| topology.epoch()),
         standby_replicas: Some(runtime.config.streams.standby_replicas(&group.id, image)),
     };
     group.data.cached_layout = Some(cached);
@@ -120,7 +120,8 @@ pub(super) fn update_targets(
     Ok(())
 }
 
-/// A member's target. Other tasks whose offsets it has reported count as its standbys, since it has their state on disk.
+/// Returns the member's target, plus as standbys the other tasks whose offsets the member has reported, because it has
+/// their state on disk.
 fn target_with_local_standbys<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Tasks> {
     let mut tasks = Cow::Borrowed(&member.target);
     for offset in &member.transient.task_offsets {

@@ -21,7 +21,8 @@ pub(super) fn next_assignment(
     let epoch_while_revoking = match current.state {
         MemberState::Stable if current.epoch == group.target_epoch() => return None,
         MemberState::Revoking if may_own(&current.revoking) => return None,
-        // A second revocation is needed only if the target has changed twice since the member's epoch.
+        // If the member has to revoke again, it advances by one epoch. That stays below the target epoch, because a
+        // second revocation means that the target has changed at least twice since the member's epoch.
         MemberState::Revoking => current.epoch.saturating_add(1),
         MemberState::Stable | MemberState::Waiting => current.epoch,
     };

@@ -44,7 +44,7 @@ pub(super) struct Epoch {
     /// Hash of the metadata of the topology's topics.
     pub(super) metadata_hash: i64,
     /// The topology epoch, if all its topics existed with valid partition counts.
-    pub(super) ready_topology: Option<i32>,
+    pub(super) ready_topology_epoch: Option<i32>,
     pub(super) standby_replicas: Option<i32>,
 }
 
@@ -127,7 +127,7 @@ impl fmt::Display for Value {
         let format_tasks = |role: Role, it: &TaskIds| format!("{role:?} {:?} {:?}", it.subtopology_id, it.partitions);
         match self {
             Self::Epoch(it) => {
-                let ready = if it.ready_topology.is_some() { "" } else { "not " };
+                let ready = if it.ready_topology_epoch.is_some() { "" } else { "not " };
                 write!(
                     out,
                     "{}, hash of the topics {}, {ready}ready",
@@ -230,8 +230,8 @@ pub(super) fn encode_epoch(epoch: &Epoch) -> Bytes {
     encode_value(|out| {
         out.i32(epoch.number);
         out.i64(epoch.metadata_hash);
-        out.unsigned_varint(u32::from(epoch.ready_topology.is_some()) + u32::from(settings.is_some()));
-        if let Some(ready) = epoch.ready_topology {
+        out.unsigned_varint(u32::from(epoch.ready_topology_epoch.is_some()) + u32::from(settings.is_some()));
+        if let Some(ready) = epoch.ready_topology_epoch {
             out.tagged_field(0, |field| field.i32(ready));
         }
         if let Some(settings) = settings {
@@ -297,7 +297,7 @@ fn read_epoch(bytes: &mut Bytes) -> Result<Epoch, DecodeError> {
     Ok(Epoch {
         number,
         metadata_hash,
-        ready_topology: decode_tagged(ready)?.filter(|epoch: &i32| *epoch >= 0),
+        ready_topology_epoch: decode_tagged(ready)?.filter(|epoch: &i32| *epoch >= 0),
         standby_replicas: replicas.and_then(|setting| setting.value.parse().ok()),
     })
 }

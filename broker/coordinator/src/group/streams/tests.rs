@@ -137,7 +137,7 @@ fn records_match_kafka_schemas() {
     let epoch = Epoch {
         number: 2,
         metadata_hash: 3,
-        ready_topology: Some(0),
+        ready_topology_epoch: Some(0),
         standby_replicas: Some(1),
     };
     let settings = [&b"\x01\x19\x02\x15"[..], b"num.standby.replicas", b"\x021\0"].concat();

@@ -129,7 +129,7 @@ pub(super) fn topic_name_error(spec: &wire::Topology) -> Option<String> {
     })
 }
 
-/// Limited because each member's records repeat the subtopology ids. Kafka Streams uses small numbers as ids.
+/// Maximum length of a subtopology id, which each member's records repeat. Kafka Streams uses small numbers as ids.
 const MAX_ID_BYTES: usize = 64;
 
 /// Returns the reason if the topology is invalid regardless of the cluster's topics.

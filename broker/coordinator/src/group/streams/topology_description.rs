@@ -24,7 +24,7 @@ const MEMORY_PER_WIRE_BYTE: usize = 8;
 pub(super) struct Description {
     /// Charged to the offset budget, because it lives as long as the group's offsets.
     stored: Option<(TopologyDescription, MemoryCharge)>,
-    /// On the monotonic clock.
+    /// The earliest time to request the description again, on the monotonic clock.
     next_request_ms: u64,
 }
 

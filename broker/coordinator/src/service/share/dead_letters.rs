@@ -26,8 +26,7 @@ const LOG_TARGET: &str = "broker::api::share::dead_letters";
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const PRODUCE_VERSION: i16 = 9;
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
-/// Settings to try in order while the topic rejects the batch as too large: the size limit, and whether to copy
-/// records.
+/// The (batch size limit, copy key and value) pairs to try in order while the topic rejects the batch as too large.
 const BATCH_FALLBACKS: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
 /// The result of [`write_batch`] while the first record is not downloaded from the remote store.
 const DOWNLOAD_PENDING_SENTINEL: i64 = i64::MIN;

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::share::Refused;
 
-/// The downloads that one task has asked for.
+/// Wakes a task when a download that the task has requested finishes.
 #[derive(Default)]
 pub(super) struct DownloadNotifier(Notify);
 
@@ -18,8 +18,8 @@ impl DownloadNotifier {
         self.clone().into()
     }
 
-    /// Completes after a download has finished since the last call. An overloaded reader starts no download, so use a
-    /// timeout.
+    /// Completes after a download has finished since the last call. Use a timeout, because a tiered read starts no
+    /// download under overload.
     pub(super) async fn wait(&self) {
         self.0.notified().await;
     }

@@ -25,8 +25,9 @@ const LOG_TARGET: &str = "broker::api::share::fetch";
 
 /// How long a fetch waits for share-partitions to load, even if its own deadline is earlier.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum reads of a partition per response, if the records read were acquired by other members or aborted.
-const MAX_TRIES: usize = 16;
+/// Maximum number of reads of one partition per response. A read is repeated if its records turn out to be aborted or
+/// acquired by other members.
+const MAX_READS_PER_PARTITION: usize = 16;
 
 /// The parameters of one ShareFetch.
 pub struct ShareFetch<B> {
@@ -168,7 +169,7 @@ impl<B: Broker> ShareFetch<B> {
         waker: &Waker,
     ) -> Result<PartitionResponse, Failure> {
         let (partition, rules) = (&share.partition, &self.rules);
-        for _ in 0..MAX_TRIES {
+        for _ in 0..MAX_READS_PER_PARTITION {
             let wanted = share
                 .read_queue(|queue| queue.wanted(budget.request.max_records, rules))?
                 .flatten();

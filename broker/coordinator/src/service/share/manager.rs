@@ -27,7 +27,7 @@ use crate::share::{Key, Queue, Refused, Rules};
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(50);
 
 type Shard<B> = Mutex<BTreeMap<Key, Arc<SharePartition<B>>>>;
-/// The version that a share-partition has to save before acknowledgements may be confirmed.
+/// A share-partition, and the version of its queue that must be saved before acknowledgements are confirmed.
 pub type PendingSave<B> = (Arc<SharePartition<B>>, Version);
 
 /// The share sessions and share-partitions of one broker.
@@ -35,7 +35,7 @@ pub struct SharePartitionManager<B: Broker> {
     sessions: Sharded<Mutex<Sessions<Weak<B::Connection>>>>,
     partitions: Sharded<Shard<B>>,
     /// Whether the task that calls [`maintain`] is running.
-    is_maintained: AtomicBool,
+    is_maintenance_running: AtomicBool,
 }
 
 impl<B: Broker> SharePartitionManager<B> {
@@ -45,7 +45,7 @@ impl<B: Broker> SharePartitionManager<B> {
         SharePartitionManager {
             sessions: Sharded::per_key(|| Mutex::new(sessions.new_shard())),
             partitions: Sharded::per_key(Mutex::default),
-            is_maintained: AtomicBool::new(false),
+            is_maintenance_running: AtomicBool::new(false),
         }
     }
 
@@ -55,7 +55,7 @@ impl<B: Broker> SharePartitionManager<B> {
         SharePartitionManager {
             sessions: Sharded::per_thread_up_to(1, |_| Mutex::new(Sessions::new(max_sessions, max_partitions))),
             partitions: Sharded::per_thread_up_to(1, |_| Mutex::default()),
-            is_maintained: AtomicBool::new(false),
+            is_maintenance_running: AtomicBool::new(false),
         }
     }
 
@@ -116,8 +116,9 @@ pub fn acknowledge<B: Broker>(
     Ok(Some((share, version?.ok_or_else(not_acquired)??)))
 }
 
-/// Returns the share-partition of a key, and starts to load it if there is none. The group's offsets may have been reset before a new
-/// member joined, so for a new member an idle share-partition is reloaded, and a busy one detects the reset by a save.
+/// Returns the share-partition of a key, and starts to load it if there is none. The group's offsets may have been
+/// reset before a new member joined. So for a new member, an idle share-partition is reloaded, and a busy one is forced
+/// to save its state, which fails after a reset.
 pub fn find_or_load<B: Broker>(
     broker: &Arc<B>,
     key: &Key,
@@ -189,9 +190,9 @@ fn leader_partition(broker: &impl Broker, key: &Key) -> Result<(Arc<Partition>, 
 
 /// Starts the maintenance task unless it is running. Call after adding a session or a share-partition.
 fn start_maintenance(broker: &Arc<impl Broker>) {
-    let is_maintained = &broker.share_partitions().is_maintained;
-    // The load keeps requests from writing a shared cache line.
-    if !is_maintained.load(SeqCst) && !is_maintained.swap(true, SeqCst) {
+    let is_maintenance_running = &broker.share_partitions().is_maintenance_running;
+    // Read the flag before swapping it, so that most requests do not write to a shared cache line.
+    if !is_maintenance_running.load(SeqCst) && !is_maintenance_running.swap(true, SeqCst) {
         let (weak, mut pause) = (Arc::downgrade(broker), broker.sleep(MAINTENANCE_INTERVAL));
         broker.spawn(async move {
             loop {
@@ -232,6 +233,6 @@ fn maintain(broker: &impl Broker) -> bool {
         return true;
     }
     // A request that added an entry before this store did not start a task, so check again afterwards.
-    manager.is_maintained.store(false, SeqCst);
-    !manager.is_empty() && !manager.is_maintained.swap(true, SeqCst)
+    manager.is_maintenance_running.store(false, SeqCst);
+    !manager.is_empty() && !manager.is_maintenance_running.swap(true, SeqCst)
 }

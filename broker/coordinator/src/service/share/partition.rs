@@ -201,7 +201,7 @@ impl<B: Broker> SharePartition<B> {
                     .node()
                     .remote_offset_for_timestamp(&self.partition, since, end, bound);
                 let Some(Ok(remote)) = timeout(broker.sleep(REMOTE_SEARCH_TIMEOUT), search).await else {
-                    // Consumers retry at once, and each retry loads the state again.
+                    // Delay the error, because consumers retry at once and each retry loads the state again.
                     broker.sleep(MAX_BACKOFF).await;
                     return Err(remote_store_error());
                 };

@@ -43,7 +43,8 @@ pub async fn initialize(
         start_offset,
     };
     call_with_retries(broker, key, request.strict(order.map(Fence::Order))).await?;
-    // A state without a leader epoch counts as older than its partition's last recovery: see `epoch_end`.
+    // Read the state to give it a leader epoch. Without one, `epoch_end` would treat the new state as older than the
+    // partition's last unclean recovery.
     if let Some(recovered_in) = recovery_epoch(broker, key).filter(|_| start_offset >= 0) {
         let topic = TopicKey::Id(key.topic_id);
         let leader = broker.node().locator().find(topic, key.partition).leader();
@@ -83,11 +84,12 @@ pub(super) async fn load_as_leader(
     call(broker, key, StateRequest::Read { leader_epoch }.strict(fence)).await
 }
 
-/// Returns the end of the offsets that a state last read in `leader_epoch` can validly cover. A state reset by an admin
-/// has no epoch, and is valid up to the log's last unclean recovery.
+/// Returns where `leader_epoch` ends in the log. A share state last read in that epoch is valid only below that offset.
+/// A state reset by an admin has no epoch, and is valid up to the log's last unclean recovery.
 fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>) -> Option<EpochEnd> {
     let epoch = if leader_epoch == UNSET {
-        // Ignore recoveries by older releases, which also left states without an epoch when resetting them afterwards.
+        // Ignore recoveries by older releases. Those releases gave no epoch to a state that was reset after the
+        // recovery, so such a state may be newer than the recovery.
         recovered_in.filter(|epoch| *epoch >= storage::leader_epochs::FIRST_RECOVERY_EPOCH)? - 1
     } else {
         leader_epoch
@@ -143,7 +145,8 @@ pub(super) fn is_retriable(refused: &Refused) -> bool {
     )
 }
 
-/// Retries for up to [`RETRY_TIMEOUT`], also while the coordinator's broker does not know a new topic yet.
+/// Like [`call`], but retries for up to [`RETRY_TIMEOUT`]: after a retriable error, or if the partition exists but the
+/// coordinator's broker does not know it yet.
 async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, request: StateRequest) -> StateResult {
     let (until, mut backoff) = (broker.now() + RETRY_TIMEOUT, INITIAL_BACKOFF);
     loop {

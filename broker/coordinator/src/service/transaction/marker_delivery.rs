@@ -99,7 +99,8 @@ async fn deliver(
     join_all(delivered).await.into_iter().flatten().collect()
 }
 
-/// A partition with a newer producer epoch has already seen this transaction end.
+/// Whether a partition no longer needs the marker. A partition with a newer producer epoch has already seen this
+/// transaction end.
 fn is_written_or_obsolete(result: Result<(), ResponseError>) -> bool {
     matches!(result, Ok(()) | Err(ResponseError::InvalidProducerEpoch))
 }

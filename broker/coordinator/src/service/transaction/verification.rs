@@ -39,7 +39,8 @@ pub enum TransactionProtocol {
 }
 
 impl TransactionProtocol {
-    /// The protocol of a request. Its API has supported version 2 since `v2_from`, and TRANSACTION_ABORTABLE one version earlier.
+    /// Derives the protocol from a request's API version. `v2_from` is the first API version with transaction version
+    /// 2; the API version before it introduced TRANSACTION_ABORTABLE.
     pub fn of(version: i16, v2_from: i16) -> Self {
         match version - v2_from {
             0.. => TransactionProtocol::V2,
@@ -112,7 +113,8 @@ impl TransactionalProducer {
         })
     }
 
-    /// The result according to the partition alone. [`Admitted::Verified`] still needs the coordinator to agree.
+    /// Verifies the producer against the partition's state only. If the result is [`Admitted::Verified`], the
+    /// coordinator must still confirm it.
     fn check_with_partition(&self, broker: &impl Broker, partition: &Partition) -> Verification {
         let is_v2 = self.protocol == TransactionProtocol::V2;
         if !is_v2 && !broker.verifies_partitions() {
@@ -197,8 +199,8 @@ impl TransactionalProducer {
                 match ResponseError::try_from_code(result.partition_error_code) {
                     None => errors.remove(&partition),
                     Some(_) if ServiceBug::RemoteVerificationErrorIgnored.is_planted() => errors.remove(&partition),
-                    // The coordinator's node does not know another of the requested partitions yet; keep the retriable
-                    // error.
+                    // This partition was skipped because the coordinator's node does not know another requested
+                    // partition yet. Keep the retriable error.
                     Some(ResponseError::OperationNotAttempted) => None,
                     Some(error) => errors.insert(partition, error),
                 };

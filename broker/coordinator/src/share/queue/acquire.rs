@@ -85,7 +85,8 @@ impl Queue {
         self.pass_over(from..first.offsets.start);
         let window_end = self.delivery_window_end(rules).max(self.end_offset());
         for (index, aborted) in batches.iter().enumerate().filter(|(_, batch)| batch.is_aborted) {
-            // Include the gap after the batch, which could otherwise be delivered without any batch.
+            // Also archive the offset gap after the aborted batch. Otherwise a consumer could acquire those offsets and
+            // receive no batch.
             let end = batches
                 .get(index + 1)
                 .map_or(aborted.offsets.end, |next| next.offsets.start);
@@ -106,7 +107,7 @@ impl Queue {
                 "an unavailable record would be acquired"
             );
             if run.is_undelivered() {
-                run.first_range = offsets.clone();
+                run.first_acquired_range = offsets.clone();
             }
             let member = request.member.clone();
             run.state = DeliveryState::Acquired { member, until_ms };
@@ -179,7 +180,7 @@ impl Queue {
                 count = 1;
             } else if is_suspect {
                 let halvings = (run.deliveries - suspect_from + 1).min(62);
-                count = count.min(((run.first_range.end - run.first_range.start) >> halvings).max(1));
+                count = count.min(((run.first_acquired_range.end - run.first_acquired_range.start) >> halvings).max(1));
             }
             let taken = first..first + count.min(end - first);
             left = if is_suspect { 0 } else { left - (taken.end - first) };

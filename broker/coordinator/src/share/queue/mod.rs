@@ -70,7 +70,7 @@ struct OffsetRun {
     state: DeliveryState,
     deliveries: i16,
     /// The range in which these offsets were first acquired. Redeliveries keep this grouping.
-    first_range: Range<i64>,
+    first_acquired_range: Range<i64>,
 }
 
 impl OffsetRun {
@@ -79,7 +79,7 @@ impl OffsetRun {
             offsets,
             state: DeliveryState::Available,
             deliveries: 0,
-            first_range: 0..0,
+            first_acquired_range: 0..0,
         }
     }
 
@@ -143,7 +143,7 @@ impl Queue {
             if !offsets.is_empty() {
                 queue.extend_to(offsets.start);
                 queue.runs.push(OffsetRun {
-                    first_range: offsets.clone(),
+                    first_acquired_range: offsets.clone(),
                     offsets,
                     state,
                     deliveries: span.deliveries.max(0),
@@ -190,7 +190,7 @@ impl Queue {
         let spans = self.runs.iter().filter_map(|run| {
             let (state, deliveries) = match run.state {
                 DeliveryState::Available => (Span::AVAILABLE, run.deliveries),
-                // A delivery in progress is not counted.
+                // Locks are not saved: store the records as available, without counting the delivery in progress.
                 DeliveryState::Acquired { .. } => (Span::AVAILABLE, run.deliveries - 1),
                 DeliveryState::Archiving(_) => (Span::ARCHIVING, run.deliveries),
                 DeliveryState::Accepted => (Span::ACCEPTED, run.deliveries),
@@ -301,7 +301,7 @@ impl Queue {
         self.runs.dedup_by(|next, run| {
             assert_eq!(run.offsets.end, next.offsets.start, "the runs are not contiguous");
             let can_merge = (&run.state, run.deliveries) == (&next.state, next.deliveries)
-                && (run.first_range == next.first_range || run.is_complete());
+                && (run.first_acquired_range == next.first_acquired_range || run.is_complete());
             if can_merge {
                 run.offsets.end = next.offsets.end;
             }

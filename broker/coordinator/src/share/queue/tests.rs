@@ -180,7 +180,7 @@ fn no_delivery_before_start_offset_is_saved() {
 }
 
 #[test]
-fn delivery_resumes_only_after_save_started_after_touch() {
+fn forced_save_pauses_delivery_until_that_version_is_saved() {
     let rules = Rules::default();
     let mut queue = queue(&rules);
     fetch(&mut queue, &batches_of_ten(), &request("one", 1, true), &rules, 0);

@@ -10,8 +10,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-/// Orders a group coordinator's share state requests. Group epochs cannot do that, because they restart when a group is
-/// deleted.
+/// A request's position in the sequence of a group coordinator's share state requests. Group epochs cannot order the
+/// requests, because they restart when a group is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OrderId {
     /// The coordinator's partition of `__consumer_offsets`.

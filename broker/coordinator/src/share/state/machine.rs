@@ -25,7 +25,7 @@ impl Shard {
                 let stored = Arc::new(stored);
                 self.set_snapshot(&key, Some(Snapshot { stored, ..*last }));
             }
-            // The update's base snapshot was removed, so a newer snapshot follows.
+            // Skip an update without a base snapshot: compaction removed that snapshot, so a newer one follows.
             (Kind::Update, ..) => {}
         }
         Ok(())

@@ -41,7 +41,7 @@ impl Span {
     /// Will not be redelivered: rejected, at the delivery limit, or not a consumable record.
     pub const ARCHIVED: i8 = 4;
 
-    /// If two spans overlap, the higher rank wins, regardless of write order.
+    /// If two spans overlap, the one with the higher priority wins, regardless of write order.
     fn merge_priority(&self) -> (bool, i16, i8) {
         (self.state >= Span::ACCEPTED, self.deliveries, self.state)
     }
@@ -85,7 +85,8 @@ impl Stored {
             self.summary.delivery_complete_count,
             write.summary.delivery_complete_count,
         );
-        // A count is relative to its start offset, and only grows while that stays. The write may be a late one.
+        // The write may be a late one. The count is relative to the start offset, and only grows while the start offset
+        // is unchanged.
         let delivery_complete_count = match write.summary.start_offset {
             start if start > self.summary.start_offset => written,
             start if start == start_offset || start == i64::from(UNSET) => stored.max(written),
@@ -131,7 +132,7 @@ impl Stored {
     }
 }
 
-/// Merges overlapping spans from `start` on, keeping the highest rank for each offset.
+/// Merges overlapping spans from `start` on. For each offset, the highest [`Span::merge_priority`] wins.
 pub(super) fn merged_spans<'a>(spans: impl Iterator<Item = &'a Span>, start: i64) -> Vec<Span> {
     let mut edges = Vec::new();
     for span in spans {

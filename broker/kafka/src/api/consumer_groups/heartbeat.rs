@@ -21,9 +21,10 @@ use crate::api::Context;
 use crate::api::group_members::{RequestSender, heartbeat_response_builder};
 use crate::api::group_response::{await_result, encode, respond, without_client_id};
 
-/// librdkafka 2.12 stops sending heartbeats for good if the application unsubscribes after a revocation has arrived and before it has
-/// polled for it. An application that calls subscribe and unsubscribe in a row hits that window if the response to its first call
-/// arrives between the calls. A response that arrives after both is discarded, which is what Kafka's slower responses usually do.
+/// How long to delay a response that revokes partitions after a subscription change. librdkafka 2.12 permanently stops
+/// sending heartbeats if the application unsubscribes between the arrival of a revocation and the next poll. An
+/// application that calls subscribe and then unsubscribe hits that window if the response to subscribe arrives between
+/// the calls. A response that arrives after both calls is discarded, as Kafka's slower responses usually are.
 const REVOCATION_RESPONSE_DELAY: Duration = Duration::from_millis(50);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -49,7 +50,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     }
     Outcome::later(async move {
         let (response, failed) = response(await_result(answer).await);
-        // A member stays in its epoch until it has revoked.
+        // An assignment with an unchanged epoch indicates a revocation: a member stays in its epoch until it has
+        // revoked.
         if response.assignment.is_some() && response.member_epoch == epoch {
             tokio::time::sleep(REVOCATION_RESPONSE_DELAY).await;
         }
@@ -57,7 +59,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     })
 }
 
-/// A member repeats an unchanged subscription only when it joins or recovers from an error, and then with its rebalance timeout.
+/// Whether the heartbeat changes an existing member's subscription. A member repeats an unchanged subscription only
+/// when it joins or recovers from an error, and then it also sends its rebalance timeout.
 fn changes_subscription(request: &ConsumerGroupHeartbeatRequest) -> bool {
     let has_subscription = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     has_subscription && request.member_epoch > 0 && request.rebalance_timeout_ms == -1

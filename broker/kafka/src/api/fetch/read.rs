@@ -185,7 +185,8 @@ impl Fetch {
             Ok(TieredRead::Remote(batches)) => return remote::with_batches(data, batches, (max, is_first), stats),
             Ok(TieredRead::Pending) => {
                 stats.remote_wait = Some(RemoteWait::Loading);
-                // An empty response between two failures would restart the client's timeout.
+                // Keep returning the error while remote reads fail: an empty response between two errors would restart
+                // the client's timeout.
                 return match node.is_remote_read_failing(partition) {
                     true => partition_error(index, ResponseError::KafkaStorageError),
                     false => data,

@@ -346,7 +346,7 @@ async fn topic_deletion_ends_the_wait() {
 }
 
 #[tokio::test]
-async fn shutdown_interrupts_all_fetches_and_memory_pressure_large_ones() {
+async fn memory_pressure_interrupts_large_fetches_and_shutdown_interrupts_all() {
     let node = node().await;
     let small = fetch(&[("a", 0, 1)]).with_max_wait_ms(20_000);
     let mut large = small.clone();

@@ -46,7 +46,7 @@ fn deny(request: &Request, response: impl Encodable) -> Denial {
     Ok(reply(request, &response, true))
 }
 
-/// For a response that needs only its top-level error.
+/// Denies a request whose response needs only a top-level error.
 pub(super) fn top_level<R: ErrorFields + Encodable>(_: &Context, request: &Request) -> Denial {
     deny(request, refused::<R>())
 }

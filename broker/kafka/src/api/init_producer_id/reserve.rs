@@ -21,8 +21,9 @@ use super::{Context, DEFAULT_TIMEOUT, await_committed};
 /// The number of ids per block. A broker requests the next block when half a block is left.
 const BLOCK_SIZE: u32 = 100_000;
 const REFILL_THRESHOLD: i64 = BLOCK_SIZE as i64 / 2;
-/// How often the reserve is checked; and how often a refill is retried while it is empty.
+/// How often the reserve is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a refill is retried while the reserve is empty.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a request waits for a refill. Clients retry afterwards.
 const REFILL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -99,7 +100,7 @@ impl Context {
         self.take_reserved_id().ok_or(ResponseError::CoordinatorLoadInProgress)
     }
 
-    /// Gives up half of the reserve, or of its first range, for another broker.
+    /// Removes ids for another broker: half of the reserve, but no more than its first range.
     pub(in crate::api) fn donate_producer_ids(&self) -> Option<Range<i64>> {
         self.with_reserved_ids(|ids| ids.take(ids.len() / 2))
     }
@@ -107,7 +108,7 @@ impl Context {
     /// As the controller, allocates a block for a broker and waits until that is committed.
     pub(in crate::api) async fn allocate_id_block(self: &Arc<Self>, broker_id: i32) -> Option<Range<i64>> {
         let context = self.clone();
-        // The first call locks every partition.
+        // Use the blocking pool, because the first `append_block` locks every partition to collect the ids in use.
         let append = move || context.producer_ids.append_block(&context, broker_id, BLOCK_SIZE);
         let (block, end) = tokio::task::spawn_blocking(append).await.ok()?.ok()?;
         let committing = tokio::time::timeout(DEFAULT_TIMEOUT, await_committed(&self.node, end));
@@ -139,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sharing_ranges_never_duplicates_or_loses_ids() {
+    fn moving_ids_between_reserves_never_duplicates_or_loses_them() {
         let (mut own, mut other) = (IdRanges::default(), IdRanges::default());
         for range in [0..7, 7..7, 100..150] {
             own.add(range);

@@ -111,7 +111,7 @@ pub(super) fn check(
     let Some(first) = records.first() else { return Ok(()) };
     let duplicate = partition.repeat_of(batch, now_ms);
     if matches!(duplicate, Ok(Some(_)) | Err(AppendError::WrittenEarlier { .. })) {
-        // The original was accepted before the topic became a table.
+        // The batch is a retry of one that was accepted before the topic became a table.
         return Ok(());
     }
     for cause in causes {

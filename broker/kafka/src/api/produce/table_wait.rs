@@ -16,7 +16,8 @@ use crate::api::Context;
 
 /// How long a batch waits before it gets a retriable error.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// Some blocks end without a notification: on a timeout, with a new leader's fence, or when a unique value is freed.
+/// How often to retry. A batch can be unblocked without a notification: by a timeout, by a new leader's fence, or when
+/// a unique value is freed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Retries `append` whenever the table releases a lock or the high watermark advances. Blocks, so call it in the pool.
@@ -29,7 +30,7 @@ pub(super) fn retry_while_blocked(
     let tables = context.tables.get().and_then(Weak::upgrade);
     let releases = tables.and_then(|tables| tables.releases(partition)).unwrap_or_default();
     loop {
-        // Both are registered before the attempt, so that no notification is lost.
+        // Register for both notifications before the attempt, so that neither is lost.
         let (released, moved) = (releases.notified(), Arc::new(Notify::new()));
         partition.watch(moved.clone());
         match append() {

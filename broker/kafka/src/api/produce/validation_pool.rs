@@ -168,7 +168,8 @@ impl Default for ValidationPool {
 impl ValidationPool {
     /// Whether requests of this connection are in the pool, or wait for it.
     pub(super) fn has_requests_from(&self, connection: u64) -> bool {
-        // Only the connection's own task adds to its requests, so it does not miss one of them here.
+        // The unlocked check cannot miss a request of this connection: only the connection's task, which is the caller,
+        // queues them.
         self.queued_bytes.load(Ordering::Acquire) > 0 && self.tails.of(connection).lock().last.contains_key(&connection)
     }
 

@@ -219,8 +219,8 @@ impl ShareCall {
         }
     }
 
-    /// Applies the acknowledgements, skipping partitions that a ShareFetch names only to fetch. A request without
-    /// acknowledgements gets only error results.
+    /// Applies the acknowledgements, skipping partitions that a ShareFetch names only to fetch. If the request has no
+    /// acknowledgements at all, only the partitions that fail get a result.
     fn acknowledge(
         &mut self,
         partitions: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>,

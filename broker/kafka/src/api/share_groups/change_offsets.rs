@@ -120,7 +120,7 @@ async fn await_pending_state_change(
     Ok(coordinator)
 }
 
-/// These responses have a message for every error.
+/// Adds the error's default message, because the share offset APIs send a message with every error.
 fn with_message(error: ResponseError) -> GroupError {
     GroupError::new(error, error.to_string())
 }

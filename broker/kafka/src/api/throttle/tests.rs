@@ -87,7 +87,7 @@ async fn send<R: CodecRequest>(node: &TestNode, version: i16, body: &R) -> (Opti
 }
 
 #[tokio::test]
-async fn quotas_match_filters_and_survive_power_loss() {
+async fn quotas_are_described_by_filter_and_survive_power_loss() {
     let node = TestNode::start(&[]);
     node.set_quota(&[("user", Some("u"))], "producer_byte_rate", 1.0).await;
     node.set_quota(&[("user", Some("u")), ("client-id", None)], "consumer_byte_rate", 2.0)

@@ -322,7 +322,7 @@ async fn memory_limit_rejects_only_new_transactional_ids() {
 }
 
 #[tokio::test]
-async fn directory_format_is_raised_on_first_use_of_transactions() {
+async fn first_use_of_transactions_raises_data_directory_format_version() {
     let format =
         |env: &Fixture| storage::disk::read_file(&env.0.disk, "/data/weir.meta".as_ref()).unwrap()[..8].to_vec();
     assert_eq!(format(&Fixture(TestNode::start(&[]))), b"format=1");

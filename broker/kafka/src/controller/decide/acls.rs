@@ -27,7 +27,7 @@ use crate::error_fields::ErrorFields;
 
 /// The wildcard code in filters.
 const ANY: i8 = 1;
-/// An ACL counts as one more against `weir.max.acls` per this many bytes of text.
+/// An ACL counts as one unit against `weir.max.acls`, plus one unit for every this many bytes of its strings.
 const BYTES_PER_ACL_UNIT: usize = 512;
 /// Limits filters × ACLs per deletion, because it blocks all other metadata changes.
 const MAX_FILTER_COMPARISONS: usize = 100_000_000;

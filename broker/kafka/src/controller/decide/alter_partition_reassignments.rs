@@ -23,7 +23,8 @@ use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use node::metadata::image::{Image, ResourceType};
 use node::metadata::record::Record;
 
-/// The records per changed partition. All are based on the same image, so only a partition's last entry is kept.
+/// The records for each changed partition. If a request names a partition twice, only the last entry's records are
+/// kept, because all entries are decided on the same image.
 type Moves = BTreeMap<GroupId, Vec<Record>>;
 
 /// Decides on an AlterPartitionReassignments request, with tie-breakers enabled.
@@ -104,7 +105,7 @@ struct Planner<'i> {
     placer: TieBreakerPlacer<'i>,
     may_change_factor: bool,
     wants_tie_breakers: bool,
-    /// The request is [`TieBreakerChange::Add`].
+    /// Whether the request asks to add tie-breakers ([`TieBreakerChange::Add`]).
     adds_tie_breakers: bool,
 }
 

@@ -94,7 +94,7 @@ fn add_partitions(
         return Err(too_many_partitions().into());
     }
     let counted = if is_internal_topic(name) {
-        // Internal topics cannot grow without limit either.
+        // Count the partitions of internal topics too, so that they cannot grow without limit.
         context.image.partition_count()
     } else {
         limited_partitions(context.image)

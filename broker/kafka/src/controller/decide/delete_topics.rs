@@ -45,7 +45,7 @@ pub fn delete_topics(
         if !seen.insert(topic) && !is_malformed {
             continue;
         }
-        // The entry with this topic's name gets the result.
+        // A topic that is listed both by name and by id gets one result, under its name.
         if matches!(topic, TopicRef::Id(id) if named_twice.contains(id)) {
             continue;
         }

@@ -31,7 +31,8 @@ pub struct ProducerIdsExhausted {
 }
 
 /// Allocates a broker's next block, skipping the ids in `in_use`. `epoch` is the controller's epoch, or 0 on a
-/// standalone broker. Unclean recovery of the metadata skips terms, and thereby any blocks whose records were lost.
+/// standalone broker. The epoch sets a lower bound for the ids: unclean recovery of the metadata skips many epochs, so
+/// allocation resumes above any blocks whose records were lost.
 pub fn allocate_producer_ids(
     image: &Image,
     broker_id: i32,

@@ -57,7 +57,7 @@ fn assign_homogeneous(mut targets: Vec<Vec<IndexedPartition>>, owners: &Owners) 
     for (topic, owners) in owners.iter().enumerate() {
         free.extend(unowned_partitions(owners).map(|partition| (topic, partition)));
     }
-    // Members that already exceed the minimum keep the extra partitions.
+    // `extras` members get `min + 1` partitions. Prefer those that already have more than `min`.
     for target in targets.iter_mut().filter(|target| target.len() > min) {
         free.extend(target.drain(min + usize::from(extras > 0)..));
         extras = extras.saturating_sub(1);

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 /// The Unicode scripts and categories of RE2/J that contain no character allowed in topic names.
-const OTHER_UNICODE_CLASSES: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese \
+const NEVER_MATCHING_UNICODE_CLASSES: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese \
     Buhid C Canadian_Aboriginal Carian Cc Cf Cham Cherokee Co Coptic Cs Cuneiform Cypriot Cyrillic Deseret Devanagari \
     Egyptian_Hieroglyphs Ethiopic Georgian Glagolitic Gothic Greek Gujarati Gurmukhi Han Hangul Hanunoo Hebrew Hiragana \
     Imperial_Aramaic Inherited Inscriptional_Pahlavi Inscriptional_Parthian Javanese Kaithi Kannada Katakana Kayah_Li Kharoshthi \
@@ -89,7 +89,7 @@ impl Class {
             "Pd" => DASH,
             "Po" => DOT,
             "Common" => DIGITS.or(PUNCTUATION),
-            _ if OTHER_UNICODE_CLASSES.split(' ').any(|other| other == name) => Self::NONE,
+            _ if NEVER_MATCHING_UNICODE_CLASSES.split(' ').any(|other| other == name) => Self::NONE,
             _ => return None,
         })
     }

@@ -52,7 +52,8 @@ struct Translator<'a> {
     rest: &'a str,
     out: String,
     ignores_case: bool,
-    /// Length of the remaining input at the last `:]`. Searching for `:]` after that point would take quadratic time.
+    /// Distance in bytes from the last `:]` to the end of the input. No POSIX class can start after that point, and
+    /// searching for `:]` there would take quadratic time.
     last_posix_end: usize,
     open: Vec<OpenGroup>,
     names: BTreeSet<&'a str>,

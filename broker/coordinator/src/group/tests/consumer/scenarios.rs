@@ -154,7 +154,7 @@ fn partition_moves_only_after_its_owner_reports_the_revocation() {
 }
 
 #[test]
-fn old_epoch_commits_only_partitions_owned_since_then() {
+fn commit_with_old_epoch_requires_partitions_owned_since_that_epoch() {
     let mut rig = Rig::new();
     rig.send(&join_request("a", &["t"]));
     rig.topics.grow("t", 1);
@@ -222,7 +222,7 @@ fn unsubscribed_offsets_expire_then_empty_group_is_deleted() {
 }
 
 #[test]
-fn txn_offset_commit_requires_no_member_or_current_epoch() {
+fn txn_offset_commit_checks_membership_only_if_it_names_a_member() {
     let mut rig = Rig::new();
     rig.send(&join_request("a", &["t"]));
     let mut commit = |member: &str, epoch| {

@@ -135,7 +135,7 @@ fn member_expires_by_group_timeout_but_group_never_expires() {
 }
 
 #[test]
-fn altering_offsets_blocks_joins_and_failure_keeps_state() {
+fn offset_reset_blocks_joins_and_keeps_share_state_if_it_fails() {
     let mut rig = Rig::stable();
     let alter = |rig: &mut Rig| {
         rig.call(|shard, token, now| shard.alter_share_group_offsets(token, &alter_request("t", 1, 7), now))

@@ -151,7 +151,7 @@ fn task_moves_only_after_its_owner_reports_the_revocation() {
 }
 
 #[test]
-fn old_epoch_commits_only_tasks_owned_since_then() {
+fn commit_with_old_epoch_requires_tasks_owned_since_that_epoch() {
     let mut rig = Rig::ready();
     rig.send(&join_request("a", "one"));
     rig.set("streams.num.standby.replicas", "1");

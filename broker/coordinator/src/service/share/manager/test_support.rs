@@ -34,5 +34,5 @@ pub fn use_beside_locked_shards(broker: &Arc<impl Broker>, topic_id: Uuid) {
 
     // The member has no connection, so one maintenance pass closes its session and share-partition, and stops the task.
     assert!(!maintain(&**broker));
-    assert!(manager.is_empty() && !manager.is_maintained.load(SeqCst));
+    assert!(manager.is_empty() && !manager.is_maintenance_running.load(SeqCst));
 }

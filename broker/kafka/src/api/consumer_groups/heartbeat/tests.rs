@@ -46,7 +46,7 @@ async fn delays_revocation_after_subscription_change() {
 }
 
 #[test]
-fn only_subscription_changes_qualify_for_the_delay() {
+fn only_subscription_changes_qualify_for_revocation_delay() {
     assert!(changes_subscription(&heartbeat(3, Some(&["a"]))));
     assert!(changes_subscription(
         &heartbeat(3, None).with_subscribed_topic_regex(Some(text("a.*")))

@@ -23,7 +23,7 @@ use crate::api::metadata_change::log::redacted_value;
 /// Returns `None` if the request does nothing auditable, or is malformed and thus has no effect.
 pub(super) type AuditEventExtractor = fn(&Context, &Request) -> Option<AuditEvents>;
 
-/// Exceeds the length to which an audit line truncates its detail.
+/// The approximate size limit of an event's detail. Larger than the length to which an audit line truncates it.
 const MAX_DETAIL_BYTES: usize = 2_500;
 
 /// An event whose result appears under `key` in the response.

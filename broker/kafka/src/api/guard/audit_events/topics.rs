@@ -154,7 +154,7 @@ pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<
 }
 
 pub(in crate::api::guard) fn move_replicas(_: &Context, request: &Request) -> Option<AuditEvents> {
-    // The request has a path once, but the event of each topic copies it.
+    // Truncate the path: the request contains it once, but each topic's event has a copy.
     const MAX_PATH_BYTES: usize = 128;
     let body: AlterReplicaLogDirsRequest = request.decode().ok()?;
     let events = body.dirs.iter().flat_map(|dir| {
