@@ -72,7 +72,7 @@ impl TableAuthorizer {
         self.access.is_on() && !caller.info().identity().is_node()
     }
 
-    /// See [`Access::is_stale_for`].
+    /// Whether this node's metadata is too stale to authorize `caller`. See [`Access::is_stale_for`].
     pub(super) fn has_stale_acls_for(&self, caller: &Caller) -> bool {
         self.access.is_stale_for(caller.info())
     }

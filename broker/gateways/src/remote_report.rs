@@ -86,7 +86,7 @@ pub(crate) fn for_node(node: &Node) -> RemoteReport {
             }
         }
         if let Some(epoch) = partition.leader_epoch() {
-            // The setting may be off already, while the remote log is still there.
+            // The topic may not be listed yet: its remote log can still exist after tiering is disabled.
             let tiered = report.topics.entry(name.to_owned()).or_insert_with(|| topic(name));
             tiered
                 .reported
@@ -119,7 +119,8 @@ fn partition_tier_status(leader: i32, leader_epoch: i32, partition: &Partition, 
     }
 }
 
-/// Estimates the bytes of the local log from an offset on. The segment that has the offset counts in proportion.
+/// Estimates the size of the local log from `offset` to its end. The segment that contains `offset` is prorated by
+/// offset count.
 fn local_bytes_from(partition: &Partition, offset: i64) -> u64 {
     let (segments, log_end) = (partition.reader().segments(), partition.reader().end_offset());
     let ends = segments.iter().skip(1).map(|it| it.base_offset()).chain([log_end]);

@@ -16,7 +16,8 @@ use crate::{Answer, Decoded, Result, commit};
 /// The maximum size of the URL with which a watch is forwarded.
 const MAX_URL_BYTES: usize = 60 << 10;
 
-/// Parses a query with further parameters. In protobuf, an empty string means "not set".
+/// Parses `query` together with the `extra` parameters. Empty parameters are omitted, because in protobuf an empty
+/// string means "not set".
 fn parse_search(query: &Query, extra: &[(&str, &str)]) -> Result<Search> {
     let common = [
         ("where", &*query.r#where),

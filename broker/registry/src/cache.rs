@@ -117,7 +117,7 @@ impl Registry {
                 (true, _) => return Ok(RegistryCache { as_of, ..cache }),
                 // Compaction may have removed the tombstone of a cached entry, so the cache is rebuilt.
                 (false, Some(_)) => cache = RegistryCache::default(),
-                // Compacted records may have been superseded after `end`, so reading continues.
+                // Compaction removed records whose replacements may come after `end`, so reading continues.
                 (false, None) => {}
             }
         }

@@ -1,4 +1,6 @@
 //! The registry's REST routes on the admin listener.
+//!
+//! The route table, which maps each method and path to its handler, is in `broker/schemas/src/registry/route.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;

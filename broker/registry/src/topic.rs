@@ -37,7 +37,8 @@ pub const AT_END: i16 = -2;
 
 /// The topic config that marks the topic as owned by Weir's registry.
 const OWNER_SETTING: &str = "weir.schema.registry";
-/// The configs that the topic is created with. The largest batch deletes all versions of a subject.
+/// The configs that the topic is created with. `max.message.bytes` must fit the largest batch, which deletes all
+/// versions of a subject.
 const SETTINGS: [(&str, &str); 5] = [
     (OWNER_SETTING, "true"),
     ("cleanup.policy", "compact"),

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::cache::RegistryCache;
 use super::{Registry, unavailable_message};
 
-/// An older cache is refreshed in the background. Beyond [`MAX_CACHE_AGE`], validation waits for the refresh.
+/// A cache older than this is refreshed in the background. Beyond [`MAX_CACHE_AGE`], validation waits for the refresh.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
 const MAX_CACHE_AGE: Duration = Duration::from_secs(10);
 /// How long validation waits for the registry's topic.

@@ -171,7 +171,8 @@ pub(super) fn open_node(
             .set_at_start()
             .all(|(name, ..)| name != RING_SIZE_SETTING)
         {
-            // Recovery reads the whole rings and holds their unsynced part, so this bounds its time and its memory.
+            // Recovery reads each ring in full and keeps the unsynced part in memory, so this limit bounds recovery
+            // time and memory.
             node.let_rings_grow((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
         }
     }

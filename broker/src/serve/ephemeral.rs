@@ -165,8 +165,8 @@ fn remove_abandoned_dirs(dir: &Path) {
     }
 }
 
-/// Removes a directory if `acquire` gets its lock, which proves that its broker exited. An exiting process may release
-/// the lock last.
+/// Removes a directory if `acquire` gets its lock, which proves that its broker exited. After EOF on stdin, `acquire`
+/// must block, because an exiting broker may close the pipe before it releases the lock.
 fn remove_dir_if_abandoned(path: &Path, acquire: impl FnOnce(&File) -> io::Result<()>) {
     // In a world-writable directory, the entry could be a symlink to anywhere.
     let is_own = |it: &fs::Metadata| it.is_dir() && it.uid() == rustix::process::geteuid().as_raw();

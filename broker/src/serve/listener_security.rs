@@ -18,7 +18,7 @@ const LOG_TARGET: &str = "broker::serve::secure";
 pub(super) struct TlsKeys(Vec<Option<tls::Server>>);
 
 /// Earlier releases ignored the controller listener's settings, so a broker starts without that listener if they are unusable.
-fn ignore_error_on_broker<T>(
+fn ignore_error_unless_controller_only<T>(
     config: &BrokerConfig,
     result: Result<T, AuthenticatorError>,
 ) -> Result<Option<T>, AuthenticatorError> {
@@ -52,7 +52,7 @@ impl TlsKeys {
         if let Some(listener) = &config.listeners.controller {
             let auth = Authenticator::tls_of(listener);
             let auth = auth.and_then(|tls| Authenticator::new(listener, tls, &credentials, &limits));
-            all.extend(ignore_error_on_broker(config, auth)?);
+            all.extend(ignore_error_unless_controller_only(config, auth)?);
         }
         for closed in all.iter().filter(|auth| auth.admits_nobody()) {
             let name = closed.name();

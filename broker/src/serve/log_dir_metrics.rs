@@ -12,7 +12,8 @@ pub(super) const DISK_SIZE_HELP: &str = "Size of the log directory's filesystem.
 /// The disk space metrics have the same names as with one directory, so the same alerts apply.
 pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     let mut dirs: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
-    // A missing directory may have had the same path as a current one.
+    // Reports each path once, preferring the offline directory: a missing directory may have had the same path as a
+    // current one.
     dirs.sort_by_key(|(path, dir)| (path.clone(), dir.why_offline().is_none()));
     dirs.dedup_by_key(|(path, _)| path.clone());
     let mut family = |name: &'static str, help: &str, value: &dyn Fn(&Arc<LogDir>) -> Option<u64>| {

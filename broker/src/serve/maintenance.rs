@@ -21,7 +21,7 @@ use weir_kafka::users;
 
 const LOG_TARGET: &str = "broker::serve::chores";
 const TASK_FAILED: &str = "a periodic maintenance task failed";
-const TABLES_FAILED: &str = "cannot delete expired rows or complete pending transactions";
+const TABLE_TASK_FAILED: &str = "cannot delete expired rows or complete pending transactions";
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
 /// How often expired rows are deleted.
@@ -31,7 +31,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How often to check whether there are enough brokers to add replicas to internal topics.
 const ADD_REPLICAS_INTERVAL: Duration = Duration::from_secs(1);
 /// The scrubber's bytes per second are split into this many steps.
-const SCRUBS_PER_SECOND: u64 = 10;
+const SCRUB_STEPS_PER_SECOND: u64 = 10;
 /// Minimum pause after each scrub step.
 const SCRUB_PAUSE: Duration = Duration::from_millis(1);
 
@@ -57,7 +57,7 @@ impl Maintenance {
             let period = Duration::from_millis(config.users.token_check_interval_ms);
             spawn_periodic(&node, period, &shutdown, TASK_FAILED, users::remove_expired_tokens);
         }
-        let table_task = spawn_periodic(tables, EXPIRY_INTERVAL, &shutdown, TABLES_FAILED, Tables::housekeep);
+        let table_task = spawn_periodic(tables, EXPIRY_INTERVAL, &shutdown, TABLE_TASK_FAILED, Tables::housekeep);
         if let Some(period) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
             spawn_periodic(&node, period, &shutdown, TASK_FAILED, Node::return_leads);
         }
@@ -113,7 +113,7 @@ pub(super) async fn housekeep_node(node: Arc<Node>) {
 /// Loops on one blocking thread. A timer that spawns a blocking task wakes several threads, which would dominate an
 /// idle broker's CPU time.
 async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut shutdown: watch::Receiver<bool>) {
-    // The loop ends when the sender is dropped, also with this task at the runtime's shutdown.
+    // The loop ends when `running` is dropped, which also happens if the runtime shuts down and drops this task.
     let (running, stopped) = mpsc::channel::<()>();
     let work = tokio::task::spawn_blocking(move || {
         loop {
@@ -163,7 +163,7 @@ async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut shutdown: watch::
     if rate == 0 {
         return;
     }
-    let budget = (rate / SCRUBS_PER_SECOND).max(1);
+    let budget = (rate / SCRUB_STEPS_PER_SECOND).max(1);
     loop {
         let node = node.clone();
         let work = tokio::task::spawn_blocking(move || node.scrubber().run(budget, interval_ms));

@@ -145,7 +145,8 @@ async fn serve(
     let advertised = advertised.collect();
     // Leak the lock so that the OS releases it at process exit. Until then, a thread may still access files.
     std::mem::forget(data_dir::lock(&config)?);
-    // Write the marker before `weir.meta`, or an interrupted first start would look like an older release's.
+    // Write the `vendor-settings` marker before `weir.meta`. Otherwise an interrupted first start would leave a data
+    // directory that looks like an older release's.
     if config.has_vendor_settings()
         && let Err(error) = fallback::mark(&config.data_dir)
     {

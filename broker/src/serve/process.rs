@@ -12,7 +12,8 @@ use super::ServeError;
 /// With fewer threads, one blocked append or a few busy connections delay too many others, which raises tail latency.
 const MIN_WORKERS: usize = 4;
 
-/// `survives_hung_disk`: the broker can still serve other directories or redirect clients if a disk hangs.
+/// Starts the connection threads. Set `survives_hung_disk` if the broker can still serve other directories or redirect
+/// clients while a disk hangs; a blocked thread is then replaced.
 pub(super) fn start_workers(survives_hung_disk: bool) -> Result<Workers, ServeError> {
     let count = std::thread::available_parallelism().map_or(MIN_WORKERS, usize::from);
     let start = if survives_hung_disk {

@@ -11,7 +11,7 @@ use super::ServeError;
 /// The accept backlog if `socket.listen.backlog.size` is not set. With Kafka's 50 it would overflow after a restart,
 /// and most clients would wait a second to retry.
 const DEFAULT_BACKLOG: u32 = 1024;
-/// Retries with port 0 if the port assigned to the first address is in use on the second.
+/// Maximum retries when binding port 0: the port that the OS assigns to the first address may be in use on another.
 const FREE_PORT_TRIES: usize = 32;
 
 /// The bound sockets of one listener.

@@ -19,7 +19,8 @@ use weir_kafka::settings::LiveConfig;
 
 use super::ServeError;
 
-/// The node backs off and retries by itself, and should report an outage soon.
+/// Time limits for store requests. They are short because the node backs off and retries by itself, and should report
+/// an outage soon.
 const REQUEST_OPTIONS: Options = Options {
     retry_for: Duration::from_secs(3),
     stall_timeout: Duration::from_secs(15),

@@ -30,7 +30,8 @@ pub(super) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metr
 async fn run(context: Arc<Context>, tables: Arc<Tables>) {
     let timeout_ms = context.config.load().settings().count("weir.health.stall.timeout.ms") as u64;
     let (interval_ms, mut watchdog) = (timeout_ms / SAMPLES_PER_STALL_TIMEOUT, Watchdog::default());
-    // The rejection counter at each recent sample. A single rejection leaves this window before it counts as a stall.
+    // The count of requests rejected for lack of table memory, at each recent sample. The window is short enough that a
+    // single rejection does not count as a stall.
     let mut rejections = [0; SAMPLES_PER_STALL_TIMEOUT as usize];
     loop {
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;

@@ -65,7 +65,7 @@ fn indexes_and_scans_find_the_same_rows() {
 }
 
 #[test]
-fn list_paths_work_in_watches_transactions_and_unique_indexes() {
+fn array_element_paths_work_in_watches_transactions_and_unique_indexes() {
     let weir = start(&[]);
     let put = |key: &str, sku: &str| {
         let row = json!({ "items": [{}, { "sku": sku }] }).to_string();

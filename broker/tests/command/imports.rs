@@ -40,7 +40,7 @@ fn import_error(weir: &Weir, table: &str, text: &str) -> String {
 }
 
 #[test]
-fn a_second_file_keeps_the_types_of_the_first() {
+fn later_imports_keep_the_existing_field_types() {
     let weir = Weir::start();
     let import = ["kv", "import", "t", "-", "--key", "id"];
     weir.ok(&import, &csv(0..3000));

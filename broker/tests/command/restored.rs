@@ -64,7 +64,7 @@ fn confirm(weir: &Weir, cursor: &str) -> u16 {
 }
 
 #[test]
-fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
+fn restore_invalidates_cursors_and_revisions_newer_than_the_backup() {
     let dir = tempfile::tempdir().unwrap();
     let (backups, old) = (
         path(&dir, "backups"),
@@ -104,7 +104,7 @@ fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
 }
 
 #[test]
-fn exports_continue_only_if_the_restored_log_has_all_that_they_read() {
+fn exports_resume_only_if_the_restored_log_has_every_exported_record() {
     let dir = tempfile::tempdir().unwrap();
     let (backups, old) = (path(&dir, "backups"), start(&[]));
     let iceberg = |weir: &Weir, name: &str| weir.cli(&["iceberg", "append", "t", &path(&dir, name)]);

@@ -109,7 +109,7 @@ fn restart(weir: Weir) -> Weir {
 }
 
 #[test]
-fn a_view_has_the_latest_value_of_each_key_wherever_it_was_produced() {
+fn a_view_has_the_latest_value_of_each_key_across_source_partitions() {
     let weir = Weir::start();
     run(&weir, "topic create orders -p 2");
     feed(

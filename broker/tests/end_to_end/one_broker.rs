@@ -109,7 +109,7 @@ fn bench_measures_a_broker() {
 }
 
 #[test]
-fn only_the_quick_build_recommends_release() {
+fn only_a_debug_build_recommends_the_release_flag() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut weir = Weir::start_with(tempdir().unwrap(), |command| {
         command.args(["--log", "info"]).stderr(log.reopen().unwrap());

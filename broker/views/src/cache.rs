@@ -1,4 +1,5 @@
-//! Mapped source batches, so that all partitions of a view share one parse. A miss costs only CPU.
+//! Caches the changes that each source batch maps to, so that the batch is parsed once for all partitions of a view. A
+//! miss costs only CPU.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use super::replica::Replica;
 use super::rpc::{FreshnessGoal, MAX_WAIT, Query, to_json};
 use super::{View, Views};
 
-/// How long reads without a freshness requirement cache that a partition is running.
+/// How long a partition's "running" status is cached for reads without a freshness requirement.
 const STATUS_CACHE_MS: u64 = 1_000;
 /// Backoff after a failed request to a leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);

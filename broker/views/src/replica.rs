@@ -213,7 +213,8 @@ impl Task {
         Ok(())
     }
 
-    /// Aborts loading a state written under a higher memory limit, which would keep all tables from growing.
+    /// Aborts loading a state that exceeds the tables' memory limit by more than an eighth. Such a state was written
+    /// under a higher limit, and would keep all tables from growing.
     fn check_memory_limit(&mut self) -> Result<(), String> {
         let limit = self.views.tables.memory().bound();
         self.must_reload =

@@ -39,7 +39,7 @@ pub(super) enum Query {
     },
     /// The last stable offsets of these source partitions.
     Ends(Vec<i32>),
-    /// The status of these view partitions, preferably after they have met the goal.
+    /// The status of these view partitions. The leader first waits briefly for them to meet the goal, if one is given.
     Status(Vec<i32>, Option<FreshnessGoal>),
 }
 

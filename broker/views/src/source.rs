@@ -140,14 +140,16 @@ impl Views {
     ) -> Result<(Arc<Partition>, Visible, SourceBounds), String> {
         let partition = self.source_if_leader(view, index)?;
         if let Some((Loss::Diverged, _)) = source_offset_bounds(&self.node, &partition, from).1.loss(from) {
-            // A deposed leader also lacks records that the view has read. That must not stop the view.
+            // A deposed leader can also lack records that the view has read, and that must not stop the view. So wait
+            // for the read index before reporting divergence.
             await_read_index(&partition).await?;
         }
         let (visible, bounds) = source_offset_bounds(&self.node, &partition, from);
         Ok((partition, visible, bounds))
     }
 
-    /// Maps the next part of the log into `share`. Returns the bytes read, which is 0 while a download is pending.
+    /// Maps the next source records to changes, and adds those for the pulling view partition to `share`. Returns the
+    /// bytes read, which is 0 while a download is pending.
     fn read_and_map(
         &self,
         view: &View,

@@ -15,7 +15,8 @@ pub(super) struct StallDetector {
     since: Instant,
     /// When each source partition last advanced or had nothing to read.
     progress: Vec<Option<Instant>>,
-    /// When the leader last committed a batch and had input left. All partitions wait for that input.
+    /// When the leader last committed a batch and still had pulled changes to fold. All source partitions wait for that
+    /// backlog, so the stall timeout restarts at this time.
     busy_at: Instant,
     /// The latest failure.
     failure: Option<(Instant, String)>,

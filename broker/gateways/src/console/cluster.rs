@@ -11,7 +11,7 @@ use super::request::ConsoleRequest;
 use super::snapshot::{self, Snapshot};
 
 const MAX_FINDINGS: usize = 100;
-/// Maximum partitions listed by name as depending on a node.
+/// Maximum names in each list of the partitions that stopping a node would affect.
 const MAX_LISTED_PARTITIONS: usize = 4;
 
 pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError> {

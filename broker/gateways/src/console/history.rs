@@ -17,7 +17,8 @@ pub(super) type LagSample = (i64, Option<i64>);
 #[derive(Debug, Default)]
 pub(super) struct LagHistory {
     series: BTreeMap<String, BTreeMap<String, VecDeque<LagSample>>>,
-    /// Timestamp of the last retained sample. A newer sample is replaced by the next one.
+    /// Timestamp of the last sample that stays in the history. A sample taken since then is temporary: the next sample
+    /// replaces it.
     last_retained: Option<i64>,
 }
 

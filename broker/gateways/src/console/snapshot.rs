@@ -120,7 +120,8 @@ async fn collect(
     let remote = remote_report::for_cluster(console.context.node(), &console.internal_client).await;
     findings.extend(remote_findings(&remote));
     findings.sort();
-    // The default text is about advertised addresses, which nodes do not use to reach each other.
+    // Rewords these findings: their default text is about advertised addresses, which nodes do not use to reach each
+    // other.
     for finding in findings.iter_mut().filter(|it| it.kind == "broker_unreachable") {
         finding.detail = format!("it does not respond to node {}", console.node_id);
         finding.step = "check that it is running, and check the network between the nodes".to_owned();

@@ -1,6 +1,7 @@
 //! The console's own threads, concurrency limits and connections.
 //!
-//! Invariant: the admin listener's runtime only waits for the console. Work is cancelled when its request is dropped.
+//! Invariant: a request's work runs on the console's threads, and the admin listener's runtime only awaits the result.
+//! Work is cancelled when its request is dropped.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

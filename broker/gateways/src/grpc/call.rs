@@ -88,7 +88,7 @@ impl Channel {
 
     /// Waits while the caller exceeds a quota.
     async fn throttle(&self, caller: &Caller) {
-        // The connection's own `Control` wakes only one task.
+        // Each call waits on a separate `Control`, because the connection's `Control` can wake only one task.
         let control = Control::default();
         tokio::select! {
             biased;

@@ -30,8 +30,8 @@ const LOG_TARGET: &str = "broker::doors::http::grpc";
 
 /// Maximum concurrent calls per connection. Clients queue further calls.
 const MAX_CALLS: u32 = 128;
-/// The flow-control window per call. The connection window covers all calls, so that calls waiting for memory cannot
-/// block the upload of the call that holds it.
+/// The flow-control window per call. The connection window exceeds the sum of these windows, so that calls waiting for
+/// request memory cannot block the upload of a call that holds that memory.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// Maximum size of a call's metadata, including its token.
 const MAX_METADATA_BYTES: u32 = 32 << 10;

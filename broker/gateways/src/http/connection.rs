@@ -121,7 +121,8 @@ impl ClientConnection {
         }
     }
 
-    /// Charges bytes that are in memory until the share is dropped. It does not wait: later chunks may be holding the budget.
+    /// Charges already allocated bytes to the response memory budget until the returned share is dropped. Does not wait
+    /// for free memory, because later chunks may be holding the budget.
     pub(crate) fn charge_response_memory(&self, bytes: usize) -> ResponseShare {
         let mut share = self.responses.new_share();
         share.set(bytes as u64);

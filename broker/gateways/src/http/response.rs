@@ -118,7 +118,7 @@ fn streaming_response(mut stream: Box<ReplyStream>, client: Arc<ClientConnection
         return with_header(response, header::CONTENT_TYPE, "application/x-ndjson");
     }
     let response = with_header(response, header::CONTENT_TYPE, "text/event-stream");
-    // Without the last header, nginx would buffer the events.
+    // Without `x-accel-buffering: no`, nginx would buffer the events.
     with_header(
         with_header(response, header::CACHE_CONTROL, "no-cache"),
         "x-accel-buffering",

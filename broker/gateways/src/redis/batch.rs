@@ -408,7 +408,8 @@ fn exec(
         for (command, args) in &queue.commands {
             let reply = out.len();
             execute_one(rows, command, args, context, out).map_err(Halt::Pause)?;
-            // Which part of a transaction is applied must not depend on other clients.
+            // Running out of memory aborts the whole transaction. Otherwise other clients' memory use would decide
+            // which of its commands are applied.
             if out.bytes()[reply..]
                 .strip_prefix(b"-")
                 .is_some_and(|error| error.starts_with(OUT_OF_MEMORY.as_bytes()))

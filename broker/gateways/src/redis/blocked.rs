@@ -38,7 +38,7 @@ pub(super) enum WaitLocation {
 }
 
 impl BlockedCommand {
-    /// Waits until [`Runner::run_blocking`] should be called again.
+    /// Waits until [`Runner::run_blocking_command`] should be called again.
     pub(super) async fn wait_for_retry(&mut self) {
         let now = Instant::now();
         match &mut self.location {
@@ -55,7 +55,7 @@ impl BlockedCommand {
 impl Runner {
     /// Starts or resumes a blocking command. Returns true if it has a reply; otherwise stores it in
     /// [`Runner::waiting`].
-    pub(super) async fn run_blocking(
+    pub(super) async fn run_blocking_command(
         &mut self,
         command: &'static Command,
         args: &[Bytes],
@@ -159,7 +159,8 @@ impl Runner {
     ) -> bool {
         let mut keep_waiting = Instant::now() < blocked.deadline && self.leader() == Some(Route::Here);
         if keep_waiting && !waiter.is_served() {
-            // The batch needs a command. Its reply matters only if it is an error, which the next attempt reports.
+            // Runs a batch to check the awaited keys, with `TYPE` as a placeholder because a batch needs a command. The
+            // reply matters only if it is an error, which the next attempt reports.
             let key = awaited_keys(command, &blocked.args).next().cloned().unwrap_or_default();
             let (probe, mut reply) = (Commands::single(vec!["TYPE".into(), key]), Replies::default());
             self.run_batch_for_waiter(Some(&waiter), &BatchInput::Commands(&probe, 0), 1, &mut reply)

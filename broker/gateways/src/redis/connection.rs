@@ -143,8 +143,8 @@ impl Connection {
                 if self.runner.waiting.is_some() {
                     let waited = self.wait_while_blocked(control).await;
                     if matches!(waited, Err(CloseReason::Stopped | CloseReason::Idle)) {
-                        // Delivers an element that was already popped for the client. If there is none, tells a
-                        // forwarding node so.
+                        // Delivers an element that was already popped for the client. If there is none, a forwarding
+                        // node gets `ELSEWHERE`, which tells it that the command was not executed.
                         if !self.runner.stop_waiting(&mut self.out).await && self.runner.session.is_forwarded {
                             self.runner.reject_misrouted(&mut self.out);
                         }
@@ -188,7 +188,7 @@ impl Connection {
         let Some(listener) = &self.runner.session.subscriber else {
             return Ok(());
         };
-        // Each subscriber gets its own copy of a message.
+        // Waits for response memory, because each subscriber gets its own copy of a message.
         self.response_memory.room().free().await;
         if !listener.tell(&mut self.out) {
             return Err(CloseReason::SubscriberDropped);

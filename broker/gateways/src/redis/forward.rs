@@ -109,7 +109,7 @@ impl Forwarder {
         outcome
     }
 
-    /// Takes the connection to a node, on which a further reply is expected.
+    /// Takes the connection to `node` out of the forwarder, so that the caller can wait for a further reply on it.
     pub(super) fn take_connection(&mut self, node: i32) -> Option<Connection> {
         self.connections.remove(&node)
     }
@@ -135,8 +135,8 @@ impl Forwarder {
         }
     }
 
-    /// Also returns the connection if it is reusable. A frozen node keeps its connections open, so the request is
-    /// abandoned once the node's heartbeats stop.
+    /// Sends `commands` on `open` or on a new connection. Returns the connection, if it is reusable, and the outcome. A
+    /// frozen node keeps its connections open, so the request is abandoned once the node's heartbeats stop.
     async fn send_on_connection(
         &self,
         node: i32,

@@ -70,7 +70,8 @@ pub(super) async fn run(kind: KeyspaceCommand, args: &[Bytes], topic: &Topic, ou
         .map_err(to_halt)
 }
 
-/// Lists a table's keys for commands within a batch. The function blocks, and sees all writes that were appended before its first call.
+/// Returns a function that lists a table's keys for commands within a batch. That function blocks, and sees all writes
+/// that were appended before its first call.
 pub(super) fn key_lister(inner: &GatewayState, table: &str) -> impl Fn(u64, usize) -> Result<Keys, Halt> {
     let committed = OnceCell::new();
     move |cursor, count| {
@@ -97,7 +98,7 @@ pub(super) fn to_halt(error: Error) -> Halt {
     }
 }
 
-/// Removes the code of a Redis error, because [`told`] adds one.
+/// Converts a Redis error message, removing its prefix (such as `ERR`) because [`told`] adds one to the reply.
 fn from_redis_error(error: &str) -> Error {
     Error::invalid(error.split_once(' ').map_or(error, |(_, text)| text))
 }

@@ -171,7 +171,8 @@ impl Runner {
         done
     }
 
-    /// Whether this node also executes the command after the `done` ones, without waiting for their commit.
+    /// Whether the command after the first `done` commands of `input` also runs on this node, and so need not wait for
+    /// them to commit.
     fn is_next_command_local(&self, input: &BatchInput<'_>, done: usize) -> bool {
         let BatchInput::Commands(commands, first) = input else {
             return false;
@@ -218,7 +219,7 @@ impl Runner {
                     out.error("ERR the transaction's replies exceed 32 MiB")
                 }
                 Handler::Talk(handler) if needs_pool(command) => {
-                    if let Err(Halt::Error(error)) = Box::pin(self.run_in_pool(handler, args, out)).await {
+                    if let Err(Halt::Error(error)) = Box::pin(self.run_slow_server_command(handler, args, out)).await {
                         out.error(&error);
                     }
                 }
@@ -389,8 +390,8 @@ impl Runner {
         if !together.1 || command.flags.contains(&"write") || tables.have_spread() {
             return Ok(together);
         }
-        // Reading replicas is safe as long as no transaction spans partitions. A script may write, so it runs on a
-        // leader.
+        // The cluster has had no cross-partition transaction, so it is safe to read each partition's replica
+        // separately. A script may write, so it runs on a leader.
         let at = match command.is_script() {
             true => tables.written_at(topic, &keys[0])?,
             false => tables.keys_read_at(topic, keys),

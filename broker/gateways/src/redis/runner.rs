@@ -181,7 +181,7 @@ impl Runner {
                 && patience(command, args).is_some()
             {
                 let timeout = Duration::from_millis(ms as u64);
-                return usize::from(Box::pin(self.run_blocking(command, args, timeout, out)).await);
+                return usize::from(Box::pin(self.run_blocking_command(command, args, timeout, out)).await);
             }
             if self.handle_internal_command(args, out) {
                 return 1;
@@ -209,12 +209,12 @@ impl Runner {
             && self.session.queue.is_none()
             && !self.session.is_forwarded
         {
-            return usize::from(Box::pin(self.run_blocking(command, args, timeout, out)).await);
+            return usize::from(Box::pin(self.run_blocking_command(command, args, timeout, out)).await);
         }
         let done = match (command.does, &mut self.session.queue) {
             _ if command.is_flush() => Box::pin(self.flush(command, args, out)).await,
             (Handler::Talk(handler), None) if needs_pool(command) => {
-                Box::pin(self.run_in_pool(handler, args, out)).await
+                Box::pin(self.run_slow_server_command(handler, args, out)).await
             }
             // Connection and server commands need neither routing nor a table.
             (Handler::Talk(handler), None) if self.forwarder.is_some() || reads_view => {
@@ -348,8 +348,8 @@ impl Runner {
         }
     }
 
-    /// Like [`Self::await_commits`], for commands that the gateway issued after the client's had committed. If their
-    /// replies cannot be confirmed, returns false and keeps the session open.
+    /// Like [`Self::await_commits`], for the gateway's own commands. The client's commands must have committed before
+    /// these ran. If `replies` cannot be confirmed, returns false and keeps the session open.
     pub(super) async fn await_internal_commits(&mut self, replies: &mut Replies) -> bool {
         self.await_commits(replies).await;
         let is_unconfirmed = self.unconfirmed.take().is_some();

@@ -98,7 +98,12 @@ impl Runner {
     }
 
     /// Runs a slow server command, such as `SCRIPT`, in the script pool.
-    pub(super) async fn run_in_pool(&mut self, handler: ServerHandler, args: &[Bytes], out: &mut Replies) -> Done {
+    pub(super) async fn run_slow_server_command(
+        &mut self,
+        handler: ServerHandler,
+        args: &[Bytes],
+        out: &mut Replies,
+    ) -> Done {
         let args = args.to_vec();
         self.run_in_script_pool(false, out, move |inner, client, out| {
             handler(&mut inner.context(client), &args, out)

@@ -35,7 +35,8 @@ pub(super) async fn commit(topic: &Topic, mut batch: CommandBatch, staged: Stage
     if is_held {
         let records: Vec<_> = records.into_iter().map(|(key, value)| (key, Some(value))).collect();
         write_all(topic, records, None).await?;
-        // After an error the batch may have been committed, so the holds are left to expire.
+        // After an error the batch may have been committed, so the holds, which protect the staged records from the
+        // sweeper, are left to expire.
         if let Some(pending) = with_timeout(batch.decide()).await? {
             return Ok(Some(pending));
         }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use model::{Error, Result};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// One timer for all waits of a connection. It is reset only after it has fired, so it never fires later than the current deadline.
+/// One timer for all waits of a connection. It is reset only after it has fired. Deadlines only increase, so it can
+/// fire before the current deadline, but never after it.
 pub(super) struct Timer {
     timeout: Duration,
     sleep: Option<Pin<Box<Sleep>>>,

@@ -90,8 +90,8 @@ impl TableService {
         })
     }
 
-    /// Makes a stream fail as soon as its reader loses the permission. SQL checks its chunks itself, and its login only before
-    /// each query.
+    /// Makes a stream fail as soon as the caller may no longer read the table. SQL streams are exempt: SQL checks the
+    /// ACLs for each chunk itself, and checks the login only before each query.
     pub(super) fn with_stream_acl_check(
         &self,
         context: RequestContext<'_>,

@@ -9,7 +9,7 @@ use tables::Topic;
 
 /// Returns one result per write, or an error if nothing was written.
 pub(super) async fn write<'w>(topic: &Topic, writes: impl Iterator<Item = &'w Write>) -> Result<Vec<Result<Written>>> {
-    // Looks up the value format.
+    // Called for its side effect: it looks up the value format that `topic.values()` returns.
     topic.exists().await?;
     let writes: Vec<_> = writes.map(|write| write.validate(topic.values())).collect();
     let mut results = Vec::with_capacity(writes.len());

@@ -61,7 +61,7 @@ impl WatchGroups {
         if !matches!(from, From::Now | From::Current) || !topic.exists().await? {
             return Ok(from);
         }
-        let mut position = self.sync_position(topic, gather, group, None).await?;
+        let mut position = self.commit_or_fetch_position(topic, gather, group, None).await?;
         if position.is_none() && from == From::Now {
             // Otherwise a watcher that stops before its first commit would miss changes.
             let now = match gather {
@@ -71,7 +71,7 @@ impl WatchGroups {
                     watch.ok_or_else(|| ApiError::no_table(topic.name()))?.place()
                 }
             };
-            position = self.sync_position(topic, gather, group, Some(now)).await?;
+            position = self.commit_or_fetch_position(topic, gather, group, Some(now)).await?;
         }
         Ok(position.map_or(from, From::Place))
     }
@@ -89,7 +89,7 @@ impl WatchGroups {
             return Err(ApiError::no_table(topic.name()));
         }
         let position = self
-            .sync_position(topic, gather, group, new)
+            .commit_or_fetch_position(topic, gather, group, new)
             .await?
             .map(|position| position.to_string());
         Ok(Reply::Document(json!({ "confirmed": position })))
@@ -97,7 +97,7 @@ impl WatchGroups {
 
     /// Commits `new`, or fetches the committed position. Runs on a blocking thread, because resolving offsets may read
     /// the disk.
-    async fn sync_position(
+    async fn commit_or_fetch_position(
         self: &Arc<Self>,
         topic: &Topic,
         gather: Option<&Gather<'_>>,

@@ -1,7 +1,8 @@
 //! `Idempotency-Key`: one attempt of a request writes, and the others get its result.
 //!
-//! The tables reject a second attempt. So a request is executed as usual, and if it is rejected, the service looks up what an earlier
-//! attempt wrote. A request that declares itself a retry looks first. The digests made here are stored in the log and must not change.
+//! The tables reject a second attempt. So a request is executed as usual, and if it is rejected, the service looks up
+//! what an earlier attempt wrote. For a request that declares itself a retry, the lookup comes first. The digests made
+//! here are stored in the log and must not change.
 
 use std::collections::HashMap;
 use std::slice;
@@ -246,7 +247,7 @@ pub(super) async fn write_batch_once(
             Err(error) => vec![Err(error); due.len()],
         };
         due.iter().zip(done).for_each(|(index, done)| results[*index] = done);
-        // A partition that is unavailable is not waited for twice.
+        // Also drops the writes to unavailable partitions, so that the next pass does not wait for them again.
         unapplied.retain(|index| {
             !matches!(
                 results[*index],

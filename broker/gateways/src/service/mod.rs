@@ -62,9 +62,11 @@ pub(crate) struct TableService {
     pub(crate) authorizer: Arc<TableAuthorizer>,
     /// Whether a write creates a missing topic.
     auto_create: bool,
-    /// `None` for SQL, which limits its own queries: on this node, its reads take no slot and have no timeout.
+    /// Concurrency limits for queries. `None` for SQL, which limits its own queries: on this node, its reads take no
+    /// slot and have no timeout.
     slots: Option<Arc<SearchSlots>>,
-    /// For gathered queries. Their parts take `slots`, so sharing those could deadlock.
+    /// Concurrency limits for scatter-gather queries. Their sub-requests acquire `slots`, so using one set for both
+    /// could deadlock.
     gather_slots: SearchSlots,
     pub(crate) groups: Arc<WatchGroups>,
     is_clustered: bool,
@@ -79,7 +81,7 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) connection: Option<(&'a ResponseReservation, &'a ByteThrottle)>,
     /// The request's memory. Blocking threads share it, because they may still use the request after the client has disconnected.
     pub(crate) reservation: Option<&'a Arc<Held>>,
-    /// Forwarded with the request. They carry the idempotency key.
+    /// The headers to forward with the request. They carry the idempotency key.
     pub(crate) headers: &'a HeaderMap,
     /// The HTTP request, if the client sent one. It is forwarded unchanged, and the response is relayed.
     pub(crate) original: Option<(&'a Parts, &'a Bytes)>,
@@ -92,7 +94,7 @@ pub(crate) enum Outcome {
     Relayed(Response),
 }
 
-/// The outcome, and the topic that is now known to have the request's indexes.
+/// The outcome, and the id of the topic on which the request's declared indexes are now known to exist.
 pub(crate) type CallOutput = (Outcome, Option<Arc<DeclaredIndexes>>);
 
 impl TableService {

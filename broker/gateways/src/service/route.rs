@@ -66,7 +66,7 @@ impl TableService {
                         Ok(Err(error)) if error.is_misdirected() => unavailable_reason(request, &self.tables),
                         Ok(outcome) => return Ok((outcome?, None)),
                         Err(error) if !error.was_sent || is_read(request) => error.reason,
-                        // Clients match "may have been done".
+                        // Keep the words "may have been done": clients search the message for them.
                         Err(ForwardError { reason, .. }) => {
                             return Err(ApiError::unavailable(format!(
                                 "{reason}: the write may have been done; check before you retry, unless it has an Idempotency-Key"

@@ -25,7 +25,7 @@ pub(super) struct SearchSlots {
 
 impl Default for SearchSlots {
     fn default() -> Self {
-        // One page for each query and each large read.
+        // Splits the budget evenly between indexed queries and large reads, at one page per slot.
         let count = Budget::Queries.bytes() / (2 * PAGE_BYTES);
         SearchSlots {
             indexed: Arc::new(Semaphore::new(count)),

@@ -167,7 +167,7 @@ impl SplitRequest<'_> {
             let Reply::Rows(rows, format) = self.serve(Operation::Get { keys, written }).await? else {
                 return Err(unexpected_reply());
             };
-            // A decoded reply shows the format only in its rows.
+            // Another node's reply carries the value format only in its rows, so `format` means nothing without a row.
             if rows.iter().any(Option::is_some) {
                 values = format;
             }

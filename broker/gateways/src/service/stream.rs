@@ -28,7 +28,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 const BLOCK_CHUNK_BYTES: usize = 768 << 10;
 /// Maximum time spent reading one chunk, so that other queries get the slot and a cancellation is noticed.
 const MAX_CHUNK_READ_TIME: Duration = Duration::from_millis(100);
-/// Reading the clock costs a tenth of reading a row.
+/// Rows between two checks of [`MAX_CHUNK_READ_TIME`]. Reading the clock costs a tenth as much as reading a row.
 const ROWS_PER_CLOCK_READ: usize = 16;
 /// An idle watch sends an event this often, which keeps proxies from closing it and keeps its position fresh.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -273,7 +273,7 @@ impl RowReader {
         let is_late =
             |rows: usize| rows.is_multiple_of(ROWS_PER_CLOCK_READ) && started.elapsed() >= MAX_CHUNK_READ_TIME;
         while self.remaining > 0 && bytes < CHUNK_BYTES && !is_late(items.len()) {
-            // `next` is pending only to yield.
+            // `rows.next()` returns `Pending` only to yield, so the chunk can end there if its time is up.
             let next = poll_fn(|cx| match pin!(self.rows.next()).poll(cx) {
                 Poll::Pending if started.elapsed() < MAX_CHUNK_READ_TIME => Poll::Pending,
                 next => Poll::Ready(next),

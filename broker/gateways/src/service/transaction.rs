@@ -55,7 +55,8 @@ pub(super) async fn commit(topics: &[Topic], transaction: &Transaction) -> Resul
     }
 }
 
-/// Adds the writes to each table's reads and predicates, given the current rows.
+/// Builds each table's commit from its reads and predicates (`conditions`) and its writes, which are evaluated against
+/// the current rows. Also returns the rows that were read to be modified.
 async fn plan_commits(
     topics: &[Topic],
     conditions: &[Commit],

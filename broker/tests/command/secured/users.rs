@@ -223,7 +223,7 @@ fn user_command_reads_passwords_from_stdin_or_file_and_explains_errors() {
 }
 
 #[test]
-fn a_password_among_the_settings_is_neither_echoed_nor_readable_by_others() {
+fn password_setting_is_hidden_in_output_and_makes_metadata_owner_only() {
     let broker = Weir::start();
     let set = captured(broker.run(
         &["config", "set", "--broker", "1", "ssl.keystore.password=hunter2"],

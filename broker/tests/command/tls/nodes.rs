@@ -142,7 +142,7 @@ async fn rolling_restart_enables_peer_tls() {
 }
 
 #[test]
-fn a_third_node_relays_for_one_whose_connections_are_refused() {
+fn a_third_node_relays_if_a_peer_connection_is_refused() {
     let nodes = &Nodes::new();
     let mut brokers = thread::scope(|scope| {
         let start = |node: usize| nodes.start(node, tempfile::tempdir().unwrap(), &nodes.tls(node));
@@ -180,7 +180,7 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
 }
 
 #[test]
-fn a_third_node_relays_for_a_link_that_hangs_without_closing() {
+fn a_third_node_relays_if_a_peer_connection_hangs() {
     static HANGS: AtomicBool = AtomicBool::new(false);
     let nodes = &Nodes::new();
     let mut brokers = thread::scope(|scope| {

@@ -198,7 +198,7 @@ fn a_user_with_read_on_the_source_can_take_a_view_over() {
 }
 
 #[test]
-fn a_topic_lists_the_views_that_the_user_may_describe() {
+fn topic_describe_lists_only_views_that_the_user_may_describe() {
     let weir = broker_with_source();
     run(&weir, "topic create u");
     for view in ["shown --from t", "hidden --from t", "unrelated --from u"] {

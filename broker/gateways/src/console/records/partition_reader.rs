@@ -1,7 +1,7 @@
 //! Reads one partition for a page, forward or backward, in windows of offsets.
 //!
-//! A log can only be read forward, so a window counts only after it has been read to its end. Windows start small and grow while they
-//! are cheap.
+//! A log can only be read forward, so the position advances only after a window has been read to its end.
+//! Windows start small and grow while they are cheap to read.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

@@ -149,7 +149,8 @@ impl MergedStream {
                     *remaining -= 1;
                     self.has_ended = *remaining == 0;
                 }
-                // All parts have to restart. The last cursor is too old, so they do when the client resumes.
+                // If one part restarts, all parts must. Ending the watch achieves that: the client resumes from its
+                // last cursor, which is too old and so forces a restart.
                 (Item::Event(event), _) if event.change == Some(Change::Restart) => {
                     self.has_ended = true;
                     break;

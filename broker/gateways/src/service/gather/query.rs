@@ -17,7 +17,7 @@ impl Gather<'_> {
             check_has_fields(self.topic.values())?;
         }
         self.context.wait_for_memory().await?;
-        // Limits the results that are held while other parts run.
+        // The slot limits how many queries hold partial results in memory while they wait for their other parts.
         let _slot = match &self.service.slots {
             Some(_) => {
                 self.service
