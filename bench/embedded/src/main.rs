@@ -61,13 +61,13 @@ impl Options {
 }
 
 /// A child process that runs one engine.
-struct Served {
+struct EngineProcess {
     child: Child,
-    ask: Option<ChildStdin>,
+    requests: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
 }
 
-impl Served {
+impl EngineProcess {
     fn start(engine: &str, options: &Options) -> Result<Self> {
         let mut child = Command::new(std::env::current_exe()?)
             .args(["engine", engine])
@@ -77,23 +77,23 @@ impl Served {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        Ok(Served {
-            ask: child.stdin.take(),
+        Ok(EngineProcess {
+            requests: child.stdin.take(),
             answers: BufReader::new(child.stdout.take().ok_or("no output")?),
             child,
         })
     }
 
     fn measure(&mut self, what: &str) -> Result<f64> {
-        writeln!(self.ask.as_mut().ok_or("the child process has exited")?, "{what}")?;
+        writeln!(self.requests.as_mut().ok_or("the child process has exited")?, "{what}")?;
         let mut answer = String::new();
         self.answers.read_line(&mut answer)?;
         answer.trim().parse().map_err(|_| format!("{what} failed").into())
     }
 
     /// Closes stdin and waits for the engine to shut down cleanly.
-    fn end(mut self) -> Result<()> {
-        self.ask = None;
+    fn shut_down(mut self) -> Result<()> {
+        self.requests = None;
         match self.child.wait()?.success() {
             true => Ok(()),
             false => Err("an engine exited with an error".into()),
@@ -102,7 +102,7 @@ impl Served {
 }
 
 /// The rows of the result table: each benchmark's name and title.
-const ROWS: [(&str, &str); 8] = [
+const BENCHMARKS: [(&str, &str); 8] = [
     ("get", "gets, million/s"),
     ("many", "gets in batches of 64, million/s"),
     ("open", "open and read a row, seconds"),
@@ -119,40 +119,40 @@ fn main() -> Result<()> {
         return child::run(args);
     }
     let options = Options::parse(args)?;
-    let start = |engine: &String| Served::start(engine, &options);
-    let mut figures = vec![vec![Vec::new(); options.engines.len()]; ROWS.len()];
+    let start = |engine: &String| EngineProcess::start(engine, &options);
+    let mut figures = vec![vec![Vec::new(); options.engines.len()]; BENCHMARKS.len()];
     let mut note = |name: &str, engine: usize, figure: f64| {
         eprintln!("{:8}{name:10}{figure:.3}", options.engines[engine]);
-        let row = ROWS
+        let row = BENCHMARKS
             .iter()
             .position(|(row, _)| *row == name)
             .expect("a row of the table");
         figures[row][engine].push(figure);
     };
     for (number, engine) in options.engines.iter().enumerate() {
-        let mut served = start(engine)?;
-        if served.measure("filled")? == 0.0 {
-            note("put", number, served.measure("put")?);
+        let mut process = start(engine)?;
+        if process.measure("filled")? == 0.0 {
+            note("put", number, process.measure("put")?);
         }
-        served.end()?;
+        process.shut_down()?;
     }
     for _ in 0..options.rounds {
         for (number, engine) in options.engines.iter().enumerate() {
-            let mut served = start(engine)?;
-            note("open", number, served.measure("open")?);
-            note("memory", number, served.measure("memory")?);
-            served.end()?;
+            let mut process = start(engine)?;
+            note("open", number, process.measure("open")?);
+            note("memory", number, process.measure("memory")?);
+            process.shut_down()?;
         }
     }
-    let served = options.engines.iter().map(start);
-    let mut served = served.collect::<Result<Vec<_>>>()?;
-    served
+    let processes = options.engines.iter().map(start);
+    let mut processes = processes.collect::<Result<Vec<_>>>()?;
+    processes
         .iter_mut()
-        .try_for_each(|served| served.measure("warm").map(drop))?;
+        .try_for_each(|process| process.measure("warm").map(drop))?;
     for round in 0..=options.rounds {
         for name in ["get", "many", "plain", "indexed", "search"] {
-            for (number, served) in served.iter_mut().enumerate() {
-                let figure = served.measure(name)?;
+            for (number, process) in processes.iter_mut().enumerate() {
+                let figure = process.measure(name)?;
                 // The first round is a warm-up.
                 if round > 0 {
                     note(name, number, figure);
@@ -160,13 +160,13 @@ fn main() -> Result<()> {
             }
         }
     }
-    served.into_iter().try_for_each(Served::end)?;
+    processes.into_iter().try_for_each(EngineProcess::shut_down)?;
     if !options.keep {
         std::fs::remove_dir_all(&options.dir)?;
     }
     println!("| {} keys | {} |", options.keys, options.engines.join(" | "));
     println!("|---|{}", "---:|".repeat(options.engines.len()));
-    for ((_, title), figures) in ROWS.iter().zip(&mut figures) {
+    for ((_, title), figures) in BENCHMARKS.iter().zip(&mut figures) {
         let middle = figures.iter_mut().map(|of_engine| {
             of_engine.sort_by(f64::total_cmp);
             of_engine

@@ -53,7 +53,7 @@ pub(super) struct Connection {
     pub(super) out: Vec<u8>,
     /// The file ranges of the current fetch.
     pub(super) ranges: Vec<FileRange>,
-    /// Whether this round of requests includes a Produce.
+    /// Whether the requests handled since the last socket read include a Produce.
     has_produced: bool,
 }
 

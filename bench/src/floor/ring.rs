@@ -58,7 +58,7 @@ impl Ring {
     }
 }
 
-/// Returns zeroed memory, and the index at which its last `length` bytes start on a huge page.
+/// Returns a zeroed buffer and an index `start`. `buffer[start..]` has `length` bytes and is aligned to a huge page.
 pub(crate) fn alloc_aligned(length: usize) -> (Vec<u8>, usize) {
     let mut memory = vec![0_u8; length + HUGE_PAGE];
     let start = memory.as_ptr().align_offset(HUGE_PAGE);

@@ -91,7 +91,8 @@ impl Stream {
         Ok(taken)
     }
 
-    /// Returns a short read only if no buffered data remains that polling the socket would miss.
+    /// Reads available bytes. After a short read, no data is left in the TLS buffers, so the caller can safely poll the
+    /// socket for more.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (socket, session) = match self {
             Stream::Plain(socket) => return socket.read(buffer),

@@ -22,14 +22,14 @@ use measure::Result;
 #[command(name = "weir-bench-tables", about)]
 struct Arguments {
     #[command(flatten)]
-    place: Place,
+    common: CommonOptions,
     #[command(subcommand)]
     command: Command,
 }
 
 /// Options shared by all commands.
 #[derive(clap::Args)]
-struct Place {
+struct CommonOptions {
     /// A directory on the disk under test; the data goes into a temporary subdirectory
     #[arg(long, default_value_os_t = std::env::temp_dir(), global = true)]
     dir: PathBuf,
@@ -41,8 +41,8 @@ struct Place {
     threads: usize,
 }
 
-impl Place {
-    fn fresh(&self) -> Result<TempDir> {
+impl CommonOptions {
+    fn temp_dir(&self) -> Result<TempDir> {
         Ok(tempfile::Builder::new().prefix("weir-bench-").tempdir_in(&self.dir)?)
     }
 }
@@ -61,17 +61,17 @@ enum Command {
     Large(large::Options),
 }
 
-fn run(Arguments { place, command }: Arguments) -> Result<()> {
+fn run(Arguments { common, command }: Arguments) -> Result<()> {
     let runtime = Builder::new_multi_thread()
-        .worker_threads(place.threads.max(1))
+        .worker_threads(common.threads.max(1))
         .enable_all()
         .build()?;
     match command {
-        Command::Puts(options) => runtime.block_on(puts::run(&place, &options)),
+        Command::Puts(options) => runtime.block_on(puts::run(&common, &options)),
         Command::Transactions(options) => runtime.block_on(transactions::run(&options)),
-        Command::Many(options) => runtime.block_on(many::run(&place, &options)),
-        Command::Watchers(options) => runtime.block_on(watchers::run(&place, &options)),
-        Command::Large(options) => runtime.block_on(large::run(&place, &options)),
+        Command::Many(options) => runtime.block_on(many::run(&common, &options)),
+        Command::Watchers(options) => runtime.block_on(watchers::run(&common, &options)),
+        Command::Large(options) => runtime.block_on(large::run(&common, &options)),
     }
 }
 

@@ -10,11 +10,11 @@ use clap::ValueEnum;
 use tokio::task::JoinSet;
 use weir::{Kv, Weir};
 
-use crate::Place;
+use crate::CommonOptions;
 use crate::measure::{Result, figure, mebibytes};
 
 /// Number of tables accessed concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -35,12 +35,12 @@ enum Step {
     Open,
 }
 
-pub async fn run(place: &Place, options: &Options) -> Result<()> {
+pub async fn run(common: &CommonOptions, options: &Options) -> Result<()> {
     match options.step {
-        Some(Step::Make) => make(&place.dir, options).await,
-        Some(Step::Open) => open(&place.dir, options).await,
+        Some(Step::Make) => create_tables(&common.dir, options).await,
+        Some(Step::Open) => open(&common.dir, options).await,
         None => {
-            let dir = place.fresh()?;
+            let dir = common.temp_dir()?;
             ["make", "open"].into_iter().try_for_each(|step| {
                 let mut command = Command::new(std::env::current_exe()?);
                 command.args(["many", "--tables", &options.tables.to_string()]);
@@ -48,7 +48,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
                     "--rows",
                     &options.rows.to_string(),
                     "--threads",
-                    &place.threads.to_string(),
+                    &common.threads.to_string(),
                 ]);
                 command.args(["--step", step, "--dir"]);
                 match command.arg(dir.path()).status()?.success() {
@@ -60,7 +60,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     }
 }
 
-async fn make(dir: &Path, options: &Options) -> Result<()> {
+async fn create_tables(dir: &Path, options: &Options) -> Result<()> {
     let db = Weir::open(dir)?;
     let (begun, rows) = (Instant::now(), options.rows);
     let fill = move |table: Kv| async move {
@@ -73,14 +73,14 @@ async fn make(dir: &Path, options: &Options) -> Result<()> {
     for first in (0..options.tables).step_by(tenth as usize) {
         let (tables, begun) = (first..(first + tenth).min(options.tables), Instant::now());
         let count = (tables.end - tables.start) as f64;
-        each(&db, tables, fill).await?;
+        for_each_table(&db, tables, fill).await?;
         rates.push(count / begun.elapsed().as_secs_f64());
         eprintln!("{:8.0} tables per second", rates[rates.len() - 1]);
     }
     figure("seconds to create all tables", begun.elapsed().as_secs_f64());
     figure("tables created per second, the first tenth", rates[0]);
     figure("tables created per second, the last tenth", rates[rates.len() - 1]);
-    used("after creation")?;
+    report_resource_usage("after creation")?;
     close(db);
     Ok(())
 }
@@ -89,7 +89,7 @@ async fn open(dir: &Path, options: &Options) -> Result<()> {
     let begun = Instant::now();
     let db = Weir::open(dir)?;
     figure("seconds to open the database", begun.elapsed().as_secs_f64());
-    used("after opening")?;
+    report_resource_usage("after opening")?;
     let (begun, last) = (Instant::now(), (options.rows - 1).to_string());
     let read = move |table: Kv| {
         let last = last.clone();
@@ -100,31 +100,31 @@ async fn open(dir: &Path, options: &Options) -> Result<()> {
             }
         }
     };
-    each(&db, 0..options.tables, read).await?;
+    for_each_table(&db, 0..options.tables, read).await?;
     figure("seconds to read a row of each", begun.elapsed().as_secs_f64());
-    used("after that")?;
+    report_resource_usage("after that")?;
     let begun = Instant::now();
-    each(&db, 0..options.tables, |table| async move {
+    for_each_table(&db, 0..options.tables, |table| async move {
         table.put("0", "new").await.map(drop)
     })
     .await?;
     figure("seconds to write a row of each", begun.elapsed().as_secs_f64());
-    used("after that")?;
+    report_resource_usage("after that")?;
     close(db);
     Ok(())
 }
 
-/// Runs `work` on each table, `AT_ONCE` at a time.
-async fn each<F: Future<Output = weir::Result<()>> + Send + 'static>(
+/// Runs `work` on each table, `CONCURRENCY` at a time.
+async fn for_each_table<F: Future<Output = weir::Result<()>> + Send + 'static>(
     db: &Weir,
     tables: Range<u64>,
     work: impl Fn(Kv) -> F + Clone + Send + 'static,
 ) -> Result<()> {
     let mut running = JoinSet::new();
-    for first in tables.clone().take(AT_ONCE) {
+    for first in tables.clone().take(CONCURRENCY) {
         let (db, work, tables) = (db.clone(), work.clone(), first..tables.end);
         running.spawn(async move {
-            for table in tables.step_by(AT_ONCE) {
+            for table in tables.step_by(CONCURRENCY) {
                 work(db.kv(&format!("table-{table}"))).await?;
             }
             Ok::<_, weir::Error>(())
@@ -136,7 +136,7 @@ async fn each<F: Future<Output = weir::Result<()>> + Send + 'static>(
     Ok(())
 }
 
-fn used(when: &str) -> Result<()> {
+fn report_resource_usage(when: &str) -> Result<()> {
     figure(&format!("memory {when}, MiB"), mebibytes(Process::own().rss_anon()?));
     let files = std::fs::read_dir("/proc/self/fd")?.count();
     figure(&format!("open files {when}"), files as f64);

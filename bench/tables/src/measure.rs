@@ -13,9 +13,9 @@ use bench::process::Process;
 pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// How often a process's memory is sampled.
-const LOOK: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for any single step of a benchmark.
-const PATIENCE: Duration = Duration::from_secs(180);
+const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The wall and CPU time at the start of a measurement.
 pub struct Begun {
@@ -56,7 +56,7 @@ impl Peak {
             while let Some(most) = looked.upgrade() {
                 most.fetch_max(process.rss_anon().unwrap_or_default(), Relaxed);
                 drop(most);
-                thread::sleep(LOOK);
+                thread::sleep(SAMPLE_INTERVAL);
             }
         });
         Peak(most)
@@ -73,8 +73,8 @@ pub fn mebibytes(bytes: u64) -> f64 {
 
 /// Awaits `done` with a timeout.
 pub async fn in_time<T>(what: &str, done: impl Future<Output = T>) -> Result<T> {
-    let done = tokio::time::timeout(PATIENCE, done).await;
-    done.map_err(|_| format!("{what}: timed out after {} seconds", PATIENCE.as_secs()).into())
+    let done = tokio::time::timeout(STEP_TIMEOUT, done).await;
+    done.map_err(|_| format!("{what}: timed out after {} seconds", STEP_TIMEOUT.as_secs()).into())
 }
 
 /// Returns the median.
@@ -85,10 +85,10 @@ pub fn middle(figures: &mut [f64]) -> f64 {
 
 /// Prints a result as a Markdown table row.
 pub fn figure(what: &str, figure: f64) {
-    println!("| {what} | {} |", shown(figure));
+    println!("| {what} | {} |", format_number(figure));
 }
 
-fn shown(figure: f64) -> String {
+fn format_number(figure: f64) -> String {
     match figure {
         ..1.0 => return format!("{figure:.3}"),
         ..100.0 => return format!("{figure:.1}"),
@@ -96,8 +96,8 @@ fn shown(figure: f64) -> String {
     }
     let digits = format!("{figure:.0}");
     let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (position, digit) in digits.chars().enumerate() {
+        if position > 0 && (digits.len() - position).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn formats_numbers_with_rounding_and_separators() {
-        let figures = [0.12345, 12.345, 123.45, 1234.5, 1_234_567.0].map(shown);
+        let figures = [0.12345, 12.345, 123.45, 1234.5, 1_234_567.0].map(format_number);
         assert_eq!(figures, ["0.123", "12.3", "123", "1,234", "1,234,567"]);
     }
 }

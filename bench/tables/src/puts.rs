@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use weir::Weir;
 
-use crate::Place;
+use crate::CommonOptions;
 use crate::measure::{Begun, Result, figure, in_time, middle};
 use crate::server::Server;
 use etcd::Etcd;
@@ -68,9 +68,9 @@ impl Kind {
         }
     }
 
-    fn start(self, place: &Place, options: &Options, data: &Path) -> Result<Server> {
+    fn start(self, common: &CommonOptions, options: &Options, data: &Path) -> Result<Server> {
         match self {
-            Kind::WeirHttp | Kind::WeirRedis => Server::weir(&place.weir, data),
+            Kind::WeirHttp | Kind::WeirRedis => Server::weir(&common.weir, data),
             Kind::Etcd | Kind::EtcdOne => Server::etcd(&options.etcd, data),
         }
     }
@@ -107,24 +107,24 @@ impl Writer {
 }
 
 /// A server and its results.
-struct Measured {
+struct ServerResults {
     kind: Kind,
     server: Server,
     /// Each round's puts per second, and per second of server CPU time.
     puts: [Vec<f64>; 2],
 }
 
-pub async fn run(place: &Place, options: &Options) -> Result<()> {
-    let dir = place.fresh()?;
+pub async fn run(common: &CommonOptions, options: &Options) -> Result<()> {
+    let dir = common.temp_dir()?;
     let mut all = Vec::new();
     for (number, kind) in options.servers.iter().enumerate() {
-        let server = kind.start(place, options, &dir.path().join(number.to_string()))?;
+        let server = kind.start(common, options, &dir.path().join(number.to_string()))?;
         if *kind == Kind::WeirHttp {
             // Create a bytes table first, because an HTTP put would create a JSON table.
             let db = Weir::connect(&server.address).await?;
             db.kv(plain::TOPIC).put("first", "").await?;
         }
-        all.push(Measured {
+        all.push(ServerResults {
             kind: *kind,
             server,
             puts: Default::default(),
@@ -143,10 +143,10 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
         all.reverse();
     }
     all.sort_by_key(|measured| options.servers.iter().position(|kind| *kind == measured.kind));
-    for (place, what) in ["per second", "per server CPU second"].into_iter().enumerate() {
+    for (index, what) in ["per second", "per server CPU second"].into_iter().enumerate() {
         for measured in &mut all {
             let title = format!("durable puts {what}, {}", measured.kind.title());
-            figure(&title, middle(&mut measured.puts[place]));
+            figure(&title, middle(&mut measured.puts[index]));
         }
     }
     Ok(())

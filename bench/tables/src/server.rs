@@ -13,8 +13,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::measure::Result;
 
 /// Maximum wait for a server to start.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(50);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Server {
     child: Child,
@@ -76,10 +76,10 @@ impl Server {
         server.address = clients;
         let begun = Instant::now();
         while !server.is_healthy().unwrap_or(false) {
-            if begun.elapsed() > PATIENCE || server.child.try_wait()?.is_some() {
+            if begun.elapsed() > STARTUP_TIMEOUT || server.child.try_wait()?.is_some() {
                 return Err("etcd did not start".into());
             }
-            sleep(PAUSE);
+            sleep(HEALTH_POLL_INTERVAL);
         }
         Ok(server)
     }

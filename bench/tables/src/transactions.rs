@@ -39,7 +39,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let (mut a_second, mut a_cpu_second, mut again) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..=options.rounds {
         let (begun, tried) = (Begun::now(Process::own())?, Arc::new(AtomicU64::new(0)));
-        let done = in_time("transactions", transfer(&db, options, &tried)).await?? as f64;
+        let done = in_time("transactions", run_transfers(&db, options, &tried)).await?? as f64;
         let took = begun.took()?;
         eprintln!(
             "{:8.0} a second{:8.0} a CPU second",
@@ -54,7 +54,7 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     let (mut count, mut sum) = (0, 0);
     for row in accounts.scan().await? {
-        (count, sum) = (count + 1, sum + number(Some(&row?.value))?);
+        (count, sum) = (count + 1, sum + parse_balance(Some(&row?.value))?);
     }
     if (count, sum) != (options.keys, BALANCE * options.keys as i64) {
         return Err(format!("the sum of {count} rows changed to {sum}").into());
@@ -67,7 +67,7 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 /// Runs transactions for `options.seconds`, and returns the number committed.
-async fn transfer(db: &Weir, options: &Options, tried: &Arc<AtomicU64>) -> Result<u64> {
+async fn run_transfers(db: &Weir, options: &Options, tried: &Arc<AtomicU64>) -> Result<u64> {
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let mut running = JoinSet::new();
     for _ in 0..options.at_once {
@@ -94,8 +94,8 @@ async fn transfer_one(db: &Weir, from: &str, to: &str, tried: &AtomicU64) -> wei
     db.transaction(async |tx| {
         tried.fetch_add(1, Relaxed);
         let accounts = tx.kv(TOPIC);
-        let has = number(accounts.get(from).await?.as_deref())?;
-        let gets = number(accounts.get(to).await?.as_deref())?;
+        let has = parse_balance(accounts.get(from).await?.as_deref())?;
+        let gets = parse_balance(accounts.get(to).await?.as_deref())?;
         accounts.put(from, (has - 1).to_string()).await?;
         accounts.put(to, (gets + 1).to_string()).await
     })
@@ -106,7 +106,7 @@ fn key(number: u64) -> String {
     format!("{number:016}")
 }
 
-fn number(value: Option<&[u8]>) -> weir::Result<i64> {
+fn parse_balance(value: Option<&[u8]>) -> weir::Result<i64> {
     let text = value.and_then(|value| std::str::from_utf8(value).ok());
     let number = text.and_then(|text| text.parse().ok());
     number.ok_or_else(|| Error::invalid("a row is missing or not a number"))

@@ -13,16 +13,16 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use weir::{Kv, KvChange, KvChanges, Weir};
 
-use crate::Place;
+use crate::CommonOptions;
 use crate::measure::{Begun, Peak, Result, figure, in_time, mebibytes, middle};
 use crate::server::Server;
 
 const TOPIC: &str = "rows";
 const VALUE: [u8; 100] = [b'v'; 100];
 /// Time for freed memory to return to the OS.
-const AFTER: Duration = Duration::from_secs(20);
+const MEMORY_RELEASE_TIME: Duration = Duration::from_secs(20);
 /// Number of sequential writes in the latency measurement.
-const SINGLE: u64 = 50;
+const LATENCY_WRITES: u64 = 50;
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -42,13 +42,13 @@ pub struct Options {
 
 /// Counts the changes received by all watchers.
 #[derive(Default)]
-struct Seen {
+struct ChangeCounter {
     changes: AtomicU64,
     awaited: AtomicU64,
     all: Notify,
 }
 
-impl Seen {
+impl ChangeCounter {
     /// Waits until the total reaches `changes`.
     async fn wait_for(&self, changes: u64) {
         self.awaited.store(changes, SeqCst);
@@ -57,7 +57,7 @@ impl Seen {
         }
     }
 
-    fn more(&self, changes: u64) {
+    fn add(&self, changes: u64) {
         let before = self.changes.fetch_add(changes, SeqCst);
         if (before + 1..=before + changes).contains(&self.awaited.load(SeqCst)) {
             self.all.notify_one();
@@ -65,11 +65,11 @@ impl Seen {
     }
 }
 
-pub async fn run(place: &Place, options: &Options) -> Result<()> {
-    let dir = place.fresh()?;
+pub async fn run(common: &CommonOptions, options: &Options) -> Result<()> {
+    let dir = common.temp_dir()?;
     let server = options
         .broker
-        .then(|| Server::weir(&place.weir, dir.path()))
+        .then(|| Server::weir(&common.weir, dir.path()))
         .transpose()?;
     let (db, process) = match &server {
         Some(server) => (Weir::connect(&server.address).await?, server.process()),
@@ -77,13 +77,13 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     };
     let rows = db.kv(TOPIC);
     rows.put("first", VALUE).await?;
-    let (seen, before) = (Arc::new(Seen::default()), process.rss_anon()?);
+    let (seen, before) = (Arc::new(ChangeCounter::default()), process.rss_anon()?);
     let mut watching = JoinSet::new();
     for _ in 0..options.watchers {
         match &server {
             Some(server) => {
-                let stream = in_time("a watcher", listen(&server.address)).await??;
-                watching.spawn(count(stream, seen.clone()));
+                let stream = in_time("a watcher", open_http_watch(&server.address)).await??;
+                watching.spawn(count_http_events(stream, seen.clone()));
             }
             None => {
                 let mut changes = rows.watch();
@@ -93,11 +93,11 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
         }
     }
     let (mut answered, mut told) = (Vec::new(), Vec::new());
-    for row in 0..SINGLE {
+    for row in 0..LATENCY_WRITES {
         let begun = Instant::now();
         rows.put(row.to_string(), VALUE).await?;
         answered.push(begun.elapsed().as_secs_f64() * 1e3);
-        all_see(&mut watching, &seen, (row + 1) * options.watchers).await?;
+        wait_for_delivery(&mut watching, &seen, (row + 1) * options.watchers).await?;
         told.push(begun.elapsed().as_secs_f64() * 1e3);
     }
     let watchers = format!("{} watchers", options.watchers);
@@ -114,13 +114,16 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
 
     let (begun, peak) = (Begun::now(process)?, Peak::of(process));
     let written = write(&rows, options).await?;
-    let (took, so_far) = (begun.took()?, seen.changes.load(SeqCst) - SINGLE * options.watchers);
+    let (took, so_far) = (
+        begun.took()?,
+        seen.changes.load(SeqCst) - LATENCY_WRITES * options.watchers,
+    );
     figure(&format!("{watchers}: writes per second"), written as f64 / took.seconds);
     figure(
         &format!("{watchers}: changes delivered per second during the writes"),
         so_far as f64 / took.seconds,
     );
-    all_see(&mut watching, &seen, (SINGLE + written) * options.watchers).await?;
+    wait_for_delivery(&mut watching, &seen, (LATENCY_WRITES + written) * options.watchers).await?;
     let all = begun.took()?;
     figure(
         &format!("{watchers}: seconds from the last write until all have seen it"),
@@ -133,7 +136,7 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
     );
     figure(&format!("{watchers}: peak memory, MiB"), peak.mebibytes());
     watching.shutdown().await;
-    sleep(AFTER).await;
+    sleep(MEMORY_RELEASE_TIME).await;
     figure(
         &format!("{watchers}: memory some time after they are gone, MiB"),
         mebibytes(process.rss_anon()?),
@@ -142,20 +145,20 @@ pub async fn run(place: &Place, options: &Options) -> Result<()> {
 }
 
 /// Counts changes, and checks that their offsets strictly increase.
-async fn watch(mut changes: KvChanges, seen: Arc<Seen>) -> Result<()> {
+async fn watch(mut changes: KvChanges, seen: Arc<ChangeCounter>) -> Result<()> {
     let mut last = -1;
     while let Some(change) = changes.next().await {
         match change? {
             KvChange::Put(row) if row.revision.offset > last => last = row.revision.offset,
             other => return Err(format!("unexpected {other:?} after {last}").into()),
         }
-        seen.more(1);
+        seen.add(1);
     }
     Ok(())
 }
 
 /// Opens a watch over HTTP.
-async fn listen(address: &str) -> Result<TcpStream> {
+async fn open_http_watch(address: &str) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /kv/{TOPIC}?watch HTTP/1.1\r\nHost: localhost\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
@@ -173,7 +176,7 @@ async fn listen(address: &str) -> Result<TcpStream> {
 
 /// Counts events without parsing them, so that the broker is the bottleneck. Each event has exactly one `{`, because
 /// the values are not JSON objects.
-async fn count(mut stream: TcpStream, seen: Arc<Seen>) -> Result<()> {
+async fn count_http_events(mut stream: TcpStream, seen: Arc<ChangeCounter>) -> Result<()> {
     let mut text = vec![0; 16 << 10];
     loop {
         let length = stream.read(&mut text).await?;
@@ -181,12 +184,12 @@ async fn count(mut stream: TcpStream, seen: Arc<Seen>) -> Result<()> {
             return Ok(());
         }
         let events = text[..length].iter().filter(|byte| **byte == b'{').count();
-        seen.more(events as u64);
+        seen.add(events as u64);
     }
 }
 
 /// Waits until the watchers have received `changes` changes in total. Fails if a watcher ends.
-async fn all_see(watching: &mut JoinSet<Result<()>>, seen: &Seen, changes: u64) -> Result<()> {
+async fn wait_for_delivery(watching: &mut JoinSet<Result<()>>, seen: &ChangeCounter, changes: u64) -> Result<()> {
     let all = async {
         tokio::select! {
             () = seen.wait_for(changes) => Ok(()),
@@ -211,7 +214,7 @@ async fn write(rows: &Kv, options: &Options) -> Result<u64> {
         let (rows, count) = (rows.clone(), count.clone());
         writing.spawn(async move {
             while Instant::now() < end {
-                let row = SINGLE + count.fetch_add(1, Relaxed);
+                let row = LATENCY_WRITES + count.fetch_add(1, Relaxed);
                 rows.put(row.to_string(), VALUE).await?;
             }
             Ok::<_, weir::Error>(())

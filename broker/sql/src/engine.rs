@@ -26,7 +26,7 @@ use crate::settings::Settings;
 use crate::statement::{Query, Statement};
 use crate::{Error, Fault, Result, Source};
 
-/// Only virtual memory: even the deepest accepted query touches just part of it.
+/// The stack size of a query thread. It is only virtual memory: even the deepest accepted query touches just a part.
 const STACK_BYTES: usize = 128 << 20;
 /// The maximum size of a JSON response.
 const MAX_JSON_BYTES: usize = 64 << 20;

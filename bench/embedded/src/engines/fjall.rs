@@ -30,7 +30,7 @@ impl Store {
     }
 }
 
-fn entry(field: u64, id: u64) -> Vec<u8> {
+fn index_key(field: u64, id: u64) -> Vec<u8> {
     [field.to_be_bytes(), id.to_be_bytes()].concat()
 }
 
@@ -61,8 +61,8 @@ impl Engine for Store {
             let table = if indexed { &self.indexed } else { &self.plain };
             batch.insert(table, &person.id.to_be_bytes()[..], person.json().as_bytes());
             if indexed {
-                batch.insert(&self.cities, entry(person.city, person.id), &[][..]);
-                batch.insert(&self.ages, entry(person.age, person.id), &[][..]);
+                batch.insert(&self.cities, index_key(person.city, person.id), &[][..]);
+                batch.insert(&self.ages, index_key(person.age, person.id), &[][..]);
             }
         }
         Ok(batch.commit()?)

@@ -8,7 +8,7 @@ use super::{Engine, Key, Person, Result};
 
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 const INDEXED: TableDefinition<u64, &str> = TableDefinition::new("indexed");
-const PLAIN: TableDefinition<u64, &str> = TableDefinition::new("plain");
+const UNINDEXED: TableDefinition<u64, &str> = TableDefinition::new("plain");
 const CITIES: TableDefinition<(u64, u64), ()> = TableDefinition::new("cities");
 const AGES: TableDefinition<(u64, u64), ()> = TableDefinition::new("ages");
 
@@ -55,7 +55,7 @@ impl Engine for Store {
     fn insert(&self, people: &[Person], indexed: bool) -> Result<()> {
         let write = self.0.begin_write()?;
         {
-            let mut table = write.open_table(if indexed { INDEXED } else { PLAIN })?;
+            let mut table = write.open_table(if indexed { INDEXED } else { UNINDEXED })?;
             for person in people {
                 table.insert(person.id, &*person.json())?;
             }

@@ -33,7 +33,7 @@ impl Etcd {
             .body(())?;
         let mut requests = self.requests.clone().ready().await?;
         let (response, mut send) = requests.send_request(request, false)?;
-        send.send_data(message(key.as_bytes(), value)?, true)?;
+        send.send_data(encode_put_request(key.as_bytes(), value)?, true)?;
         let response = response.await?;
         let head = response.headers().clone();
         let mut body = response.into_body();
@@ -42,16 +42,16 @@ impl Etcd {
             body.flow_control().release_capacity(length)?;
         }
         // A response without a body has its status in the headers instead of the trailers.
-        let said = body.trailers().await?.unwrap_or(head);
-        match said.get("grpc-status").is_some_and(|status| status == "0") {
+        let trailers = body.trailers().await?.unwrap_or(head);
+        match trailers.get("grpc-status").is_some_and(|status| status == "0") {
             true => Ok(()),
-            false => Err(refusal(&said).into()),
+            false => Err(error_message(&trailers).into()),
         }
     }
 }
 
 /// Encodes a gRPC frame (compression flag and length) with a `PutRequest`: field 1 is the key, field 2 the value.
-fn message(key: &[u8], value: &[u8]) -> Result<Bytes> {
+fn encode_put_request(key: &[u8], value: &[u8]) -> Result<Bytes> {
     let mut fields = BytesMut::new();
     for (tag, field) in [(0x0a, key), (0x12, value)] {
         // Longer fields would need a multi-byte varint.
@@ -67,8 +67,8 @@ fn message(key: &[u8], value: &[u8]) -> Result<Bytes> {
     Ok(message.freeze())
 }
 
-fn refusal(said: &HeaderMap) -> String {
-    let reason = said
+fn error_message(trailers: &HeaderMap) -> String {
+    let reason = trailers
         .get("grpc-message")
         .map(|reason| String::from_utf8_lossy(reason.as_bytes()));
     format!("etcd rejected the request: {}", reason.unwrap_or_default())

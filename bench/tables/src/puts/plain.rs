@@ -55,12 +55,12 @@ impl Plain {
         }
         self.stream.write_all(&self.request).await?;
         self.answer.clear();
-        while !self.protocol.is_whole(&self.answer) {
+        while !self.protocol.is_complete_response(&self.answer) {
             if self.stream.read_buf(&mut self.answer).await? == 0 {
                 return Err("the server has closed the connection".into());
             }
         }
-        match self.answer.starts_with(self.protocol.good()) {
+        match self.answer.starts_with(self.protocol.success_prefix()) {
             true => Ok(()),
             false => Err(String::from_utf8_lossy(&self.answer).into()),
         }
@@ -69,14 +69,14 @@ impl Plain {
 
 impl Protocol {
     /// The prefix of a successful response.
-    fn good(self) -> &'static [u8] {
+    fn success_prefix(self) -> &'static [u8] {
         match self {
             Protocol::Http => b"HTTP/1.1 2",
             Protocol::Redis => b"+OK\r\n",
         }
     }
 
-    fn is_whole(self, answer: &[u8]) -> bool {
+    fn is_complete_response(self, answer: &[u8]) -> bool {
         match self {
             Protocol::Redis => answer.ends_with(b"\r\n"),
             Protocol::Http => {

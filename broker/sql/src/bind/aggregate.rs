@@ -71,8 +71,8 @@ impl Binder<'_> {
         }
         arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::boolean(true)));
         let is_ordered_set = !function.within_group.is_empty();
-        let is_library = PERCENTILE_FUNCTIONS.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
-        if is_ordered_set && !is_library {
+        let uses_datafusion = PERCENTILE_FUNCTIONS.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
+        if is_ordered_set && !uses_datafusion {
             if arguments.iter().any(Scalar::has_columns) {
                 return Err(unsupported(
                     "a column as the direct argument of an ordered-set aggregate",
@@ -120,10 +120,10 @@ impl Binder<'_> {
             filter = Scalar::conjunction([Ok(filter)].into_iter().chain(others).collect::<Result<Vec<_>>>()?);
         }
         // Drop an argument that repeats the sort key, as in `percentile_cont(x, 0.5 ORDER BY x)`.
-        if is_library && !is_ordered_set && !keys.is_empty() && arguments.first() == keys.first() {
+        if uses_datafusion && !is_ordered_set && !keys.is_empty() && arguments.first() == keys.first() {
             arguments.remove(0);
         }
-        let (of, reducer, mut operands) = match is_library {
+        let (of, reducer, mut operands) = match uses_datafusion {
             true => self.percentile(name, arguments, &keys, &directions)?,
             false => self.resolve_aggregate(name, arguments, is_ordered_set, is_distinct)?,
         };

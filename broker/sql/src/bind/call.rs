@@ -237,7 +237,8 @@ impl Binder<'_> {
         if function.columns.len() < 2 {
             return Ok(call);
         }
-        // Each result is an array of its columns. Identical set-returning calls are evaluated once.
+        // A function with several OUT parameters returns them as an array, which becomes a record here. Each field
+        // repeats the call, but identical set-returning calls are evaluated once.
         let mut fields = Vec::new();
         for (at, (_, of)) in function.columns.iter().enumerate() {
             fields.push(Scalar::new(

@@ -193,7 +193,8 @@ impl Binder<'_> {
                 .collect::<Result<Vec<_>>>()?;
             let is_fixed = |item: &Vec<Scalar>| item.len() == 1 && !item[0].has_columns();
             let (fixed, mut others): (Vec<_>, Vec<_>) = items.into_iter().partition(is_fixed);
-            // Several constants become an array of their common type with the value.
+            // If the list has several constants, put them in one array. Its element type is the common type of the
+            // constants and the tested value.
             let types: Vec<_> = value.iter().chain(fixed.iter().flatten()).map(|it| it.of).collect();
             let is_listed = value.len() == 1 && value[0].kind != Kind::JsonText && fixed.len() > 1;
             let element = values::common_type(&types).filter(|of| is_listed && *of != Type::Record);

@@ -1,7 +1,8 @@
 //! Extensions to PostgreSQL's SQL. Only `strftime` patterns change the result of a query that PostgreSQL accepts.
 //!
-//! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `double precision`. If no overload
-//! fits, such operands are converted. The other extensions keep queries working that were written for released versions.
+//! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `double precision`.
+//! If no overload fits, such operands are converted. The other extensions keep queries working that were written for
+//! earlier releases of Weir.
 
 use values::Type::{Float8, Int4, Int8, Json, Jsonb, Numeric, Text, TimestampTz, Unknown, Varchar};
 use values::{Type, Value};
@@ -12,7 +13,8 @@ use crate::Result;
 use crate::execute::DataFusionCall;
 use crate::tree::{Kind, Scalar};
 
-/// DataFusion's scalar functions that PostgreSQL lacks, and four whose last digit depends on the math library in both.
+/// The scalar functions that DataFusion evaluates. PostgreSQL lacks all but the first four, whose last digit depends on
+/// the math library in both systems.
 const DATAFUSION_FUNCTIONS: &str = "acosh asinh atanh cbrt contains date_format ends_with find_in_set from_unixtime instr isnan iszero levenshtein log2 nanvl \
     signum substr_index substring_index to_local_time to_time to_timestamp_micros to_timestamp_millis to_timestamp_nanos \
     to_timestamp_seconds to_unixtime";
@@ -124,7 +126,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The casts of a topic's columns that PostgreSQL lacks: between `bigint` and `boolean`, and to milliseconds since 1970.
+    /// Prepares the operand of a cast that PostgreSQL lacks: a topic's column between `bigint` and `boolean`, a
+    /// `timestamptz` column to milliseconds since 1970, or a struct to a string.
     pub(super) fn cast_inferred_column(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Int8, Type::Bool) | (Type::Bool, Int8) if self.may_have_inferred_type(&scalar) => {
@@ -219,7 +222,7 @@ impl Binder<'_> {
                 .any(|rest| rest.starts_with(char::is_alphabetic)),
             _ => false,
         };
-        let is_library = match (name, operands) {
+        let uses_datafusion = match (name, operands) {
             ("nvl2", [value, present, absent]) => {
                 let (of, mut operands) = self.coerce_to_common_type(vec![present.clone(), absent.clone()], "NVL2")?;
                 operands.insert(
@@ -265,7 +268,9 @@ impl Binder<'_> {
             ("to_date", [_]) => true,
             _ => DATAFUSION_FUNCTIONS.split(' ').any(|it| it == name),
         };
-        is_library.then(|| self.bind_datafusion_udf(name, operands)).transpose()
+        uses_datafusion
+            .then(|| self.bind_datafusion_udf(name, operands))
+            .transpose()
     }
 
     pub(super) fn bind_datafusion_udf(&mut self, name: &str, operands: &[Scalar]) -> Result<Scalar> {

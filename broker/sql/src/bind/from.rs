@@ -273,7 +273,8 @@ impl Binder<'_> {
         (relation.append_columns([(marker, truth)]), scope)
     }
 
-    /// Joins each left row with the rows that the right side returns for it. Also returns the test for a right row's presence.
+    /// Joins each left row with the rows that the right side returns for it. Also returns a condition that is false for
+    /// the NULL-extended rows of an outer join.
     fn lateral_join(&mut self, left: Relation, right: Relation, is_outer: bool) -> (Relation, Scalar) {
         let is_present = |number: Scalar| Scalar::predicate(Kind::IsNull { negated: true }, [number]);
         if matches!(right.op, Op::Unnest { .. }) && right.inputs[0].is_single_empty_row() {

@@ -102,7 +102,7 @@ impl Binder<'_> {
         if let Some(end) = excluded {
             relation = relation.filter(self.bind_operator("<>", columns[0].value.clone(), end)?);
         }
-        // DataFusion calls this column `value`. The other dialect's name works too.
+        // DataFusion calls the column of a series `value`. Each dialect accepts the other's name as a fallback.
         let mut fallbacks = Vec::from_iter(is_series.then(|| NamedColumn {
             name: "value".to_owned(),
             ..columns[0].clone()
@@ -144,7 +144,8 @@ impl Binder<'_> {
         let (mut names, mut fields) = (Vec::new(), Vec::new());
         for (name, data_type) in definitions {
             let (to, modifiers) = names::data_type(&data_type)?;
-            // A cast would truncate a string, and would not read a JSON array.
+            // Fields are converted by casts, which excludes two kinds of types: a cast would truncate a string with a
+            // declared length, and cannot parse a JSON array.
             let is_cast = to.element().is_none() && (to.category() != 'S' || modifiers.is_empty());
             reject_clauses([(!is_cast, "an array or a string length in a column definition list")])?;
             let operands = vec![

@@ -136,7 +136,8 @@ impl Binder<'_> {
         mut grouping: Grouping,
         scalars: &mut [&mut Scalar],
     ) -> Result<Relation> {
-        // A constant key is NULL in the sets that omit it, but references to it look the same as equal literals.
+        // Reject a constant key that some grouping sets omit. It must be NULL in those sets, but a reference to the key
+        // cannot be told apart from an equal literal.
         let is_partial = |at: &usize| !grouping.sets.iter().all(|set| set.contains(at));
         let has_constant = (0..grouping.keys.len())
             .filter(is_partial)
@@ -154,7 +155,8 @@ impl Binder<'_> {
         let mut input =
             self.expand_set_returning_calls(input, &mut keys.iter_mut().map(|(_, key)| key).collect::<Vec<_>>());
         if sets.len() > 1 {
-            // Each row is repeated for each set. An empty set has a group even without rows, which the outer join provides.
+            // Repeat each row for each grouping set. The outer join gives the empty set `()` a group even if the input
+            // has no rows.
             let (is_row, truth) = self.column_for(Scalar::boolean(true));
             let numbers = (0..sets.len())
                 .map(|number| Scalar::constant(Type::Int4, number as i64))

@@ -68,7 +68,7 @@ pub(crate) struct BoundQuery {
     pub(crate) relation: Relation,
     pub(crate) names: Vec<String>,
     pub(crate) parameter_types: Vec<Type>,
-    /// A constant expression overflows 32 bits.
+    /// Whether a constant expression overflowed a 32-bit integer during binding.
     pub(crate) overflows: bool,
 }
 

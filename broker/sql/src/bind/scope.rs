@@ -24,7 +24,7 @@ pub(super) struct NamedColumn {
 pub(super) struct RangeTableEntry {
     pub(super) name: String,
     pub(super) columns: Vec<NamedColumn>,
-    /// NULL in the rows that an outer join adds.
+    /// A marker expression that is NULL only in the rows where an outer join found no match in this table.
     pub(super) is_present: Scalar,
     /// Set for a function without OUT parameters, whose name refers to its value rather than to a record.
     pub(super) is_scalar: bool,
@@ -38,8 +38,9 @@ pub(super) struct Scope {
     pub(super) columns: Vec<NamedColumn>,
     /// Names that are tried only if no column matches.
     pub(super) fallbacks: Vec<NamedColumn>,
-    /// The subqueries bound so far, and how many `WITH` queries they could see.
+    /// The subqueries bound so far, so that a repeated subquery binds to the same expression.
     pub(super) subqueries: Vec<(Query, Mode, Scalar)>,
+    /// The number of `WITH` queries that were visible to `subqueries`.
     pub(super) cte_count: usize,
     /// The named windows of the `WINDOW` clause.
     pub(super) windows: Vec<(String, WindowSpec)>,
@@ -71,7 +72,7 @@ impl Scope {
             .find_map(|at| Some((self.find_table(&path[..at])?, &path[at..])));
         match qualified {
             Some((range, name)) if is_exact => find_column_in(&range.columns, name, true),
-            // A table can have the name of one of its fields.
+            // A table and one of its JSON fields can share a name, so `a.b` may also be a nested field of `a`.
             Some((range, name)) => {
                 Ok(find_column_in(&range.columns, name, false)?.or(find_column_in(&self.columns, path, false)?))
             }

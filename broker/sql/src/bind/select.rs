@@ -292,7 +292,8 @@ impl Binder<'_> {
                         value: self.bind_expr(expression)?,
                     });
                 }
-                // PostgreSQL would concatenate the strings, or fail.
+                // Reject `'a' 'b'`, which sqlparser reads as an alias. PostgreSQL would concatenate the strings or
+                // fail.
                 SelectItem::ExprWithAlias {
                     expr: Expr::Value(literal),
                     alias,

@@ -144,7 +144,7 @@ impl Binder<'_> {
                     Scalar::boolean(true)
                 };
                 let shifted = over.build_udwf_call(of, function(), &[value, offset.clone()])?;
-                // DataFusion takes only a constant default.
+                // DataFusion's `lag` and `lead` take only a constant default, so apply the default with a `CASE`.
                 let Some(default) = values.pop() else {
                     return Ok(shifted);
                 };

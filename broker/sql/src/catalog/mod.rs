@@ -40,7 +40,8 @@ const USER_OID: i64 = FIRST_OID - 1;
 const DATABASE_OID: i64 = 5;
 /// Longer strings do not fit the type `name`.
 const MAX_NAME_BYTES: usize = 63;
-/// Applies to topics that the query does not name, so that a leaderless topic does not block the listing.
+/// The timeout for sampling a topic that the query does not name, so that a leaderless topic does not block a listing
+/// of all columns.
 const SCHEMA_SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The catalog as one query sees it.
@@ -95,7 +96,8 @@ impl Catalog {
         })
     }
 
-    /// Builds a catalog table for a query with these literals. `name` is qualified only for `information_schema`.
+    /// Builds a catalog table. `name` is qualified only for `information_schema`. `literals` are the query's literals,
+    /// which show the topics that it names.
     pub(crate) async fn table(&self, name: &str, literals: &HashSet<String>) -> Result<Option<Table>> {
         let name = name.split_once('.').unwrap_or((PG_CATALOG, name));
         let Some(layout) = TABLE_DEFS.iter().find(|layout| (layout.schema, layout.name) == name) else {

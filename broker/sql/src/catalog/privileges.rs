@@ -102,7 +102,8 @@ fn has_role(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok((any_granted(arguments, &["usage", "member"], "usage member")? && is_member).into())
 }
 
-/// Returns the first of the last `count` arguments. A role argument before it must be the current user.
+/// Returns the argument that names the object. `count` is the number of arguments without the optional leading role,
+/// which must be the current user.
 fn object_arg<'v>(catalog: &Catalog, arguments: &'v [Value], count: usize) -> Result<&'v Value> {
     if arguments.len() > count && resolve_role_name(catalog, &arguments[0])? != catalog.settings.user {
         return Err(Error::unsupported("asking for the privileges of another role"));

@@ -30,7 +30,7 @@ pub(crate) fn storage_type(of: Type) -> DataType {
 
 pub(crate) fn get(array: &dyn Array, of: Type, row: usize) -> Result<Value> {
     Ok(match array.data_type() {
-        // The optimizer tests conditions with columns of this type.
+        // DataFusion's optimizer evaluates conditions on placeholder columns of type `Null`.
         DataType::Null => Value::Null,
         _ if array.is_null(row) => Value::Null,
         DataType::Boolean => array.as_boolean().value(row).into(),

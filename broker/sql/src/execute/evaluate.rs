@@ -150,7 +150,7 @@ impl<'a> Evaluator<'a> {
         })
     }
 
-    /// Avoids copying a value that is the same for all rows.
+    /// Like [`Self::evaluate`], but borrows a constant or an uncorrelated subquery's result instead of copying it.
     fn eval_cow<'s>(&mut self, scalar: &'s Scalar) -> Result<Cow<'s, Value>> {
         match &scalar.kind {
             Kind::Constant(value) => Ok(Cow::Borrowed(value)),

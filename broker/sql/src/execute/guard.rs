@@ -1,8 +1,8 @@
 //! Bounds memory that DataFusion's operators allocate but do not account for.
 //!
 //! Batches are sized in rows, so a join or a set-returning function can copy one long value thousands of times. A guard
-//! on each input first reserves memory for a full batch of the widest row. If that is large, it also lowers the batch
-//! size for a restart.
+//! on each input first reserves memory for a full batch of the widest row. If that reservation is large, the guard also
+//! lowers the batch size that the query will use if it restarts.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,15 +33,15 @@ type PlanRef = Arc<dyn ExecutionPlan>;
 
 #[derive(Debug, Clone, Copy)]
 enum GuardKind {
-    /// Runs its operator with this batch size.
+    /// Wraps a join or unnest operator, and runs it with this batch size (`None` for the default).
     Output(Option<usize>),
-    /// Each row may be copied into a batch of this size.
+    /// The input of a join or unnest operator, which may fill a batch of `rows` rows with copies of one input row.
     Copied { rows: usize, splits_batches: bool },
     /// The input of a window operator, which may buffer all rows.
     Buffered,
 }
 
-/// Every guard also checks for cancellation, and yields to other queries.
+/// A plan node that guards `input` as `role` specifies. It also checks for cancellation and yields to other queries.
 #[derive(Debug, Clone)]
 struct ResourceGuardExec {
     input: PlanRef,
@@ -151,7 +151,7 @@ fn has_variable_width(node: &PlanRef) -> bool {
     (node.schema().fields().iter()).any(|it| matches!(it.data_type(), DataType::Utf8 | DataType::Binary))
 }
 
-/// An upper bound for what an output batch of this size copies from these rows.
+/// An upper bound on the bytes that an output batch of `rows` rows copies from `batch`.
 fn max_copied_bytes(batch: &RecordBatch, rows: usize) -> usize {
     let (mut widths, mut copies) = (vec![0; batch.num_rows()], vec![rows; batch.num_rows()]);
     for column in batch.columns() {

@@ -31,7 +31,7 @@ impl Interpreter<'_> {
     pub(super) fn run(&self, node: &InterpretedPlan, sink: Sink<'_>) -> Result<bool> {
         let scalars = &node.scalars[..];
         let op = match &node.step {
-            PlanStep::Stored(relation, rows) => return self.lookup_materialized_rows(node, relation, rows, sink),
+            PlanStep::Materialized(relation, rows) => return self.lookup_materialized_rows(node, relation, rows, sink),
             PlanStep::Run(op) => op,
         };
         match (op, &node.inputs[..]) {

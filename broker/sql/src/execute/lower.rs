@@ -271,7 +271,7 @@ impl Lowering<'_> {
     ) -> Result<LogicalPlanBuilder> {
         let (kept, added) = relation.columns.split_at(relation.inputs[0].columns.len());
         let kept = kept.iter().map(|it| column(it.id));
-        // The list borrows the id of the ordinality column until the final projection.
+        // The temporary column with the list to unnest uses the ordinality column's id until the final projection.
         let rows = Column {
             id: added[added.len() - 1].id,
             of: Type::Record,

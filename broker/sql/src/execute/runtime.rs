@@ -57,7 +57,7 @@ impl Runtime {
             .into_iter()
             .flat_map(|rule| [rule, Arc::new(cancellation.clone())])
             .collect();
-        // Scans decode on all threads. A single stream after them keeps a topic's order.
+        // Use one DataFusion partition, which keeps a topic's record order. Scans still decode on all threads.
         let config = SessionConfig::new().with_target_partitions(1);
         let state = SessionStateBuilder::new()
             .with_config(config)

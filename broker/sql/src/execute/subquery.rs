@@ -169,7 +169,8 @@ impl Subquery {
     }
 }
 
-/// Whether the error may come from rows that no outer row needs. If so, disables the strategy that read them.
+/// Returns whether the error may come from subquery rows that no outer row needs. If so, sets `has_failed`, which
+/// disables the execution strategy that read those rows.
 fn fall_back_on_error(error: &Error, has_failed: &OnceLock<()>) -> bool {
     let may_be_spurious = matches!(error.fault, Fault::Data | Fault::Memory);
     if may_be_spurious {

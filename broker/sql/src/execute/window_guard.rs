@@ -26,7 +26,8 @@ struct ResourceGuarded<T> {
     inner: T,
     cancellation: Cancellation,
     results: Arc<MemoryReservation>,
-    /// If the frame is the whole partition, an aggregate's result is computed once, and copied for this many rows.
+    /// The number of rows that get a copy of an aggregate's result. Set only if the frame is the whole partition, where
+    /// the result is computed once.
     copies: Option<usize>,
 }
 

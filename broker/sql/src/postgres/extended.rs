@@ -16,7 +16,7 @@ use crate::job::ResultHeader;
 use crate::statement::{Parameter, Statement};
 use crate::{Error, Fault, Result};
 
-/// Per-session limits. `MAX_BYTES` applies to prepared statements and portals separately.
+/// Per-session limits. `MAX_RETAINED_BYTES` applies to prepared statements and portals separately.
 const MAX_PREPARED: usize = 2_000;
 const MAX_PORTALS: usize = 64;
 const MAX_RETAINED_BYTES: usize = 16 << 20;

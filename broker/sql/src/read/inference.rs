@@ -15,13 +15,13 @@ use crate::{At, Result, Source, Topic, Wanted, json};
 const SAMPLE_ROWS: usize = 1_000;
 const SAMPLE_BYTES: usize = 8 << 20;
 const SAMPLE_PARTITIONS: usize = 50;
-/// Applies separately to top-level fields and to nested fields.
+/// The maximum number of top-level fields in a schema. Nested fields have a separate limit of the same size.
 const MAX_FIELDS: usize = 500;
 const MAX_DEPTH: usize = 4;
 const MAX_NAME_BYTES: usize = 255;
-/// How long catalog queries reuse a sample, and how long a column stays widened after a query found a value that did
-/// not fit.
+/// How long catalog queries reuse a sample.
 const SAMPLE_TTL: Duration = Duration::from_secs(60);
+/// How long a column stays widened after a query found a value that did not fit.
 const WIDENED_TYPE_TTL: Duration = Duration::from_secs(3_600);
 const MAX_CACHED_TOPICS: usize = 4_096;
 

@@ -16,8 +16,9 @@ pub(crate) struct InterpretedPlan {
 
 pub(crate) enum PlanStep {
     Run(Op),
-    /// An uncorrelated part that runs once. Its output is the node's columns, followed by one hash key per scalar.
-    Stored(Relation, MaterializedRows),
+    /// An uncorrelated relation that runs once, and its cached rows. The relation returns the node's columns, then one
+    /// hash key for each of the node's `scalars`, which compute the values to look up.
+    Materialized(Relation, MaterializedRows),
 }
 
 impl InterpretedPlan {
@@ -137,7 +138,7 @@ impl InterpretedPlan {
         let relation =
             Some(relation.project_or_aggregate(Op::Project, computed)).filter(|relation| !relation.is_volatile())?;
         Some(InterpretedPlan {
-            step: PlanStep::Stored(relation, MaterializedRows::default()),
+            step: PlanStep::Materialized(relation, MaterializedRows::default()),
             inputs: Vec::new(),
             scalars,
             columns,
@@ -147,7 +148,7 @@ impl InterpretedPlan {
     /// Returns the uncorrelated parts, which run once.
     pub(crate) fn materialized_relations(&self) -> Vec<&Relation> {
         match &self.step {
-            PlanStep::Stored(relation, _) => vec![relation],
+            PlanStep::Materialized(relation, _) => vec![relation],
             PlanStep::Run(_) => self
                 .inputs
                 .iter()

@@ -1,8 +1,8 @@
 //! Subqueries in expressions.
 //!
 //! A subquery that is correlated only by equalities in its `WHERE` is decorrelated, and runs once for all keys. Any
-//! other correlated subquery runs for each distinct set of parameters: [inline](Inline) if possible, otherwise with a
-//! new plan.
+//! other correlated subquery runs for each distinct set of parameters: as an [`InterpretedPlan`] if possible, otherwise
+//! with a new plan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,8 +116,8 @@ impl Decorrelation<'_> {
                 relation.scalars.extend(self.keys.iter().map(|key| key.to_scalar()));
             }
             (Op::Sort(_), _) => {}
-            // Above a global aggregate, a filtered-out key would look like a key without rows, whose empty aggregate
-            // may pass the filter.
+            // A filter above a global aggregate prevents decorrelation. A key that the filter removes would look like a
+            // key without rows, and get the aggregate's result for empty input, which may pass the filter.
             (Op::Filter, _) if !self.has_global_agg => {}
             _ => return None,
         }
@@ -136,7 +136,8 @@ impl Decorrelation<'_> {
             if self.is_correlated(&inner) {
                 std::mem::swap(&mut inner, &mut outer);
             }
-            // Missing keys get the original subquery's result for NULL parameters, so NULL must match no row.
+            // The result for a key without rows is computed by running the original subquery with NULL parameters. That
+            // run must match no row, so `outer` must be strict.
             let is_outer = outer.columns().iter().all(|id| self.outer.contains_key(id));
             if self.is_correlated(&inner) || !is_outer || !is_strict(&outer) {
                 return None;

@@ -34,7 +34,7 @@ fn new_producer_id(cluster: &Cluster, node: i32) -> i64 {
 }
 
 #[test]
-fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
+fn without_a_controller_a_restarted_broker_serves_and_no_request_blocks() {
     let mut cluster = Cluster::start(4, |_| Vec::new());
     create_topic(cluster.any_addr(), "t", (4, 1), &[]);
     cluster.await_healthy();

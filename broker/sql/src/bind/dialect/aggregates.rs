@@ -18,7 +18,8 @@ pub(in crate::bind) const PERCENTILE_FUNCTIONS: [&str; 3] = [
 const MAX_CENTROIDS: i64 = 100_000;
 
 impl Binder<'_> {
-    /// The value is the first argument or the sort key. A weight, the fraction and a number of centroids can follow.
+    /// Binds a percentile aggregate. Its arguments are the input value (unless the sort key supplies it), a weight
+    /// (only in the weighted variant), the fraction and an optional number of centroids.
     pub(in crate::bind) fn percentile(
         &mut self,
         name: &str,

@@ -18,7 +18,7 @@ fn is_string(of: Type) -> bool {
 }
 
 impl Binder<'_> {
-    /// The overload of PostgreSQL that needs the cheapest conversions.
+    /// Chooses the PostgreSQL overload that needs the cheapest conversions, allowing DataFusion's implicit ones too.
     pub(in crate::bind) fn nearest_overload(
         &self,
         name: &str,
@@ -36,7 +36,7 @@ impl Binder<'_> {
             let cost = match (if is_literal { Text } else { operand.of }, to) {
                 (from, Any | AnyElement | AnyNonArray) | (from @ Array(_), AnyArray) => return Some((1, from)),
                 (Text, AnyArray) if name == "[]" || name.starts_with("array_") => return Some((3, Array(&Text))),
-                // The sum of two times is an interval.
+                // Never choose a `time` overload for arithmetic: in DataFusion, the sum of two times is an interval.
                 (_, Type::Time) if is_arithmetic => return None,
                 (from, _) if from == to => 0,
                 (Unknown, Text | Int8 | Float8 | Timestamp) => 0,
@@ -133,7 +133,8 @@ impl Binder<'_> {
         .filter(|of| values::is_ordered(*of))
     }
 
-    /// The common type for a mix of strings and other values, or `None` if all literals are valid for `pg_type`.
+    /// DataFusion's common type for a mix of strings and other values. Returns `None` in PostgreSQL's dialect, or if
+    /// all literals are valid for `pg_type`, the common type by PostgreSQL's rules.
     pub(in crate::bind) fn common_type_with_strings(
         &self,
         scalars: &[Scalar],

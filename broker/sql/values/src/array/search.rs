@@ -56,7 +56,8 @@ fn positions(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     })
 }
 
-/// In these cases PostgreSQL returns before it validates the other arguments.
+/// Whether the array is empty, or is searched for a NULL that it lacks. PostgreSQL then returns before it validates the
+/// other arguments.
 fn cannot_match(arguments: &[Value]) -> bool {
     let elements = arguments[0].array();
     elements.is_empty() || (arguments[1].is_null() && !elements.contains(&Value::Null))

@@ -74,7 +74,8 @@ fn extract_path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value>
         return Ok(Value::Null);
     }
     let json = validated_json_text(json, call)?.trim_ascii_end();
-    // With an empty path, a scalar keeps its leading white space unless it is converted.
+    // With an empty path, a scalar keeps its leading white space unless it is a string or `null` that is returned as
+    // `text`.
     let is_trimmed = match Kind::of(json) {
         Kind::Null | Kind::String => call.returns == Text,
         kind => !kind.is_scalar(),

@@ -48,12 +48,12 @@ pub(super) const UNARY: &[Function] = unary![
     "log" | "log10" => |x| logarithm(x, f64::log10),
     "degrees" => |x| checked(x / RADIANS_PER_DEGREE, x.is_infinite(), x == 0.0),
     "radians" => |x| checked(x * RADIANS_PER_DEGREE, x.is_infinite(), x == 0.0),
-    "sin" => |x| in_domain(x, x.sin()),
-    "cos" => |x| in_domain(x, x.cos()),
-    "tan" => |x| in_domain(x, x.tan()),
-    "cot" => |x| in_domain(x, 1.0 / x.tan()),
-    "asin" => |x| in_domain(x, x.asin()),
-    "acos" => |x| in_domain(x, x.acos()),
+    "sin" => |x| check_domain(x, x.sin()),
+    "cos" => |x| check_domain(x, x.cos()),
+    "tan" => |x| check_domain(x, x.tan()),
+    "cot" => |x| check_domain(x, 1.0 / x.tan()),
+    "asin" => |x| check_domain(x, x.asin()),
+    "acos" => |x| check_domain(x, x.acos()),
     "atan" => |x| Ok(x.atan()),
     "sinh" => |x| Ok(x.sinh()),
     "cosh" => |x| Ok(x.cosh()),
@@ -121,7 +121,7 @@ fn logarithm(x: f64, compute: fn(f64) -> f64) -> Result<f64> {
     }
 }
 
-fn in_domain(x: f64, result: f64) -> Result<f64> {
+fn check_domain(x: f64, result: f64) -> Result<f64> {
     match result.is_nan() && !x.is_nan() {
         true => Err(Error::new("22003", "input is out of range")),
         false => Ok(result),

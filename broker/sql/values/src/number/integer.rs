@@ -7,9 +7,9 @@ use crate::Type::{Bool, Int2, Int4, Int8, Text};
 use crate::{Call, Error, Function, Result, Type, Value};
 
 /// An operator on every pair of integer types.
-macro_rules! mixed {
+macro_rules! each_type_pair {
     ($name:literal, $body:expr) => {
-        mixed!($name, $body, Int2 Int2 Int2, Int2 Int4 Int4, Int2 Int8 Int8, Int4 Int2 Int4, Int4 Int4 Int4, Int4 Int8 Int8,
+        each_type_pair!($name, $body, Int2 Int2 Int2, Int2 Int4 Int4, Int2 Int8 Int8, Int4 Int2 Int4, Int4 Int4 Int4, Int4 Int8 Int8,
             Int8 Int2 Int8, Int8 Int4 Int8, Int8 Int8 Int8)
     };
     ($name:literal, $body:expr, $($left:ident $right:ident $returns:ident),*) => {{
@@ -35,10 +35,13 @@ macro_rules! each_width {
     )*]};
 }
 
-pub(super) const ADD: &[Function] = mixed!("+", |a, call| result(a[0].int().checked_add(a[1].int()), call));
-pub(super) const SUBTRACT: &[Function] = mixed!("-", |a, call| result(a[0].int().checked_sub(a[1].int()), call));
-pub(super) const MULTIPLY: &[Function] = mixed!("*", |a, call| result(a[0].int().checked_mul(a[1].int()), call));
-pub(super) const DIVIDE: &[Function] = mixed!("/", |a, call| result(a[0].int().checked_div(divisor(a)?), call));
+pub(super) const ADD: &[Function] = each_type_pair!("+", |a, call| result(a[0].int().checked_add(a[1].int()), call));
+pub(super) const SUBTRACT: &[Function] =
+    each_type_pair!("-", |a, call| result(a[0].int().checked_sub(a[1].int()), call));
+pub(super) const MULTIPLY: &[Function] =
+    each_type_pair!("*", |a, call| result(a[0].int().checked_mul(a[1].int()), call));
+pub(super) const DIVIDE: &[Function] =
+    each_type_pair!("/", |a, call| result(a[0].int().checked_div(divisor(a)?), call));
 pub(super) const OPERATORS: &[Function] = each_width!(Int2, Int4, Int8);
 
 #[rustfmt::skip]

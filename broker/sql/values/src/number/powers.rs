@@ -111,7 +111,8 @@ fn power(x: &Numeric, y: &Numeric) -> Result<Numeric> {
 
 fn integer_power(x: &Numeric, count: i64) -> Result<Numeric> {
     let scale = result_scale(0, [x]);
-    // The exact power is cheaper than a series if it is short, and the only way to a result with many digits.
+    // Compute the power exactly if it has few digits, which is cheaper than a series expansion, or if the result is too
+    // large for a series.
     let exact_digits = (x.digits().len() as i64).max(x.scale().into()) * count.abs();
     let is_long = approx_f64(x).log10() * count as f64 > MAX_RESULT_SCALE as f64;
     if exact_digits > if is_long { 2 * MAX_DIGITS } else { MAX_PRECISION } {
@@ -225,7 +226,8 @@ fn exp_with_scale(x: &Numeric, scale: i64) -> Result<Numeric> {
         (term, count) = (term * &reduced / &one / count, count + 1);
     }
     let result = (0..halvings).fold(sum, |it, _| &it * &it / &one);
-    // A power can be exactly halfway between two results. Dropping the inexact digits first rounds it up.
+    // Round twice. If the true value is exactly halfway between two results, the approximation may be just below it.
+    // Rounding off the inexact guard digits first restores the tie, which then rounds up.
     let result = Numeric::from_big(result, precision).round(scale + GUARD_DIGITS / 2, Nearest);
     Ok(result.round(scale, Nearest))
 }

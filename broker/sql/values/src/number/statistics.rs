@@ -39,7 +39,8 @@ pub(super) const AGGREGATES: &[Aggregate] = aggregates![
     "regr_intercept" => |m| (m.xx != 0.0).then(|| (m.y - m.x * m.xy / m.xx) / m.n),
 ];
 
-/// The count, the sums, and the sums of the products of the deviations from the means. The first argument is `y`.
+/// The row count (`n`), the sums (`x`, `y`), and the sums of products of deviations from the means (`xx`, `yy`, `xy`).
+/// An aggregate's first argument is `y`.
 #[derive(Clone, Copy, Default)]
 struct Moments {
     n: f64,

@@ -38,9 +38,11 @@ pub(super) enum Item {
 #[derive(Default)]
 pub(super) struct Template {
     pub(super) items: Vec<Item>,
-    /// The number of digits before the decimal point, after it, and after `V`.
+    /// The number of digits before the decimal point.
     pub(super) whole: usize,
+    /// The number of digits after the decimal point.
     pub(super) decimals: usize,
+    /// The number of digits after `V`.
     pub(super) shift: usize,
     /// The position of the first `0`, if it is before the point.
     pub(super) zeros_from: Option<usize>,

@@ -117,7 +117,7 @@ fn left(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(take_chars(text, if count < 0 { length(text) + count } else { count }).into())
 }
 
-/// The negation wraps as PostgreSQL's does, so the smallest integer skips nothing.
+/// A negative count skips that many characters. Negating `i32::MIN` wraps, as in PostgreSQL, so it skips nothing.
 fn right(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let (text, count) = (a[0].text(), a[1].int());
     let skipped = if count < 0 {

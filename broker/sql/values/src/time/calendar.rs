@@ -41,7 +41,7 @@ impl LocalDateTime {
         }
     }
 
-    /// The inverse of [`LocalDateTime::at`].
+    /// The inverse of [`LocalDateTime::from_timestamp`].
     pub(super) fn timestamp(self, offset: i64) -> Result<i64> {
         checked_timestamp(i128::from(self.days) * i128::from(DAY) + i128::from(self.time - offset * SECOND))
     }

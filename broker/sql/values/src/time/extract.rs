@@ -20,7 +20,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("date_part", &[Text, Type::Interval], Float8, date_part),
 ];
 
-/// A field before its conversion to the result type. As floats, the variants differ in how they round.
+/// An extracted field, before its conversion to `numeric` or a float. The variants are separate because each rounds
+/// differently as a float.
 enum Part {
     Null,
     Infinity(f64),

@@ -76,7 +76,8 @@ fn age_today(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
     age(midnight.int(), arguments[0].int(), call)
 }
 
-/// Subtracts field by field in local time. A borrowed month is as long as that of the earlier argument.
+/// Subtracts field by field in local time. A negative day difference borrows a month, with as many days as the earlier
+/// timestamp's month.
 fn age(left: i64, right: i64, call: &Call<'_>) -> Result<Value> {
     if !is_finite(left) || !is_finite(right) {
         return Err(Error::unsupported("the age of an infinite timestamp"));

@@ -72,7 +72,7 @@ struct Fields {
     is_time_only: bool,
     has_short_year: bool,
     has_month_name: bool,
-    /// The year was the last number, and another `DateStyle` may read the date differently.
+    /// Whether another `DateStyle` order may read the date differently, as with `01/02/03`, where the year came last.
     depends_on_order: bool,
     /// The previous token was `T`.
     expects_time: bool,
@@ -195,7 +195,8 @@ impl Fields {
         set_once(&mut self.zone, rules)
     }
 
-    /// A date with separators. It must complete the date, and nothing else may precede it.
+    /// Parses a date with separators, such as `2024-01-31`. Fails if the date is still incomplete afterwards, or if a
+    /// time, weekday, AM/PM, era or zone came before it.
     fn parse_delimited_date(&mut self, text: &str) -> ParseResult<()> {
         let parts = text
             .split(|it: char| !it.is_ascii_alphanumeric())

@@ -63,7 +63,7 @@ fn parse_tokens(tokens: &[Token<'_>], last: Unit, prefers_seconds: bool) -> Pars
             }
             Kind::Clock | Kind::Signed if token.text.contains(':') => {
                 let (hours, micros) = tokens::parse_clock_time(token.text, prefers_seconds)?;
-                // As in PostgreSQL, this replaces the hours from a fractional day to its right.
+                // As in PostgreSQL, the time overwrites the hours of a fractional day after it, as in `1:00 1.5 days`.
                 sum.micros = sign * (hours * i128::from(HOUR) + i128::from(micros));
                 unit = Some(Unit::Day);
                 bits(Unit::Microsecond, Unit::Hour)

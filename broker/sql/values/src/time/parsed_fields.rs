@@ -110,7 +110,7 @@ impl ParsedFields {
         if is_iso.is_some_and(|it| *self.is_iso.get_or_insert(it) != it) {
             return Err(Error::new("22007", "invalid combination of date conventions"));
         }
-        // A weekday's name is compared by its position, from 0.
+        // Weekdays are stored from 1, but the conflict check uses the 0-based index of a weekday's name.
         if *slot != 0 && *slot != value - i64::from(field.key == Key::WeekdayName) {
             let message = format!("conflicting values for \"{}\" field in formatting string", field.name);
             return Err(Error::new("22007", message));

@@ -84,7 +84,7 @@ pub(super) enum Keyword {
     /// The `T` of ISO 8601.
     TimeFollows,
     Noise,
-    /// Labels, as in `J2451187` and `y2001m02d04`, and `DST`.
+    /// `DST`, or a letter that labels a number, as in `J2451187` and `y2001m02d04`.
     Unsupported,
 }
 

@@ -53,7 +53,7 @@ fn not_leader_error_includes_leader_hint() {
 
 /// librdkafka leaves the wrong broker only if Metadata reports a different leader than before.
 #[test]
-fn client_stuck_on_wrong_broker_sees_no_leader_once() {
+fn metadata_hides_leader_once_from_client_stuck_on_wrong_broker() {
     let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 1, &[]);
     let led = await_in_sync(&cluster, 1, 1);

@@ -8,10 +8,11 @@ const FIRST_CASELESS_CODE_POINT: u32 = 0x1f000;
 #[derive(Clone, Default)]
 pub(super) struct Class {
     pub(super) is_negated: bool,
-    /// A bitmap of the listed ASCII characters.
+    /// A bitmap of the ASCII characters in the class, before `is_negated` is applied.
     ascii: u128,
     ranges: Vec<(u32, u32)>,
-    /// Predicates with their expected results. A character is listed if any predicate returns the expected result.
+    /// Predicates with their expected results. Before negation, a character is in the class if any predicate returns
+    /// the expected result.
     tests: Vec<(CharPredicate, bool)>,
 }
 

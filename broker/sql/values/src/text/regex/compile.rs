@@ -180,7 +180,8 @@ impl Compiler {
         Ok(())
     }
 
-    /// If a repetition is required, the last one becomes a separate subexpression, which sets the capture groups.
+    /// Compiles a quantified node. If it must match at least once, its last repetition becomes a separate
+    /// subexpression, which sets the capture groups.
     fn compile_repetition(&mut self, node: &Node, quantifier: Quantifier, whole: &mut Subexpr) -> Result<()> {
         let (Quantifier { min, max, is_greedy }, mut leading) = (quantifier, self.begin_subexpr());
         for _ in 1..min {

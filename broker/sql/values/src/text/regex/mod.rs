@@ -1,8 +1,8 @@
 //! PostgreSQL's regular expressions.
 //!
-//! Rust's libraries prefer the first alternative that matches, as Perl does. PostgreSQL takes the longest match and then divides it
-//! among the groups, so `a|ab` matches `ab`. That needs an engine of its own. Finding a match takes linear time without lookahead;
-//! a [`MatchBudget`](super::Budget) bounds the rest.
+//! Rust's libraries prefer the first alternative that matches, as Perl does. PostgreSQL takes the longest match and
+//! then divides it among the groups, so `a|ab` matches `ab`. That needs an engine of its own. Finding a match takes
+//! linear time without lookahead; a [`MatchBudget`](super::MatchBudget) bounds all other work.
 
 mod class;
 mod compile;
