@@ -361,7 +361,7 @@ impl BrokerConfig {
         controller_listener::name(self.settings())
     }
 
-    /// Lets the listeners, and TLS between nodes, reload these settings.
+    /// Lets the listeners and the peer port reread the TLS settings in `reloadable` while the broker runs.
     pub fn with_reloadable(mut self, reloadable: Reloadable) -> Self {
         let settings = self.settings().clone();
         for listener in self.listeners.clients.iter_mut().chain(&mut self.listeners.controller) {

@@ -40,7 +40,8 @@ pub(super) fn new(
     }
     let map = protocol_map(settings)?;
     let protocol = Protocol::named(map.get(&name).unwrap_or(&name));
-    // As in Kafka, an unmapped listener is plaintext only if all others are: a misspelled name must not remove its authentication.
+    // As in Kafka, a listener missing from the protocol map defaults to plaintext only if all mapped listeners are
+    // plaintext: a misspelled name must not disable authentication.
     let is_secured = |protocol: &String| Protocol::named(protocol) != Some(Protocol::Plaintext);
     if protocol.is_none()
         && !matches!(settings.origin(PROTOCOL_MAP), Origin::Default | Origin::Preset(_))

@@ -79,8 +79,8 @@ fn restore_sasl_underscores(name: String) -> String {
     }
 }
 
-/// Whether a `_` was restored in a listener name. Release 7690576f ignored such variables, so they count as vendor
-/// settings.
+/// Whether `restore_sasl_underscores` changed this assignment's name. Release 7690576f ignored such variables, so
+/// they count as vendor settings: see [`crate::vendor::fallback`].
 pub fn is_respelled(assignment: &Assignment) -> bool {
     matches!(&assignment.origin, Origin::Environment(name) if name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL_")
         && !name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL__")

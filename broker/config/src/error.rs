@@ -25,7 +25,7 @@ pub(super) fn invalid(settings: &Settings, name: &str, problem: InvalidValue) ->
     }
 }
 
-/// `name` is none of the `known` properties.
+/// The error for a `name` that is not among the `known` properties.
 pub(super) fn unknown(origin: &Origin, name: &str, known: impl Iterator<Item = &'static Property>) -> ConfigError {
     ConfigError::Unknown {
         origin: origin.clone(),

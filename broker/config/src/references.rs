@@ -60,7 +60,8 @@ pub fn resolve(assignments: Vec<Assignment>, outside: &dyn Outside) -> Vec<Assig
     assignments.into_iter().filter(is_own).map(resolved).collect()
 }
 
-/// A problem for each setting in use that refers to a provider other than Kafka's own, such as Strimzi's for Kubernetes Secrets.
+/// Returns an error for each setting in use that refers to a provider that is not built into Kafka, such as Strimzi's
+/// provider for Kubernetes Secrets.
 pub fn of_unsupported_providers(assignments: &[Assignment]) -> Vec<ConfigError> {
     let unsupported = |provider: &str| {
         let name = format!("{PROVIDERS}.{provider}.class");

@@ -118,7 +118,7 @@ fn is_secret(name: &str) -> bool {
     matches!(find_broker_name(name), Some(BrokerName::Property(it) | BrokerName::OfListener(it)) if it.is_sensitive())
 }
 
-/// Rejects a secret with an unresolved reference, unless it cannot be used to authenticate.
+/// Rejects a secret that contains an unresolved reference, unless no listener uses SASL or the setting has no effect.
 pub(super) fn reject_unresolved_secrets(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
     if !listeners.iter().any(|listener| listener.protocol.has_sasl()) {
         return Ok(());

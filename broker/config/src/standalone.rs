@@ -37,12 +37,13 @@ pub(super) fn startup_error(settings: &Settings, node_id: i32, local: LocalAddre
     ))
 }
 
-/// Kafka's sample configuration lists the node itself as the only entry, so compare the address with this node's
-/// listeners.
+/// Whether `server` is the address of another node, judging by this node's listeners. A single entry in the controller
+/// list need not be: Kafka's sample configuration lists the node itself.
 fn is_another_node(settings: &Settings, node_id: i32, server: &HostPort, local: LocalAddresses<'_>) -> bool {
     let (here, advertised) = (local(&server.host), addresses(&settings.list("advertised.listeners")));
     let is_this_machine = !here.is_empty() || advertised.iter().any(|own| own.host == server.host);
-    // Node 0 or 1 must still start if only its listener ports were changed.
+    // Ids 0 and 1 suggest a single-broker sample. It must still start if its listener ports were changed and its
+    // controller list was not.
     if is_this_machine && node_id <= 1 {
         return false;
     }

@@ -39,7 +39,7 @@ fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -
     let source = image
         .topic(name)
         .ok_or_else(|| format!("the source topic '{name}' does not exist"))?;
-    // Permissions are checked by name, and records are read by id.
+    // The name and the id must identify the same topic: permissions are checked by name, but records are read by id.
     let id = topic_id::encode(source.id);
     require(
         definition.source_id == id,

@@ -33,7 +33,8 @@ const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB
 /// The memory that a batch takes for each key that it has read or pinned, in addition to the key.
 const READ_OVERHEAD: usize = 128;
 
-/// A larger batch is staged. The margin is for head and owner records.
+/// A larger batch writes its collections' records ahead, in separate batches: see [`staging`]. The margin is for head
+/// and owner records.
 const STAGING_THRESHOLD_BYTES: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
 /// Maximum bytes that a command, script or transaction writes. They stay in memory until the commit.
 const MAX_BUFFERED: usize = 1 << 30;
@@ -64,7 +65,7 @@ pub struct BatchRows<'t> {
     pub can_stage: bool,
     /// See [`Rows::has_level_2`].
     pub has_level_2: bool,
-    /// Set if the thread may block.
+    /// Lists the table's committed keys. `None` if the thread must not block.
     pub list_keys: Option<ListKeys<'t>>,
     buffer: WriteBuffer,
     table: &'t str,
@@ -146,7 +147,7 @@ impl<'t> BatchRows<'t> {
         self.buffer.roll_back();
         if let Err(halt) = &done {
             match halt {
-                // Keeps the read set, because the error depends on it.
+                // Undo the writes but keep the read set, because the error reply depends on what was read.
                 Halt::Error(_) => self.turn.unwrite(mark),
                 Halt::Pause(_) => {
                     self.turn.back_to(mark);
@@ -183,7 +184,8 @@ impl<'t> BatchRows<'t> {
         Ok(())
     }
 
-    /// Only a new collection can be staged, so existing ones with too many changes are copied first.
+    /// Splits the buffered writes into those that stay in this batch and those that are staged. Only a new collection
+    /// can be staged, so existing ones with too many changes are first copied to a new id.
     fn stage_collections(&mut self) -> Result<(Vec<(Bytes, BufferedWrite)>, Staged), Halt> {
         let (mut unstaged, mut existing) = (self.turn.bytes() + self.buffer.bytes(), Vec::new());
         for (id, size) in staging::bytes_per_collection(&self.buffer) {
@@ -193,7 +195,8 @@ impl<'t> BatchRows<'t> {
             }
         }
         let mut relocated = HashSet::new();
-        // If the other writes are too many on their own, the batch fails anyway.
+        // Copying is pointless if the writes that cannot be staged exceed the limit on their own: the batch fails
+        // anyway.
         let can_fit = unstaged - existing.iter().map(|(_, size)| size).sum::<usize>() <= tables::MAX_BYTES_TOGETHER;
         for (id, size) in &existing {
             if can_fit && unstaged > STAGING_THRESHOLD_BYTES {

@@ -30,9 +30,9 @@ impl Budget {
     const MAX_BYTES: usize = 1 << 30;
     const ELEMENT_OVERHEAD: usize = 64;
 
-    /// Charges an element that stays in memory until this is dropped.
+    /// Charges the shared memory budget for an element. The charge lasts until this `Budget` is dropped.
     pub(crate) fn charge_retained(&mut self, bytes: usize) -> Done {
-        // Vectors and hash tables can be half empty.
+        // Count the overhead twice, because vectors and hash tables can be half empty.
         self.retained_bytes += bytes + 2 * Self::ELEMENT_OVERHEAD;
         self.charge.resize(self.retained_bytes)
     }

@@ -20,7 +20,7 @@ const CHARGE_GRANULARITY_BYTES: usize = 64 << 10;
 
 pub(crate) static USED: AtomicUsize = AtomicUsize::new(0);
 
-/// Bytes that are charged until this is dropped.
+/// A reservation of bytes in the shared memory budget. Dropping it releases them.
 #[derive(Debug, Default)]
 pub struct Charge(AtomicUsize);
 

@@ -103,7 +103,8 @@ pub trait Rows {
     fn is_in_script(&self) -> bool {
         false
     }
-    /// Whether all nodes can read what level 2 of `weir.version` adds.
+    /// Whether the feature level `weir.version` is at least 2, so that all nodes can read the formats that level 2
+    /// adds.
     fn has_level_2(&self) -> bool {
         false
     }

@@ -32,7 +32,7 @@ struct Query {
     with_scores: bool,
     /// 0 means no limit.
     limit: u64,
-    /// Covers both the sources and the result.
+    /// Limits the reads and memory for both the source sets and the result.
     budget: Budget,
 }
 

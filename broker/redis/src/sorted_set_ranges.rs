@@ -16,7 +16,8 @@ pub(crate) const RANK: u8 = 0;
 pub(crate) const SCORE: u8 = 1;
 pub(crate) const LEX: u8 = 2;
 
-/// One end of a range. If the flag is set, entries equal to the value sort before the bound.
+/// One end of a range. In `Score` and `Member`, the `bool` says whether entries equal to the value sort before the
+/// bound.
 enum RangeBound<'w> {
     Score(f64, bool),
     Member(&'w [u8], bool),

@@ -17,7 +17,7 @@ pub use Subscriptions as Hub;
 
 /// A subscriber whose backlog exceeds this size loses its messages.
 const MAX_UNREAD_BYTES: usize = 32 << 20;
-/// Maximum total weight of one connection's subscriptions.
+/// Limit on the total [`Source::charged_bytes`] of one connection's subscriptions.
 const MAX_SUBSCRIBED_BYTES: usize = 4 << 20;
 const MAX_NAME_BYTES: usize = tables::MAX_KEY_BYTES;
 /// Bytes charged per message or subscription in addition to its length.

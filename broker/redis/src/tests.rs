@@ -65,7 +65,7 @@ fn dense_hyperloglog_count_matches_redis() {
 }
 
 #[test]
-fn zrangestore_charges_the_members_it_holds() {
+fn zrangestore_charges_selected_members_to_memory_budget() {
     let mut rows = InMemory::default();
     let members = Vec::from_iter((0..1_000).map(|number| format!("1 {number:0100}"))).join(" ");
     check(

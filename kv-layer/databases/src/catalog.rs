@@ -218,8 +218,8 @@ impl Table {
     }
 }
 
-/// Qualifies the table with the schema in which it exists or would be created. Its position must be stored in that
-/// schema, regardless of the user's `search_path`.
+/// Qualifies the table with the schema in which it exists or would be created. The export's offsets (`weir_offsets`)
+/// must be stored in that schema, regardless of the user's `search_path`.
 pub(crate) async fn resolve_schema(session: &mut Session, target: &TableAddress) -> Result<TableAddress> {
     let mut target = target.clone();
     if session.dialect == Dialect::Postgres && target.schema.is_none() {

@@ -65,7 +65,7 @@ enum Driver {
 }
 
 /// Binds `cells` to a statement, for any of the drivers.
-macro_rules! bound {
+macro_rules! bound_query {
     ($sql:expr, $cells:expr) => {
         $cells.iter().fold(
             sqlx::query(AssertSqlSafe($sql)).persistent(false),
@@ -250,9 +250,9 @@ impl Driver {
     fn execute<'w>(&'w mut self, sql: &'w str, cells: &'w [Cell]) -> BoxFuture<'w, sqlx::Result<u64>> {
         Box::pin(async move {
             Ok(match self {
-                Driver::Sqlite(conn) => bound!(sql, cells).execute(conn).await?.rows_affected(),
-                Driver::Postgres(conn) => bound!(sql, cells).execute(conn).await?.rows_affected(),
-                Driver::MySql(conn) => bound!(sql, cells).execute(conn).await?.rows_affected(),
+                Driver::Sqlite(conn) => bound_query!(sql, cells).execute(conn).await?.rows_affected(),
+                Driver::Postgres(conn) => bound_query!(sql, cells).execute(conn).await?.rows_affected(),
+                Driver::MySql(conn) => bound_query!(sql, cells).execute(conn).await?.rows_affected(),
             })
         })
     }
@@ -265,7 +265,7 @@ impl Driver {
     ) -> BoxStream<'w, sqlx::Result<Vec<Cell>>> {
         macro_rules! of_server {
             ($wire:expr) => {
-                Box::pin(bound!(sql, cells).fetch($wire).map(move |row| {
+                Box::pin(bound_query!(sql, cells).fetch($wire).map(move |row| {
                     let row = row?;
                     let cell = |at| {
                         Ok(cell_from_bytes(
@@ -278,7 +278,7 @@ impl Driver {
             };
         }
         match self {
-            Driver::Sqlite(wire) => Box::pin(bound!(sql, cells).fetch(wire).map(|row| sqlite_cells(&row?))),
+            Driver::Sqlite(wire) => Box::pin(bound_query!(sql, cells).fetch(wire).map(|row| sqlite_cells(&row?))),
             Driver::Postgres(wire) => of_server!(wire),
             Driver::MySql(wire) => of_server!(wire),
         }

@@ -6,7 +6,7 @@ use std::fmt;
 use crate::error::quoted;
 use crate::json;
 
-/// At most this many fields are tracked in addition to the wanted ones.
+/// At most this many fields are tracked in addition to those passed to [`FieldTypes::wanting`].
 const MAX_FIELDS: usize = 10_000;
 
 /// The type of a JSON value other than `null`.

@@ -9,7 +9,8 @@ use crate::columns::{self, HEADERS, KEY, KEY_BASE64, OFFSET, PARTITION, TIMESTAM
 use crate::json::{self, ObjectBuilder, push_text};
 use crate::{Format, Result, Row, Spool, csv, json_lines, parquet};
 
-/// The columns that every CSV and Parquet export starts with, even an empty one, as a row with their types.
+/// A sample row that defines the names and types of the first columns of every CSV and Parquet topic export, even an
+/// empty one.
 pub(crate) const LEADING_COLUMNS: &[u8] = br#"{"_key":"k","_partition":0,"_offset":0,"_timestamp":0}"#;
 
 /// A record of a topic.
@@ -116,7 +117,8 @@ fn push_headers(out: &mut Vec<u8>, headers: &[(&[u8], Option<&[u8]>)]) {
     out.push(b']');
 }
 
-/// Control characters count as binary, so that Avro values and integer keys do not alternate between the two columns.
+/// Adds `bytes` to the text column, or to the base64 column if they are binary. Control characters other than tabs and
+/// line breaks count as binary, so that Avro values and integer keys do not alternate between the two columns.
 fn push_bytes(object: &mut ObjectBuilder, [as_text, as_base64]: [&str; 2], bytes: Option<&[u8]>) {
     let Some(bytes) = bytes else { return };
     let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r".contains(byte);

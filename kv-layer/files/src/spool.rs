@@ -104,7 +104,7 @@ impl Spool {
         }
     }
 
-    /// Sets how many keys of the table were skipped instead of put. A Parquet file of the rows records the number.
+    /// Sets the number of the table's keys that the export skipped. A Parquet export stores it in its metadata.
     pub fn set_missing(&mut self, keys: u64) {
         self.missing = keys;
     }

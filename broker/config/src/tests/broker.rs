@@ -325,7 +325,7 @@ fn invalid_value_of_ignored_setting_does_not_prevent_startup() {
 }
 
 #[test]
-fn an_invalid_tiering_setting_prevents_startup_only_if_it_matters() {
+fn invalid_tiering_setting_is_tolerated_if_unused_or_a_legacy_default() {
     let threads = ("remote.log.reader.threads", "0");
     let config = start(in_file(&[threads])).unwrap();
     assert!(config.warnings().concat().contains(threads.0));
@@ -358,7 +358,7 @@ fn accepts_defaults_of_other_kafka_releases() {
 }
 
 #[test]
-fn node_id_and_broker_id_agree() {
+fn node_id_and_broker_id_are_synonyms_and_must_not_conflict() {
     assert_eq!(broker(&[("broker.id", "7")]).node_id, 7);
     assert_eq!(broker(&[("broker.id", "0")]).node_id, 0);
     assert_eq!(broker(&[("node.id", "0")]).node_id, 0);

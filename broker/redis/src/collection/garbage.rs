@@ -27,7 +27,8 @@ pub fn collect_garbage(rows: &mut dyn Rows, id: &Id, limit: usize) -> Result<usi
         return Ok(0);
     };
     let mut head = rows.read(&owner.value, Read::Along)?;
-    // A list never reuses the key of an element, so concurrent writes to it do not matter.
+    // Add the head to the read set, except for a list: a list never reuses an element's key, so concurrent writes do
+    // not matter.
     if head
         .as_ref()
         .and_then(Collection::from_head)

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Binds a generic handler from `elements` to one collection type.
-macro_rules! of {
+macro_rules! for_kind {
     ($does:ident, $kind:ident) => {
         |rows, words, out| elements::$does(rows, words, out, Kind::$kind)
     };
@@ -32,7 +32,7 @@ const BLOCKING_READ: &[&str] = &["blocking", "readonly", "movablekeys"];
 const READ_MOVABLE: &[&str] = &["readonly", "movablekeys"];
 const WRITE_MOVABLE: &[&str] = &["write", "denyoom", "movablekeys"];
 const POP_MOVABLE: &[&str] = &["write", "movablekeys"];
-const BLOCKS_MOVABLE: &[&str] = &["blocking", "write", "movablekeys"];
+const BLOCKING_WRITE_MOVABLE: &[&str] = &["blocking", "write", "movablekeys"];
 const SCRIPT: &[&str] = &["write", "noscript", "movablekeys"];
 const READ_SCRIPT: &[&str] = &["readonly", "noscript", "movablekeys"];
 
@@ -132,11 +132,11 @@ pub static COMMANDS: &[Command] = &[
     data_command("hvals", 2, READ_SLOW, ONE_KEY, hashes::get_all::<false, true>),
     data_command("hincrby", 4, WRITE_FAST, ONE_KEY, hashes::hincrby),
     data_command("hincrbyfloat", 4, WRITE_FAST, ONE_KEY, hashes::hincrbyfloat),
-    data_command("hrandfield", -2, READ_SLOW, ONE_KEY, of!(random_elements, Hash)),
-    data_command("hlen", 2, READ, ONE_KEY, of!(len, Hash)),
-    data_command("hexists", 3, READ, ONE_KEY, of!(has_element, Hash)),
-    data_command("hdel", -3, DELETE_FAST, ONE_KEY, of!(remove, Hash)),
-    data_command("hscan", -3, READ_SLOW, ONE_KEY, of!(scan, Hash)),
+    data_command("hrandfield", -2, READ_SLOW, ONE_KEY, for_kind!(random_elements, Hash)),
+    data_command("hlen", 2, READ, ONE_KEY, for_kind!(len, Hash)),
+    data_command("hexists", 3, READ, ONE_KEY, for_kind!(has_element, Hash)),
+    data_command("hdel", -3, DELETE_FAST, ONE_KEY, for_kind!(remove, Hash)),
+    data_command("hscan", -3, READ_SLOW, ONE_KEY, for_kind!(scan, Hash)),
     data_command("lpush", -3, WRITE_FAST, ONE_KEY, lists::push::<true, true>),
     data_command("rpush", -3, WRITE_FAST, ONE_KEY, lists::push::<false, true>),
     data_command("lpushx", -3, WRITE_FAST, ONE_KEY, lists::push::<true, false>),
@@ -158,12 +158,12 @@ pub static COMMANDS: &[Command] = &[
         lists::pop_first_non_empty::<false>,
     ),
     data_command("lmpop", -4, POP_MOVABLE, NO_KEY, lists::lmpop::<false>),
-    data_command("blmpop", -5, BLOCKS_MOVABLE, NO_KEY, lists::lmpop::<true>),
+    data_command("blmpop", -5, BLOCKING_WRITE_MOVABLE, NO_KEY, lists::lmpop::<true>),
     data_command("lmove", 5, WRITE, TWO_KEYS, lists::lmove),
     data_command("rpoplpush", 3, WRITE, TWO_KEYS, lists::lmove),
     data_command("blmove", 6, BLOCKING_WRITE, TWO_KEYS, lists::lmove),
     data_command("brpoplpush", 4, BLOCKING_WRITE, TWO_KEYS, lists::lmove),
-    data_command("llen", 2, READ, ONE_KEY, of!(len, List)),
+    data_command("llen", 2, READ, ONE_KEY, for_kind!(len, List)),
     data_command("lrange", 4, READ_SLOW, ONE_KEY, lists::lrange),
     data_command("lindex", 3, READ_SLOW, ONE_KEY, lists::lindex),
     data_command("lpos", -3, READ_SLOW, ONE_KEY, lists::lpos),
@@ -172,14 +172,14 @@ pub static COMMANDS: &[Command] = &[
     data_command("ltrim", 4, DELETE, ONE_KEY, lists::ltrim),
     data_command("lrem", 4, DELETE, ONE_KEY, lists::lrem),
     data_command("sadd", -3, WRITE_FAST, ONE_KEY, sets::sadd),
-    data_command("srem", -3, DELETE_FAST, ONE_KEY, of!(remove, Set)),
-    data_command("scard", 2, READ, ONE_KEY, of!(len, Set)),
-    data_command("sismember", 3, READ, ONE_KEY, of!(has_element, Set)),
-    data_command("sscan", -3, READ_SLOW, ONE_KEY, of!(scan, Set)),
+    data_command("srem", -3, DELETE_FAST, ONE_KEY, for_kind!(remove, Set)),
+    data_command("scard", 2, READ, ONE_KEY, for_kind!(len, Set)),
+    data_command("sismember", 3, READ, ONE_KEY, for_kind!(has_element, Set)),
+    data_command("sscan", -3, READ_SLOW, ONE_KEY, for_kind!(scan, Set)),
     data_command("smismember", -3, READ, ONE_KEY, sets::smismember),
     data_command("smembers", 2, READ_SLOW, ONE_KEY, sets::smembers),
     data_command("spop", -2, DELETE_FAST, ONE_KEY, sets::spop),
-    data_command("srandmember", -2, READ_SLOW, ONE_KEY, of!(random_elements, Set)),
+    data_command("srandmember", -2, READ_SLOW, ONE_KEY, for_kind!(random_elements, Set)),
     data_command("smove", 4, DELETE_FAST, TWO_KEYS, sets::smove),
     data_command("sunion", -2, READ_SLOW, ALL_KEYS, sets::reply_set_operation::<UNION>),
     data_command(
@@ -214,9 +214,9 @@ pub static COMMANDS: &[Command] = &[
     data_command("sintercard", -3, READ_MOVABLE, NO_KEY, sets::sintercard),
     data_command("zadd", -4, WRITE_FAST, ONE_KEY, sorted_sets::zadd),
     data_command("zincrby", 4, WRITE_FAST, ONE_KEY, sorted_sets::zincrby),
-    data_command("zrem", -3, DELETE_FAST, ONE_KEY, of!(remove, Sorted)),
-    data_command("zcard", 2, READ, ONE_KEY, of!(len, Sorted)),
-    data_command("zscan", -3, READ_SLOW, ONE_KEY, of!(scan, Sorted)),
+    data_command("zrem", -3, DELETE_FAST, ONE_KEY, for_kind!(remove, Sorted)),
+    data_command("zcard", 2, READ, ONE_KEY, for_kind!(len, Sorted)),
+    data_command("zscan", -3, READ_SLOW, ONE_KEY, for_kind!(scan, Sorted)),
     data_command("zscore", 3, READ, ONE_KEY, sorted_sets::zscore),
     data_command("zmscore", -3, READ, ONE_KEY, sorted_sets::zmscore),
     data_command("zrank", 3, READ, ONE_KEY, sorted_sets::zrank::<false>),
@@ -238,8 +238,14 @@ pub static COMMANDS: &[Command] = &[
         sorted_sets::pop_first_non_empty::<false>,
     ),
     data_command("zmpop", -4, POP_MOVABLE, NO_KEY, sorted_sets::zmpop::<false>),
-    data_command("bzmpop", -5, BLOCKS_MOVABLE, NO_KEY, sorted_sets::zmpop::<true>),
-    data_command("zrandmember", -2, READ_SLOW, ONE_KEY, of!(random_elements, Sorted)),
+    data_command("bzmpop", -5, BLOCKING_WRITE_MOVABLE, NO_KEY, sorted_sets::zmpop::<true>),
+    data_command(
+        "zrandmember",
+        -2,
+        READ_SLOW,
+        ONE_KEY,
+        for_kind!(random_elements, Sorted),
+    ),
     data_command(
         "zunion",
         -3,
@@ -298,7 +304,7 @@ pub static COMMANDS: &[Command] = &[
     data_command("xadd", -5, WRITE_FAST, ONE_KEY, streams::entries::xadd),
     data_command("xtrim", -4, DELETE, ONE_KEY, streams::entries::xtrim),
     data_command("xdel", -3, DELETE_FAST, ONE_KEY, streams::entries::xdel),
-    data_command("xlen", 2, READ, ONE_KEY, of!(len, Stream)),
+    data_command("xlen", 2, READ, ONE_KEY, for_kind!(len, Stream)),
     data_command("xrange", -4, READ_SLOW, ONE_KEY, streams::entries::xrange::<false>),
     data_command("xrevrange", -4, READ_SLOW, ONE_KEY, streams::entries::xrange::<true>),
     data_command("xsetid", -3, WRITE_FAST, ONE_KEY, streams::entries::xsetid),

@@ -21,7 +21,7 @@ pub use {Handler as Does, KeyspaceCommand as Whole, ServerHandler as Talk, Sessi
 
 /// A command handler that reads or writes rows and appends its reply.
 pub type OnRows = fn(&mut dyn Rows, &[Bytes], &mut Replies) -> Result<(), Halt>;
-/// Executes a command that accesses no rows. It may run twice.
+/// Executes a command that accesses no rows. The handler may be called twice for one command.
 pub type ServerHandler = fn(&mut super::server_commands::ServerContext<'_>, &[Bytes], &mut Replies) -> Result<(), Halt>;
 
 /// How a command is executed.

@@ -17,10 +17,10 @@ use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
 
 const UNBALANCED: &str = "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
-const LAST_WITH_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
+const LAST_ID_WITH_GROUP_ERROR: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
                                consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just \
                                return an empty result set.";
-const NEW_WITHOUT_GROUP: &str =
+const NEW_ID_WITHOUT_GROUP_ERROR: &str =
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
 
 pub(crate) struct ReadArgs<'w> {
@@ -96,8 +96,8 @@ impl<'w> ReadArgs<'w> {
         }
         match (arg, self.member) {
             (b"$", None) => Ok(Some(stream.last_id)),
-            (b"$", Some(_)) => Err(LAST_WITH_GROUP.into()),
-            (b">", None) => Err(NEW_WITHOUT_GROUP.into()),
+            (b"$", Some(_)) => Err(LAST_ID_WITH_GROUP_ERROR.into()),
+            (b">", None) => Err(NEW_ID_WITHOUT_GROUP_ERROR.into()),
             (b">", Some(_)) => Ok(None),
             _ => id::parse(arg, 0).map(Some),
         }

@@ -86,7 +86,7 @@ fn trimmed_members_are_gone_at_once_and_can_be_added_again() {
 }
 
 #[test]
-fn writes_delete_the_garbage_of_a_busy_stream() {
+fn xadd_deletes_trimmed_entry_records_without_the_sweeper() {
     let mut rows = InMemory::default();
     (1..=700).for_each(|id| _ = run(&mut rows, &format!("XADD x {id} f v")));
     check(&mut rows, &[("XTRIM x MAXLEN 10", ":690")]);

@@ -94,7 +94,8 @@ impl Waiters {
         (self.queues.read().get(table)).is_some_and(|queues| queues.contains_key(head))
     }
 
-    /// The first waiter for a key of some type that arrived after `after`.
+    /// The first client that waits for a collection of type `kind` at `head` and arrived after the logical time
+    /// `after`.
     fn next_waiter(
         &self,
         table: &str,

@@ -89,7 +89,8 @@ impl Serving {
             return Ok(());
         }
         let kind = collection_kind_at(rows, head)?;
-        // A write can affect every reader of a stream. A waiter's own batch serves only that waiter.
+        // Stream reads remove no entry, so try every blocked reader. In a batch that a waiter runs itself, try no
+        // reader but that waiter.
         let mut after = own.map_or(0, |own| own - 1);
         while let Some((arrival, blocked, index)) = self.waiters.next_waiter(table, head, Kind::Stream, after)
             && own.is_none_or(|own| own == arrival)

@@ -41,7 +41,7 @@ pub(super) enum OutputForm {
 pub(super) struct Document<'d> {
     pub(super) avro: &'d Avro,
     pub(super) objects: HashMap<TypeIndex, &'d Tree>,
-    /// The first type that is not from a reference.
+    /// The index of the first type that this schema defines. Lower indexes belong to referenced schemas.
     pub(super) first_local: TypeIndex,
 }
 
@@ -54,7 +54,7 @@ struct Writer<'w> {
 }
 
 impl<'d> Document<'d> {
-    /// Records the objects within the JSON that was parsed as the type `id`.
+    /// Records which JSON object defines the type `id` and each type nested in it. `json` is the source of `id`.
     pub(super) fn index_type_objects(&mut self, id: TypeIndex, json: &'d Tree) {
         let kind = json.get("type").and_then(Tree::text);
         let inner: Vec<_> = match (&self.avro.types[id], kind) {

@@ -234,7 +234,7 @@ impl Writer<'_> {
                 bytes.map_err(|_| input.type_mismatch("bytes"))
             }
             LogicalType::Decimal(scale) => {
-                // Only decimals wider than 16 bytes are rendered as base64. Any other string contains digits.
+                // The decoder renders only decimals wider than 16 bytes as base64. Any other string must be a number.
                 let wide = input.bytes().ok().filter(|bytes| bytes.len() > 16);
                 let allows_wide = !matches!(limit, Some(LogicalConstraint::Precision(..=38)));
                 let text = input.text()?;

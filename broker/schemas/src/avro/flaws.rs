@@ -96,7 +96,8 @@ impl Document<'_> {
             (Type::Map(ty), Tree::Object(members)) => any_is(false, &mut members.iter().map(|it| (*ty, &it.1)))?,
             (Type::Record(_, fields), Tree::Object(members)) => {
                 let given: HashMap<_, _> = members.iter().map(|(name, value)| (name, value)).collect();
-                // A field with no value and no default fails as an invalid literal.
+                // An empty literal stands for a field with neither a value nor a default, so that the field fails
+                // validation.
                 let missing = Tree::Literal(String::new());
                 let mut each = fields.iter().zip(self.fields(ty)).map(|(field, json)| {
                     let value = given.get(&field.name).copied().or(json.get("default"));

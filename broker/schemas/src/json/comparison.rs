@@ -8,7 +8,7 @@ use super::{NodeIndex, REJECT_ALL_NODE};
 use crate::validation_error::{Result, checked_next_depth, mismatch};
 use crate::{ValidationError, WorkBudget};
 
-/// `C` identifies a claim about a reader's node and a writer's.
+/// The state of one comparison. `C` identifies a claim: a statement to prove about a reader's node and a writer's node.
 pub(super) struct Comparison<'c, C> {
     pub(super) budget: &'c mut WorkBudget,
     pub(super) depth: usize,
@@ -89,7 +89,8 @@ pub(super) fn required_property_added() -> ValidationError {
     incompatible("REQUIRED_ATTRIBUTE_ADDED", reason)
 }
 
-/// Specific reasons for the two most common mistakes.
+/// Returns a specific error for the two most common mistakes: removing a property from a closed object, and adding one
+/// to an open object.
 pub(super) fn content_model_error(wanted: NodeIndex, is_open: bool) -> Option<ValidationError> {
     if wanted == REJECT_ALL_NODE {
         let reason = "the writer may have this property, but the reader does not allow it";

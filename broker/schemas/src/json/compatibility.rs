@@ -225,7 +225,7 @@ impl Comparison<'_> {
         partners: &mut HashMap<usize, usize>,
         visited: &mut HashSet<usize>,
     ) -> Result<bool> {
-        // Subschemas mostly keep their positions.
+        // Try the reader's subschema at the same position first, because schema changes rarely reorder subschemas.
         let start = writer.min(reads.len());
         for reader in (start..reads.len()).chain(0..start) {
             self.budget.spend(1)?;

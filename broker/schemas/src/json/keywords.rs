@@ -215,7 +215,8 @@ impl<'v> KeywordCompiler<'_, 'v> {
     }
 }
 
-/// If no subschema applies to the same value, the `unevaluated*` keywords are equivalent to `additional*`.
+/// Rewrites the `unevaluated*` keywords as `additional*`. They are equivalent if the node has no combinator, condition,
+/// dependency or `contains`.
 fn simplify_unevaluated(node: &mut Node) {
     let has_parts = [&node.all_of, &node.any_of, &node.one_of]
         .iter()

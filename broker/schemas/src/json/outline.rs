@@ -50,7 +50,8 @@ const TYPE_KEYWORDS: [(TypeSet, &[&str]); 4] = [
     (TypeSet::STRING, &["minLength", "maxLength", "pattern", "format"]),
 ];
 
-/// Numeric limits: the type, the keyword, and the reason if a reader tightens it.
+/// Keywords that set a numeric limit: the type that each applies to, its name, and the incompatibility code if a reader
+/// tightens it.
 pub(super) const LIMIT_KEYWORDS: [(TypeSet, &str, &str); 12] = [
     (TypeSet::NUMBER, "minimum", "MINIMUM_INCREASED"),
     (TypeSet::NUMBER, "maximum", "MAXIMUM_DECREASED"),

@@ -107,7 +107,8 @@ impl Comparison<'_> {
         self.prove_once(claim, |this| this.prove_subset(part, reader, writer, types))
     }
 
-    /// The writer's values satisfy each of its parts, so a proof for one part is enough.
+    /// Proves that `part` of the reader accepts the writer's values of these types. Those values satisfy the writer's
+    /// own keywords, each `allOf` member, its `anyOf` and its `oneOf`, so a proof from any one of these is enough.
     fn prove_subset(
         &mut self,
         part: ReaderPart,

@@ -248,7 +248,7 @@ fn malicious_input_hits_work_and_depth_limits() {
 }
 
 #[test]
-fn warns_if_reader_evaluates_less_than_writer() {
+fn warns_if_reader_rejects_writer_members_as_unevaluated() {
     let closed = |mut json: Value| {
         json["unevaluatedItems"] = json!(false);
         json["unevaluatedProperties"] = json!(false);

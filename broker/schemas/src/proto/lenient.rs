@@ -66,7 +66,8 @@ fn repair_source(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Opt
             let known = well_known::defining_file(name.trim_start_matches('.'));
             if let Some(known) = known.filter(|it| it.package_name() != own) {
                 needed.insert(known.name().to_owned());
-                // In a package such as `io.confluent.shop`, the relative name would resolve within `io`.
+                // Make the name absolute: in a package such as `io.confluent.shop`, `confluent.X` would resolve to
+                // `io.confluent.X`.
                 *name = format!(".{}", name.trim_start_matches('.'));
             }
         }

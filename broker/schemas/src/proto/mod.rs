@@ -66,7 +66,7 @@ impl Proto {
             });
             let canonical = canonical.unwrap_or_else(|| [text.clone(), text.clone()]);
             let forms = SchemaTextForms {
-                // The descriptor of a repaired file lacks parts of it.
+                // Lenient compilation drops parts of the source, so its descriptor cannot identify the schema.
                 same: match is_strict {
                     true => [false, true].map(|sorts| print::print_file(&file, sorts)),
                     false => canonical.clone(),

@@ -139,7 +139,7 @@ impl SubmittedSchema {
                 .fingerprints()
                 .matches(level, &fingerprints, self.normalizes)
         };
-        // Avro serializers send the types of references inline.
+        // Avro serializers inline the referenced types and send no references.
         let is_resolved =
             level == MatchLevel::Equivalent && own.schema_type == Format::Avro && own.references.is_empty();
         own.schema_type == other.schema_type

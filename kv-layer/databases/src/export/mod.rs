@@ -178,7 +178,8 @@ impl Sink {
             }));
         }
         let mut written = writer::write_rows(session, target, &plan, rows, options.extent).await?;
-        // Another export may have widened a column since the rows were converted. The write's own locks prevent it from now on.
+        // Another export may have widened a column since the rows were converted. This transaction's locks prevent any
+        // further ALTER TABLE.
         if plan.table.is_created_by_export() && written.rows > 0 {
             evolve::check_unchanged(session, target, &plan.table).await?;
         }

@@ -14,7 +14,7 @@ pub(super) const CANDIDATES_PER_VALUE: usize = 49;
 /// Maximum random offsets that are added to a numeric value.
 const RANDOM_OFFSET_LIMITS: [i64; 4] = [1 << 20, 1 << 14, 100, 8];
 
-/// Candidate number `attempt` for a column that is going to hold `wanted`.
+/// Generates the temporary value for this `attempt`. `wanted` is the column's final value in the row.
 pub(super) fn placeholder_candidate(wanted: &Cell, kind: Kind, attempt: usize, random: &mut StdRng) -> Cell {
     let style = attempt % RANDOM_OFFSET_LIMITS.len();
     let distance = random.random_range(1..=RANDOM_OFFSET_LIMITS[style]);

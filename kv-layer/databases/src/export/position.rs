@@ -16,7 +16,7 @@ use crate::{Error, Result, TableAddress};
 
 pub(super) const TABLE: &str = "weir_offsets";
 const KEY_COLUMN: &str = "table_name";
-/// The other columns, in the order of [`Position::cells`].
+/// The other columns, in the order of [`PositionStore::cells`].
 const COLUMNS: [(&str, Kind); 6] = [
     ("topic", Kind::Text),
     ("topic_id", Kind::Text),
@@ -165,7 +165,7 @@ impl PositionStore {
         (changed == 1).then_some(Some(after)).ok_or(Error::Overtaken)
     }
 
-    /// Must run in the transaction that claimed the row.
+    /// Stores the position. Must run in the transaction that locked the row.
     pub(super) async fn write(&self, session: &mut Session, position: &Position) -> Result<()> {
         assert!(session.in_transaction, "the position would commit without its rows");
         let columns = COLUMNS.map(|(name, _)| format!("{name} = ?")).join(", ");

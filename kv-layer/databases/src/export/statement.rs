@@ -59,7 +59,7 @@ impl RowBatch {
         self.cells.chunks(self.columns.len())
     }
 
-    /// A group with the same columns and different rows.
+    /// A batch with the same columns and different rows.
     pub(super) fn with_cells(&self, cells: Vec<Cell>) -> Self {
         let columns = self.columns.clone();
         RowBatch { columns, cells }

@@ -31,7 +31,8 @@ const SQLITE_OTHER_TABLES: &str = "SELECT iif(type = 'shadow', substr(name, 1, l
     AND name <> ?1 COLLATE NOCASE AND EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE)";
 const MYSQL_WRITE_COUNTERS: &str =
     "SHOW SESSION STATUS WHERE variable_name IN ('Handler_delete', 'Handler_update', 'Handler_write')";
-/// Visible reasons for REPLACE to delete a row instead of updating it.
+/// Returns a row if the catalog shows a reason for REPLACE to delete a row instead of updating it, such as a second
+/// unique index.
 const MYSQL_REPLACE_MAY_DELETE: &str = "SELECT 'yes' FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? \
     AND non_unique = 0 HAVING COUNT(DISTINCT index_name) > 1 \
     UNION ALL SELECT 'yes' FROM information_schema.referential_constraints \
@@ -64,7 +65,7 @@ pub(super) async fn delete_all(
         Dialect::MySql => delete_all_mysql(session, target, table).await?,
         _ => delete_all_checked(session, target).await?,
     };
-    // MySQL's triggers cannot skip a deletion.
+    // Check that the table is now empty. MySQL needs no check, because its triggers cannot skip a deletion.
     match session.dialect == Dialect::MySql || !table.has_rows(session).await? {
         true => Ok(notes),
         false => Err(side_effect_error(
@@ -151,8 +152,9 @@ async fn other_table_counters(
     Ok(tables)
 }
 
-/// MySQL's catalog hides the foreign keys of tables that the user has no privilege on, and InnoDB does not count what they delete.
-/// But REPLACE updates a row in place only if no foreign key references its table, so a trial in a savepoint finds them.
+/// Empties a MySQL table after probing for hidden foreign keys. The catalog hides those of tables that the user has no
+/// privilege on, and InnoDB does not count cascaded deletions. But REPLACE updates a row in place only if no foreign
+/// key references its table, so a trial REPLACE in a savepoint reveals them.
 async fn delete_all_mysql(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
     let (name, delete) = (&table.sql, format!("DELETE FROM {}", table.sql));
     let stored = (0..table.columns.len()).filter(|at| !table.columns[*at].is_computed);

@@ -7,12 +7,12 @@ use crate::dialect::Dialect;
 use crate::session::Session;
 use crate::value::Cell;
 
-/// What an UPDATE does with the columns of a [`Group`] that are not in the key.
+/// Which non-key columns an UPDATE sets for a [`RowBatch`], and in which rows.
 #[derive(Clone, Copy)]
 pub(super) enum UpdateMode {
-    /// Sets the group's columns, and resets the plan's other columns to their defaults, as an upsert does.
+    /// Sets the batch's columns, and resets the plan's other columns to their defaults, as an upsert does.
     Row,
-    /// Sets only the group's columns.
+    /// Sets only the batch's columns.
     Named,
     /// Like `Named`, but does not match a row whose last column already has the new value.
     IfDifferent,
@@ -47,7 +47,7 @@ pub(super) async fn update(
     Ok(group.with_cells(missing.flat_map(|(row, _)| row.to_vec()).collect()))
 }
 
-/// Returns the SQL, and for each parameter its index within a row of the group.
+/// Returns the SQL, and for each parameter its index within a row of the batch.
 fn statement(plan: &Plan, group: &RowBatch, assign: UpdateMode) -> (String, Vec<usize>) {
     let (table, dialect, mut parameters) = (&plan.table, plan.table.dialect, Vec::new());
     let mut given = |index: usize| {

@@ -28,12 +28,12 @@ const QUEUE_DEPTH: usize = 2;
 const RETRY_SPLIT_FACTOR: usize = 32;
 /// Memory limit for blocked rows.
 const MAX_BLOCKED_BYTES: usize = 1 << 30;
-/// Up to this many blocked rows are retried without parking while any makes progress. More are parked early, because a
-/// long chain would take quadratic time.
+/// Up to this many blocked rows are retried without placeholders (temporary values) while any makes progress. With more
+/// rows, placeholders are assigned early, because a long chain would take quadratic time.
 const MAX_ROWS_BEFORE_PLACEHOLDERS: usize = 64;
 /// After this many consecutive passes without progress, the duplicate is reported as an error.
 const MAX_PASSES_WITHOUT_PROGRESS: usize = 4;
-/// Consecutive rejected candidates, after which a column is no longer parked.
+/// After the database rejects this many consecutive placeholders for a column, no more are tried for it.
 const MAX_REJECTED_PLACEHOLDERS: usize = 10 * CANDIDATES_PER_VALUE;
 
 const KEY_COLLISION_MESSAGE: &str = "the key column treats two different keys as equal, such as Ana and ana: use a binary collation, or delete one of the rows";
@@ -48,7 +48,7 @@ struct Writer<'w> {
     /// columns that the row lacks.
     updates_first: bool,
     saw_duplicate: bool,
-    /// Single-row groups, each with the error that blocked it.
+    /// The blocked rows, each as a single-row batch with the error that blocked it.
     blocked: Vec<(RowBatch, Error)>,
     blocked_bytes: usize,
     random: StdRng,
@@ -196,7 +196,7 @@ impl Writer<'_> {
                     self.saw_duplicate = true;
                     return self.rollback().await.map(|()| Some(error));
                 }
-                // The row that it references may be blocked, or be inserted after the updates.
+                // Retry later: the referenced row may itself be blocked, or be inserted after the updates.
                 Some(Violation::ForeignKey) if self.saw_duplicate || self.updates_first => {
                     return self.rollback().await.map(|()| Some(error));
                 }
@@ -217,7 +217,8 @@ impl Writer<'_> {
     /// database accepts a candidate.
     async fn assign_placeholder(&mut self, row: &RowBatch, column: &mut PlaceholderColumn) -> Result<()> {
         let (plan, at) = (self.plan, column.at);
-        // The default that a row gets instead of a missing field is unknown here, so only NULL can stand in for it.
+        // If the row lacks the field, its final value is the column's default, which is unknown here. NULL is then the
+        // only possible placeholder.
         let Some(wanted) = row.first_row_cell(at).or((!column.cascades).then_some(&Cell::Null)) else {
             return Ok(());
         };

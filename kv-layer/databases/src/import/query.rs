@@ -9,7 +9,7 @@ use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::value::Cell;
 
-/// A row that exceeds the limit keeps key columns up to this size, for the error message.
+/// For an oversized row, the query still returns key columns of up to this size, so that the error can name the row.
 const MAX_SHOWN_KEY_BYTES: usize = 4096;
 
 /// Selects all rows, plus a last column that is NULL if a row's values exceed `limit` bytes. The query omits such

@@ -58,7 +58,8 @@ impl Watermarks {
         }
     }
 
-    /// Call after a poll's rows are written. The poll started at `begun`, and had observed `mark` by `seen`.
+    /// Call after a poll's rows are written. `begun` is when the poll started, and `seen` is a time by which it had
+    /// read the watermark `mark`.
     pub fn polled(&mut self, begun: Duration, seen: Duration, mark: Option<Watermark>) {
         let overlap = self.overlap;
         while let Some((_, old)) = self

@@ -158,7 +158,7 @@ fn record((key, slots): Write) -> Record {
 }
 
 #[tokio::test]
-async fn triggers_see_no_placeholder_when_a_value_only_moves() {
+async fn moving_unique_value_without_a_cycle_writes_no_placeholder() {
     let mut target = Target::new(
         "CREATE TABLE t (id TEXT PRIMARY KEY, email TEXT NOT NULL UNIQUE); CREATE TABLE audit (id, email); \
          CREATE TRIGGER audited AFTER UPDATE ON t BEGIN INSERT INTO audit VALUES (new.id, new.email); END",
@@ -211,7 +211,7 @@ async fn swap_avoids_null_placeholder_if_foreign_key_cascades() {
 }
 
 #[tokio::test]
-async fn an_update_keeps_required_columns_and_a_new_row_needs_them() {
+async fn missing_not_null_column_is_kept_on_update_and_fails_insert() {
     let mut target = Target::new(
         "CREATE TABLE t (id TEXT PRIMARY KEY, plan TEXT DEFAULT 'free', n INT, owner TEXT NOT NULL); \
          INSERT INTO t VALUES ('a', 'gold', 0, 'ana'), ('b', 'gold', 0, 'bo')",

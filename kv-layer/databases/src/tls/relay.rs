@@ -114,7 +114,7 @@ impl Verification {
                 true => given.clone(),
                 false => fs::read_to_string(given).map_err(|it| Error::Wrong(format!("cannot read {given}: {it}")))?,
             };
-            // An empty file must not count as unset.
+            // Append a comment line, so that an empty file does not count as an unset property.
             properties.set(name, format!("{text}\n#"));
         }
         if !self.checks_host {
@@ -141,7 +141,7 @@ fn with_url_param_names(message: &str, dialect: Dialect) -> String {
     names.into_iter().fold(message.to_owned(), replace)
 }
 
-/// The name that PostgreSQL's driver expects.
+/// The socket's path in `directory`, with the file name that PostgreSQL's driver expects.
 fn socket_in(directory: &Path, port: u16) -> PathBuf {
     directory.join(format!(".s.PGSQL.{port}"))
 }

@@ -108,7 +108,8 @@ fn sqlite_numeric_loss(text: &str) -> Loss {
     }
 }
 
-/// `ANY` is the type of a STRICT table that keeps values as they are.
+/// Whether SQLite converts numeric text to a number in a column of this type. `ANY` does not count: in a STRICT table
+/// it stores values unchanged.
 fn has_numeric_affinity(name: &str) -> bool {
     !["", "any"].contains(&name) && !["char", "clob", "text", "blob"].iter().any(|it| name.contains(it))
 }

@@ -111,7 +111,7 @@ fn convert_number(text: &str, kind: Kind) -> CellConversion {
     }
 }
 
-/// Whether `text` is an import's string for a database value that JSON lacks, such as NaN or a zero date.
+/// Whether `text` is how an import writes a special database value, such as NaN or a zero date.
 fn is_special_literal(text: &str, kind: Kind, dialect: Dialect) -> bool {
     let is_time = matches!(kind, Kind::Date | Kind::TimestampTz(_) | Kind::Timestamp(_));
     match dialect {

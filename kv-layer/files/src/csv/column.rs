@@ -6,14 +6,14 @@ use crate::error::quoted;
 use crate::field_types::FieldType;
 use crate::{At, Result};
 
-/// A quoted cell and its position.
+/// A cell's position and its text, quoted for use in a message.
 type ExampleCell = Option<(At, String)>;
 
 /// What a column's cells look like.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ColumnProfile {
     pub(super) guess: TypeGuess,
-    /// The first cells that are not a number, not a boolean, and not an object or list.
+    /// The first cell that is not a number. The next two fields are the same for booleans, and for objects or lists.
     not_number: ExampleCell,
     not_bool: ExampleCell,
     not_nested: ExampleCell,
@@ -71,7 +71,7 @@ impl ColumnProfile {
         let Some(mut is_number) = alone.observe(trimmed) else {
             return;
         };
-        // A number in the other notation, such as `1.5` where commas are decimal.
+        // A number that contradicts the declared decimal separator is text, such as `1.5` with `--decimal comma`.
         if decimal.is_some() && declared.is_none() && alone.has_numbers() {
             (alone, is_number) = (TypeGuess::text(), false);
         }
@@ -134,7 +134,8 @@ impl ColumnProfile {
             )));
         }
         notes.extend(reason.map(|reason| format!("column {name} was read as text, {reason}")));
-        // Spreadsheets separate with semicolons where the comma is the decimal separator, but so do other programs.
+        // Semicolons suggest a spreadsheet with decimal commas, where `1.200` is 1200. Other programs use semicolons
+        // too, so only warn.
         if let Some((at, cell)) = &self.ambiguous_point
             && kind == Kind::Number
             && dialect.separator == b';'
@@ -156,7 +157,7 @@ impl ColumnProfile {
         Ok(kind)
     }
 
-    /// The type that all cells fit, and the reason if it is text although cells look like numbers.
+    /// Returns the type that all cells fit. If that is text although cells look like numbers, also returns the reason.
     fn infer_type(&self, dialect: Dialect, expects_numbers: bool) -> (Kind, Option<String>) {
         let kind = self.guess.kind(dialect.separator);
         let reason = match (kind, &self.ambiguous_point, &self.bare_exponent, &self.not_number) {

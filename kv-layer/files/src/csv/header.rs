@@ -240,7 +240,7 @@ impl Header {
     }
 }
 
-/// Spreadsheets write rows of empty cells.
+/// Whether all cells of a row are blank. Spreadsheets write such rows.
 pub(super) fn is_blank(cells: &[Bytes]) -> bool {
     cells.iter().all(|cell| cell.trim_ascii().is_empty())
 }

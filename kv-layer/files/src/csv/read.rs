@@ -40,7 +40,8 @@ impl<'f> CsvReader<'f> {
                 head.line
             ));
         }
-        // No key column confirms this line, so a file without a header would lose its first row unnoticed.
+        // With generated keys, no key column identifies the header. Report the line taken for it, or a file without a
+        // header would lose its first row unnoticed.
         if import.generates_keys {
             notes.push(format!("the header on {}", head.describe_columns()));
         }
@@ -90,7 +91,8 @@ impl<'f> CsvReader<'f> {
     /// Passes each row to `visit` as a JSON object. Empty cells are omitted.
     pub(crate) fn read(&self, mut visit: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
         let (head, mut object) = (&self.head, ObjectBuilder::default());
-        // In the export of a topic, `_value` is empty for every JSON object.
+        // Exclude topic exports, which have `_offset`: there, `_value` is empty in every row whose value is a JSON
+        // object.
         let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
         each_row(self.file, head, |at, cells| {
             object.clear();

@@ -14,8 +14,8 @@ use crate::split::RecordLimit;
 
 /// A page may be this many times the limit for a record: DuckDB writes pages of 100 MiB, and pyarrow of at least 1,024 values.
 const PAGE_TO_RECORD_LIMIT_RATIO: usize = 16;
-/// A page may also use a quarter of the process's memory, up to this cap: 1,024 values of the default
-/// `max.message.bytes`.
+/// The page limit is at least a quarter of the process's memory limit or this size, whichever is less. This size is
+/// about 1,024 values of the default `max.message.bytes`.
 const MAX_MEMORY_SHARE_BYTES: usize = 1 << 30;
 
 /// The limit for pages, shared by the readers of one file.

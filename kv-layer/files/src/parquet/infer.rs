@@ -67,7 +67,7 @@ pub(super) struct InferenceFindings {
     pub(super) has_unmapped: bool,
     /// Some row has a duplicate field name.
     pub(super) has_duplicates: bool,
-    /// Set beforehand if fields with reserved names get columns, too.
+    /// Whether fields with reserved names get columns too. The caller sets this before inference.
     pub(super) allows_reserved: bool,
     /// Total number of fields at all depths.
     fields: usize,

@@ -23,7 +23,8 @@ pub(super) struct CheckedPages {
 
 impl PageReader for CheckedPages {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
-        // The batch holds all of its earlier pages. They get half of the budget, which leaves room for the next page.
+        // The pages already read for this batch stay in memory. They may use half of the budget, which leaves room for
+        // the next page.
         self.budget.check(self.batch_bytes.load(Relaxed).saturating_mul(2))?;
         match self.inner.get_next_page()? {
             Some(Page::DictionaryPage { buf, num_values, .. }) if num_values as usize / 8 > buf.len() => {

@@ -153,8 +153,8 @@ impl Rows {
     }
 }
 
-/// Whether a cell has a line break and the tabs of a whole row. Many programs write TSV without any quoting, so its first quote
-/// was probably text.
+/// Whether a cell contains a line break and as many tabs as a whole row. The cell's opening quote was then probably
+/// literal text, because many programs write TSV without quoting.
 fn cell_spans_rows(cells: &[Bytes]) -> bool {
     let tabs = |cell: &Bytes| cell.iter().filter(|byte| **byte == b'\t').count();
     let has_line_break = |cell: &Bytes| cell.iter().any(|byte| matches!(byte, b'\n' | b'\r'));

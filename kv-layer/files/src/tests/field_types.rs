@@ -70,7 +70,7 @@ fn warns_about_mixed_field_types_and_json_type_conflicts() {
 }
 
 #[test]
-fn the_types_are_complete_when_each_untyped_column_has_had_a_value() {
+fn field_types_are_complete_after_a_non_null_value_per_untyped_column() {
     let columns = untyped_columns(&file_of(b"_key,a,b:text,c,_rest\n"), &options(&[])).unwrap();
     assert_eq!(columns, ["a", "c"]);
     let mut types = FieldTypes::wanting(columns);
@@ -81,7 +81,7 @@ fn the_types_are_complete_when_each_untyped_column_has_had_a_value() {
 }
 
 #[test]
-fn an_ambiguous_point_fits_a_numeric_field_unless_the_file_has_decimal_commas() {
+fn ambiguous_period_in_numeric_field_is_decimal_unless_file_has_decimal_commas() {
     assert_eq!(
         import(&[ROW], "id;n\nb;59.913\n").unwrap().0,
         [r#"b {"id":"b","n":59.913}"#]

@@ -27,7 +27,8 @@ pub(super) fn parse_double(value: &str) -> Option<f64> {
     (is_near_enough && number.is_finite()).then_some(number)
 }
 
-/// Whether a float has all digits of the number that it was parsed from, in its shortest form or as `%.17g` prints it.
+/// Whether `float`, printed in its shortest form or with `%.17g`, reproduces all digits of `value`, from which it was
+/// parsed.
 pub(super) fn is_exact(value: &str, float: f64) -> bool {
     value.len() <= PRESERVED_DIGITS && float.is_normal() || has_digits_of(value.as_bytes(), float)
 }

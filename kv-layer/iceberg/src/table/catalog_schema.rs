@@ -42,7 +42,8 @@ pub(super) fn schema_updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<V
     if wanted == found {
         return Ok(Vec::new());
     }
-    // A catalog does not add a schema that it already has, and -1 would then refer to nothing.
+    // Select an existing schema by its id. The catalog would ignore `add-schema` for it, and the id -1 ("last added")
+    // would then refer to nothing.
     if let Some(known) = theirs.schemas.iter().rfind(|schema| flatten_fields(schema) == wanted) {
         return Ok(vec![set_current(known["schema-id"].clone())]);
     }
@@ -52,9 +53,10 @@ pub(super) fn schema_updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<V
     Ok(vec![add, set_current(json!(-1))])
 }
 
-/// Whether the table had these fields when `last_id` was its highest id.
+/// Whether `found`, the catalog's fields, were the table's fields when `last_id` was its highest field id.
 fn is_earlier_version(ours: &Metadata, found: &[Field<'_>], last_id: i32) -> bool {
-    // That schema may have expired. The later ones only add higher ids, unless another program has changed the table.
+    // The schema of that time may have expired, so derive it from a later one. Later schemas only add higher ids,
+    // unless another program has changed the table.
     let earlier = |schema| {
         let mut fields = flatten_fields(schema);
         fields.retain(|field| field.id <= last_id.into());

@@ -26,7 +26,8 @@ impl Table {
         let theirs: Metadata = serde_json::from_value(copy).map_err(parse_error)?;
         let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
         let is_foreign = |it: &Snapshot| !is_known(it) && CommitAttempt::from_path(&it.manifest_list).is_none();
-        // Even a foreign snapshot that is on a branch or was rolled back has used a sequence number that ours need.
+        // Another writer's snapshot conflicts even if it is on a branch or was rolled back, because it has used a
+        // sequence number that Weir's snapshots need.
         let mut latest = theirs
             .snapshots
             .iter()

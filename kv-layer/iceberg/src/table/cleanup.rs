@@ -38,9 +38,9 @@ impl Table {
 
     async fn delete_unreachable(&self) -> Result<()> {
         let files = self.metadata_files().await?;
-        // A listing can miss later versions that are being created and deleted. This version may then be a recreated
-        // one, which would treat the original's data file as an orphan. But in that case the previous version is gone
-        // too.
+        // A listing can miss later versions that are being created and deleted. This writer may then have recreated a
+        // deleted version, and would treat the original version's data file as an orphan. In that case the previous
+        // version is deleted too, so stop if it is missing.
         if !files.contains(&names::metadata_file(self.version.saturating_sub(1))) {
             return Ok(());
         }

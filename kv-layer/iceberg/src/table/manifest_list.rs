@@ -44,7 +44,7 @@ impl ManifestFile {
             _ => None,
         };
         let int = |name: &str| i32::try_from(long(name)?).ok();
-        // Older versions of Iceberg's library used the second name.
+        // Older versions of Iceberg's library named these fields `*_data_files_count`.
         let files = |how: &str| int(&format!("{how}_files_count")).or_else(|| int(&format!("{how}_data_files_count")));
         let rows = |how: &str| long(&format!("{how}_rows_count"));
         let Value::String(path) = field("manifest_path")? else {
@@ -106,8 +106,9 @@ pub(super) fn write(snapshot: &Snapshot, manifests: &[ManifestFile]) -> Result<V
     avro::write(&schema, &metadata, records)
 }
 
-/// Removes and returns the manifests to merge into the next one. A full tier carries into the next, so a file's entry
-/// is written at most four times. Manifests of other programs are never merged.
+/// Removes and returns the manifests to merge into the commit's new manifest. Merging a full tier can fill the next
+/// tier, which is then merged too. A file's entry is written at most four times. Manifests of other programs are never
+/// merged.
 pub(super) fn take_manifests_to_merge(manifests: &mut Vec<ManifestFile>) -> Vec<ManifestFile> {
     let mut merged = Vec::new();
     for tier in 0..MERGE_TIERS {

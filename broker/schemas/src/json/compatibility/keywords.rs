@@ -74,7 +74,8 @@ impl Comparison<'_> {
         let rest = [reads, writes].map(|list| list.rest.or(list.unevaluated));
         for position in 0..reads.prefix.len().max(writes.prefix.len()) {
             let [wanted, written] = [(reads, rest[0]), (writes, rest[1])].map(|(list, rest)| {
-                // `items` for all elements says nothing about the positions of a tuple.
+                // A schema without tuple positions leaves each position unconstrained here, unless it rejects all
+                // items.
                 let rest = rest.filter(|id| !list.prefix.is_empty() || *id == REJECT_ALL_NODE);
                 list.prefix.get(position).copied().or(rest).unwrap_or(ACCEPT_ALL_NODE)
             });
@@ -152,7 +153,7 @@ impl Comparison<'_> {
         let written = &writer.node().object.dependent;
         for (name, wanted) in &reader.node().object.dependent {
             self.budget.spend(written.len() as u64)?;
-            // A list of names is a node that has `required` and no parts.
+            // A dependency given as a list of property names compiles to a node that has `required` and no parts.
             let is_list = |it: NodeView<'_>| it.is_empty() && !it.node().object.required.is_empty();
             let wanted = reader.with_node(*wanted);
             let mut same = written

@@ -22,7 +22,7 @@ impl<'c> AppliedSchemas<'c> {
     }
 
     fn evaluates_everything(&self) -> bool {
-        // The root's own keyword is the one being compared.
+        // Ignore the root's own `unevaluated*` keyword, because it is the one being compared.
         self.nodes().any(|node| additional_schema(node, self.kind).is_some())
             || self
                 .nodes()
@@ -84,7 +84,8 @@ impl Comparison<'_> {
         Ok(applied)
     }
 
-    /// Whether the reader evaluates all that `writer` may evaluate, apart from the writer's own `unevaluated` keyword.
+    /// Whether the reader evaluates every item or property that `writer` may evaluate, ignoring the writer's own
+    /// `unevaluated*` keyword.
     fn covers_evaluated_members(&mut self, reader: &AppliedSchemas<'_>, writer: NodeRef<'_>) -> Result<bool> {
         if reader.evaluates_everything() {
             return Ok(true);

@@ -289,7 +289,7 @@ fn kafka_connect_protobuf_is_stored_and_decoded() {
 }
 
 #[test]
-fn rejects_schemas_unparsable_by_0_1_until_upgrade() {
+fn rejects_schemas_that_release_0_1_cannot_parse_until_upgrade() {
     let registry = Registry::default();
     let register = |text| {
         let request = Request::new(

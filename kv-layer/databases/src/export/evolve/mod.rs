@@ -87,7 +87,7 @@ impl Evolution {
         if !change.needs.adds_columns() || self.cannot_add {
             return Ok(());
         }
-        // Nothing is lost without the new columns, so a refusal does not fail the write.
+        // If the database rejects the new columns, their fields stay in `_rest`, so the write continues.
         let has_savepoint = session.dialect != Dialect::MySql;
         if has_savepoint {
             session.execute_batch("SAVEPOINT weir_columns").await?;
@@ -170,7 +170,7 @@ impl SchemaChange {
         Ok(())
     }
 
-    /// Describes the altered table. Returns the previous description.
+    /// Rereads the altered table from the catalog and rebuilds the plan. Returns the previous table description.
     async fn replan(&mut self, session: &mut Session) -> Result<Table> {
         let table = Table::describe(session, &self.target).await?.ok_or(Error::Overtaken)?;
         let plan = Plan::new(table, &self.options)?.with_written_columns(&self.plan.written_names());

@@ -179,7 +179,7 @@ fn is_too_narrow(column: &Column, json: &str, fit: &CellConversion, loss: Loss) 
     let is_changed = *fit == CellConversion::No || loss != Loss::None;
     match column.kind {
         Kind::Json => loss != Loss::None,
-        // No timestamp type has more digits. The user is warned, and `_rest` keeps them.
+        // No timestamp type has more fractional digits. The user is warned, and `_rest` keeps the exact value.
         Kind::TimestampTz(MAX_FRACTIONAL_SECOND_DIGITS) | Kind::Timestamp(MAX_FRACTIONAL_SECOND_DIGITS) => {
             *fit == CellConversion::No
         }

@@ -157,7 +157,7 @@ async fn rewrite_rows(
     edit: &dyn Fn(&[Cell]) -> RowEdit,
 ) -> Result<BTreeSet<String>> {
     let (table, mut last, mut written) = (&plan.table, Vec::new(), BTreeSet::new());
-    // Qualified, because ORDER BY would prefer the output column of the same name, which is a text.
+    // Qualify the key columns, or ORDER BY would sort by the output columns of the same names, which are cast to text.
     let key = joined(
         plan.key
             .iter()
