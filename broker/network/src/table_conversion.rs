@@ -67,7 +67,8 @@ async fn has_expiring_rows(
 ) -> Result<bool, ClientError> {
     let image = node.image().clone();
     let partitions = 0..image.topic(topic).map_or(0, |it| it.partitions.len() as i32);
-    // A table is disabled to change its format, and its rows keep their TTLs meanwhile.
+    // A topic that sets `kv.enable` may be a table that was disabled to change its format. Its rows keep their TTLs
+    // meanwhile, so only rows that have already expired count.
     let until_ms = match image.overrides(ResourceType::Topic, topic).contains_key("kv.enable") {
         true => node.clock().wall_ms(),
         false => i64::MAX,

@@ -28,7 +28,7 @@ pub(crate) fn with_timeouts(
         .fold(Client::builder(), ClientBuilder::connect_timeout);
     read.into_iter()
         .fold(builder, ClientBuilder::read_timeout)
-        .tls_backend_preconfigured(tls.map_or_else(without_roots, Ok)?)
+        .tls_backend_preconfigured(tls.map_or_else(tls_config_without_roots, Ok)?)
         .http1_only()
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
@@ -59,7 +59,7 @@ pub async fn read_body(mut response: Response, max_bytes: usize) -> io::Result<V
 }
 
 /// reqwest's default would load the system's roots, and fail on a system that has none.
-fn without_roots() -> io::Result<ClientConfig> {
+fn tls_config_without_roots() -> io::Result<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let builder = builder
         .with_safe_default_protocol_versions()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 const BATCH_BYTES: usize = 256 << 10;
 /// Minimum interval between reports of dropped events.
 const DROP_REPORT_INTERVAL_MS: u64 = 1_000;
-/// A bucket regains `lines_per_second` tokens per millisecond.
+/// The cost of one line. A bucket regains `lines_per_second` tokens per millisecond.
 const TOKENS_PER_LINE: u64 = 1_000;
 
 /// An event category with its own rate limit.
@@ -51,7 +51,8 @@ impl Kind {
         }
     }
 
-    /// Maximum burst and queue length. One request creates at most 10,000 metadata records.
+    /// Maximum burst and queue length, in lines. Admin operations get 10,000, the most metadata records that one
+    /// request can create.
     pub(super) fn capacity(self) -> u64 {
         if self == Kind::Act { 10_000 } else { 1_000 }
     }

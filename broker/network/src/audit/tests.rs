@@ -79,7 +79,7 @@ fn denial_flood_is_counted_and_does_not_displace_admin_events() {
 }
 
 #[test]
-fn records_nothing_for_nodes_or_when_disabled() {
+fn records_nothing_for_peer_nodes_or_when_disabled() {
     for (target, identity) in [
         (Some(AuditTarget::Log), Identity::node()),
         (None, Identity::anonymous()),

@@ -39,7 +39,8 @@ pub struct PreAuthLimits {
     /// Indexed by [`Port`].
     slots: [Mutex<PreAuthTable<watch::Sender<HandshakeOutcome>>>; 2],
     large_frames: FairSemaphore,
-    /// Limits concurrent handshake signing and password checks: first logins, and re-authentications.
+    /// Limits concurrent handshake signing and password checks. First logins and re-authentications each have their own
+    /// semaphore.
     cpu_permits: [FairSemaphore; 2],
     audit: Arc<Audit>,
     pub(super) limits: Arc<LimitCounters>,

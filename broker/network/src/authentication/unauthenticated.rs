@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-/// A younger connection is not evicted in favour of a network with about as many connections.
+/// A connection younger than this is not evicted for a new one from a network with about as many connections.
 const EVICTION_GRACE: Duration = Duration::from_secs(3);
 
 /// The slot of an unauthenticated connection.

@@ -62,7 +62,8 @@ impl Access {
         self.loaded.is_some()
     }
 
-    /// Whether this client cannot be authorized here for now. Callers should report that as a retriable error, not as a denial.
+    /// Whether this node's metadata is too stale to authorize this client. Callers should report that as a retriable
+    /// error, not as a denial.
     #[inline]
     pub fn is_stale_for(&self, connection: &ConnectionInfo) -> bool {
         // A stored password may have been changed or deleted, too.
@@ -106,7 +107,8 @@ impl Access {
         })
     }
 
-    /// Whether a stored principal and address may read a topic. Invalid ones may not. The caller checks for stale metadata.
+    /// Whether a stored principal and address may read a topic. With an authorizer, values that cannot be parsed are
+    /// denied. The caller checks for stale metadata.
     #[doc(hidden)]
     pub fn may_read_as(&self, principal: &str, host: &str, topic: &str) -> bool {
         let Some(loaded) = &self.loaded else {

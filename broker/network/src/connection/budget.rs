@@ -154,7 +154,7 @@ impl Pool {
         self.may_be_low.load(Relaxed) && self.update_low_flag(&self.state.lock())
     }
 
-    /// Call it after bytes are taken or a waiter is added. Returns whether the pool is low.
+    /// Recomputes and returns `may_be_low`. Call it after bytes are taken or a waiter is added.
     fn update_low_flag(&self, state: &State) -> bool {
         let is_low = !state.waiters.is_empty() || state.used > self.total - self.total / 4;
         self.may_be_low.store(is_low, Relaxed);

@@ -248,7 +248,7 @@ pub struct Connection<S> {
     /// When this frame was first seen blocking others while holding the overdraft, and the bytes received by then.
     overdraft_since: Option<(Instant, usize)>,
     /// Whether the last read would have blocked.
-    has_read_all: bool,
+    is_socket_drained: bool,
     ticked_at: Instant,
     yield_at: Instant,
     /// Time of the last read.
@@ -294,7 +294,7 @@ impl<S: Service> Connection<S> {
             step_end: 0,
             overdraft_since: None,
             muted: None,
-            has_read_all: false,
+            is_socket_drained: false,
             ticked_at: now,
             yield_at: now,
             received_at: now,
@@ -394,7 +394,7 @@ impl<S: Service> Connection<S> {
         self.responses.set(self.output.buffered_bytes() + self.ready_memory);
         match wrote {
             Poll::Ready(result) => result?,
-            Poll::Pending if self.responses.must_drain() => self.watch_slow_reader(),
+            Poll::Pending if self.responses.must_drain() => self.schedule_slow_reader_check(),
             Poll::Pending => {}
         }
         Ok(dispatched || completed || written > 0)

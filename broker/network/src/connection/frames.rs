@@ -48,7 +48,7 @@ pub struct FrameReader {
     read_size: usize,
     short_reads: u8,
     /// Size of the previous frame if it was large; used to preallocate for the next.
-    last_large: usize,
+    last_large_frame_size: usize,
     /// Upper bound on the size of the allocation behind `buffer`.
     allocated: usize,
 }
@@ -64,7 +64,7 @@ impl FrameReader {
             max_request,
             read_size,
             short_reads: 0,
-            last_large: 0,
+            last_large_frame_size: 0,
             allocated: 0,
         }
     }
@@ -80,7 +80,7 @@ impl FrameReader {
         if self.buffer.len() < 4 + size {
             return Ok(None);
         }
-        self.last_large = if size > SMALL_FRAME {
+        self.last_large_frame_size = if size > SMALL_FRAME {
             size.min(MAX_PREALLOCATION)
         } else {
             0
@@ -189,7 +189,7 @@ impl FrameReader {
                     (2 * buffered).clamp(MAX_PREALLOCATION, frame_len)
                 }
             }
-            None if self.last_large > 0 => 4 + self.last_large,
+            None if self.last_large_frame_size > 0 => 4 + self.last_large_frame_size,
             // Space for half a read is enough. Otherwise `reserve` reclaims the front of the buffer or reallocates.
             _ if self.buffer.capacity() - buffered >= self.read_size / 2 => return,
             _ => buffered + self.read_size,

@@ -41,7 +41,7 @@ const TLS_BUFFER_OFFSET: usize = 2048;
 
 thread_local! {
     /// Scratch buffer for file data to be encrypted.
-    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; TLS_BUFFER_OFFSET + WRITE_BATCH]);
+    static TLS_SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; TLS_BUFFER_OFFSET + WRITE_BATCH]);
 }
 
 #[derive(Default)]
@@ -253,7 +253,7 @@ impl Output {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(encrypted.poll_writable(cx))?;
-        let taken = READ.with_borrow_mut(|buffer| {
+        let taken = TLS_SCRATCH.with_borrow_mut(|buffer| {
             let buffer = &mut buffer[TLS_BUFFER_OFFSET..][..WRITE_BATCH.min(step as usize)];
             match file.read_at(buffer, position)? {
                 0 => Err(io::ErrorKind::UnexpectedEof.into()),

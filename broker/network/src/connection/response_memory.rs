@@ -23,8 +23,8 @@ use super::service::{Build, Outcome};
 /// Waiters poll, because releasing response memory sends no notification.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Usage is counted in whole steps, so that small responses write no shared cache line. A step is the limit divided by
-/// this, and at most [`MAX_ACCOUNTING_UNIT_BYTES`] bytes.
+/// Usage is rounded down to whole units, so that small responses write no shared cache line. A unit is the limit
+/// divided by this, and at most [`MAX_ACCOUNTING_UNIT_BYTES`].
 const ACCOUNTING_UNITS_PER_LIMIT: u64 = 1 << 16;
 const MAX_ACCOUNTING_UNIT_BYTES: u64 = 1024;
 
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn share_rounds_to_steps_and_keeps_address_entry_alive() {
+    fn usage_is_rounded_down_and_address_is_tracked_until_last_share_drops() {
         let global = ResponseMemory::new(64 << 20);
         let mut share = ResponseShare::new(global.clone(), IpAddr::from([127, 0, 0, 1]))
             .room()

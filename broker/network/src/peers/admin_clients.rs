@@ -52,7 +52,8 @@ impl Cluster {
         let config = self.live_config();
         let listener = config.as_ref().and_then(|config| config.listeners.controller.as_ref());
         let served = listener.zip(self.admin_clients.get());
-        // Before level 2, nodes do not identify themselves by ALPN, and an upgrade alone must not open a port that only nodes could use.
+        // Admin clients need `weir.version` 2. Below it, nodes may not identify themselves by ALPN, and a new binary
+        // alone must not expose the peer port to clients.
         let is_level_2 = self.node().is_some_and(|node| has_level_2(&node.image()));
         match (first[0], served) {
             (KAFKA_FIRST_BYTE, Some(_)) if !is_level_2 => {

@@ -68,11 +68,11 @@ impl Cluster {
     /// Opens a connection to another node for a client protocol.
     pub async fn reach(self: &Arc<Self>, node_id: i32) -> io::Result<Stream> {
         let cluster = self.clone();
-        let dialled = tokio::task::spawn_blocking(move || cluster.dial_for_clients(node_id)).await;
+        let dialled = tokio::task::spawn_blocking(move || cluster.dial_for_forwarding(node_id)).await;
         self.auth.make_async(dialled.map_err(io::Error::other)??).await
     }
 
-    fn dial_for_clients(&self, node_id: i32) -> io::Result<PeerSocket> {
+    fn dial_for_forwarding(&self, node_id: i32) -> io::Result<PeerSocket> {
         let (stream, peer) = self.dial(node_id, Purpose::Client)?;
         if peer.node_id != node_id || peer.cluster_id != self.cluster_id() {
             return Err(io::Error::other(format!("node {} responded instead", peer.node_id)));

@@ -28,7 +28,8 @@ const LOG_TARGET: &str = "broker::peers::files";
 
 /// Concurrent unthrottled transfers per node, in each direction.
 const MAX_TRANSFERS: usize = 2;
-/// One thread each. Throttled transfers (which may take days) and the essential metadata log get their own.
+/// One entry per download thread. Throttled transfers (which may take days) and the essential metadata log each get a
+/// dedicated thread.
 pub(super) const WORKER_CLASSES: [TransferClass; MAX_TRANSFERS + 2] = [
     TransferClass::Unthrottled,
     TransferClass::Unthrottled,
@@ -136,7 +137,8 @@ fn download_and_install(cluster: &Cluster, node: &Node, group: GroupId, leader: 
     node.take_over(group, &manifest, &mut leader).map(|_| true)
 }
 
-/// Returns `None` if the leader cannot serve it now. The leader will report the missing files again.
+/// Requests a partition's snapshot manifest. Returns `None` if the leader cannot serve it now; the leader will report
+/// the missing files again.
 fn fetch_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, PeerSocket)>> {
     let (stream, _) = cluster.dial(leader, Purpose::Call)?;
     let mut stream = stream.read_ahead();

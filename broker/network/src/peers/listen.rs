@@ -153,7 +153,8 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         node.peers().leaders().forget_node(peer.node_id);
     }
     if let Some(older) = older {
-        // The other node may have noticed a stall first.
+        // If the old stream had gone silent, the peer may have reconnected because of a stall that this node has not
+        // detected yet.
         if let Some(last_seen) = older
             .last_seen
             .lock()
@@ -192,7 +193,8 @@ fn serve_call(cluster: &Cluster, mut stream: PeerSocket, peer: &Identity) -> io:
     let rejection = match request {
         PeerRequest::State => None,
         PeerRequest::Join { .. } => cluster.version_error(peer),
-        // The other requests are for members. This node cannot check that yet, so the peer must try another node.
+        // All other requests require cluster membership. This node cannot verify that before it has joined, so the peer
+        // must try another node.
         _ if cluster.cluster_id().is_empty() => {
             return call::retry_later(&mut stream, "the node has not joined a cluster yet");
         }

@@ -211,7 +211,8 @@ impl Write for NonBlocking<'_> {
         // macOS waits for buffer space despite `MSG_DONTWAIT`. No other thread reads or writes this socket meanwhile.
         self.0.set_nonblocking(true)?;
         let written = self.0.write(bytes);
-        // Returning this error would resend the bytes. The next write that would block fails instead.
+        // Ignore a failure: returning it would make the caller resend the written bytes. The socket stays non-blocking,
+        // so the next write that would block fails instead.
         _ = self.0.set_nonblocking(false);
         written
     }

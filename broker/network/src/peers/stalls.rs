@@ -18,7 +18,8 @@ pub(super) const MAX_HEALTHY_SILENCE: Duration = Duration::from_secs(2);
 /// A stream that is silent for this long is closed.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The latest possible start of each peer's last stall. A newer connection completed a handshake, so it is unaffected.
+/// For each peer, the latest time at which its last stall can have begun. A connection opened after that time has
+/// completed a handshake, so the stall does not affect it.
 #[derive(Debug, Default)]
 pub(super) struct Stalls(watch::Sender<BTreeMap<i32, Instant>>);
 

@@ -11,7 +11,7 @@ use super::scram::{ScramServer, new_nonce};
 use super::{Credentials, Hash, Login, Mechanism, Refusal, SaslError, Step, plain, same_secret};
 use crate::Properties;
 
-const HANDLER: &str = "sasl.server.callback.handler.class";
+const HANDLER_CLASS: &str = "sasl.server.callback.handler.class";
 const SUPPORTED_HANDLERS: [&str; 3] = [
     "PlainServerCallbackHandler",
     "ScramServerCallbackHandler",
@@ -36,7 +36,7 @@ impl Server {
         let (mut users, mut bearer) = (Jaas::default(), None);
         for mechanism in &mechanisms {
             let settings = mechanism.settings(properties);
-            check_class(&settings, HANDLER, &SUPPORTED_HANDLERS)?;
+            check_class(&settings, HANDLER_CLASS, &SUPPORTED_HANDLERS)?;
             let jaas = Jaas::from_properties(&settings)?;
             match mechanism {
                 Mechanism::Plain => users = jaas,
@@ -61,7 +61,7 @@ impl Server {
     pub fn check(properties: &Properties) -> Result<(), SaslError> {
         for mechanism in Mechanism::enabled(properties)? {
             let settings = mechanism.settings(properties);
-            check_class(&settings, HANDLER, &SUPPORTED_HANDLERS)?;
+            check_class(&settings, HANDLER_CLASS, &SUPPORTED_HANDLERS)?;
             let jaas = Jaas::from_properties(&settings)?;
             if mechanism == Mechanism::Bearer {
                 Validator::endpoint(&settings, &jaas)?;

@@ -10,7 +10,7 @@ use super::TlsError;
 use crate::Properties;
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
-const FACTORY: &str = "ssl.engine.factory.class";
+const ENGINE_FACTORY_CLASS: &str = "ssl.engine.factory.class";
 const SUITES: &str = "ssl.cipher.suites";
 
 /// Starts a rustls configuration. Unsupported entries in lists written for Java, such as TLSv1.1 or CBC suites, are
@@ -20,11 +20,11 @@ pub(super) fn config_builder<S: ConfigSide>(
     builder: fn(Arc<CryptoProvider>) -> ConfigBuilder<S, WantsVersions>,
 ) -> Result<ConfigBuilder<S, WantsVerifier>, TlsError> {
     if properties
-        .get(FACTORY)
+        .get(ENGINE_FACTORY_CLASS)
         .is_some_and(|class| !class.starts_with("org.apache.kafka."))
     {
         let problem = "Java classes cannot be loaded, so the checks of this class would not run; remove the setting";
-        return Err(TlsError::invalid_setting(FACTORY, problem));
+        return Err(TlsError::invalid_setting(ENGINE_FACTORY_CLASS, problem));
     }
     let named = properties.list(PROTOCOLS);
     let versions = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();

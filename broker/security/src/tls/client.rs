@@ -14,7 +14,7 @@ use super::trust::Trust;
 use super::{TlsError, cipher_suites};
 use crate::Properties;
 
-const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
 /// Builds a client configuration from Kafka's properties. Without a trust store, the system's roots are used.
 pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
@@ -39,14 +39,14 @@ pub(super) fn configure(
     own: Option<&LocalIdentity>,
     mut trust: Trust,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let algorithm = properties.exact(IDENTIFICATION).unwrap_or("https");
+    let algorithm = properties.exact(ENDPOINT_IDENTIFICATION).unwrap_or("https");
     trust.checks_host = match algorithm.trim().to_ascii_lowercase().as_str() {
         "https" => true,
         // Java disables verification with "", librdkafka with "none".
         "" | "none" => false,
         _ => {
             let problem = "must be https, or empty to disable host name verification";
-            return Err(TlsError::invalid_setting(IDENTIFICATION, problem));
+            return Err(TlsError::invalid_setting(ENDPOINT_IDENTIFICATION, problem));
         }
     };
     let builder = cipher_suites::config_builder(properties, ClientConfig::builder_with_provider)?;

@@ -64,7 +64,8 @@ impl Anchors {
             purpose,
             now,
         };
-        // AWS-LC tries only the first anchor of a name, and a CA that changes its key has two. So each gets its own attempt.
+        // AWS-LC tries only the first anchor with a given subject, but a CA that rotates its key has two. So try each
+        // matching anchor separately.
         let is_named = |anchor: &&Anchor| chain.x509.iter().any(|it| it.issuer_name_matches(&anchor.x509));
         let mut rejection: Option<Rejection> = None;
         for anchor in self.parsed().iter().filter(is_named) {
@@ -102,7 +103,8 @@ impl Chain {
             let at = verification.path.get(depth).or(verification.path.last());
             return Err(self.rejection_for_code(code, at.copied().unwrap_or(0), anchor));
         }
-        // AWS-LC ignores the path length of a self-issued CA, such as a root. Such a CA does not count against that of others.
+        // Check path length constraints here, because AWS-LC ignores that of a self-issued CA, such as a root. A
+        // self-issued CA does not count towards the path length of the CAs above it.
         let mut cas_below = 0;
         for &at in &verification.path {
             if !self.info[at].limits.allows_path_length(cas_below) {

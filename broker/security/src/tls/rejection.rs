@@ -27,7 +27,7 @@ pub(super) struct Rejection {
     problem: Problem,
 }
 
-/// Each message continues a sentence whose subject is a certificate.
+/// What is wrong with a certificate. Each message continues a sentence whose subject is that certificate.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
     #[error("has an untrusted issuer ({}); add the issuer's certificate to ssl.truststore.location", sanitize_name(.0))]

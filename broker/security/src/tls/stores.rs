@@ -18,7 +18,7 @@ pub(super) const TRUST_STORE: &str = "ssl.truststore.location";
 pub(super) const KEY_PASSWORD: &str = "ssl.key.password";
 const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
-const TRUSTED: &str = "ssl.truststore.certificates";
+const TRUSTED_CERTIFICATES: &str = "ssl.truststore.certificates";
 const STORE_PASSWORD: &str = "ssl.keystore.password";
 const TRUST_PASSWORD: &str = "ssl.truststore.password";
 const PASSWORD_PROPERTIES: [&str; 3] = [STORE_PASSWORD, KEY_PASSWORD, TRUST_PASSWORD];
@@ -30,7 +30,7 @@ const RELOADED_PROPERTIES: [&str; 8] = [
     STORE_PASSWORD,
     KEY_PASSWORD,
     TRUST_STORE,
-    TRUSTED,
+    TRUSTED_CERTIFICATES,
     TRUST_PASSWORD,
 ];
 
@@ -94,10 +94,10 @@ impl Stores {
             (None, Some(_)) => return invalid(CHAIN, format!("requires its private key in {KEY}")),
             (None, None) => None,
         };
-        let trusted_text = properties.get(TRUSTED).map(str::to_owned);
+        let trusted_text = properties.get(TRUSTED_CERTIFICATES).map(str::to_owned);
         Ok(Stores {
             keys: StoreSource::load(&properties, KEY_STORE, KEY, key_text)?,
-            trusted: StoreSource::load(&properties, TRUST_STORE, TRUSTED, trusted_text)?,
+            trusted: StoreSource::load(&properties, TRUST_STORE, TRUSTED_CERTIFICATES, trusted_text)?,
             properties,
         })
     }

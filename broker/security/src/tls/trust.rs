@@ -218,7 +218,8 @@ impl ClientCertVerifier for Trust {
     }
 }
 
-/// RSA-PSS keys come last, because rustls cannot use a server that has one with TLS 1.2.
+/// The supported signature schemes. Those for RSA-PSS keys come last, because rustls fails if a TLS 1.2 server uses
+/// such a key.
 fn schemes() -> Vec<SignatureScheme> {
     let mut schemes = ALGORITHMS.supported_schemes();
     schemes.extend(PSS_KEY_SCHEMES.map(|(code, _)| SignatureScheme::from(code)));

@@ -76,7 +76,7 @@ impl MetadataLease {
     }
 
     /// Like [`Self::is_confirmed_after`], but requests a confirmation if there is none.
-    pub(crate) fn check_confirmed_after(&self, decided_ms: u64) -> bool {
+    pub(crate) fn poll_confirmed_after(&self, decided_ms: u64) -> bool {
         let is_confirmed = self.is_confirmed_after(decided_ms) || Defect::DeletesOnUnconfirmedSettings.is_planted();
         if !is_confirmed {
             self.is_urgent.store(true, Ordering::Relaxed);
@@ -176,16 +176,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_request_confirms_a_decision() {
+    fn only_a_read_index_sent_after_a_decision_confirms_it() {
         let (lease, source) = (MetadataLease::new(false), Source::default());
         lease.renew(100, &source);
         source.respond();
         lease.renew(200, &source);
-        assert!(lease.is_valid(200) && !lease.check_confirmed_after(100));
+        assert!(lease.is_valid(200) && !lease.poll_confirmed_after(100));
         lease.renew(220, &source);
         source.respond();
         lease.renew(240, &source);
-        assert!(lease.check_confirmed_after(100) && !lease.check_confirmed_after(220));
+        assert!(lease.poll_confirmed_after(100) && !lease.poll_confirmed_after(220));
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub struct Stall {
     pub is_overdue: bool,
 }
 
-/// The last sample, and how long each task has waited.
+/// Detects stalled tasks. Keeps each pending task's last sample, and how long the task has not advanced.
 #[derive(Debug, Default)]
 pub struct Watchdog {
     waiting: BTreeMap<Task, (Pending, u64)>,
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn only_work_that_stays_pending_at_one_position_stalls() {
+    fn task_stalls_only_if_continuously_pending_without_progress() {
         assert_eq!(verdicts(|tick| Some(WORK.at(tick / 3))), "..........");
         assert_eq!(verdicts(|tick| Some(WORK.at(tick / 5))), "...XX...XX");
         assert_eq!(verdicts(|tick| (tick != 4).then(|| WORK.at(0))), "...X....XX");

@@ -209,7 +209,8 @@ pub(crate) fn open(
     };
     use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
     match disk.sync_dir(parent) {
-        // Whoever else created the directory must sync its entry. A read-only filesystem has nothing to sync.
+        // Without access to the parent, leave the sync to whoever created the directory. A read-only filesystem has
+        // nothing to sync.
         Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem) => {}
         synced => synced.map_err(io(parent))?,
     }

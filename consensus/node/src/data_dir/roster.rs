@@ -181,7 +181,7 @@ impl Roster {
             for above in whole(dir).ancestors().skip(1) {
                 use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
                 match disk.sync_dir(above) {
-                    // This process cannot have created an entry there.
+                    // This process cannot have created an entry in such a directory, so there is nothing to sync.
                     Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | InvalidInput) => break,
                     synced => synced?,
                 }

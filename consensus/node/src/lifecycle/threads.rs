@@ -98,8 +98,8 @@ pub(super) fn flusher_count(node: &Node) -> usize {
     (1 + cores / 3 / node.context.dirs.all().len()).clamp(MIN_FLUSHERS, MAX_FLUSHERS)
 }
 
-/// These threads complete the coordinators' writes and apply records to tables. In a cluster they also append what leaders send, which is
-/// about a sixth of the CPU time of small produce requests.
+/// The number of worker threads. They complete the coordinators' writes and apply records to tables. In a cluster they
+/// also append replicated batches, which is about a sixth of the CPU time of small produce requests.
 fn worker_count(node: &Node) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let cores_each = if node.meta().place.is_some() { 4 } else { 8 };

@@ -194,7 +194,7 @@ impl Cleaner {
         let now_ms = now_ms.min(partition.tombstone_clock_ms());
         let options = CleanOptions {
             now_ms,
-            // Retain tombstones for the full period, whichever of the two clocks is right.
+            // Retain tombstones for the full period, whether `wall_ms` or the possibly earlier `now_ms` is right.
             delete_retention_ms: log
                 .compaction
                 .delete_retention_ms
@@ -244,7 +244,7 @@ impl Cleaner {
     /// Advances a round by about `budget` bytes of I/O. Returns the round if it is unfinished, and the bytes of I/O.
     pub fn step(&self, mut round: CleanRound, budget: u64) -> (Option<CleanRound>, u64) {
         if let Some(config) = &round.unconfirmed {
-            let is_confirmed = self.context.lease.check_confirmed_after(round.planned_ms);
+            let is_confirmed = self.context.lease.poll_confirmed_after(round.planned_ms);
             if !is_confirmed && self.has_metadata_lease() {
                 return (Some(round), 0);
             }

@@ -103,8 +103,9 @@ impl Retention {
         self.remove_scheduled_segments(dir);
     }
 
-    /// Expires the oldest uploaded segments of each tiered partition in a directory, whatever `local.retention.*` says: one, or up to
-    /// `wanted_bytes`. Returns whether the directory has such partitions.
+    /// Expires the oldest uploaded segments of each tiered partition in a directory, regardless of `local.retention.*`.
+    /// Each partition loses its first segment, or more if they fit in `wanted_bytes`. Returns whether the directory has
+    /// such partitions.
     pub(crate) fn expire_uploaded_segments(&self, dir: &LogDir, wanted_bytes: u64) -> bool {
         let mut has_tiered = false;
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
@@ -155,15 +156,15 @@ impl Retention {
                 config,
                 decided_ms: self.context.clock.monotonic_ms(),
             };
-            // Keep the earlier decision, or frequent checks would always be ahead of their confirmation.
+            // Keep a pending decision. If each check replaced it, frequent checks would keep it from ever being
+            // confirmed.
             self.unconfirmed.lock().entry(partition.id).or_insert(expiry);
         }
     }
 
     /// Schedules the confirmed decisions, and drops those whose settings turned out to have changed.
     fn schedule_confirmed_expiries(&self) {
-        let is_confirmed =
-            |_: &GroupId, it: &mut PendingExpiry| self.context.lease.check_confirmed_after(it.decided_ms);
+        let is_confirmed = |_: &GroupId, it: &mut PendingExpiry| self.context.lease.poll_confirmed_after(it.decided_ms);
         let confirmed: Vec<_> = self.unconfirmed.lock().extract_if(.., is_confirmed).collect();
         for (_, expiry) in confirmed {
             if (expiry.partition.settings().log.clone(), expiry.partition.remote_rules()) == expiry.config {

@@ -55,7 +55,7 @@ pub(crate) struct Schedule {
     pub(crate) leader_reports: Interval,
     pub(crate) idle: Interval,
     pub(crate) retention: Interval,
-    /// Held during a pass of housekeeping. When a broker becomes ready, its startup task may still be in one.
+    /// Serializes housekeeping passes: when a broker becomes ready, its startup task may still be running one.
     pub(crate) running: parking_lot::Mutex<()>,
 }
 

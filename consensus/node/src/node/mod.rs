@@ -184,7 +184,8 @@ impl Node {
         Ok(proposal)
     }
 
-    /// How many partitions a topic had before this one was added, if that was within the last few seconds. 0 for a new topic.
+    /// How many partitions a topic had before `partition` was added; 0 for a new topic. `None` unless it was added
+    /// within the last few seconds.
     pub fn partition_count_before(&self, topic_id: uuid::Uuid, partition: usize) -> Option<usize> {
         let now_ms = self.context.clock.monotonic_ms();
         self.reconciler

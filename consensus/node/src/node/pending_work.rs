@@ -62,7 +62,7 @@ const METADATA_STALLED: Work = Work {
 /// A follower counts as alive for this long after its last response.
 const FOLLOWER_TIMEOUT_MS: u64 = 5_000;
 /// Before it resumes a file transfer, either side may have to read a whole segment.
-const TRANSFER_PAUSE_MS: u64 = 30_000;
+const TRANSFER_RESUME_GRACE_MS: u64 = 30_000;
 
 /// How long work may wait according to the broker's settings.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +121,7 @@ impl Node {
         (!leader.in_sync.contains(&self.meta.node_id)).then(|| {
             let pending = REPLICATION_STALLED.at(partition.reader().end_offset());
             pending
-                .after(TRANSFER_PAUSE_MS)
+                .after(TRANSFER_RESUME_GRACE_MS)
                 .queued(self.installs.activity.load(Relaxed))
         })
     }
@@ -130,8 +130,8 @@ impl Node {
         partition.leader_epoch()?;
         let wanted = image.partition(partition.id).filter(|it| it.is_changing())?;
         // Before level 2, the partitions of a table wait for each other.
-        let is_held = is_table(image, &partition.topic) && !has_level_2(image);
-        (!is_held && !self.has_follower_catching_up(partition))
+        let defers_promotion = is_table(image, &partition.topic) && !has_level_2(image);
+        (!defers_promotion && !self.has_follower_catching_up(partition))
             .then(|| REASSIGNMENT_STALLED.at(wanted.partition_epoch.into()))
     }
 

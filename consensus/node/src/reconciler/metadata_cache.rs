@@ -67,7 +67,8 @@ impl Metadata {
             true => load_newest(&log, cluster_id)?,
             false => None,
         };
-        // Otherwise a log starts after offset 0 only if the operator has accepted that loss in a repair.
+        // A trimmed log must have a snapshot. An untrimmed log starts after offset 0 only if the operator accepted that
+        // loss in a repair.
         let is_trimmed = || context.journal.group(metadata.id).and_then(|it| it.start_offset) > Some(0);
         let base = match snapshot {
             Some(snapshot) => snapshot,
@@ -96,7 +97,7 @@ impl Metadata {
         if published.end() >= start {
             return published.replay(&log);
         }
-        // The leader's files were installed.
+        // The log starts after the published state, so it was replaced by the leader's files.
         let snapshot = load_newest(&log, published.image.cluster_id())?;
         snapshot.ok_or_else(|| missing_snapshot_error(start))?.replay(&log)
     }
@@ -106,7 +107,7 @@ impl Metadata {
         self.published.load_full()
     }
 
-    /// Whether a topic of this name was deleted. It covers the topics that the reconciler is opening.
+    /// Whether a topic of this name was deleted. Uses the last state read, which the reconciler may still be applying.
     pub(crate) fn was_name_deleted(&self, name: &str) -> bool {
         self.read.load().history.was_name_deleted(name)
     }
@@ -147,7 +148,8 @@ impl Metadata {
         let mut appended = self.appended.lock();
         let log = self.hosted.metadata();
         if let Err(error) = self.prepare_append(&mut appended, &log) {
-            // Callers need a response to attach the error to. On a follower the appended image is as old as its last leadership.
+            // Call `decide` anyway, because callers need a response to attach the error to. Use the committed image: a
+            // follower's appended image dates from its last leadership.
             decide(&self.image.load());
             return Err(error);
         }
@@ -179,8 +181,8 @@ impl Metadata {
         };
         let image = &appended.state.image;
         if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(needs_level_2) {
-            // A single broker gets level 2 with its first view, which an earlier release would let clients write to, or with its first
-            // tiered topic, of which that release would see only the local part.
+            // A standalone broker moves to `weir.version` 2 with its first view or tiered topic. An earlier release
+            // would let clients write to the view, and would see only the local part of the tiered topic.
             self.require_format(FORMAT_WITH_LEVEL_2, context)?;
             decision.records.push(WEIR.at_max());
         }

@@ -163,8 +163,8 @@ impl ReplayedState {
     }
 }
 
-/// The image that the files of a stopped node give below the offset `end`, up to which they were verified. It is replayed from the
-/// newest snapshot there, or else from the first batch, as it would be after a repair at `end`.
+/// Builds the image from a stopped node's files, which must be verified up to the offset `end`. Replays from the newest
+/// snapshot below `end`, or else from the first batch, as would happen after a repair at `end`.
 pub fn replay_files(files: &LogFiles, end: i64, cluster_id: &str) -> Result<Image, MetadataError> {
     let log = OfflineLog::open(files, end)?;
     let from_start = || ReplayedState::empty_at(cluster_id, log.segments().first().copied().unwrap_or(0));

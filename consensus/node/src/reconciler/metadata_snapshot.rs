@@ -22,7 +22,7 @@ pub(crate) struct SnapshotProgress {
     pub(crate) newest: Option<i64>,
     /// The bytes of changes since the newest snapshot.
     pub(crate) changed_bytes: u64,
-    /// The last header: its offset, and `changed_bytes` there.
+    /// The offset of the last snapshot header, and the value of `changed_bytes` at that offset.
     pub(crate) last_header: Option<(i64, u64)>,
 }
 

@@ -91,7 +91,7 @@ pub(crate) struct Reconciler {
     pub(crate) backoff: Mutex<OpenBackoff>,
     /// Whether a superseded replica may still have to be closed, or its directory removed.
     pub(crate) has_superseded: AtomicBool,
-    /// The current boot id, until it can be written to the journal: some partition has not been recovered yet.
+    /// The current boot id, held back from the journal until all partitions have been recovered.
     pub(crate) pending_boot_id: Mutex<Option<String>>,
     pub(crate) preferred: PreferredDirs,
     pub(crate) recent: Mutex<RecentPartitions>,
@@ -341,7 +341,7 @@ impl Reconciler {
         true
     }
 
-    /// The kind of stop to recover a partition from. If it was already open in this run, that is a process kill.
+    /// The kind of stop that a partition's recovery must assume. Reopening within this run counts as a process kill.
     fn stop_kind_for(&self, id: GroupId) -> StopKind {
         match self.backoff.lock().was_reopened(id) {
             true => StopKind::Killed,

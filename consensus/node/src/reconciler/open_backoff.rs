@@ -13,7 +13,7 @@ const INITIAL_BACKOFF_MS: u64 = 1_000;
 /// Caps the backoff at about 17 minutes.
 const MAX_DOUBLINGS: u32 = 10;
 /// Caps the backoff after I/O errors at 8 seconds.
-const MAX_DOUBLINGS_FOR_DISK: u32 = 3;
+const MAX_IO_ERROR_DOUBLINGS: u32 = 3;
 /// The backoff starts over if a replica has not failed for this long after its last delay.
 const RESET_AFTER_MS: u64 = 3_600_000;
 
@@ -36,7 +36,7 @@ impl OpenBackoff {
     /// Whether a failed replica may be reopened at `now_ms`. If so, doubles its backoff.
     pub(crate) fn try_reopen(&mut self, id: GroupId, failure: &ReplicaError, now_ms: u64) -> bool {
         let max_doublings = match failure {
-            ReplicaError::Unavailable(_) => MAX_DOUBLINGS_FOR_DISK,
+            ReplicaError::Unavailable(_) => MAX_IO_ERROR_DOUBLINGS,
             _ => MAX_DOUBLINGS,
         };
         let (count, next_ms) = self.reopened.entry(id).or_default();
@@ -65,7 +65,7 @@ impl OpenBackoff {
         let attempts = self.unopened.get(&id).map_or(0, |entry| entry.attempts);
         let failure = OpenFailure {
             fault: fault.clone(),
-            attempts: (attempts + 1).min(MAX_DOUBLINGS_FOR_DISK),
+            attempts: (attempts + 1).min(MAX_IO_ERROR_DOUBLINGS),
             next_ms: now_ms + (INITIAL_BACKOFF_MS << attempts),
         };
         let entry = self.unopened.insert(id, failure);

@@ -93,7 +93,8 @@ impl PartitionPlacer<'_> {
                 free: dir.free_and_total().map_or(0, |(free, _)| free.saturating_sub(reserve)),
                 partitions: 0,
             }));
-            // The many small partitions of internal topics would keep all others from the first directory.
+            // Do not count internal topics: their many small partitions would keep all others out of the first
+            // directory.
             for partition in self.open.partitions().filter(|it| !it.topic.starts_with("__")) {
                 all[partition.dir().index].partitions += 1;
             }

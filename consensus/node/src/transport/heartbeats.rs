@@ -51,7 +51,7 @@ impl Heartbeats {
         for (node_id, (first, list)) in self.0 {
             let mut list = list.freeze();
             while !list.is_empty() {
-                // Of the message itself, only the sender's node is checked.
+                // Any heartbeat can serve as the envelope: the receiver checks only its sender's node id.
                 let mut peer = first.into_message();
                 peer.message.entries.push_default().data = list.split_to(list.len().min(MAX_PER_FRAME * HEARTBEAT_LEN));
                 messages.push((node_id, peer));

@@ -24,20 +24,21 @@ pub(crate) const MAX_PER_FRAME: usize = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DiskReport {
     pub(crate) is_full: bool,
-    /// If the replica removes no uploaded segments any more, its first local offset; otherwise -1.
-    pub(crate) kept_from: i64,
-    /// The lowest such offset that the sender has heard of, or -1. So a replica learns it again after a restart.
-    pub(crate) lowest_kept: i64,
+    /// The replica's local start offset, if it has stopped removing uploaded segments for a backfill; otherwise -1.
+    pub(crate) retained_start: i64,
+    /// The lowest `retained_start` reported to the sender, or -1. Passed on so that a restarted replica learns it
+    /// again.
+    pub(crate) lowest_retained_start: i64,
     pub(crate) high_watermark: i64,
-    /// Identifies the settings that the sender had.
+    /// The sender's applied metadata offset, which identifies the topic settings behind this report.
     pub(crate) metadata_offset: i64,
 }
 
 impl DiskReport {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let offsets = [
-            self.kept_from,
-            self.lowest_kept,
+            self.retained_start,
+            self.lowest_retained_start,
             self.high_watermark,
             self.metadata_offset,
         ]
@@ -48,8 +49,8 @@ impl DiskReport {
     pub(crate) fn decode(mut data: &[u8]) -> Option<Self> {
         let report = DiskReport {
             is_full: data.try_get_u8().ok()? != 0,
-            kept_from: data.try_get_i64().ok()?,
-            lowest_kept: data.try_get_i64().ok()?,
+            retained_start: data.try_get_i64().ok()?,
+            lowest_retained_start: data.try_get_i64().ok()?,
             high_watermark: data.try_get_i64().ok()?,
             metadata_offset: data.try_get_i64().ok()?,
         };

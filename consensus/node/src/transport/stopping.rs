@@ -8,7 +8,7 @@ use crate::base::last_seen::LastSeen;
 pub(crate) const STOPPING_SENTINEL: i32 = -1;
 /// A node counts as stopping for this long after its last announcement.
 const ANNOUNCEMENT_TTL_MS: u64 = 1_000;
-/// A leader may take a follower for responsive for an election timeout after its last response.
+/// Covers the election timeout for which a leader may consider a follower responsive after its last response.
 const LAST_RESPONSE_GRACE_MS: u64 = 1_500;
 
 /// Times are on the monotonic clock.
@@ -32,7 +32,7 @@ impl StoppingNodes {
         self.has_this_node() || self.others.contains_any(now_ms)
     }
 
-    /// Whether what a leader saw of a node at `seen_ms` may be from a process that was stopping.
+    /// Whether a leader's observation of a node at `seen_ms` may be of a process that was stopping.
     pub(crate) fn was_stopping(&self, node_id: i32, seen_ms: u64) -> bool {
         let announced_ms = self.others.last_ms(node_id);
         announced_ms.is_some_and(|at| seen_ms < at + LAST_RESPONSE_GRACE_MS)

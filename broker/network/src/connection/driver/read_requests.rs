@@ -251,7 +251,7 @@ impl<S: Service> Connection<S> {
         }
         match self.frames.poll_read(&mut self.stream, cx, declared, limit, low) {
             Poll::Pending => {
-                self.has_read_all = true;
+                self.is_socket_drained = true;
                 if self.frames.buffered() > 0 && self.step_started.is_none() {
                     (self.step_started, self.frame_started) = (Some(self.received_at), self.received_at);
                 }
@@ -263,7 +263,7 @@ impl<S: Service> Connection<S> {
             }
             Poll::Ready(Ok(n)) => {
                 let now = Instant::now();
-                self.has_read_all = false;
+                self.is_socket_drained = false;
                 (self.received_at, self.active_at) = (now, now);
                 if self.step_started.is_none() {
                     (self.step_started, self.frame_started) = (Some(now), now);

@@ -67,7 +67,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Schedules an early timer check if this client's unread responses hold memory that others need.
-    pub(super) fn watch_slow_reader(&mut self) {
+    pub(super) fn schedule_slow_reader_check(&mut self) {
         let now = Instant::now();
         if self.hogs_response_memory() {
             self.stalled_since.get_or_insert((now, self.bytes_sent));
@@ -119,7 +119,7 @@ impl<S: Service> Connection<S> {
         let (started, received_before) = *self.overdraft_since.get_or_insert((now, buffered));
         let (divisor, rate) = OVERDRAFT;
         let time = timeout / divisor + allowance(buffered.saturating_sub(received_before), rate);
-        self.has_read_all && now.duration_since(started) >= time
+        self.is_socket_drained && now.duration_since(started) >= time
     }
 
     /// Whether reading is paused because the client does not read its responses.
@@ -152,7 +152,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Moves the timer forward, because a frame that holds memory has a shorter timeout under contention.
+    /// Makes the timer fire earlier, because a frame that holds memory has a shorter timeout under contention.
     pub(super) fn schedule_early_timeout_check(&mut self) {
         let is_overdrawn = self.charge.as_ref().is_some_and(MemoryCharge::is_overdrawn);
         let divisor = if is_overdrawn { OVERDRAFT.0 } else { CONTENDED.0 };

@@ -148,8 +148,8 @@ impl Cluster {
     /// them are metadata voters. Before that, new topics would get too few replicas, and one failure could take down
     /// the cluster.
     ///
-    /// Without a controller, a broker that is registered with the same addresses returns after [`CONTROLLER_TIMEOUT`], because its
-    /// partitions need it. It registers when there is a controller again.
+    /// If there is no controller and this broker is already registered with the same addresses, the call returns after
+    /// [`CONTROLLER_TIMEOUT`], because the broker's partitions need it. Registration continues in the background.
     pub fn register(self: &Arc<Self>, mut registration: Registration) -> Result<(), ClusterError> {
         let Some(node) = self.node() else { return Ok(()) };
         let own_address = self.reachable_address();
@@ -263,7 +263,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all brokers of an adopted or restored cluster have joined. Only then is it known that they had the same input.
+    /// Waits until all brokers of an adopted or restored cluster have joined. Only then is it known that their data
+    /// directories were built from the same input.
     fn await_seeded_brokers(&self, node: &Node) {
         let mut logged = Vec::new();
         loop {

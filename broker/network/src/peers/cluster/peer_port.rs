@@ -19,7 +19,7 @@ pub(super) fn open(config: &ClusterConfig, node_id: i32) -> Result<(TcpListener,
         address: listen.to_string(),
         source,
     };
-    // A controller on this machine needs that port, and may start later.
+    // A local address in the bootstrap list reserves its port for that controller, which may start later.
     let is_reserved = || {
         let mut listed = config.founders.iter().map(|founder| &founder.address);
         listed.any(|address| address.port == listen.port && is_local(&address.host))
@@ -48,7 +48,7 @@ pub(super) fn open(config: &ClusterConfig, node_id: i32) -> Result<(TcpListener,
     Ok((listener, address))
 }
 
-/// Refers to the listener, which the accepting thread owns.
+/// Lets other threads interrupt the peer port's listener, which the accepting thread owns.
 pub(super) struct ListenerHandle {
     pub(super) address: SocketAddr,
     /// Only Linux can shut down a listener. Elsewhere a duplicate would keep the port open.

@@ -90,7 +90,8 @@ impl Cluster {
 
     fn call_controller(&self, (request, body): (&PeerRequest, &[u8])) -> ControllerReply {
         let known = self.node().and_then(|node| node.metadata_partition().known_leader());
-        // Tried from the end: the known leader, the bootstrap list, then the voters, which the list may lack.
+        // Candidates are popped from the end: the known leader, the bootstrap list, then the metadata voters, which
+        // need not be in that list.
         let mut candidates = self.node().map_or(Vec::new(), |node| node.metadata_voters());
         candidates.extend(self.addresses.lock().keys());
         candidates.extend(known.map(|(leader, _)| leader));

@@ -16,7 +16,7 @@ pub(in crate::peers) fn send(stream: &mut PeerSocket, bytes: &[u8], slices: &[(u
     for (at, slice) in slices {
         let mut rest = slice.clone();
         let before = match stream.plaintext_socket() {
-            Some(socket) => send_uncopied(socket, &bytes[sent..*at], &mut rest)?,
+            Some(socket) => send_zero_copy(socket, &bytes[sent..*at], &mut rest)?,
             None => &bytes[sent..*at],
         };
         stream.write_all(before)?;
@@ -28,7 +28,7 @@ pub(in crate::peers) fn send(stream: &mut PeerSocket, bytes: &[u8], slices: &[(u
 
 /// Sends `before`, then as much of `rest` as `sendfile` accepts. Returns the unsent part of `before`.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
-fn send_uncopied<'b>(stream: &TcpStream, mut before: &'b [u8], rest: &mut Slice) -> io::Result<&'b [u8]> {
+fn send_zero_copy<'b>(stream: &TcpStream, mut before: &'b [u8], rest: &mut Slice) -> io::Result<&'b [u8]> {
     use rustix::net::SendFlags;
 
     let Ok(Some(file)) = rest.file.descriptor() else {
@@ -48,7 +48,7 @@ fn send_uncopied<'b>(stream: &TcpStream, mut before: &'b [u8], rest: &mut Slice)
 }
 
 #[cfg(not(all(target_os = "linux", not(weir_portable))))]
-fn send_uncopied<'b>(_: &TcpStream, before: &'b [u8], _: &mut Slice) -> io::Result<&'b [u8]> {
+fn send_zero_copy<'b>(_: &TcpStream, before: &'b [u8], _: &mut Slice) -> io::Result<&'b [u8]> {
     Ok(before)
 }
 

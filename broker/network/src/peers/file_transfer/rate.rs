@@ -15,7 +15,7 @@ use super::STALL_TIMEOUT;
 use crate::peers::Cluster;
 use crate::rate_limit::RateLimiter;
 
-/// Bursts run at full speed and delay clients, so they are small, but each costs a round trip.
+/// A throttled transfer runs in full-speed bursts. Large bursts delay clients; small ones cost more round trips.
 const BURSTS_PER_SECOND: f64 = 100.0;
 const MIN_BURST_BYTES: u64 = 512 << 10;
 

@@ -129,7 +129,8 @@ impl Executor {
         }
     }
 
-    /// `blocked_seq` identifies the blocked poll. The new thread claims it itself, so a failed spawn changes nothing.
+    /// Starts a polling thread. For a replacement, `blocked_seq` is the `poll_seq` of the blocked poll. The new thread
+    /// takes over the queue only once it runs, so a failed spawn changes nothing.
     fn start_thread(self: &Arc<Self>, blocked_seq: Option<u64>) -> io::Result<()> {
         let executor = self.clone();
         let run = move || {
@@ -195,7 +196,8 @@ impl Executor {
         let waker = Waker::from(task.clone());
         let mut slot = task.future.lock();
         let Some(future) = slot.as_mut() else { return };
-        // Unlike the runtime, its handle does not take the reactor. It provides the context and the cooperative budget.
+        // Unlike `Runtime::block_on`, `Handle::block_on` does not hold the reactor. It still provides tokio's context
+        // and cooperative budget.
         let once = poll_fn(|_| Poll::Ready(future.as_mut().poll(&mut Context::from_waker(&waker))));
         let polled = catch_unwind(AssertUnwindSafe(|| self.handle.block_on(once)));
         if matches!(polled, Ok(Poll::Pending)) {

@@ -16,7 +16,7 @@ const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const UNVERIFIED_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 const UNVERIFIED_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
-const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
+const VALIDATOR_CLASS: &str = "sasl.oauthbearer.jwt.validator.class";
 
 /// RFC 7628's error status for any invalid token.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
@@ -81,7 +81,11 @@ impl Validator {
 
     /// Parses the JWKS location without contacting it.
     pub(in crate::sasl) fn endpoint(settings: &Properties, jaas: &Jaas) -> Result<Endpoint, SaslError> {
-        check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
+        check_class(
+            settings,
+            VALIDATOR_CLASS,
+            &["DefaultJwtValidator", "BrokerJwtValidator"],
+        )?;
         Endpoint::from_setting(settings, JWKS_URL, jaas, Timeouts::default())?.ok_or_else(|| {
             let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
                  https://HOST/PATH or file:/PATH";

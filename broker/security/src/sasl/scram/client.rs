@@ -9,8 +9,8 @@ use super::messages::{ServerFirst, escape, parse_server_final};
 use super::{Credential, Hash};
 use crate::sasl::{SaslError, same_secret};
 
-/// With fewer, a malicious server could cheaply brute-force the password from the proof. With more, it could stall the
-/// client.
+/// With fewer iterations, a malicious server could cheaply brute-force the password from the proof. With more, it could
+/// stall the client.
 const ACCEPTED_ITERATIONS: RangeInclusive<u32> = 4096..=1_000_000;
 
 pub(in crate::sasl) struct ScramClient {

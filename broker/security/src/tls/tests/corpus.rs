@@ -183,7 +183,7 @@ impl Signer for PssKey {
 }
 
 #[test]
-fn each_chain_gets_its_verdict_and_each_rejection_names_the_certificate() {
+fn chains_verify_as_expected_and_rejections_name_the_certificate() {
     let unexpected: Vec<_> = cases().flat_map(|case| case.unexpected()).collect();
     assert!(unexpected.is_empty(), "{unexpected:#?}");
 }

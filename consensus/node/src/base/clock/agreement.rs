@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a clock report stays valid. Nodes send one each second.
 const REPORT_VALID_MS: u64 = 3_000;
-/// A delayed report looks like a slow clock, so the time moves back only if the reports have demanded it for this long.
+/// The agreed time moves back only after a majority's clocks have been behind it for this long, because a delayed
+/// report looks like a slow clock.
 const SET_BACK_AFTER_MS: u64 = 5_000;
-/// Without an earlier agreement, a majority whose clocks are this close agrees on the slowest.
+/// The first agreement needs a majority whose clocks differ by at most this. The slowest of them sets the time.
 const MAX_SPREAD_MS: i64 = 60_000;
 /// After startup, how long a node waits for all others before it accepts a time that too few have reported.
 const STARTUP_WAIT_MS: u64 = 10_000;
@@ -48,7 +49,7 @@ pub(crate) struct Members {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ClusterTime {
     Agreed(i64),
-    /// The latest of the known clocks, so that nothing stamped with it expires early.
+    /// No time is agreed. Holds the known clock that is furthest ahead, so that nothing stamped with it expires early.
     Unconfirmed(i64),
 }
 
@@ -58,7 +59,8 @@ pub(super) struct Agreement {
     /// Each node's latest report and its arrival time.
     pub(super) reports: BTreeMap<i32, (Report, u64)>,
     pub(super) agreed: Option<i64>,
-    /// Since when a majority has been behind the agreed time, and the latest time that it has allowed since.
+    /// Set while a majority's clocks are behind the agreed time: when that began, and the time to move back to, which
+    /// is the highest upper bound seen since.
     behind: Option<(u64, i64)>,
     started_ms: Option<u64>,
     pub(super) has_waited: bool,
@@ -93,7 +95,8 @@ impl Agreement {
         if let Some(agreed) = self.agreed {
             return ClusterTime::Agreed(agreed);
         }
-        // The majority may be this node alone, or include earlier releases. Its time holds only while no report contradicts it.
+        // Fall back to a reachable majority, which may be this node alone or include earlier releases that send no
+        // reports. The result is not stored, so it holds only while no report contradicts it.
         let (earliest, latest) = (clocks[0], clocks[clocks.len() - 1]);
         let has_waited = !self.members.has_unreachable || self.has_waited;
         match has_waited && reachable.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {
@@ -102,7 +105,8 @@ impl Agreement {
         }
     }
 
-    /// A majority has reached `earliest`, and a majority has not passed `latest`.
+    /// Moves the agreed time towards `earliest..=latest`. A majority's clocks are at or after `earliest`, and a
+    /// majority's are at or before `latest`.
     fn adjust_agreed_time(&mut self, earliest: i64, latest: i64, now_ms: u64) {
         let (since_ms, allowed) = self.behind.take().unwrap_or((now_ms, latest));
         let allowed = allowed.max(latest);

@@ -15,7 +15,7 @@ const NO_OFFSET: i64 = i64::MIN;
 pub(crate) struct ClusterClock {
     system: Arc<dyn Clock>,
     agreement: Mutex<Agreement>,
-    /// The last result as an offset from the monotonic clock, for readers that take no lock.
+    /// The cluster time, agreed or not, as an offset from the monotonic clock. Readable without the lock.
     offset_ms: AtomicI64,
     /// Equals `offset_ms` if a majority agrees on the time, otherwise [`NO_OFFSET`].
     agreed_offset_ms: AtomicI64,
@@ -60,7 +60,7 @@ impl ClusterClock {
 
     fn update_agreement(&self, change: impl FnOnce(&mut Agreement, u64)) {
         let mut agreement = self.agreement.lock();
-        // In this order a pause between the two makes the clock look slow, like a delayed report.
+        // Read the wall clock first: a pause between the two reads then makes it look slow, like a delayed report.
         let (system_ms, now_ms) = (self.system.wall_ms(), self.monotonic_ms());
         change(&mut agreement, now_ms);
         let (offset_ms, agreed_ms) = match agreement.update(system_ms.saturating_sub(now_ms as i64), now_ms) {
@@ -71,7 +71,7 @@ impl ClusterClock {
         self.agreed_offset_ms.store(agreed_ms, Ordering::Release);
     }
 
-    /// The time at an offset, and how far the system clock is ahead of it.
+    /// Returns the monotonic time plus `offset_ms`, and how far the system clock is ahead of that sum.
     fn time_and_skew(&self, offset_ms: &AtomicI64) -> Option<(i64, i64)> {
         let offset_ms = Some(offset_ms.load(Ordering::Acquire)).filter(|it| *it != NO_OFFSET)?;
         let time_ms = offset_ms.saturating_add(self.monotonic_ms() as i64);

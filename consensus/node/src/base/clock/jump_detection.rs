@@ -38,7 +38,8 @@ impl ClockWatch {
 #[derive(Debug, Default)]
 pub struct SettledClock {
     watch: ClockWatch,
-    /// By how much the wall clock is ahead of this one, and since when on the monotonic clock.
+    /// The size of the forward jump that is still being ignored. Its delay counts from `since_ms`, on the monotonic
+    /// clock.
     ahead_ms: i64,
     since_ms: u64,
 }

@@ -324,7 +324,8 @@ impl Node {
         let (clock, topics) = (&self.context.clock, &self.reconciler);
         let image = self.metadata.load(&self.context)?;
         let deleted = self.metadata.deleted.lock().clone();
-        // A seeded broker has its partitions before their metadata. Their topics precede its admission in the metadata log.
+        // A seeded broker has partition directories before it has their metadata, so they would look like strays. Their
+        // topics precede the broker's admission in the metadata log, so clean up only after that.
         let is_seeded = (self.meta.place).is_some_and(|place| seeding::fingerprint_of(place.directory).is_some());
         if !is_seeded || image.broker(self.meta.node_id).is_some() {
             stray_dirs::clean_up_unhosted_dirs(

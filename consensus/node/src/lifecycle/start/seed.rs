@@ -170,7 +170,8 @@ impl Seed {
                 layout.source(group)
             });
         }
-        // The metadata serves only to open each partition once.
+        // Only the bootstrap node keeps the metadata. The others write it to open each partition once, and then remove
+        // it.
         self.write_metadata(topics, Vec::new(), |group| layout.source(group))?;
         let (node, metadata) = (&self.node, self.node.hosted.metadata());
         metadata.close();

@@ -283,7 +283,7 @@ async fn an_idle_log_is_compacted_after_the_maximum_lag() {
 }
 
 #[tokio::test]
-async fn a_reopened_partition_is_not_cleaned_before_the_observer_could_pin_it() {
+async fn reopened_partition_is_not_compacted_before_observer_is_notified() {
     /// Records whether a partition is eligible for compaction when the observer is notified of it.
     struct Observer(std::sync::Weak<Node>, Mutex<Vec<bool>>);
 

@@ -68,7 +68,7 @@ impl Node {
         self.maintain_members();
         self.drop_paused_installs();
         self.apply_start_offsets();
-        // Refreshes the copy that is reported while the replica is busy.
+        // Refresh the cached voter list, which is reported while the metadata replica is locked.
         self.voting_members();
         if !self.is_controller() {
             return;

@@ -15,16 +15,16 @@ impl Node {
     /// Sends these replicas' disk state to their peers, if there is anything to report.
     pub(super) fn report_disks<'a>(&self, replicas: impl Iterator<Item = (&'a Partition, Option<i64>)>) {
         let (image, mut by_node) = (self.image(), BTreeMap::<i32, Vec<_>>::new());
-        for (partition, kept_from) in replicas {
+        for (partition, retained_start) in replicas {
             let is_full = self.space.is_full_for(partition);
             let was_full = partition.peer_disks.has_reported_full.swap(is_full, Relaxed);
-            if !(is_full || was_full || kept_from.is_some()) {
+            if !(is_full || was_full || retained_start.is_some()) {
                 continue;
             }
             let report = DiskReport {
                 is_full,
-                kept_from: kept_from.unwrap_or(-1),
-                lowest_kept: partition.peer_disks.lowest_kept.lock().unwrap_or(-1),
+                retained_start: retained_start.unwrap_or(-1),
+                lowest_retained_start: partition.peer_disks.lowest_retained_start.lock().unwrap_or(-1),
                 high_watermark: partition.reader().committed(),
                 metadata_offset: image.offset(),
             };
@@ -62,24 +62,25 @@ impl Node {
             let Some(partition) = topics.partition(group) else {
                 continue;
             };
-            // A member of another generation may have another history.
+            // Ignore state addressed to another Raft member on this node, whose log may have a different history.
             if let Some(state) = RemoteState::decode(&data).filter(|_| partition.member == member) {
                 partition.learn_remote_state(state);
             } else if let Some(report) = DiskReport::decode(&data)
                 && image.partition(group).and_then(|it| it.member(from)) == Some(member)
             {
-                // A replica that lags behind the remote end may yet have its log replaced by a shorter one.
+                // Trust the reported start offset only if the sender has the same metadata and has reached the remote
+                // log's end. A lagging replica may still have its log replaced by a shorter one.
                 let is_current = report.metadata_offset == image.offset()
                     && partition
                         .remote_pointer()
                         .is_some_and(|it| it.end() <= report.high_watermark);
                 let disk = PeerDisk {
                     is_full: report.is_full,
-                    kept_from: Some(report.kept_from).filter(|it| *it >= 0 && is_current),
+                    retained_start: Some(report.retained_start).filter(|it| *it >= 0 && is_current),
                 };
-                if let Some(kept_from) = disk.kept_from {
-                    let mut lowest = partition.peer_disks.lowest_kept.lock();
-                    *lowest = [kept_from, report.lowest_kept]
+                if let Some(retained_start) = disk.retained_start {
+                    let mut lowest = partition.peer_disks.lowest_retained_start.lock();
+                    *lowest = [retained_start, report.lowest_retained_start]
                         .into_iter()
                         .chain(*lowest)
                         .filter(|it| *it >= 0)

@@ -1,7 +1,8 @@
 //! A node whose disk is full or fails writes transfers its leaderships, and keeps replicating while it has space.
 //!
-//! What frees space is often a Raft entry (an upload, a deletion, a reassignment), which cannot overtake batches. So a leader accepts
-//! no batches while a majority is full, and gives up those that block such an entry.
+//! Freeing space often takes a Raft entry (an upload, a deletion, a reassignment), which cannot commit before earlier
+//! batches. So while full disks leave no majority, the leader rejects new batches, and gives up the uncommitted ones
+//! that block such an entry.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -38,7 +39,8 @@ impl Node {
             let is_unwritable = || self.space.of_partition(partition).is_full() || partition.reader().refuses_writes();
             if partition.has_company() && !partition.dir().is_offline() && is_unwritable() {
                 any_unwritable = true;
-                // A leader with free space would append tombstones that no majority can take.
+                // Keep the leadership if full disks leave no majority: a new leader with free space would append
+                // tombstones that cannot commit.
                 if partition.leader_epoch().is_none() || partition.peer_disks.is_quorum_full.load(Relaxed) {
                     return;
                 }
@@ -86,7 +88,8 @@ impl Node {
             true => QUORUM_RESERVE_DIVISOR,
             false => FOLLOWER_RESERVE_DIVISOR,
         };
-        // Leaders append markers whatever the space, and an open transaction holds back uploads.
+        // Accept transaction markers even on a full disk: leaders always append them, and an open transaction blocks
+        // uploads.
         let is_marker = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|it| it.attributes.is_control());
         let has_space = (!space.is_reserve_below(divisor) || message.batches.iter().all(is_marker))
             && disks.frozen_until_ms.load(Relaxed) == 0;

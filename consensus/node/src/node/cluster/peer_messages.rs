@@ -167,7 +167,7 @@ impl Node {
             heartbeats.enqueue(&self.peers);
         });
         if report_all {
-            // A removed or reopened replica has not reported resigning, and other such reports may have been lost.
+            // Send resignations too: a removed or reopened replica never sent one, and others may have been lost.
             let (mut lost, image) = (self.peers.leaders().resignations_of(self.meta.node_id), self.image());
             let is_over = |it: Arc<Partition>| it.known_leader().is_none() && !it.has_reported_leadership();
             let exists = |group: GroupId| group.topic_id == METADATA_TOPIC_ID || image.partition(group).is_some();

@@ -114,10 +114,10 @@ impl Node {
                     && !(has_level_2(&image) && self.hand_over_before_removal(partition, assignment, leadership))
                 {
                     let topic_id = partition.id.topic_id;
-                    let is_held = held
+                    let defers_promotion = held
                         .entry(topic_id)
                         .or_insert_with(|| self.awaits_table_catch_up(&image, topic_id));
-                    self.change_members(partition, assignment, *is_held);
+                    self.change_members(partition, assignment, *defers_promotion);
                 }
                 catch_ups.insert(leadership, catch_up);
             }
@@ -170,13 +170,15 @@ impl Node {
         table.is_some_and(|it| awaits_whole_table(&it.partitions, has_caught_up))
     }
 
-    /// `is_held`: new replicas are added as learners, but the voters stay.
-    fn change_members(&self, partition: &Arc<Partition>, assignment: &Assignment, is_held: bool) {
+    /// Takes the next membership step of a reassignment, and reports completion to the controller. With
+    /// `defers_promotion`, new replicas are added as learners but not promoted.
+    fn change_members(&self, partition: &Arc<Partition>, assignment: &Assignment, defers_promotion: bool) {
         let mut target: Vec<u64> = assignment.target().filter_map(|node| assignment.member(node)).collect();
         target.sort_unstable();
         let epoch = assignment.partition_epoch;
-        let is_held = is_held || self.removes_backfill_source(partition, assignment);
-        let is_complete = partition.maintain_members(&target, epoch, is_held, self.context.clock.monotonic_ms());
+        let defers_promotion = defers_promotion || self.removes_backfill_source(partition, assignment);
+        let is_complete =
+            partition.maintain_members(&target, epoch, defers_promotion, self.context.clock.monotonic_ms());
         if partition.wants_flush() {
             self.flusher.push(partition, Urgency::Now);
         }

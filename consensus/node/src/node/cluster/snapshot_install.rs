@@ -185,7 +185,8 @@ impl Node {
         let (group, dir) = (partition.id, install_dir(&partition.reader().files().dir));
         let paused = self.installs.state.lock().paused.remove(&dir);
         let mut bytes = 0;
-        // A frozen replica stays so for the whole copy, but not beyond it: the source may lag, and commits may need this replica.
+        // If the replica is dropping batches for a backfill, extend that freeze for the whole copy, but not beyond it:
+        // the source may lag, and commits may need this replica.
         let frozen_until_ms = &partition.peer_disks.frozen_until_ms;
         let was_frozen = frozen_until_ms
             .fetch_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX))
@@ -330,7 +331,8 @@ impl Node {
     pub(crate) fn offer_metadata_files(&self) {
         let metadata = self.hosted.metadata();
         let start = metadata.reader().start_offset();
-        // A repair can leave a log without its start and without a snapshot, from which no other node could build the image.
+        // Offer the log only if it contains a snapshot. A repair can remove its beginning without leaving one, and no
+        // other node could build the image from that.
         if metadata.leader_epoch().is_some()
             && start > 0
             && self.metadata.published_state().snapshots.newest >= Some(start)
@@ -366,7 +368,8 @@ impl Node {
     }
 }
 
-/// Removes the segments from an offer that its own pointer covers, except those that its producer snapshot needs.
+/// Removes the segments that are already uploaded, according to the offer's remote pointer. Keeps those needed to
+/// rebuild the producer state from the offer's producer snapshot.
 fn omit_uploaded_segments(offer: &mut Offer) {
     let pointer = RemoteState::of_membership(&offer.members).and_then(|it| Pointer::decode(&it.pointer));
     let Some(from) = pointer

@@ -55,7 +55,7 @@ impl PartitionView<'_> {
             _ if tie_breaker.is_some() => Impact::ByMajority,
             (2, None) if self.demotes => Impact::LastInSync,
             (2, Some(leader)) if self.demotes => {
-                // The indispensable nodes of such a group are its voters.
+                // In a group of two replicas, the indispensable nodes are exactly the voters.
                 let takes_over = |other: &i32| *other != node && leader.in_sync.contains(other);
                 if leader.indispensable.contains(&node) && !leader.indispensable.iter().any(takes_over) {
                     Impact::LastInSync

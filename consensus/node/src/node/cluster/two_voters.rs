@@ -18,7 +18,8 @@ use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
 use crate::transport::{OutboundFrame, STOPPING_SENTINEL};
 
-/// A stop waits at least this long after its announcement: a promotion may have been proposed just before that arrived.
+/// The minimum time from announcing a stop to stopping. The leader may have proposed this node's promotion just before
+/// the announcement arrived.
 const MIN_STOP_DELAY_MS: u64 = 250;
 
 /// The replicas of a stopping node that may have to become learners first.
@@ -68,7 +69,8 @@ impl Node {
             .filter_map(|it| node_of(*it));
         let is_awaited = members.voters.contains(&partition.member) && members.voters.len() <= 2 && others.any(stays);
         if is_awaited && partition.leader_epoch().is_some() {
-            // It may have been elected, or have promoted the other replica, since the first transfers.
+            // Since shutdown's initial leader transfers, this replica may have been elected or have promoted the other
+            // one.
             partition.transfer_leader(None, now_ms);
         }
         is_awaited
@@ -103,7 +105,8 @@ impl Node {
             };
             let is_caught_up = partition.caught_up_filter(now_ms);
             let state_of = |member| match node_of(member) {
-                // If both stop, both keep their votes, and no record is left on one disk alone.
+                // If this node is stopping too, demote neither replica, so that no committed record is on only one
+                // disk.
                 Some(node) if stopping.others.contains(node, now_ms) && !stopping.has_this_node() => {
                     OtherReplicaState::Stopping
                 }

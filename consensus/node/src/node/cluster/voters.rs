@@ -104,8 +104,8 @@ impl Node {
         voters.clone()
     }
 
-    /// The state of the metadata quorum. `None` unless this node is the controller and has applied its predecessors' records, and while
-    /// the voters are changing.
+    /// The state of the metadata quorum. `None` if this node is not the controller, has not applied its predecessors'
+    /// records, or the voters are changing.
     pub fn quorum_state(&self) -> Option<QuorumState> {
         let metadata = self.hosted.metadata();
         let epoch = metadata.established_epoch()?;

@@ -96,8 +96,8 @@ impl Node {
 
 /// The base offset of the first segment that retention keeps, at most `newest_snapshot`; `None` if it keeps all.
 ///
-/// `segments` has their base offsets and sizes. `age_ms` gives the age of the first batch of the segment at an index: nothing in the
-/// segments before it is younger.
+/// `segments` lists (base offset, size). `age_ms(i)` is the age of the first batch of segment `i`; everything in
+/// earlier segments is at least that old.
 fn first_retained_offset(
     segments: &[(i64, u64)],
     newest_snapshot: i64,

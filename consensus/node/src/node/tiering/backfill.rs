@@ -1,12 +1,14 @@
 //! Before the remote log is deleted, every replica gets the records that any replica has on disk.
 //!
-//! Replicas of a tiered partition begin at different offsets: a new one may skip uploaded segments, and a full one removes them early.
-//! Once the settings disable tiering, each reports where it begins. One at a time, those that begin later install the files of the one
-//! that begins first. The leader disables tiering only when all report the lowest offset that any has reported. If the
-//! only replica with those records is lost meanwhile, the remote log therefore stays.
+//! Replicas of a tiered partition have different local start offsets: a new replica may skip uploaded segments, and one
+//! with a full disk removes them early. After the topic's settings disable tiering, each replica reports its start
+//! offset. One at a time, the others install a snapshot from the replica with the lowest. The leader disables tiering
+//! only when all replicas report the lowest offset ever reported. So the remote log is kept if the only replica with
+//! those records is lost meanwhile.
 //!
-//! Invariant: files replace a log only if they have every entry that it may have acknowledged. So after a first copy the replica drops
-//! batches, until a second one has brought what was committed meanwhile.
+//! Invariant: a snapshot replaces a replica's log only if it has every entry that the replica may have acknowledged. So
+//! after a first copy the replica is *frozen*: it drops incoming batches until a second copy has brought what was
+//! committed meanwhile.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -36,7 +38,11 @@ impl Node {
     pub(super) fn nodes_awaiting_backfill(&self, partition: &Partition) -> Option<Vec<i32>> {
         let starts = self.local_start_offsets(partition)?;
         let (log_start, _) = partition.committed_start()?;
-        let lowest = partition.peer_disks.lowest_kept.lock().map(|it| it.max(log_start));
+        let lowest = partition
+            .peer_disks
+            .lowest_retained_start
+            .lock()
+            .map(|it| it.max(log_start));
         let first = starts.iter().filter_map(|(_, start)| *start).chain(lowest).min();
         let lacking = starts.iter().filter(|(_, start)| start.is_none() || *start != first);
         Some(lacking.map(|(node, _)| *node).collect())
@@ -62,7 +68,8 @@ impl Node {
         }
     }
 
-    /// Where each node's replica begins within the remote log, if that is known.
+    /// Each replica's node and, if known, its local start offset, clamped to the remote log's range. `None` if the
+    /// partition needs no backfill.
     fn local_start_offsets(&self, partition: &Partition) -> Option<Vec<(i32, Option<i64>)>> {
         let (log_start, pointer) = partition.committed_start().filter(|_| partition.needs_local_log())?;
         let image = self.image();
@@ -71,7 +78,7 @@ impl Node {
             _ if log_start >= pointer.end() => Some(log_start),
             true if partition.out_of_service().is_some() => None,
             true => self.retention.keep_uploaded_segments(partition),
-            false => partition.peer_disks.of_member(known.member(node)).kept_from,
+            false => partition.peer_disks.of_member(known.member(node)).retained_start,
         };
         let clamped = |start: i64| start.min(pointer.end()).max(log_start);
         // A replica that has left the group gets no more entries, so its files can replace no other log.

@@ -18,7 +18,7 @@ impl Task<'_> {
         let Some(pointer) = self.partition.remote_pointer() else {
             return Ok(());
         };
-        // This replica may lack records that the store lacks too.
+        // If there is a gap between the remote log and the local one, commit the log start offset after the gap.
         self.commit_start_offset(self.partition.log_start_offset()).await?;
         let config = self.partition.settings().log.clone();
         let (now_ms, log_end) = (self.now_ms(), self.partition.reader().end_offset());
@@ -56,7 +56,8 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// The committed local segments from the remote end on, and the bytes of the whole local log from there.
+    /// Returns the committed local segments after the remote log's end, and the size of the local log after that
+    /// offset, including uncommitted data.
     fn local_only_extents(&self, pointer: &Pointer) -> Result<(Vec<Extent>, u64), LogError> {
         let (reader, from) = (self.partition.reader(), pointer.end());
         let (segments, log_end, committed) = (reader.segments(), reader.end(), reader.committed());

@@ -35,10 +35,10 @@ pub(super) struct Leader {
     began_ms: u64,
     pub(super) counter: u64,
     pub(super) is_reconciled: bool,
-    /// Garbage of committed rounds, and when readers have had time to finish with it.
+    /// Objects dropped by committed rounds, each with its deletion time. The delay lets readers finish.
     pub(super) deletes: VecDeque<(u64, Garbage)>,
     pub(super) sweep_ms: u64,
-    /// A round has failed or was interrupted: its objects are garbage after the next one.
+    /// A round failed or was interrupted. Its objects become garbage after the next round commits.
     pub(super) has_orphans: bool,
     pub(super) compaction: Option<(Compaction, OwnedSemaphorePermit)>,
     /// When retention last moved the log start offset, and the log's end then.
@@ -74,7 +74,8 @@ impl Leader {
             counter: 0,
             is_reconciled: false,
             deletes: VecDeque::new(),
-            // At a random time, so that sweeps are spread, and happen even if leaders change more often.
+            // Randomize the first sweep, so that sweeps are spread out, and happen even if leaderships are shorter than
+            // the sweep interval.
             sweep_ms: now_ms + tiering.runtime.random() % tiering.settings().sweep_interval_ms.max(1),
             has_orphans: false,
             compaction: None,
@@ -156,7 +157,7 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Ends the task, which is soon retried, unless every replica can do without the remote log.
+    /// Fails while any replica awaits its backfill. The error ends the task, which is soon retried.
     fn check_backfilled(&self) -> Result<(), TaskError> {
         let nodes = self
             .node
@@ -302,7 +303,8 @@ impl<'a> Task<'a> {
             .extend(self.partition.last_pointer().map(|it| it.manifest));
         self.check_leading()?;
         reader.bucket().put_manifest(group, &manifest).await?;
-        // A folder may have been unmounted during the round, and the pointer lets replicas remove their copies.
+        // Check the store again: a filesystem store may have been unmounted during the round, and committing the
+        // pointer lets replicas remove their local copies.
         self.checked_store().await?;
         reader.remember(group, Arc::new(manifest));
         if Defect::RemoteDeleteBeforeCommit.is_planted() {
@@ -380,7 +382,7 @@ impl<'a> Task<'a> {
             }
         }
         if now_ms >= self.leader.sweep_ms {
-            // Not from the cache: a sweep is also what notices that the manifest is lost.
+            // Bypass the cache, so that the sweep also detects a lost manifest.
             let manifest = reader.bucket().get_manifest(group, pointer.manifest).await?;
             let mut garbage = Garbage::find(reader.bucket(), group, &manifest).await?;
             let waiting = self.leader.deletes.iter().flat_map(|(_, it)| &it.objects);

@@ -69,7 +69,7 @@ pub struct RemoteStorage {
 /// The tiered storage of a node.
 pub(crate) struct Tiering {
     node: Weak<Node>,
-    /// Has no cipher: that is derived from the owner record in the metadata.
+    /// The store, without a cipher. The cipher is derived later from the owner record in the metadata.
     bucket: Bucket,
     runtime: Arc<dyn Runtime>,
     keys: Option<Arc<dyn Keys>>,
@@ -302,7 +302,7 @@ impl Tiering {
     /// Waits briefly for the controller to confirm that this node's metadata is current. Returns `false` on timeout.
     async fn confirm_metadata(&self, node: &Node) -> bool {
         let decided_ms = node.context.clock.monotonic_ms();
-        while !node.context.lease.check_confirmed_after(decided_ms) {
+        while !node.context.lease.poll_confirmed_after(decided_ms) {
             if node.context.clock.monotonic_ms() > decided_ms + METADATA_CONFIRM_TIMEOUT_MS {
                 return false;
             }

@@ -32,7 +32,7 @@ pub(super) struct ControllerTaskState {
     pub(super) due_ms: u64,
     failures: u32,
     /// The metadata offset at which no topic was tiered.
-    untiered_at: Option<i64>,
+    no_tiered_topic_at: Option<i64>,
     pub(super) error: Option<String>,
     pub(super) saving_error: Option<String>,
     pub(super) purges: PurgeSchedule,
@@ -70,9 +70,9 @@ impl Tiering {
             return;
         }
         if image.state(STATE_SECTION, OWNER_KEY).is_none() {
-            if controller.untiered_at == Some(image.offset()) || !has_tiered_topic(&image) {
-                // A claim that failed is not retried, so its error would stay.
-                (controller.untiered_at, controller.error) = (Some(image.offset()), None);
+            if controller.no_tiered_topic_at == Some(image.offset()) || !has_tiered_topic(&image) {
+                // Without a tiered topic a failed claim is not retried, so clear its error.
+                (controller.no_tiered_topic_at, controller.error) = (Some(image.offset()), None);
                 return;
             }
         } else if controller.failures == 0 && controller.purges.is_due(node, now_ms) {
@@ -111,7 +111,7 @@ impl Tiering {
     async fn claim_store(&self, node: &Node) -> Result<(), TaskError> {
         let known = owner_of(&node.image())?;
         let is_claimed = known.as_ref().is_some_and(|(_, is_claimed)| *is_claimed);
-        let owner = self.wanted_owner(node, known.clone())?;
+        let owner = self.owner_with_current_keys(node, known.clone())?;
         if known.as_ref().is_none_or(|(known, _)| *known != owner) {
             self.commit_if_owner(node, &known, owner_records(&owner, is_claimed))
                 .await?;
@@ -132,8 +132,9 @@ impl Tiering {
         self.refresh_recorded_epoch(node).await
     }
 
-    /// The owner with this node's keys. Until the store is claimed nothing depends on its data key.
-    fn wanted_owner(&self, node: &Node, known: Option<(Owner, bool)>) -> Result<Owner, RemoteError> {
+    /// Returns the known or a new owner record, with its data key sealed by this node's current keys. Until the store
+    /// is claimed, nothing depends on the data key, so it may be replaced.
+    fn owner_with_current_keys(&self, node: &Node, known: Option<(Owner, bool)>) -> Result<Owner, RemoteError> {
         let (mut owner, is_claimed) = known.unwrap_or_else(|| {
             let owner = Owner {
                 store_id: Uuid::from_u64_pair(self.runtime.random(), self.runtime.random()),

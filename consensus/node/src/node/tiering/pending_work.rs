@@ -36,7 +36,7 @@ const RETENTION_STALLED: Work = Work {
 /// An outage of the store has its own warning, and may end by itself. It is a stall only after this time.
 const STORE_OUTAGE_GRACE_MS: u64 = 600_000;
 /// An idle log expires in steps that are shorter than `retention.ms` divided by this.
-const EXPIRY_STEPS: i64 = 128;
+const IDLE_EXPIRY_GRACE_DIVISOR: i64 = 128;
 
 impl Node {
     pub(in crate::node) fn pending_tiering(&self, wall_ms: i64) -> Vec<Pending> {
@@ -123,7 +123,7 @@ fn pending_retention(partition: &Partition, pointer: &Pointer, now_ms: i64) -> O
     let delay_ms = match () {
         () if first.start == first.end => return None,
         () if first.end <= partition.committed_start()?.0 || (log.delete && is_too_large) => 0,
-        () if log.delete && is_too_old => log.retention_ms / EXPIRY_STEPS,
+        () if log.delete && is_too_old => log.retention_ms / IDLE_EXPIRY_GRACE_DIVISOR,
         () => return None,
     };
     Some(RETENTION_STALLED.at(first.end).after(delay_ms as u64))

@@ -19,7 +19,7 @@ impl Task<'_> {
         // A deposed leader would find its successor's manifests.
         self.check_leading()?;
         let own = pointer.map(|it| it.manifest);
-        // The PUT of this leader's own copy may have failed and taken effect all the same.
+        // Skip this leader's own earlier copies of a manifest: a PUT that reported failure may still have taken effect.
         let is_failed_copy =
             |id: &ObjectId| id.round.epoch == self.leader.epoch && id.round.counter <= self.leader.counter;
         let newest = listed
@@ -66,7 +66,8 @@ impl Task<'_> {
             _ if self.leader.is_reconciled => *comparison = Some(Ok(())),
             Some(error @ TaskError::Diverged(_)) => *comparison = Some(Err(error.to_string())),
             None | Some(TaskError::Deposed) => {}
-            // A store that fails must not keep the command waiting.
+            // After any other error, publish a result anyway, so that a failing store does not keep the command
+            // waiting.
             Some(_) => _ = comparison.get_or_insert(Ok(())),
         }
     }

@@ -140,7 +140,7 @@ impl Tiering {
         Ok(RestartPlan { term, state, log })
     }
 
-    /// A table reads only its local log, so it gets all of the remote one.
+    /// Downloads the whole remote log into `log`. A table needs this, because it reads only its local log.
     async fn download_remote_log(
         &self,
         (node, survivor): (&Node, &SurvivingReplica),

@@ -80,7 +80,8 @@ impl Task<'_> {
         }
         let is_own = |id: &ObjectId| !foreign || base.is_some_and(|it| id.round <= it.manifest.round);
         let mut segments = inspector.salvage(&found, offsets.clone(), is_own).await?;
-        // Parts that were compacted differently could keep a value and lack its tombstone.
+        // Avoid mixing remote and local segments: they were compacted differently, so the result could keep a value but
+        // lack its tombstone.
         let prefers_local = self.partition.settings().log.compact && !found.faults.is_empty();
         let plan = RepairPlan::new(
             &segments,
@@ -100,7 +101,8 @@ impl Task<'_> {
             return Ok(report);
         }
 
-        // A deposed leader would take its successor's objects for those of another history.
+        // Confirm leadership before deleting: a deposed leader would mistake its successor's objects for a diverged
+        // log.
         let confirmed = self.partition.confirm_lead_in(self.leader.epoch).await;
         confirmed.map_err(|_| TaskError::Deposed)?;
         segments.retain(|it| it.extent.end > plan.kept.start && it.extent.end <= plan.kept.end);
@@ -122,7 +124,8 @@ impl Task<'_> {
         self.commit_start_offset(plan.kept.start).await?;
         let id = manifest.id;
         self.commit_manifest(reader, manifest, Garbage::default()).await?;
-        // An old copy of the data directories repeats epochs, so the manifest that it has adopted may have the greater name.
+        // Delete old manifests that may sort after the new one. They can exist because a cluster started from an old
+        // copy of its data directories reuses leader epochs.
         let mut greater = reader.bucket().list_manifests(group).await?;
         greater
             .retain(|it| *it != id && it.round >= id.round && (found.unnamed.contains_key(it) || *it == base.manifest));
@@ -234,7 +237,8 @@ impl Task<'_> {
 }
 
 impl RepairPlan {
-    /// The local log has the offsets from `local` on. With `prefers_local` it replaces the remote log if it has all of that.
+    /// `local` is the first offset of the local log. With `prefers_local`, no remote segment is kept if the local log
+    /// has all retained offsets.
     fn new(segments: &[Segment], offsets: Range<i64>, local: i64, prefers_local: bool) -> Self {
         let gaps = gaps(segments, offsets.clone());
         let lost = gaps.iter().filter(|gap| gap.start < local);
@@ -252,7 +256,8 @@ impl RepairPlan {
     }
 }
 
-/// The newest manifest goes last: while it is there, no leader adopts an older one whose segments are gone.
+/// Deletes the objects, the newest manifest last: while it exists, no leader adopts an older manifest whose segments
+/// are gone.
 async fn delete_in_order(reader: &Reader, group: GroupId, mut objects: Vec<ObjectId>) -> Result<(), RemoteError> {
     let newest = objects.iter().rposition(|id| id.kind == Kind::Manifest);
     let newest = Vec::from_iter(newest.map(|index| objects.remove(index)));

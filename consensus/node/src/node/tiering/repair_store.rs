@@ -18,7 +18,8 @@ const EPOCH_KEY: &str = "epoch";
 const UNCONFIRMED_RECOVERY_MESSAGE: &str = "the cluster metadata was recovered and may have older topic settings, so no remote records are expired, \
     compacted or deleted: check the settings of the tiered topics, then run `weir remote repair --confirm-recovery`";
 
-/// Whether the topics' settings may be older than those by which the store was written.
+/// Whether a metadata recovery may have rolled back the topic settings since the store was written. Also true while the
+/// store is unclaimed.
 pub(super) fn may_have_stale_settings(node: &Node) -> bool {
     let is_claimed = matches!(owner_of(&node.image()), Ok(Some((_, true))));
     let epoch = node.hosted.metadata().known_leader().map(|(_, epoch)| epoch);
@@ -99,7 +100,7 @@ impl Tiering {
     async fn wrong_store_warning(&self, node: &Node) -> Result<Option<String>, RemoteError> {
         let (names, image) = (self.bucket.list_root().await?, node.image());
         for topic in names.iter().filter_map(|name| image.topic_by_id(name.parse().ok()?)) {
-            // A mount point may have the objects of a round that failed there, but no committed manifest.
+            // Look for a committed manifest: an unmounted mount point may still hold the objects of a failed round.
             let committed = node.topics().partition(&topic.name, 0).and_then(|it| it.last_pointer());
             let listed = self.bucket.list_manifests(GroupId::new(topic.id, 0)).await?;
             if listed.iter().any(|id| committed.is_none_or(|it| it.manifest == *id)) {

@@ -53,12 +53,13 @@ pub struct StoreStatus {
 #[derive(Debug, Default)]
 pub(super) struct UploadProgress {
     due_end: i64,
-    /// The end of the oldest records that are due, and since when.
+    /// The end offset of the oldest records that are due for upload, and when they became due.
     oldest: Option<(i64, u64)>,
-    /// The last stable offset, and since when.
+    /// The last stable offset, and when it was first seen.
     stable: Option<(i64, u64)>,
     pub(super) error: Option<String>,
-    /// Whether the leader has tried to compare the store with its log, and how the two differ.
+    /// The result of the divergence check: `None` before the first attempt, `Err` with the reason if the remote log
+    /// differs from the local one.
     pub(super) comparison: Option<Result<(), String>>,
 }
 
@@ -133,7 +134,7 @@ impl Node {
         Some(status)
     }
 
-    /// Whether a remote read of this partition has failed lately, and none has shown since that the cause is gone.
+    /// Whether a remote read of this partition failed recently, and no later read has cleared that failure.
     pub fn is_remote_read_failing(&self, partition: &Partition) -> bool {
         let tiering = self.tiering.get();
         tiering.is_some_and(|it| it.read_failures.lock().contains_key(&partition.id))

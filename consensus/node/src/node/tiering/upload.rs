@@ -68,7 +68,8 @@ impl Task<'_> {
             .progress
             .lock()
             .record_due_offsets(from..due_end, self.now_ms());
-        // Replicas have compacted differently until now. Parts from two of them could keep a value and lack its tombstone.
+        // A compacted log's first upload must come from one leader. Until then each replica compacts on its own, so
+        // segments from two replicas could keep a value but lack its tombstone.
         let is_indivisible = self.partition.settings().log.compact
             && pointer.is_some_and(|it| !it.has_uploaded)
             && !Defect::RemoteFirstUploadPartial.is_planted();
@@ -80,8 +81,9 @@ impl Task<'_> {
         }))
     }
 
-    /// Whether all stable records are due, whatever their timestamps and segments: a replica needs their space, or they have waited for
-    /// `segment.ms` and the copy lag, or for `max.compaction.lag.ms`, since only uploaded records are compacted.
+    /// Whether to upload all stable records now, regardless of timestamps and segment boundaries. True if a replica's
+    /// disk is full, or the records have waited for `segment.ms` plus the copy lag. In a compacted topic,
+    /// `max.compaction.lag.ms` also limits the wait, because only uploaded records are compacted.
     fn is_upload_urgent(&mut self, from: i64, stable: i64) -> bool {
         let (log, now_ms) = (self.partition.settings().log.clone(), self.now_ms());
         self.leader.pending.take_if(|(offset, _)| *offset <= from);
@@ -98,8 +100,9 @@ impl Task<'_> {
         needs_space || (now_ms - since_ms) as i64 >= max_wait_ms
     }
 
-    /// The end of the closed segments that are due and stable, and that of all that are due: an open transaction holds back the rest,
-    /// which is lag too. An idle active segment counts as closed, and is not rolled for that.
+    /// Returns two end offsets: that of the closed segments that are due and stable, and that of all due segments. An
+    /// open transaction blocks the segments in between, which still count as upload lag. An idle active segment counts
+    /// as closed without being rolled.
     fn due_end_offsets(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<(i64, i64), TaskError> {
         let (reader, now_ms) = (self.partition.reader(), self.node.segments.stable_wall_ms());
         // Timestamps alone cannot show idleness: a backfill of old records would be uploaded in small pieces.
@@ -137,7 +140,8 @@ impl Task<'_> {
         Ok(is_overdue.ok_or(TaskError::Deposed)?? || self.rules.local_retention_bytes == 0)
     }
 
-    /// Uploads segments in parallel, and adds them to the manifest. After an error it has those up to the first that failed.
+    /// Uploads segments in parallel, and adds them to the manifest. After an error, the segments before the first
+    /// failure are still added, unless the range is indivisible.
     pub(super) async fn upload(
         &self,
         writer: &Writer,
@@ -213,7 +217,8 @@ impl Task<'_> {
     }
 }
 
-/// The next remote segment. It ends with its local segment at the latest, so that retention is as fine as without tiering.
+/// Builds the next remote segment. It never spans local segments, so retention has the same granularity as without
+/// tiering.
 fn build_segment(
     reader: &LogReader,
     writer: &Writer,

@@ -21,11 +21,12 @@ pub(super) struct CommitDelay {
     /// The count of all awaited writes so far.
     pub(super) arrived: u64,
     /// The value of `arrived` when the last pass began. `taken` is the number of writes in that pass.
-    taken_until: u64,
+    arrived_at_last_pass: u64,
     taken: u64,
     /// The value of `arrived` that the next pass waits for, and its deadline.
     wait: Option<(u64, Instant)>,
-    /// The shortest recent write of the ring, which is about the cost of a sync without its bytes; zero if the last pass synced segments.
+    /// The duration of the fastest recent ring write, which approximates the fixed cost of a sync. Zero if the last
+    /// pass synced segments.
     pub(super) sync_time: Duration,
     timeouts: u32,
     passes_to_skip: u32,
@@ -38,13 +39,13 @@ impl CommitDelay {
         (self.arrived < expected && now < deadline).then_some(deadline)
     }
 
-    /// The count that ends the wait; 0 if there is none.
+    /// The value of `arrived` that ends the wait; 0 if there is no wait.
     pub(super) fn expected_writes(&self) -> u64 {
         self.wait.map_or(0, |(expected, _)| expected)
     }
 
     pub(super) fn begin_pass(&mut self) {
-        self.taken = self.arrived - std::mem::replace(&mut self.taken_until, self.arrived);
+        self.taken = self.arrived - std::mem::replace(&mut self.arrived_at_last_pass, self.arrived);
         match self.wait.take() {
             Some((expected, _)) if self.arrived < expected => {
                 self.timeouts = MAX_TIMEOUTS.min(self.timeouts + 1);
@@ -55,7 +56,7 @@ impl CommitDelay {
         }
     }
 
-    /// A pass is about to acknowledge its writes. `ring_write`: how long it took, if it only wrote the ring.
+    /// Call before a pass acknowledges its writes. `ring_write` is the pass's sync time, if it wrote only the ring.
     pub(super) fn record_sync(&mut self, ring_write: Option<Duration>, now: Instant) {
         self.sync_time = match ring_write {
             None => Duration::ZERO,

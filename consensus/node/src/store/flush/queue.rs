@@ -21,8 +21,9 @@ use crate::store::partition::Partition;
 /// enough that a power failure loses little.
 const LINGER: Duration = Duration::from_millis(4);
 
-/// If a pass exceeds both of these limits, another starts concurrently. Ordinary ring writes never overlap: that would
-/// only make them smaller, and each would wait for the other's device cache flush.
+/// If a pass takes longer than both this and [`SLOW_PASS_RING_WRITES`] ring writes, another starts concurrently.
+/// Ordinary ring writes never overlap: that would only make them smaller, and each would wait for the other's device
+/// cache flush.
 const SLOW_PASS_THRESHOLD: Duration = Duration::from_millis(1);
 const SLOW_PASS_RING_WRITES: u32 = 8;
 
@@ -65,7 +66,8 @@ pub(crate) struct FlushQueue {
     /// both, and usually has nothing to do.
     is_awaited: AtomicBool,
     is_fast: AtomicBool,
-    /// The count of awaited writes, and a copy of [`CommitDelay::expected_writes`]. Requests count without the lock.
+    /// The number of awaited writes so far, which requests increment without the lock. `expected` is a copy of
+    /// [`CommitDelay::expected_writes`].
     arrived: AtomicU64,
     expected: AtomicU64,
     /// The queues of all log directories, if there are several.
@@ -81,7 +83,8 @@ impl FlushQueue {
         }
     }
 
-    /// Queues a partition unless it is already queued or being flushed. If so, `Urgency::Now` requests another flush.
+    /// Queues a partition. If it is already queued or being flushed, only `Urgency::Now` has an effect: it requests
+    /// another flush.
     pub(crate) fn push(&self, partition: &Arc<Partition>, urgency: Urgency) {
         if urgency == Urgency::Now {
             // Set this before checking `queued`. The end of a flush uses the opposite order, so no request is missed.
@@ -141,7 +144,7 @@ impl FlushQueue {
         self.publish_and_unlock(state, wakes);
     }
 
-    /// Counts a write that a client waits for. The last one that a delayed pass expects starts it.
+    /// Counts a write that a client waits for. Starts a delayed pass if this is the last write that the pass expects.
     pub(crate) fn count_awaited_write(&self) {
         if self.arrived.fetch_add(1, Ordering::SeqCst) + 1 == self.expected.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
@@ -150,7 +153,8 @@ impl FlushQueue {
         }
     }
 
-    /// A pass has synced, and has not acknowledged anything yet. `ring_write`: how long it took, if it only wrote the ring.
+    /// Call after a pass has synced and before it acknowledges anything. `ring_write` is its sync time, if it wrote
+    /// only the ring.
     pub(crate) fn record_sync(&self, ring_write: Option<Duration>) {
         let (mut state, now) = (self.state.lock(), Instant::now());
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);

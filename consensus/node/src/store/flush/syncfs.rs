@@ -62,7 +62,8 @@ impl FilesystemSync {
         self.handled_failures.fetch_max(failures, Ordering::AcqRel);
     }
 
-    /// The number of failures that cannot affect a flush taken now: it contains no directory entries from before them.
+    /// The number of handled `syncfs` failures. They cannot affect a flush taken now, which contains no directory
+    /// entries from before them.
     pub(crate) fn handled_failures(&self) -> u64 {
         self.handled_failures.load(Ordering::Acquire)
     }

@@ -67,8 +67,8 @@ impl Wake for RelayedWaker {
     }
 }
 
-/// Runs `complete`, and then wakes the wrapped tasks that it has woken. It must not wait for one of them, and whatever
-/// else it waits for, such as a partition's lock, delays them all.
+/// Runs `complete`, deferring its wake-ups of wrapped tasks until it returns. `complete` must not wait for such a task.
+/// Any other wait, such as for a partition's lock, delays all the wake-ups.
 pub(super) fn with_deferred_wakeups(complete: impl FnOnce()) {
     let outer = DEFERRED.replace(Some(Vec::new()));
     complete();

@@ -14,7 +14,8 @@ impl Partition {
     /// As the leader, proposes the change that `decide` returns for the current members, where `AddLearner` demotes a voter. Returns
     /// whether it did. It does not wait for the replica, whose disk may hang.
     pub(crate) fn try_change_voters(&self, decide: impl FnOnce(&Membership) -> Option<MembershipChange>) -> bool {
-        // Held until the change is pending, so that the quorum is not raised again.
+        // Hold the tracker's lock until the change is pending, so that an ISR update cannot raise `in_sync.quorum`
+        // again.
         let Some(in_sync) = self.replication.in_sync.tracker.try_lock() else {
             return false;
         };

@@ -94,7 +94,7 @@ impl Partition {
             return None;
         }
         let flush = replica.take_flush(checkpoint);
-        // A drain unpins a partition that has nothing to flush.
+        // A drain unpins a partition that has nothing to flush, so batches that are only in the ring would be lost.
         debug_assert!(
             flush.is_some() || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
             "{self} has nothing to flush, but some of its batches are durable only in the ring"

@@ -238,8 +238,8 @@ impl Partition {
         }
     }
 
-    /// Whether a batch of the metadata was trimmed, and another leader's may have replaced it before. Such a decision must not be
-    /// acknowledged: a block of producer ids could be handed out twice.
+    /// Whether a metadata batch lies in the trimmed part of the log, where another leader's batch may have replaced it.
+    /// Such a batch must not be acknowledged: a block of producer ids could be handed out twice.
     fn is_trimmed_metadata(&self, end: BatchEnd) -> bool {
         self.is_metadata() && {
             let start = self.reader.start_offset();

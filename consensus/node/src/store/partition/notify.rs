@@ -100,7 +100,7 @@ impl Partition {
             subscriber.committed(self.reader.high_watermark().offset);
             self.announce_leadership();
             if self.is_failed() {
-                self.fail_subscriber();
+                self.notify_subscriber_of_failure();
             }
         }
     }
@@ -158,10 +158,10 @@ impl Partition {
         self.prior_count.store(NOT_NEWLY_CREATED, Ordering::Release);
         self.update_waiters(Waiters::fail);
         self.replication.reads.fail();
-        self.fail_subscriber();
+        self.notify_subscriber_of_failure();
     }
 
-    fn fail_subscriber(&self) {
+    fn notify_subscriber_of_failure(&self) {
         if let Some(subscriber) = self.subscriber.get()
             && !self.notified_failure.swap(true, Ordering::AcqRel)
         {

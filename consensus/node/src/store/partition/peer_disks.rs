@@ -11,23 +11,25 @@ const REPORT_TTL_MS: u64 = 2_500;
 /// Times are on the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct PeerDisks {
-    /// By member, with the time of receipt.
+    /// Each Raft member's latest report and its arrival time.
     reports: Mutex<BTreeMap<u64, (PeerDisk, u64)>>,
-    /// The lowest offset that any replica has reported since the settings changed, even if that replica is gone.
-    pub(crate) lowest_kept: Mutex<Option<i64>>,
+    /// The lowest local start offset that any replica has reported since the settings changed, even if that replica is
+    /// gone.
+    pub(crate) lowest_retained_start: Mutex<Option<i64>>,
     /// The replicas with free space do not form a majority.
     pub(crate) is_quorum_full: AtomicBool,
     /// This replica's last report said that its disk is full.
     pub(crate) has_reported_full: AtomicBool,
-    /// This replica drops batches until then, so that another one's files can replace its log. 0 if it does not.
+    /// Until this time, the replica drops incoming batches so that a backfill can replace its log. 0 if it is not
+    /// frozen.
     pub(crate) frozen_until_ms: AtomicU64,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PeerDisk {
     pub(crate) is_full: bool,
-    /// See [`DiskReport::kept_from`](crate::transport::remote_states::DiskReport::kept_from).
-    pub(crate) kept_from: Option<i64>,
+    /// See [`DiskReport::retained_start`](crate::transport::remote_states::DiskReport::retained_start).
+    pub(crate) retained_start: Option<i64>,
 }
 
 impl PeerDisks {
@@ -55,6 +57,6 @@ impl PeerDisks {
 
     pub(super) fn clear(&self) {
         self.reports.lock().clear();
-        *self.lowest_kept.lock() = None;
+        *self.lowest_retained_start.lock() = None;
     }
 }

@@ -137,7 +137,8 @@ impl OpenPartition<'_> {
         }
     }
 
-    /// Appends in the log's last term, as its leader would have. The next opening syncs them.
+    /// Appends transaction markers in the log's last term, as that term's leader would have. They are synced when the
+    /// replica is next opened.
     fn append_markers(&mut self, markers: &[Marker]) -> Result<(), ReplicaError> {
         if markers.is_empty() {
             return Ok(());
@@ -166,7 +167,8 @@ impl OpenPartition<'_> {
         self.write_journal(finish_install::journal_records(&known, &manifest, log.segments).collect())?;
         let dir = &self.files.dir;
         log::warn!(dir = %dir.display(), end = log.end, "unclean recovery: the partition restarts from the end of its remote log");
-        // Otherwise the next opening deletes it, which loses no committed record that the store lacks.
+        // Keep the replaced log as a stray. If that fails, reopening the partition deletes it, which loses no committed
+        // record that the store lacks.
         if let Err(error) = keep_as_stray(&*self.files.disk, dir, dir, self.id.topic_id) {
             log::warn!(dir = %dir.display(), %error, "cannot keep the replaced log");
         }

@@ -323,12 +323,18 @@ impl Partition {
     }
 
     /// On the leader, proposes the next change towards the sorted `target` members. Returns whether the change is
-    /// complete and confirmed, so that removed members may delete their data. If `is_held`, no learner is promoted.
-    pub(crate) fn maintain_members(&self, target: &[u64], partition_epoch: i32, is_held: bool, now_ms: u64) -> bool {
+    /// complete and confirmed, so that removed members may delete their data. If `defers_promotion`, no learner is promoted.
+    pub(crate) fn maintain_members(
+        &self,
+        target: &[u64],
+        partition_epoch: i32,
+        defers_promotion: bool,
+        now_ms: u64,
+    ) -> bool {
         let is_in_sync = self.caught_up_filter(now_ms);
         let mut confirmation = self.replication.confirmation.lock();
         let is_complete = self.with_replica(|replica| {
-            let has_caught_up = |member| !is_held && is_in_sync(member) && replica.has_caught_up(member);
+            let has_caught_up = |member| !defers_promotion && is_in_sync(member) && replica.has_caught_up(member);
             let members = replica.membership();
             if let Some(change) = members.next_change(target, &[], has_caught_up) {
                 *confirmation = None;

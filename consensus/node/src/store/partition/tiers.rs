@@ -65,12 +65,14 @@ impl Partition {
         let Some((committed, pointer)) = self.committed_start().filter(|(_, it)| it.is_enabled) else {
             return (local, local, None);
         };
-        // This replica may have expired records before tiering was on that the leader has yet to upload.
+        // A gap is possible: before tiering was enabled, this replica may have expired records that the leader has yet
+        // to upload.
         let has_gap = local > pointer.end() && !Defect::RemoteGapIgnored.is_planted();
         if has_gap || committed >= local {
             return (local, local, None);
         }
-        // The store may still have a value whose tombstone this replica has cleaned away.
+        // Read locally compacted offsets from the store too: it may still have a value whose tombstone this replica has
+        // removed.
         let cleaned_end = match self.settings().log.compact && !Defect::RemoteCleanedReadLocally.is_planted() {
             true => self.reader.first_uncleaned().min(pointer.end()),
             false => local,
@@ -91,7 +93,8 @@ impl Partition {
         if Defect::RemoteRetentionByConfig.is_planted() {
             uploaded_end = rules.is_enabled.then(|| uploaded_end.unwrap_or(i64::MAX));
         }
-        // A compacted replica that is ahead of the leader's expiry would read all that it has cleaned from the store.
+        // With `compact,delete`, ignore a local limit that equals the total one. A replica that expired segments before
+        // the leader did would have to read its whole compacted range from the store.
         let log = &self.settings().log;
         let own = |local, total| {
             if log.compact && log.delete && local == total {

@@ -120,7 +120,8 @@ impl Waiters {
         }
     }
 
-    /// Drops the waiters whose requests have ended. Those for a commit are bounded by the uncommitted batches.
+    /// Drops the waiters whose requests have ended. Commit waiters are kept: the uncommitted batches bound their
+    /// number.
     pub(crate) fn prune(&mut self) {
         self.fetches.retain(|fetch| Arc::strong_count(fetch) > 1);
         self.writable.retain(|sender| !sender.is_closed());

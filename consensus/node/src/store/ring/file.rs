@@ -20,7 +20,8 @@ use crate::base::log;
 use crate::store::flush::Flusher;
 
 const LOG_TARGET: &str = "broker::node::ring::drain";
-/// A ring is created only if this many times its size is free on disk. A grown ring shrinks at half of that.
+/// A ring is created only if this many times its size is free on disk. A grown ring shrinks if less than half of that
+/// amount is free.
 const FREE_SPACE_FACTOR: u64 = 8;
 /// Separates the ids of a directory's successive rings. An id salts the encryption, so none may be used twice.
 const ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15 << 64;
@@ -138,7 +139,7 @@ impl Flusher {
     fn create_file(&self, id: Uuid, bytes: u64) -> io::Result<Arc<Ring>> {
         let dir = &self.dir;
         let ring = Ring::create(&*dir.disk, &dir.path, id, bytes, || {
-            // Filling takes seconds, in which the old ring must not run full.
+            // Filling the new file takes seconds, so keep draining the old ring meanwhile.
             self.begin_due_drain()
                 .into_iter()
                 .for_each(|pass| self.finish_pass(pass));

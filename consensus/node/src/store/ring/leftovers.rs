@@ -45,10 +45,10 @@ impl LeftoverRing {
 pub(super) fn find_ring_file(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName> {
     let entries = disk.list(dir)?;
     let mut names = entries.iter().filter_map(|it| RingName::parse(&it.name));
-    Ok(names.find(|name| name.id == id).unwrap_or(unsalvaged(id)))
+    Ok(names.find(|name| name.id == id).unwrap_or(unsalvaged_ring_name(id)))
 }
 
-fn unsalvaged(id: Uuid) -> RingName {
+fn unsalvaged_ring_name(id: Uuid) -> RingName {
     RingName { id, is_salvaged: false }
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn read_listed_rings(dirs: &Dirs, listed: &[ListedRing], stop: StopKi
         match dirs.all().iter().find(|dir| dir.id == ring.dir) {
             // The ring's directory was replaced or removed.
             None => {
-                let name = unsalvaged(ring.id);
+                let name = unsalvaged_ring_name(ring.id);
                 dirs.first().ring.leftovers.lock().push(LeftoverRing::empty(name));
             }
             Some(dir) if dir.is_offline() => {}
@@ -92,7 +92,7 @@ fn read_ring(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing>
         Err(error) => return Err(io::Error::new(error.kind(), format!("{file}: {error}"))),
     };
     match problem {
-        // After a kill the page cache still has the segments.
+        // Without a reboot nothing is lost, because the page cache still has the segments' data.
         Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Defect::RingLossIgnored.is_planted() => {
             log::warn!("{problem}; starting without the lost part")
         }
@@ -159,7 +159,7 @@ impl LogDir {
         if batches.end_offset().is_none() || Defect::RingSkippedForStray.is_planted() {
             return Ok(());
         }
-        // During an install the journal describes another log.
+        // During a snapshot install, the journal describes the incoming log instead of this one.
         let state = journal
             .group(group)
             .filter(|it| it.home.dir == self.id && !it.is_installing);

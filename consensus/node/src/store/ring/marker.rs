@@ -61,8 +61,8 @@ impl LogDir {
         }
     }
 
-    /// Frees the blocks of a ring that is still listed, because rewriting `weir.meta` needs one. The name of a salvaged ring is
-    /// synced before the truncation, so that no start takes the empty file for a loss.
+    /// Truncates a ring that is still listed, because rewriting `weir.meta` needs a free block. The file is first
+    /// durably renamed as salvaged, so that startup does not mistake the empty file for data loss.
     fn truncate_ring_file(&self, name: &mut RingName) -> io::Result<()> {
         let salvaged = RingName {
             is_salvaged: true,

@@ -213,7 +213,7 @@ impl LogDir {
 
 impl Dirs {
     pub(crate) fn set_max_ring_bytes(&self, total_bytes: u64) {
-        // Powers of two, and their halves, consist of whole blocks.
+        // Round down to a power of two, so that the size and its halves are multiples of the block size.
         let each = 1 << (total_bytes / self.all().len() as u64).max(1).ilog2();
         self.online().for_each(|dir| dir.ring.state.lock().sizing.max = each);
     }

@@ -29,7 +29,7 @@ impl Sizing {
             (self.burst.bytes, self.burst.until_ms) = (0, now_ms + MAX_BURST_MS);
         }
         self.burst.bytes += bytes;
-        // A ring absorbs half of the three quarters that it may fill before a drain.
+        // A burst can use 3/8 of a ring: half of the three quarters that may fill before a drain.
         let needed = self.min * (self.burst.bytes * 8 / 3).div_ceil(self.min).next_power_of_two();
         let needed = needed.min(self.max);
         if needed >= self.target_size(now_ms) {

@@ -155,7 +155,8 @@ impl DirRing {
         }
     }
 
-    /// A pass that was not a drain has synced the segments of these partitions. None of them can have a newer frame.
+    /// Unpins partitions whose segments were synced by a pass other than a drain. They are still in that pass, so the
+    /// ring has no newer frame for them.
     pub(crate) fn unpin<'a>(&self, partitions: impl Iterator<Item = &'a Arc<Partition>>) {
         if self.is_active() {
             let mut state = self.state.lock();

@@ -1,8 +1,8 @@
 //! Which segments are written back before the next drain, and when. No I/O.
 //!
-//! A write of the ring ends with a flush of the device's cache, which waits for everything that was written before. If a drain
-//! wrote all of its bytes at once, it would hold up every acknowledgement for that long. So the segments follow the ring in small
-//! pieces, and a drain finds little left.
+//! A ring write ends with a flush of the device's cache, which waits for all earlier writes. If a drain wrote all of
+//! its bytes at once, it would delay every acknowledgement for that long. So segment data is written back in small
+//! pieces soon after it enters the ring, which leaves little for the drain.
 //!
 //! Those pieces still take about half of a busy device's time. So a burst goes only to the ring at first, and its writeback is spread
 //! over the time that follows. All of this affects speed only: it makes nothing durable, and frees nothing.
@@ -18,7 +18,8 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// large chunks.
 const LAG_BYTES_PER_PARTITION: u64 = 256 << 10;
 const MAX_LAG_BYTES: u64 = 2 << 20;
-/// How long writeback is deferred. On a device of any speed, a sync of a segment waits about this long for it at most.
+/// The maximum time for which a burst's writeback is deferred. This also roughly bounds how long a segment sync waits
+/// for the backlog, whatever the device's speed.
 pub(super) const MAX_BURST_MS: u64 = 3_000;
 /// A pause of this length ends a burst.
 pub(super) const BURST_END_GAP_MS: u64 = 250;
@@ -33,7 +34,7 @@ pub(super) struct Backlog {
     pub(super) total: u64,
     pace: WritebackPhase,
     added_at_ms: u64,
-    /// The last writeback, and whether it came after the last drain.
+    /// The time of the last writeback. `has_written` is set if there was one since the last drain.
     written_at_ms: u64,
     has_written: bool,
 }
@@ -46,7 +47,7 @@ enum WritebackPhase {
     Deferring {
         since_ms: u64,
     },
-    /// The backlog shrinks until then, and stays small for as long as the load lasts.
+    /// The backlog shrinks until `until_ms`, and then stays small for as long as the load lasts.
     CatchingUp {
         until_ms: u64,
         bytes_per_ms: u64,
@@ -68,7 +69,7 @@ impl Backlog {
         }) += bytes;
     }
 
-    /// A pass has synced the partition's segment.
+    /// Clears a partition's backlog after a pass has synced its segment.
     pub(super) fn remove(&mut self, group: GroupId) {
         self.total -= self.bytes.get_mut(&group).map_or(0, std::mem::take);
     }

@@ -30,7 +30,7 @@ fn an_append_waits_for_the_sync_of_a_new_log_start_offset() {
 }
 
 #[test]
-fn an_append_that_is_not_ready_for_another_reason_is_retried_once() {
+fn not_ready_append_is_retried_only_once_if_journal_is_synced() {
     let (fixture, mut attempts) = (Fixture::with(STREAM, &[]), 0);
     let appended = fixture.node.append_after_journal_sync(&fixture.partition(), || {
         attempts += 1;

@@ -35,7 +35,7 @@ fn commits_and_transactions_are_pending_until_they_end() {
 }
 
 #[test]
-fn work_is_pending_if_tiering_stops_without_an_error() {
+fn watchdog_sees_pending_work_if_tiering_stops_silently() {
     let fixture = Fixture::with(&[], &HISTORY);
     assert_eq!(pending(&fixture), [""; 0]);
     fixture.node.stop_tiering();

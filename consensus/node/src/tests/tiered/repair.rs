@@ -172,7 +172,7 @@ fn repair_does_not_claim_store_with_only_uncommitted_objects() {
 }
 
 #[test]
-fn verify_ignores_what_a_newer_manifest_has_dropped() {
+fn verify_ignores_missing_objects_that_a_newer_manifest_dropped() {
     let fixture = Fixture::with(STREAM, &HISTORY);
     let old = fixture.inspect().manifest.unwrap().id;
     fixture.remove_objects(&segment_at(1));

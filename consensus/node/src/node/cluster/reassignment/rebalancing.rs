@@ -17,7 +17,7 @@ pub(super) struct Rebalancing {
     liveness: Mutex<Liveness>,
     /// The executor and the controller epoch in which it was created.
     executor: Mutex<Option<(i32, Executor)>>,
-    /// Held during a preview, so that requests for them use one core at most.
+    /// Serializes rebalance previews, so that they use at most one core.
     previewing: Mutex<()>,
 }
 

@@ -56,7 +56,7 @@ fn when_awaited_urgency_wakes_no_thread_until_awaited() {
 }
 
 #[test]
-fn pending_when_awaited_write_does_not_suppress_wakeup() {
+fn write_queued_without_wakeup_does_not_suppress_the_next_wakeup() {
     let now = Instant::now();
     let mut state = State::default();
     assert!(!state.push(1, Urgency::WhenAwaited, now));
@@ -336,7 +336,7 @@ impl Model {
 proptest! {
     /// Every write is flushed in time, for any order of events: no wake-up is lost.
     #[test]
-    fn nothing_is_left_in_the_queue(
+    fn random_schedules_flush_every_queued_write(
         slow in prop_oneof![0u64..100, 100u64..4_000],
         uses_ring: bool,
         events in prop::collection::vec((0..PAUSE.as_micros() as u64, 0usize..4, 0usize..2), 1..200),

@@ -15,8 +15,8 @@ use crate::store::partition::Partition;
 /// The replication factor of a partition with a tie-breaker.
 const LISTED_REPLICA_COUNT: usize = 2;
 const NO_NODE: i32 = -1;
-/// The pause between two attempts to hand the leadership back: writes are blocked while one fails. The previous leader is also passed
-/// over for this long, since it may be shutting down or starting.
+/// The pause between attempts to hand the leadership back, because a failing transfer blocks writes. The previous
+/// leader is also skipped for this long, since it may be shutting down or starting.
 const HAND_BACK_PAUSE_MS: u64 = 5_000;
 
 /// A replica's knowledge of its partition's tie-breaker.
@@ -24,7 +24,7 @@ const HAND_BACK_PAUSE_MS: u64 = 5_000;
 pub(super) struct TieBreaker {
     node: AtomicI32,
     shares_rack: AtomicBool,
-    /// While this replica leads: how many other nodes than the tie-breaker are in sync and connected, its own included.
+    /// On the leader: the number of connected in-sync replicas, including the leader but never the tie-breaker.
     listed_in_sync: AtomicUsize,
     /// The last leader on another node.
     previous_leader: AtomicI32,
@@ -76,7 +76,8 @@ impl Partition {
             .map_or(configured, |_| configured.min(LISTED_REPLICA_COUNT))
     }
 
-    /// Whether the listed replicas that must have a committed batch have it; `None` if any copy counts.
+    /// Whether enough listed replicas have a committed batch. `None` unless a tie-breaker is excluded from
+    /// `min.insync.replicas`.
     pub(super) fn is_on_listed_replicas(&self, end: BatchEnd) -> Option<bool> {
         let uncounted = self.node_excluded_from_min_isr()?;
         if Defect::AckedInOneRack.is_planted() {
