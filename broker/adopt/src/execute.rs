@@ -102,7 +102,8 @@ impl Plan {
 }
 
 impl Partition {
-    /// The segments that need not be read. There are none unless they can be shared into `dir`: a copy reads them anyway.
+    /// Finds the leading segments that can be adopted without reading them. Returns `None` if they cannot be
+    /// hard-linked or reflinked into `dir`, because copying reads them anyway.
     fn find_unread_prefix(&self, sharing: &SegmentLinker, dir: &Path) -> Result<Option<UnreadPrefix>> {
         let Some(replica) = &self.replica else { return Ok(None) };
         let Some(unread) = UnreadPrefix::find(replica)? else {

@@ -70,7 +70,9 @@ impl SegmentLinker {
         fs::remove_file(to).map(|()| false)
     }
 
-    /// A hard link shares the file's owner and mode, and both brokers open their segments for writing.
+    /// Hard-links an immutable segment, and returns whether it did. The target directory's owner must own the file and
+    /// have read and write permission: a hard link shares owner and mode, and both Kafka and Weir open segments for
+    /// writing.
     fn link(&self, segment: &Segment, to: &Path) -> bool {
         let fits = |meta: fs::Metadata| {
             meta.is_file() && meta.uid() == self.owner && meta.mode() & OWNER_READ_WRITE == OWNER_READ_WRITE

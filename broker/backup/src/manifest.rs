@@ -292,7 +292,7 @@ pub(crate) fn began_after(id: &str, ms: i64) -> bool {
     id.get(..TIMESTAMP_LEN).is_some_and(|began| *began > *id_prefix(ms))
 }
 
-/// Files with any other name were not written by Weir.
+/// Whether `text` has the format of a backup id. Files with any other name were not written by Weir.
 pub(crate) fn is_backup_id(text: &str) -> bool {
     let pattern = b"00000000T000000.000Z-xxxxxx";
     let fits = |(byte, kind): (u8, &u8)| match kind {

@@ -50,7 +50,8 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     let mut kept = store.ids().await?;
     kept.retain(|id| old.binary_search(id).is_err());
     match exclude_referenced_files(store, &kept, !old.is_empty(), &mut orphans).await {
-        // Another prune has removed one of them in favour of a newer backup, whose files are not known here: start again.
+        // A concurrent prune has removed a `kept` backup in favour of a newer one, whose files are not known here:
+        // start again.
         Err(Error::Missing(_)) if store.unpruned_backups(&kept).await?.len() < kept.len() => {
             return Box::pin(prune(store, keep)).await;
         }

@@ -358,7 +358,8 @@ fn log_dirs_value(path: &Path) -> Result<String, ConfigError> {
     }
 }
 
-/// Rejects a path that would change as a setting's value. A blank one would leave the secret unset.
+/// Converts `--cluster-secret-file` to a setting's value. Rejects a path that the conversion would change (not UTF-8,
+/// or with surrounding spaces), and a blank one, which would leave the secret unset.
 fn secret_path_text(path: &Path) -> Result<String, ConfigError> {
     let text = path.to_str().filter(|text| text.trim() == *text && !text.is_empty());
     text.map(str::to_owned).ok_or_else(|| ConfigError::Syntax {

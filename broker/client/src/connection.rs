@@ -413,7 +413,7 @@ pub(super) fn api_name(key: i16) -> String {
     }
 }
 
-/// Names this client, which needs version 3.
+/// Builds an ApiVersions request with this client's name and version. These fields require request version 3.
 pub(super) fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("weir"))

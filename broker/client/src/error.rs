@@ -239,7 +239,7 @@ pub(super) fn check_code(code: i16, subject: impl fmt::Display) -> Result<(), Cl
     check_error_code(code, &None::<String>, subject)
 }
 
-/// The entry for `subject` in the response to a request that named nothing else.
+/// Returns the single entry of a response to a request for one `subject`, or an error if the entry is missing.
 pub(super) fn only_entry<T>(entries: Vec<T>, broker: &str, subject: impl fmt::Display) -> Result<T, ClientError> {
     let entry = entries.into_iter().next();
     entry.ok_or_else(|| missing_entry(broker, &subject.to_string()))

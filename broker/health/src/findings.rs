@@ -10,13 +10,13 @@ use serde::Serialize;
 use crate::status::{NodeStatus, RelayedLink, Status};
 use crate::{Facts, advice, human_bytes};
 
-/// A disk with less free space is full, whatever its size. Weir rejects writes below half of this.
+/// A disk with less free space than this counts as full, whatever its size. Weir rejects writes below half of this.
 const MIN_FREE_DISK_BYTES: u64 = 128 << 20;
 /// A disk is also full if its free space is below both this percentage and this many bytes.
 const DISK_FULL_THRESHOLD: (u64, u64) = (1, 1 << 30);
 /// The percentage and bytes below which free space is low.
 const LOW_DISK_THRESHOLD: (u64, u64) = (10, 10 << 30);
-/// If more topics share one cause, their findings are collapsed into one line.
+/// If more than this many topics share one cause, their findings are collapsed into one line.
 const MAX_UNGROUPED_FINDINGS: usize = 4;
 const MAX_PARTITIONS_SHOWN: usize = 8;
 
@@ -222,7 +222,7 @@ fn check_nodes(status: &Status, disks: &Disks, is_reported: impl Fn(i32) -> bool
             };
             return Some(found(Severity::Problem, "broker_missing", detail, step));
         }
-        // Only the metadata log: other partitions get a `not_in_sync` finding.
+        // Warn only if the metadata log's majority depends on this node. Other partitions get a `not_in_sync` finding.
         let is_needed = node.needed_by.contains(&format!("{METADATA_TOPIC}-0"));
         (is_needed && all_live && status.controller.is_some()).then(|| {
             let detail = "stopping it would leave no controller, because another node lags behind the metadata log";
@@ -324,7 +324,7 @@ fn check_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<
         let mut lacking = facts.status.iter().flat_map(|status| &status.lacking);
         let is_moving = lacking.any(|it| it.moving && it.topic == topic && it.partition == partition.index);
         let step = match trouble.kind == node::FaultKind::Damaged && replicas > 1 {
-            // The new replicas are listed, but may be empty.
+            // During a reassignment, `replicas` includes the new replicas, which may still be empty.
             true if is_moving && partition.leader.is_none() => format!(
                 "check that disk. If another replica had all records before the reassignment, run `weir cluster recover`; otherwise {}",
                 trouble.step()

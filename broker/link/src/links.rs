@@ -43,7 +43,8 @@ pub(crate) struct Link {
     pub(crate) report: Mutex<Report>,
     /// The result and start time of the reconciler's latest round.
     pub(crate) comparison: Mutex<Option<(Comparison, Instant)>>,
-    /// A dedicated controller's latest result. Only set on the broker that reports its stalls.
+    /// The latest comparison fetched from a controller-only node. Only set on the broker that reports stalls on that
+    /// controller's behalf.
     pub(crate) relayed: Mutex<Option<Comparison>>,
     /// Notified by a status request, to start the next reconciler round early.
     pub(crate) status_requested: Notify,

@@ -13,9 +13,10 @@ const GROUP_OFFSET_SYNC: Work = link_stall_work("link LINK cannot copy group off
 
 /// A round over many topics and groups, with the pause after it, may take this long.
 const MAX_ROUND_MS: u64 = 120_000;
-/// A step that fails once, for example during an election, succeeds in the next round.
-const RETRY_MS: u64 = crate::reconciler::INTERVAL.as_millis() as u64;
-/// With `max.rate`, the copier pauses after a batch, which may be about this large.
+/// The grace period for a failed reconciler step. One that fails once, for example during an election, succeeds in the
+/// next round.
+const FAILED_STEP_GRACE_MS: u64 = crate::reconciler::INTERVAL.as_millis() as u64;
+/// The assumed size of a large batch, for estimating how long `max.rate` makes the copier pause after one.
 const BATCH_BYTES: u64 = 1 << 20;
 
 const fn link_stall_work(symptom: &'static str) -> Work {
@@ -54,10 +55,10 @@ impl Link {
             add(RECONCILE_ROUND.at(0).failing(), None);
         }
         if survey.has_failed_groups {
-            add(GROUP_OFFSET_SYNC.at(0).after(RETRY_MS).failing(), None);
+            add(GROUP_OFFSET_SYNC.at(0).after(FAILED_STEP_GRACE_MS).failing(), None);
         }
         for (topic, _) in survey.topics.iter().filter(|(_, it)| it.problem.is_some()) {
-            add(TOPIC_SYNC.at(0).after(RETRY_MS).failing(), Some(topic));
+            add(TOPIC_SYNC.at(0).after(FAILED_STEP_GRACE_MS).failing(), Some(topic));
         }
         all
     }

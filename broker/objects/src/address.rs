@@ -37,7 +37,8 @@ impl<'a> Address<'a> {
             ),
             "gs" => (Cloud::Google, "gs://BUCKET/PATH", "GOOGLE_APPLICATION_CREDENTIALS"),
             "az" | "abfs" | "abfss" => {
-                // Hadoop's form, which most readers of Iceberg tables expect.
+                // Accept Hadoop's `CONTAINER@ACCOUNT.dfs.core.windows.net`, which most readers of Iceberg tables
+                // expect.
                 let hadoop = bucket
                     .strip_suffix(".dfs.core.windows.net")
                     .and_then(|it| it.split_once('@'));
@@ -71,7 +72,8 @@ impl<'a> Address<'a> {
     }
 }
 
-/// As in `s3:/bucket`, `s3:bucket` or `s3//bucket`. Taken as a path, it would put data on the local disk unnoticed.
+/// Detects typos such as `s3:/bucket`, `s3:bucket` and `s3//bucket`. Taken as paths, they would put data on the local
+/// disk unnoticed.
 fn is_mistyped_url(name: &str) -> bool {
     let rests = ["s3", "s3a", "gs", "az", "abfs", "abfss"].map(|scheme| name.trim_start().strip_prefix(scheme));
     rests

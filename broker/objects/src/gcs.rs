@@ -91,7 +91,8 @@ fn with_credentials(
     }
 }
 
-/// Parsed here first, because the errors of `object_store` can quote the key.
+/// Returns the `type` of a JSON key. The key is parsed here before `object_store` sees it, because that crate's errors
+/// can quote the key.
 fn credential_type(setting: &str, json: &str) -> Result<String, LocationError> {
     let Ok(serde_json::Value::Object(key)) = serde_json::from_str(json) else {
         return Err(LocationError::unusable(setting, "the key is not a JSON object"));

@@ -19,7 +19,8 @@ pub(crate) async fn replace(location: Arc<Location>, expected: Option<Owner>, ne
     let condition = check_owner(&location, expected.as_ref(), &new).await?;
     match store.put_opts(&path, new.encode().into(), condition.into()).await {
         Err(error) if Failure::of(&error).is_none_or(|it| matches!(it.kind, Kind::Refused | Kind::NotFound)) => {
-            // If the owner is still the expected one, the store does not implement conditional writes.
+            // The conditional put failed. If the owner is still the expected one, the store does not implement
+            // conditional writes, so write unconditionally.
             check_owner(&location, expected.as_ref(), &new).await?;
             store.put(&path, new.encode().into()).await.map(drop)
         }
@@ -27,8 +28,8 @@ pub(crate) async fn replace(location: Arc<Location>, expected: Option<Owner>, ne
     }
 }
 
-/// The new file is synced before the check, so the rename finds it only in the filesystem that was checked. The directory's fsync makes
-/// the rename durable.
+/// Writes and syncs a staging file, checks the owner, then renames the file to `owner`. In this order, the rename fails
+/// if another filesystem was mounted after the check. The directory's fsync makes the rename durable.
 async fn replace_in_folder(location: &Location, folder: PathBuf, expected: Option<&Owner>, new: &Owner) -> Result<()> {
     let name = format!("{OWNER}.{:016x}", rand::random::<u64>());
     let staged = location.below(&name);

@@ -17,7 +17,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(20);
 /// The retry budget for connecting to a store that has never answered: the endpoint is probably wrong.
 const FIRST_CONNECT_BUDGET: Duration = Duration::from_millis(500);
-/// The retry budget between giving up and the next success, so that a command's cleanup does not wait all over again.
+/// The reduced retry budget after an operation has given up, until a request succeeds again. It keeps a failed
+/// command's cleanup from waiting for the full budget again.
 const BUDGET_AFTER_FAILURE: Duration = Duration::from_secs(3);
 /// Retries are reported once they have lasted this long, and then at most once per interval.
 const RETRY_REPORT_DELAY: Duration = Duration::from_secs(2);

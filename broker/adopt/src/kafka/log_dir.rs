@@ -20,7 +20,7 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const METADATA: &str = "__cluster_metadata-0";
 const IN_USE_MESSAGE: &str = "is in use by Kafka: stop Kafka first";
 /// Why a directory that was formatted for ZooKeeper is refused if its node has no metadata log.
-pub(crate) const USES_ZOOKEEPER: &str = "belongs to a ZooKeeper-based Kafka: migrate it to KRaft first, or copy the topics with \
+pub(crate) const USES_ZOOKEEPER_MESSAGE: &str = "belongs to a ZooKeeper-based Kafka: migrate it to KRaft first, or copy the topics with \
     MirrorMaker. If it was migrated, also pass the directory that has this broker's __cluster_metadata-0";
 
 /// A log directory of a stopped Kafka node.
@@ -64,10 +64,10 @@ impl LogDir {
             meta.lines()
                 .find_map(|line| Some(line.strip_prefix(name)?.strip_prefix('=')?.trim()))
         };
-        // A migration to KRaft leaves this file as it was.
+        // A migration to KRaft leaves `meta.properties` unchanged, so `broker.id` remains in it.
         let has_used_zookeeper = value("broker.id").is_some();
         if has_used_zookeeper && value("cluster.id").is_none() {
-            return Err(unusable(path, USES_ZOOKEEPER));
+            return Err(unusable(path, USES_ZOOKEEPER_MESSAGE));
         }
         let node = value("node.id").or(value("broker.id"));
         let node = node.and_then(|id| id.parse().ok()).filter(|id| *id >= 0);

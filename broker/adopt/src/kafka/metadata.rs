@@ -26,8 +26,8 @@ const ZK_MIGRATION_STATE_RECORD: u8 = 21;
 const BEGIN_TRANSACTION: u8 = 23;
 const END_TRANSACTION: u8 = 24;
 const ABORT_TRANSACTION: u8 = 25;
-/// ClearElrRecord, written when `min.insync.replicas` changes. It is safe to ignore: a replica that it would clear is
-/// only chosen if no other is ahead of it.
+/// ClearElrRecord, written when `min.insync.replicas` changes. It is safe to ignore: a replica that the record would
+/// remove from the eligible leader replicas is only chosen if no other candidate is ahead of it.
 const CLEAR_ELR_RECORD: u8 = 28;
 const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 

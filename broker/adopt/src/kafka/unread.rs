@@ -53,7 +53,8 @@ impl UnreadPrefix {
     }
 }
 
-/// Whether the checkpoint agrees with the first batch. Kafka removes the epochs of deleted records, which are below `start`.
+/// Whether the leader epoch checkpoint agrees with the segment's first batch. The batch may have no entry, because
+/// Kafka removes the epochs of deleted records, which are below the log start offset `start`.
 fn matches_epoch_checkpoint(segment: &Segment, epochs: &LeaderEpochs, start: i64) -> Result<bool> {
     let Some(header) = segment.batches()?.first_header()? else {
         return Ok(true);

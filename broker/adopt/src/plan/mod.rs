@@ -16,7 +16,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use crate::error::{read_error, unusable};
-use crate::kafka::log_dir::{LogDir, USES_ZOOKEEPER};
+use crate::kafka::log_dir::{LogDir, USES_ZOOKEEPER_MESSAGE};
 use crate::kafka::metadata::{Cluster, MetadataLog};
 use crate::kafka::replica::{Replica, read_topic_id};
 use crate::leader_replica::{PartitionState, ReplicaEnd};
@@ -222,7 +222,7 @@ fn open_dirs(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
         .iter()
         .find(|dir| dir.has_used_zookeeper && !has_metadata(dir.node))
     {
-        Some(dir) => Err(unusable(&dir.path, USES_ZOOKEEPER)),
+        Some(dir) => Err(unusable(&dir.path, USES_ZOOKEEPER_MESSAGE)),
         None => Ok(dirs),
     }
 }
@@ -351,7 +351,8 @@ fn warn_share_state_growth(image: &Image, notes: &mut Notes) {
     }
 }
 
-/// A copy of a running Kafka's directory is not locked, and looks like a crashed broker's.
+/// Warns about directories without a clean shutdown. Kafka may have crashed, or the directory may be a copy from a
+/// running Kafka: such a copy is not locked, and looks the same.
 fn warn_unclean_shutdown(dirs: &[LogDir], notes: &mut Notes) {
     for dir in dirs.iter().filter(|dir| !dir.is_clean && !dir.partitions.is_empty()) {
         notes.warn(
@@ -361,7 +362,8 @@ fn warn_unclean_shutdown(dirs: &[LogDir], notes: &mut Notes) {
     }
 }
 
-/// Missing nodes may have kept running and have newer records, regardless of the available metadata.
+/// Reports a possible loss for each node that has replicas but is not part of the adoption. It may have kept running
+/// and have newer records, whatever the available metadata says.
 fn warn_missing_nodes(is_present: impl Fn(i32) -> bool, cluster: &Cluster, notes: &mut Notes) {
     let nodes: BTreeSet<_> = cluster.partitions.values().flat_map(|it| &it.replicas).collect();
     for node in nodes.into_iter().filter(|node| !is_present(**node)) {

@@ -68,7 +68,8 @@ pub(super) fn assign_partitions(nodes: SeedNodes, cluster: &Cluster, notes: &mut
     layout
 }
 
-/// A machine crash loses unsynced records. Other replicas may have them, but this node cannot check that.
+/// Reports a possible loss for each replicated partition if this broker did not shut down cleanly. A machine crash
+/// loses unsynced records. Other replicas may have them, but this node cannot check that.
 pub(super) fn warn_crashed_replicas<'a>(
     partitions: impl Iterator<Item = (&'a (&'a str, GroupId, &'a PartitionState), &'a Vec<(i32, Replica)>)>,
     notes: &mut Notes,

@@ -137,7 +137,7 @@ fn corrupt_segment_fails_and_leaves_no_directory() {
 }
 
 #[test]
-fn decreasing_leader_epoch_is_repaired_only_with_copy() {
+fn decreasing_leader_epoch_is_rejected_unless_segments_are_copied() {
     let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
     kafka.segment("t-0", 0, &[batch(0, 1, 3), batch(1, 1, 2)].concat());
     kafka.segment("t-0", 2, &[]);

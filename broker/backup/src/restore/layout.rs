@@ -46,7 +46,8 @@ pub(super) fn compute(plan: &Plan, nodes: &SeedNodes, share_states: Uuid) -> See
                 false => replicas[0],
             };
             layout.place(range.group, source, replicas);
-            // The end of a table with a unique index can depend on the clock.
+            // Include the end offset in the fingerprint that all nodes must share: for a table with a unique index it
+            // can depend on the clock.
             layout.require(&format!("{} {} {} ", range.name(), range.end, range.pending_rows.len()));
         }
     }

@@ -45,7 +45,7 @@ struct Writer {
 struct OpenTransaction {
     last: BatchHeader,
     /// The transaction began in the earlier backup. Markers can only be missing between backups, never within one.
-    is_inherited: bool,
+    began_in_earlier_backup: bool,
     /// The transaction was open at a gap with no free offset for an abort marker, so its producer's next marker is
     /// rewritten as an abort.
     must_abort: bool,
@@ -96,7 +96,7 @@ impl Writer {
         let header = batch.header;
         self.written.bytes += batch.bytes.len() as u64;
         if header.base_offset > self.log.end().max(self.earlier_end) {
-            self.abort_inherited_transactions(header.base_offset)?;
+            self.abort_transactions_of_earlier_backup(header.base_offset)?;
         }
         if header.attributes.is_control() {
             return self.add_marker(batch);
@@ -104,7 +104,7 @@ impl Writer {
         if header.is_of_transaction() {
             let new = OpenTransaction {
                 last: header,
-                is_inherited: header.next_offset() <= self.earlier_end,
+                began_in_earlier_backup: header.next_offset() <= self.earlier_end,
                 must_abort: false,
             };
             self.open.entry(header.producer_id).or_insert(new).last = header;
@@ -118,7 +118,7 @@ impl Writer {
         let ended = self.open.remove(&header.producer_id);
         // The cleaner leaves the last marker of a producer as an empty batch.
         let is_emptied = marker.is_none() && header.base_offset >= self.earlier_end;
-        if ended.is_some_and(|it| it.must_abort || it.is_inherited && is_emptied) {
+        if ended.is_some_and(|it| it.must_abort || it.began_in_earlier_backup && is_emptied) {
             self.written.has_unknown_outcome = true;
             return self.write_abort_marker(marker_for(&header, false), header);
         }
@@ -131,13 +131,13 @@ impl Writer {
     }
 
     /// Aborts the earlier backup's open transactions, placing the markers in the gap before `gap_end`.
-    fn abort_inherited_transactions(&mut self, gap_end: i64) -> Result<(), SeedError> {
+    fn abort_transactions_of_earlier_backup(&mut self, gap_end: i64) -> Result<(), SeedError> {
         for (producer, mut open) in std::mem::take(&mut self.open) {
-            self.written.has_unknown_outcome |= open.is_inherited;
-            if open.is_inherited && self.log.end() < gap_end {
+            self.written.has_unknown_outcome |= open.began_in_earlier_backup;
+            if open.began_in_earlier_backup && self.log.end() < gap_end {
                 self.abort_at_end(open.last)?;
             } else {
-                open.must_abort = open.is_inherited;
+                open.must_abort = open.began_in_earlier_backup;
                 self.open.insert(producer, open);
             }
         }

@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use crate::manifest::ClusterState;
 
-/// The source may have allocated producer ids that appear in no backed-up batch, and those producers may still be
-/// running.
+/// How many producer ids a restore skips after the highest one in the backup. The source may have allocated ids that
+/// appear in no backed-up batch, and those producers may still be running.
 const PRODUCER_ID_GAP: i64 = 1 << 28;
 
 /// `producer_id` is the highest id in the backup.

@@ -163,7 +163,8 @@ fn init_data_dir(directory: &NewDir, restore: &Restore<'_>) -> Result<Seed, Erro
     )?)
 }
 
-/// All nodes of a cluster need the same id for `__share_group_state`, which is not in the backup.
+/// Derives the topic id of `__share_group_state` from that of `__consumer_offsets`. The id is not in the backup, and
+/// all nodes of a cluster need the same one.
 fn share_state_topic_id(plan: &Plan) -> Uuid {
     let offsets_topic = plan.topics.iter().find(|topic| topic.name == CONSUMER_OFFSETS_TOPIC);
     Uuid::from_u128(!offsets_topic.map_or(1, |topic| topic.id.as_u128()))
@@ -242,7 +243,8 @@ async fn write_logs_and_metadata<O: RestoreSource>(
         partitions: topic.ranges.len() as i32,
     });
     let mut records = metadata::records(&plan.state, plan.producer_id, restore.node_id);
-    // Earlier releases would compare unique values within each partition only.
+    // Finalize `weir.version` if a unique index spans partitions: earlier releases would enforce it within each
+    // partition only.
     let mut all = plan.topics.iter();
     // A view already implies a higher `weir.version` level.
     let has_view = plan

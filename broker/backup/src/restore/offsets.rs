@@ -143,7 +143,7 @@ fn rewrite_commit(
     )))
 }
 
-/// The names came from such a key, so their lengths fit an i16.
+/// Encodes the key of an offset commit. The names were read from such a key, so their lengths fit an i16.
 pub(super) fn encode_key(group: &str, topic: &str, partition: i32) -> Bytes {
     let mut key = vec![0u8, 1];
     for name in [group, topic] {

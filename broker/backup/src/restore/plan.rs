@@ -146,7 +146,7 @@ impl Plan {
         }
         let expired = topics
             .iter()
-            .filter(|topic| retention::has_expired(topic, &first.others, now_ms));
+            .filter(|topic| retention::has_expired_segment(topic, &first.others, now_ms));
         let expired = expired.map(|topic| topic.name.clone()).collect();
         for (note, names) in [(DUPLICATES_NOTE, duplicates), (EXPIRED_NOTE, expired)] {
             if !names.is_empty() {

@@ -7,8 +7,9 @@ use super::plan::Topic;
 use crate::DEFAULT_RETENTION_MS;
 use crate::manifest::ClusterState;
 
-/// Whether a whole file of the topic is older than its retention, on a broker without a configuration file.
-pub(super) fn has_expired(topic: &Topic, state: &ClusterState, now_ms: i64) -> bool {
+/// Whether any segment file of the topic is entirely older than the topic's retention. Assumes that the restored
+/// broker's configuration file sets no retention or cleanup policy.
+pub(super) fn has_expired_segment(topic: &Topic, state: &ClusterState, now_ms: i64) -> bool {
     let setting = |name: &str| {
         let mut defaults = (state.settings.iter()).filter(|(kind, ..)| *kind == ResourceType::Broker.code());
         let default = defaults.find_map(|(.., settings)| settings.get(&format!("log.{name}")));

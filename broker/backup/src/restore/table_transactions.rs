@@ -58,7 +58,8 @@ pub(super) async fn apply_decisions(
                     included.extend(recent.map(|(offset, decision)| (offset, (decision, true))));
                     continue;
                 };
-                // An empty value only records that the cluster has started using such transactions.
+                // An empty value is not a decision. It only records that the cluster has started using
+                // `__table_commits`.
                 if value.is_empty() {
                     continue;
                 }

@@ -94,7 +94,7 @@ async fn read_claims(
     };
     let mut reader = range.read(store, range.start, range.end);
     while let Some(batches) = reader.next().await? {
-        // A table with a unique index refuses Kafka transactions.
+        // There are no aborted records to filter out, because a table with a unique index refuses Kafka transactions.
         for batch in batches.iter().filter(|it| !it.header.attributes.is_control()) {
             let is_optional = (range.optional_from).is_some_and(|from| batch.header.base_offset >= from);
             apply(batch, is_optional)?;

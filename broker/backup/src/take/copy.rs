@@ -17,7 +17,7 @@ const FETCH_BYTES: i32 = 4 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CopyOutcome {
     /// Reached the end offset, and every offset had a record.
-    Dense,
+    NoHoles,
     /// Some offsets had no record.
     Holes {
         fetches: u64,
@@ -98,7 +98,7 @@ impl<S: Source> BackupRun<'_, S> {
         backup.end = position;
         Ok(match has_holes {
             true => CopyOutcome::Holes { fetches, new_leader },
-            false => CopyOutcome::Dense,
+            false => CopyOutcome::NoHoles,
         })
     }
 

@@ -44,15 +44,15 @@ impl<S: Source> BackupRun<'_, S> {
         let Some(bounds) = ends.bounds(&at.0.name, at.1, config) else {
             return Ok(false);
         };
-        if !copied.is_checked || bounds.end != copied.backup.end {
+        if !copied.is_verified_against_source || bounds.end != copied.backup.end {
             self.reconcile_with_source(at, config, bounds, &mut copied.backup)
                 .await?;
         }
-        copied.is_checked = true;
+        copied.is_verified_against_source = true;
         self.advance_log_start(at, bounds.start, &mut copied.backup);
         if !copied.backup.pieces.is_empty() {
             match self.copy_partition(at, bounds, copied, false).await? {
-                CopyOutcome::Dense => return Ok(true),
+                CopyOutcome::NoHoles => return Ok(true),
                 CopyOutcome::Truncated => return Ok(false),
                 CopyOutcome::Holes { .. } => {}
             }
@@ -142,7 +142,7 @@ impl<S: Source> BackupRun<'_, S> {
                 if outcome == CopyOutcome::Truncated {
                     copied.backup.reset(copied.backup.start);
                 }
-                return Ok(outcome == CopyOutcome::Dense);
+                return Ok(outcome == CopyOutcome::NoHoles);
             };
             let is_slow = fetches > 1 && self.source.now_ms() - began_ms >= config.tombstone_ms;
             if !(is_slow || new_leader) || before.as_ref() == Some(&copied.backup.pieces) {

@@ -30,8 +30,8 @@ use end_offsets::{EndOffsets, Producers, UncertainCommit};
 const MAX_COPY_ROUNDS: usize = 12;
 /// How often a backup rewrites its heartbeat file.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
-/// A slower renewal could recreate a heartbeat file that `prune` has removed, and so hide that segment files were
-/// deleted.
+/// The time limit for rewriting the heartbeat file. A slower write could recreate the file after `prune` has removed
+/// it, and so hide that segment files were deleted.
 const HEARTBEAT_RENEWAL_TIMEOUT: Duration = Duration::from_secs(7 * 60);
 
 const DELETED_NOTE: &str = "deleted during the backup, and not included";
@@ -68,7 +68,7 @@ struct TopicProgress {
 struct PartitionProgress {
     backup: PartitionBackup,
     /// Whether `backup` has been verified to match the source's log.
-    is_checked: bool,
+    is_verified_against_source: bool,
     uncertain: Vec<UncertainCommit>,
 }
 

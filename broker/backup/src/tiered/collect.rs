@@ -20,9 +20,10 @@ use crate::manifest::{PartitionBackup, ShareGroupOffsets, Topic};
 use crate::source::{Fetched, ListedTopic, cluster_state, leaders_of};
 use crate::{ClusterSource, Error, MAX_CONCURRENT_PARTITIONS, REGISTRY_TOPIC, Source};
 
-/// Names the broker defaults in failure reports. They are only reread periodically.
+/// The label for a failure to read the broker defaults. They are only reread periodically, so a failure with this label
+/// makes the next save read them again.
 pub(super) const BROKER_DEFAULTS_LABEL: &str = "the brokers' default settings";
-/// The registry's topic is held in memory, and uploaded with each state.
+/// The size limit for the schema registry's topic, which is held in memory and uploaded with each saved state.
 const MAX_SCHEMA_BYTES: usize = 256 << 20;
 const FETCH_BYTES: i32 = 4 << 20;
 
@@ -75,7 +76,8 @@ pub(super) async fn collect_state(
     (state, failures)
 }
 
-/// The end offsets are only informational, so a partition without a leader is not a failure.
+/// Returns the end offsets of the tiered topics. They are only informational, so a partition without a leader gets 0
+/// instead of causing a failure.
 async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64>> {
     let tiered = || topics.iter().filter(|it| node::config::says_tiered(&it.settings));
     let partitions =

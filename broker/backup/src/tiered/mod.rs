@@ -28,9 +28,10 @@ pub(crate) struct SavedState {
     pub(crate) groups: BTreeMap<String, Vec<GroupOffset>>,
     /// Encoded `UserScramCredentialRecord`s. Only an encrypted store gets them.
     pub(crate) users: Vec<Vec<u8>>,
-    /// Deleted topics that still had objects.
+    /// The ids of deleted topics that still had objects in the remote store.
     pub(crate) deleted: Vec<Uuid>,
-    /// Topics that the cluster neither has nor has deleted, such as those that a restore left out. A later restore includes them.
+    /// Topics of an earlier state that are absent from the cluster although it never deleted them, such as those that a
+    /// restore left out. A later restore includes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) omitted: Vec<Topic>,
     /// The high watermarks of tiered topics, or 0 if unknown. A restore uses them to report how much was not uploaded.

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 /// Maximum interval at which the controller checks for probes.
 pub(crate) const MAX_INTERVAL_MS: u64 = 5_000;
-/// A restore waits for two intervals, and this long for the controller's requests.
+/// Time allowed for the controller's store requests. A restore waits for two probe intervals plus this margin.
 const PROBE_TIMEOUT_MARGIN: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -50,8 +50,9 @@ pub struct StateSaver {
     epoch: i32,
     /// The last collected state, initially loaded from the store; `None` until then.
     previous: Option<SavedState>,
-    /// The stored state is unusable as a fallback for unreadable parts, so only a complete state may replace it.
-    has_unread_state: bool,
+    /// Whether the store has a state that could not be loaded as `previous`. Parts that fail to be collected then have
+    /// no fallback, so only a complete state may replace the stored one.
+    requires_complete_state: bool,
     /// The encoding of the last saved state, for change detection.
     written: Vec<u8>,
     refreshed: Option<Instant>,
@@ -67,7 +68,7 @@ impl StateSaver {
             node,
             epoch,
             previous: None,
-            has_unread_state: false,
+            requires_complete_state: false,
             written: Vec::new(),
             refreshed: None,
             counter: 0,
@@ -104,13 +105,13 @@ impl StateSaver {
             |(part, _): &(&str, Error)| format!("{part} could not be read at that time: they may be older, or missing");
         state.notes = failures.iter().map(stale).collect();
         let collected = state.encode();
-        if (refreshes || collected != self.written) && (failures.is_empty() || !self.has_unread_state) {
+        if (refreshes || collected != self.written) && (failures.is_empty() || !self.requires_complete_state) {
             if owner.sealed_key.is_none() {
                 let sealed = encrypt_or_omit_users(&mut state, &image, seal_users);
                 failures.extend(sealed.err().map(|reason| (USERS_ERROR_LABEL, Error::Users(reason))));
             }
             self.write(owner.store_id, state).await?;
-            (self.written, self.has_unread_state) = (collected, false);
+            (self.written, self.requires_complete_state) = (collected, false);
             self.refreshed = self.refreshed.filter(|_| !refreshes).or_else(|| Some(Instant::now()));
         }
         if failures
@@ -140,7 +141,7 @@ impl StateSaver {
                 read => state.keep_omitted_topics(&read?, |id| self.is_absent_but_not_deleted(&self.node.image(), id)),
             }
         }
-        self.has_unread_state = newest.is_some();
+        self.requires_complete_state = newest.is_some();
         Ok(state)
     }
 

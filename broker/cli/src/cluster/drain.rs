@@ -19,7 +19,8 @@ use weir_balance::{BrokerState, Goal};
 
 const PARTITIONS_PER_REQUEST: usize = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the result is checked before a drain fails: a broker's metadata can lag behind the controller's.
+/// How many times to check that the node is drained before failing. A broker's metadata can lag behind the
+/// controller's.
 const MAX_DRAIN_CHECKS: usize = 10;
 
 #[derive(Debug, Args)]
@@ -127,7 +128,7 @@ fn plan_reassignments(
     };
     let others = nodes.iter().filter(|it| it.id != node);
     let others = others.map(|it| broker(it.id, it.rack.clone(), BrokerState::Active));
-    // Without sizes, every replica fits everywhere.
+    // Leave all sizes at zero, so that the planner ignores disk space.
     let partition = |it: &client::admin::Partition| weir_balance::Partition {
         replicas: it.replicas.clone(),
         ..Default::default()
@@ -266,7 +267,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     }
     let topics = topics_after_reassignment(with_assigned_replicas(topics, &states), &cluster.reassigned().await?);
     let features = cluster.describe().await?.features;
-    // Below this level, a query needs one node with the whole table.
+    // Below `weir.version` 2, a query needs one node with the whole table, so its partitions must stay colocated.
     let tables = match features.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
         true => BTreeSet::new(),
         false => tables_among(&cluster, &topics).await?,

@@ -12,7 +12,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
 
-/// How long a frozen node delays the result.
+/// The time limit for one node's response, which bounds the delay that a hung node causes.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Fetches the cluster status from each node. Skips nodes that do not respond or have HTTP disabled.

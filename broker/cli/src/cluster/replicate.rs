@@ -84,7 +84,7 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
     for topic in topics.iter().filter(|topic| args.selects(topic)) {
         for partition in topic.partitions.iter().filter(|it| it.replicas.len() < wanted) {
-            // A tie-breaker has the data already.
+            // Use the tie-breaker's broker as the first new replica, because it already has the data.
             let mut replicas = match tie_breakers.get(&(topic.name.clone(), partition.index)) {
                 Some(state) => state.listed.iter().copied().chain(state.broker).collect(),
                 None => partition.replicas.clone(),
@@ -116,7 +116,8 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
     })
 }
 
-/// A cancelled reassignment also ends, so its result must be checked. Waits, because a broker's metadata can lag.
+/// Fails unless all `targets` have at least `wanted` replicas: a reassignment that has ended may have been cancelled.
+/// Polls until the timeout, because a broker's metadata can lag.
 async fn check_replicated(
     cluster: &Cluster,
     targets: &[(TopicPartition, Vec<i32>)],
@@ -128,7 +129,7 @@ async fn check_replicated(
         .collect();
     let started = Instant::now();
     loop {
-        let left = with_too_few_replicas(&cluster.topics().await?, &targets, wanted);
+        let left = partitions_with_too_few_replicas(&cluster.topics().await?, &targets, wanted);
         if left.is_empty() {
             return Ok(());
         }
@@ -142,7 +143,7 @@ async fn check_replicated(
     }
 }
 
-fn with_too_few_replicas(topics: &[Topic], targets: &BTreeSet<(&str, i32)>, wanted: usize) -> Vec<String> {
+fn partitions_with_too_few_replicas(topics: &[Topic], targets: &BTreeSet<(&str, i32)>, wanted: usize) -> Vec<String> {
     let partitions = topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
@@ -194,7 +195,7 @@ mod tests {
             partitions: vec![partition(0, vec![1, 2]), partition(1, vec![1]), partition(2, vec![1])],
         };
         let targets = BTreeSet::from([("t", 0), ("t", 1), ("deleted", 0)]);
-        assert_eq!(with_too_few_replicas(&[topic], &targets, 2), ["t-1"]);
+        assert_eq!(partitions_with_too_few_replicas(&[topic], &targets, 2), ["t-1"]);
     }
 
     #[test]

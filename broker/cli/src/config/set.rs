@@ -212,7 +212,8 @@ async fn confirm_impact(
     confirm_on_terminal(args.yes || args.dry_run || is_harmless, &format!("Change {resource}?"))
 }
 
-/// An older broker would silently use murmur2. Support is detected from the broker's documentation of the setting.
+/// Fails unless every broker supports `kv.partitioner=fnv1a`, because an older one would silently use murmur2. Support
+/// is detected from the broker's documentation of the setting.
 async fn check_fnv1a_support(cluster: &Cluster, topic: &Resource) -> Result<(), ToolError> {
     for node in cluster.nodes().await {
         let entries = cluster.broker(node.id).await?.configs(topic, true).await?;

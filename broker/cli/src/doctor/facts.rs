@@ -77,7 +77,7 @@ pub(crate) struct Host {
     /// The Linux kernel release.
     pub(crate) kernel: Option<String>,
     pub(crate) mount: Option<Mount>,
-    /// Free and total.
+    /// The filesystem's free and total bytes.
     pub(crate) bytes: Option<(u64, u64)>,
     pub(crate) inodes: Option<(u64, u64)>,
     /// The fsync latency, or the error if the test write failed.

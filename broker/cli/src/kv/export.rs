@@ -147,7 +147,7 @@ impl TableCopy {
     /// Reads a table's current rows into a spool in `folder`.
     pub(super) async fn read_raw(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
         if log.is_view {
-            // Fails unless the view is running, which its log does not show.
+            // Send a count query, which fails unless the view is running. The log alone does not show the view's state.
             let count = table_query(&log.topic.name, "count");
             HttpClient::new(cluster)?.get(&count).await?;
         }

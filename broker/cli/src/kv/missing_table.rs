@@ -28,7 +28,8 @@ pub(crate) async fn refine_not_found<T>(
     }
 }
 
-/// `is_missing` is awaited only for a missing row: other failures need no second connection.
+/// Replaces a missing-row error if `is_missing` finds that the table does not exist. It is not awaited for other
+/// errors, which therefore need no second connection.
 async fn explain_missing_row(
     error: ToolError,
     table: &str,

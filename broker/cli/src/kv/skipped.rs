@@ -20,7 +20,8 @@ use crate::error::ToolError;
 use crate::output::{Cell, Page, Report, Table, plural};
 use crate::record_json::Text;
 
-/// The reason for a record without a key. The broker counts keys, so its statistics do not include these records.
+/// The skip reason reported for a record without a key. The broker counts keys, so its statistics do not include these
+/// records.
 const MISSING_KEY: &str = "missing_key";
 /// Longer keys are truncated in the text output.
 const MAX_KEY_CHARS: usize = 60;
@@ -98,7 +99,7 @@ async fn scan(log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
                 has_skipped = true;
             }
             None if has_skipped => spool.delete(&id)?,
-            // A table without skipped records needs no disk space.
+            // Spool nothing before the first skipped record, so that a table without any needs no disk space.
             None => {}
         }
         Ok(record.value.as_ref().map_or(0, |value| value.len()))

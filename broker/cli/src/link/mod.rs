@@ -137,8 +137,8 @@ async fn setting_names(cluster: &Cluster, name: &str) -> Result<Vec<String>, Too
 /// Deletes a link. The ACLs that it copied remain.
 async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     let (resource, mut all) = (link::resource(name), setting_names(cluster, name).await?);
-    // Earlier requests remove only the copied-ACL entries that do not fit in the last one, because only the last
-    // request validates the deletion.
+    // The broker validates the deletion only in the last request, which empties the link. So that request is filled
+    // first, and earlier ones remove only the copied-ACL settings that do not fit in it.
     all.sort_by_key(|setting| !setting.starts_with(COPIED_RULE));
     let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
     if all.len() > MAX_UNSETS_PER_REQUEST && !LinkConfig::fetch(cluster, name).await?.promoted {

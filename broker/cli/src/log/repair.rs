@@ -136,7 +136,8 @@ fn plan_for_metadata(
         plan = rest.ok_or("the journal does not know the new start of the metadata log")?;
     }
     if group.start_offset.is_some() {
-        // A node refuses to start if a trimmed log has lost its last snapshot. The operator accepts that loss.
+        // Reset the start offset, because a node refuses to start if a trimmed metadata log has lost its last snapshot.
+        // The operator has accepted that loss.
         plan.records.push(Record::StartOffset { offset: 0 });
     }
     Ok(plan)

@@ -192,7 +192,7 @@ fn truncation_at_batch_boundary_is_corruption() {
 }
 
 #[test]
-fn repair_ignores_corrupt_base_offset_for_log_end() {
+fn repair_does_not_derive_log_end_from_corrupt_base_offset() {
     let dir = data_dir();
     let log = log_of(dir.path(), "t-0");
     let size = std::fs::metadata(&log).unwrap().len();

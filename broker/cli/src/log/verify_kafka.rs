@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_index_entries_that_miss_their_batch() {
+    fn reports_index_entries_that_do_not_point_to_their_batch() {
         let dir = tempfile::tempdir().unwrap();
         let (path, at) = segment(dir.path());
         assert!(notes_for_index(&path, &[(1, at[1]), (2, at[2])]).is_empty());

@@ -19,7 +19,7 @@ const UNKNOWN_PATH_ERROR_PREFIX: &str = "this port serves tables";
 /// The contacted broker gathers the report from all nodes. Returns `None` for Kafka, or a release without tiered
 /// storage.
 pub(crate) async fn fetch(cluster: &Cluster, args: &ClusterArgs) -> Result<Option<RemoteReport>, ToolError> {
-    if !may_have_report(&cluster.describe().await?) {
+    if !may_serve_remote_report(&cluster.describe().await?) {
         return Ok(None);
     }
     match HttpClient::new(args)?.get("/cluster/remote").await {
@@ -71,9 +71,10 @@ pub(crate) async fn findings(cluster: &Cluster, args: &ClusterArgs, facts: &Fact
     }
 }
 
-/// Kafka must not get an HTTP request. A single Weir broker does not advertise `weir.version`; unlike Kafka with KRaft, it lacks
-/// UnregisterBroker.
-fn may_have_report(info: &ClusterInfo) -> bool {
+/// Whether the cluster may serve a tiered storage report over HTTP. Kafka must not get an HTTP request. A standalone
+/// Weir broker does not advertise `weir.version`, so it is recognized by lacking UnregisterBroker, which Kafka with
+/// KRaft has.
+fn may_serve_remote_report(info: &ClusterInfo) -> bool {
     let level = |name| info.supported.iter().find(|it| it.name == name).map(|it| it.level);
     let can_unregister = info.apis.iter().any(|it| it.name == "UnregisterBroker");
     level(WEIR_VERSION) >= Some(2) || (info.nodes.len() == 1 && level(METADATA_VERSION).is_some() && !can_unregister)

@@ -49,7 +49,8 @@ struct Topic {
     remote_bytes: Option<u64>,
     upload_lag_bytes: Option<u64>,
     upload_lag_seconds: Option<u64>,
-    /// What a restore from the store would lose, whether or not it is due for upload.
+    /// The bytes that are only on local disks, whether or not they are due for upload. A restore from the store would
+    /// lose them.
     not_uploaded_bytes: Option<u64>,
     not_uploaded_offsets: Option<u64>,
     /// Partitions with an error on any node.

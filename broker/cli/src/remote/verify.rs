@@ -189,7 +189,8 @@ async fn open_bucket(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Res
     ))
 }
 
-/// A restored cluster has a new cluster id, but keeps the topic ids of the store's owner.
+/// Whether the store has a directory for any of the cluster's topic ids. This identifies a restored cluster, which has
+/// a new cluster id but keeps its topic ids.
 async fn shares_topic_id(bucket: &Bucket, cluster: &Cluster) -> Result<bool, ToolError> {
     let directories = bucket.list_root().await?;
     let ids: BTreeSet<_> = directories.iter().filter_map(|it| Uuid::try_parse(it).ok()).collect();
@@ -301,7 +302,8 @@ async fn check_partition(
     }))
 }
 
-/// A listing also shows segments that are archived or that a policy denies, so each one's footer is read.
+/// Reads each segment's footer, and returns the errors. A listing is not enough: it also shows segments that are
+/// archived, or to which a policy denies access.
 async fn unreadable_footers(
     bucket: &Bucket,
     group: GroupId,
@@ -311,7 +313,7 @@ async fn unreadable_footers(
         if bucket.get_footer(group, segment).await.is_ok() {
             return Ok(None);
         }
-        // An outage is not a problem of this segment.
+        // Check that the store is reachable, so that an outage is not reported as a problem of this segment.
         bucket.get_owner().await?;
         Ok(match bucket.get_footer(group, segment).await {
             // The leader may have deleted it since the listing.
@@ -326,7 +328,8 @@ async fn unreadable_footers(
         .await
 }
 
-/// The controller marks a topic's directory before it empties it.
+/// Whether the topic's directory in the store is empty or has a deletion marker. The controller writes the marker
+/// before it empties the directory.
 async fn is_deleted(bucket: &Bucket, topic_id: Uuid) -> Result<bool, RemoteError> {
     let (listed, marker) = (bucket.list(&topic_prefix(topic_id)).await?, deletion_marker(topic_id));
     Ok(listed.is_empty() || listed.iter().any(|it| it.name == marker))

@@ -167,7 +167,7 @@ async fn describe(
     let topic = existing_topic(cluster, name).await?;
     let configs = cluster.configs(&Resource::topic(name), false).await?;
     let (output, mut views) = (&args.client.output, Vec::new());
-    // Only Weir has this setting. Kafka must not get an HTTP request.
+    // Only Weir has `kv.enable`. Check for it first, because views are listed over HTTP, which Kafka does not speak.
     if configs.iter().any(|it| it.name == "kv.enable") {
         match views_of(&args.client.cluster, name, &topic_id::encode(topic.id)).await {
             Ok(found) => views = found,

@@ -70,7 +70,8 @@ fn read_hidden(terminal: BorrowedFd<'_>, typed: impl BufRead, question: &str) ->
     let (keys, mut hidden) = (&before.special_codes, before.clone());
     hidden.local_modes.remove(LocalModes::ECHO);
     hidden.local_modes.insert(LocalModes::ECHONL);
-    // The two extra end-of-line keys are normally disabled, so swapping disables the signals.
+    // Swap the signal keys with the two extra end-of-line keys. Those are normally disabled, so the signals become
+    // disabled.
     for (signal, line_end) in [(Key::VINTR, Key::VEOL), (Key::VQUIT, Key::VEOL2)] {
         (hidden.special_codes[signal], hidden.special_codes[line_end]) = (keys[line_end], keys[signal]);
     }

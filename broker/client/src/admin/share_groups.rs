@@ -18,7 +18,7 @@ use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry, only
 use crate::reader::{DecodeError, Reader};
 use crate::{str_bytes, topic_name};
 
-/// The version of DescribeShareGroupOffsets that has the lag. The codec lacks it.
+/// The first version of DescribeShareGroupOffsets that reports lag. The codec crate does not implement this version.
 const FIRST_VERSION_WITH_LAG: i16 = 1;
 
 /// A share group's progress in a partition.

@@ -15,7 +15,7 @@ use crate::error::ClientError;
 ///
 /// | In | Meaning |
 /// |---|---|
-/// | A Metadata request, empty | Asks for the next one |
+/// | A Metadata request, empty | Requests the tie-breaker states |
 /// | A partition of a Metadata response | Its [`TieBreakerState`] |
 /// | A DescribeLogDirs request, empty | Lists tie-breakers too |
 /// | An AlterPartitionReassignments request | A [`TieBreakerChange`] |

@@ -97,8 +97,8 @@ impl Cluster {
         self.alter_user(user, &request).await
     }
 
-    /// Any broker forwards this request, so it uses an already authenticated connection. That matters to users who
-    /// change their own password.
+    /// Sends the request to any broker, which forwards it to the controller. This reuses an authenticated connection,
+    /// which matters to users who change their own password.
     async fn alter_user(&self, user: &str, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
         self.retry(Effect::Change, async || {
             let subject = &format!("user {user}");

@@ -26,7 +26,7 @@ pub(crate) const HUNG_REASON: &str = "it does not respond, although other broker
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     cluster: Weak<Cluster>,
-    /// Unknown for a bootstrap address, whose requests any broker can answer.
+    /// The watched broker's id; `None` for a bootstrap connection, whose requests any broker can answer.
     id: Option<i32>,
     address: HostPort,
     /// Lets only one waiting request probe at a time.
@@ -54,7 +54,7 @@ impl Watchdog {
 
 impl Cluster {
     pub(super) fn watchdog(&self, id: Option<i32>, address: &HostPort) -> Option<Watchdog> {
-        // A custom transport would lead to the same bootstrap broker again.
+        // A bootstrap connection over a custom transport gets no watchdog: reconnecting would reach the same broker.
         (id.is_some() || self.transport.is_none()).then(|| Watchdog {
             cluster: self.weak_self.clone(),
             id,
@@ -70,7 +70,8 @@ impl Cluster {
         for round in 0.. {
             sleep(PROBE_INTERVAL).await;
             let mut others = self.nodes().await;
-            // The only broker may be the bootstrap broker under another name.
+            // If Metadata lists only one broker, do not probe it: it may be the watched bootstrap broker under another
+            // address.
             let is_alone = id.is_none() && others.len() == 1;
             others.retain(|it| !is_alone && Some(it.id) != id && it.address != *address);
             let Some(other) = others.get(round % others.len().max(1)) else {

@@ -386,7 +386,8 @@ impl Fetcher {
                 match result {
                     Ok(()) => {
                         has_read = true;
-                        // A failing remote store alternates between errors and empty responses.
+                        // An empty response does not reset the failure timer, because a broker with a failing remote
+                        // store alternates between errors and empty responses.
                         if !is_waiting {
                             self.failing_since.lock().remove(&partition);
                         }
@@ -530,7 +531,8 @@ impl Fetcher {
     }
 }
 
-/// A Fetch response has no error message, and this code is the same for both tiers.
+/// Adds a message to KAFKA_STORAGE_ERROR. A Fetch response carries none, and the code does not say whether the disk or
+/// the remote store failed.
 fn with_storage_hint(mut error: ClientError, offset: i64) -> ClientError {
     if let ClientError::Refused {
         code: ErrorCode::KAFKA_STORAGE_ERROR,

@@ -11,8 +11,8 @@ use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, Produce
 use super::lookahead::Lookahead;
 
 const MAX_BATCH_OFFSETS: i64 = i32::MAX as i64;
-/// About 17 trillion offsets. A gap occupies one segment per [`MAX_BATCH_OFFSETS`] until the log start offset passes
-/// it.
+/// The largest offset gap that is filled with empty batches: about 17 trillion offsets. A gap occupies one segment per
+/// [`MAX_BATCH_OFFSETS`] until the log start offset passes it.
 const MAX_OFFSET_GAP: i64 = 1 << 44;
 /// Byte position of the magic (format version) in a batch.
 const MAGIC_AT: usize = 16;
@@ -38,7 +38,8 @@ pub(crate) struct Cursor {
     /// The last local batch, until it has been compared with the source.
     last: Option<LastBatch>,
     is_compared: bool,
-    /// The log was taken over, so only a match of `last` proves that it is a copy of the source.
+    /// Whether the local log existed before the link took it over (`take.over`). Only a match of `last` then proves
+    /// that it is a copy of the source.
     must_match: bool,
     /// The source's log start offset, learned after OFFSET_OUT_OF_RANGE.
     source_start: i64,
@@ -115,7 +116,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Call after [`Cursor::on_out_of_range`], with the producers that have an open transaction at the source.
+    /// Records the producers that have an open transaction at the source, and so will get their markers from it. Call
+    /// after [`Cursor::on_out_of_range`].
     pub(crate) fn expect_markers_of(&mut self, producers: impl IntoIterator<Item = i64>) {
         self.lookahead.continuing.extend(producers);
     }

@@ -50,8 +50,8 @@ async fn fetch_loop(copier: &Copier, source: &Cluster, broker: i32) -> Result<()
         (rate / FETCHES_PER_SECOND).clamp(1, MAX_FETCH_BYTES)
     });
     let mut session = Session::default();
-    // A topic may have been recreated at any time since the previous request was sent, because its response carries no
-    // time.
+    // When the previous fetch was sent. The broker may have built its response at any time after that, so the window in
+    // which a topic may have been recreated starts here.
     let mut last_sent: Option<Instant> = None;
     loop {
         while copier.next_fetch_at.get() > Instant::now() {

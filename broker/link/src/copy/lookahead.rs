@@ -24,7 +24,9 @@ pub(super) struct Lookahead {
 }
 
 impl Lookahead {
-    /// Scans a fetch response, and sorts the needed `aborts` first. Returns whether the response can be copied.
+    /// Scans a fetch response. When the scan ends, moves to the front the `aborts` whose producers will get no marker
+    /// from the source. Returns whether the response can be copied: the scan has ended and never fetched ahead of the
+    /// cursor.
     pub(super) fn scan(
         &mut self,
         gap: Range<i64>,

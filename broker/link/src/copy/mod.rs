@@ -243,7 +243,8 @@ impl Copier {
         for (at, _) in &queries {
             let key = (at.0.as_str().into(), at.1);
             let found = match starts.as_ref().map(|starts| starts.get(at)) {
-                // Asked second, so that the markers of these transactions follow the log start offset.
+                // Query the open transactions after the log start offset, so that their markers cannot lie below that
+                // offset.
                 Ok(Some(Ok(Some(start)))) => self
                     .open_source_transactions(source, &key)
                     .await

@@ -195,7 +195,7 @@ async fn apply_plan(local: &Cluster, name: &str, plan: &Plan) -> Result<(), Clie
     }
     if altered.as_ref().is_err_and(|it| it.code().is_some()) {
         for changes in topics::split_changes(&plan.changes) {
-            // Only the error of the combined change is reported.
+            // Ignore errors of the subsets: the caller gets the error of the combined change.
             _ = local.alter_configs(&topic, &changes, false).await;
         }
     }

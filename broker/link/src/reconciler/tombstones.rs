@@ -19,7 +19,7 @@ use crate::topic_settings;
 const LOG_TARGET: &str = "link::steward::tombstones";
 
 /// A lower bound on the assumed tombstone retention. Without it, every restart could trigger the warning.
-const MIN_RETENTION_MS: i64 = 600_000;
+const MIN_TOMBSTONE_RETENTION_MS: i64 = 600_000;
 /// How often the checkpoint is renewed per retention period.
 const CHECKPOINTS_PER_RETENTION: i64 = 16;
 
@@ -79,7 +79,7 @@ pub(crate) enum CheckpointAction {
 
 /// Decides the action from this round's observation and the previous round's history. No I/O.
 pub(crate) fn decide_checkpoint_action(seen: CompactedTopicState, known: Option<CatchUpHistory>) -> CheckpointAction {
-    let (now_ms, retention_ms) = (seen.now_ms, seen.retention_ms.max(MIN_RETENTION_MS));
+    let (now_ms, retention_ms) = (seen.now_ms, seen.retention_ms.max(MIN_TOMBSTONE_RETENTION_MS));
     let caught_up_at = |at_ms, ends: &[i64]| CaughtUpCheckpoint {
         at_ms,
         offsets: sum(ends),

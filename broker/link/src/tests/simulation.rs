@@ -215,7 +215,7 @@ fn aborts_open_transactions_if_source_deleted_unfetched_offsets() {
 }
 
 #[test]
-fn requires_deletion_if_gap_is_too_small_for_all_abort_markers() {
+fn log_start_must_advance_if_gap_is_too_small_for_all_abort_markers() {
     // In the first case the source starts inside the next batch, so no marker is lost.
     for (source_start, base_offset, required_start) in [(11, 10, 0), (11, 11, 10), (13, 11, 10), (12, 12, 0)] {
         let mut cursor = Cursor::new(10, None);

@@ -94,7 +94,8 @@ impl Download {
         }
     }
 
-    /// Compares ETags itself, because not every store implements `If-Match`.
+    /// Requests the remaining range, and fails if the object has changed. Compares ETags on the client, because not
+    /// every store implements `If-Match`.
     async fn resume(&mut self) -> Result<BoxStream<'static, Result<Bytes>>> {
         let failed = |reason: &str| {
             let (path, reached) = (&self.path, self.remaining.start);

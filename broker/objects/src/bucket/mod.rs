@@ -60,9 +60,9 @@ impl Bucket {
         &*self.0.backend.basic
     }
 
-    /// Stores reject unsupported checksums with arbitrary errors, so any rejection is retried without a checksum. A
-    /// rejection can also look like an outage, so attempts alternate until support is known. Object Lock requires a
-    /// checksum, so a put only fails after both variants were tried.
+    /// Makes one put attempt, with or without a checksum, and tries the other variant if the store refuses it: stores
+    /// reject unsupported checksums with arbitrary errors, while Object Lock requires one. A rejection can also look
+    /// like an outage, so the first variant alternates between attempts until support is known.
     async fn put_once(
         &self,
         attempt: u32,

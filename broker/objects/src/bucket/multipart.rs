@@ -85,7 +85,8 @@ impl UploadState {
         self.checksummed_id.set(id).is_ok()
     }
 
-    /// Sends a request that may carry the first part.
+    /// Sends a request with retries. Until the store has accepted one, requests run one at a time, and a refusal
+    /// restarts the upload with checksums.
     async fn send<T, F: Future<Output = Result<T>>>(&self, request: impl Fn() -> F) -> Result<T> {
         let (send, mut first) = (|| self.bucket.0.retry.run(&self.path, &request), None);
         let send_first = async {

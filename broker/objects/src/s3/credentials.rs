@@ -20,7 +20,7 @@ const REREAD_AFTER: SignedDuration = SignedDuration::from_secs(60);
 /// Keys are renewed this long before they expire, or after half of their life if that is later.
 const RENEW_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_secs(300);
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
-const PROCESS_POLL: Duration = Duration::from_millis(10);
+const PROCESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 
 pub(super) struct ProfileCredentials {
@@ -128,7 +128,7 @@ async fn run_credential_process(command: &str) -> io::Result<Vec<u8>> {
         match process.0.try_wait()? {
             Some(status) if !status.success() => return Err(io::Error::other(status.to_string())),
             Some(_) if reader.is_finished() => return reader.join().expect("reading does not panic"),
-            _ => tokio::time::sleep(PROCESS_POLL).await,
+            _ => tokio::time::sleep(PROCESS_POLL_INTERVAL).await,
         }
     }
     Err(io::Error::other(format!(

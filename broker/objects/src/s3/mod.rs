@@ -20,7 +20,7 @@ use crate::http::{Connector, read_ca_certs};
 use crate::variables::{Variables, check_header_value, parse_endpoint};
 use crate::{LocationError, retry};
 
-/// The store ignores these without [`ENCRYPTION`], and would not encrypt with that key.
+/// Variables that name an encryption key. They require [`ENCRYPTION`]: without it, the key would be silently ignored.
 const ENCRYPTION_KEYS: [&str; 2] = ["AWS_SSE_KMS_KEY_ID", "AWS_SSE_CUSTOMER_KEY_BASE64"];
 const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
 /// If set, only the CAs in this file are trusted.

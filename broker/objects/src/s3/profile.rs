@@ -8,7 +8,7 @@ use super::ini::{self, Settings};
 use crate::LocationError;
 use crate::variables::{Variables, check_header_value};
 
-/// Empty if there is no default profile and no other was selected.
+/// The settings of an AWS profile. Empty if there is no default profile and no other was selected.
 #[derive(Default)]
 pub(super) struct Profile {
     name: String,

@@ -52,7 +52,7 @@ fn bucket_url_requires_credentials_and_valid_syntax() {
 }
 
 #[test]
-fn security_settings_are_not_ignored() {
+fn rejects_empty_ca_bundle_unused_kms_key_and_credentials_in_url() {
     let keys = [
         ("AWS_ENDPOINT_URL", "https://127.0.0.1:1"),
         ("AWS_ACCESS_KEY_ID", "a"),

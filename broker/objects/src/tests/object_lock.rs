@@ -17,7 +17,7 @@ fn object_lock_reply(request: &Request) -> Reply {
 }
 
 #[tokio::test]
-async fn a_put_survives_initial_failures() {
+async fn put_with_object_lock_succeeds_after_transient_errors() {
     for failing in [&[0][..], &[0, 2], &[0, 1, 2]] {
         let mock = Mock::start(move |number, request| match failing.contains(&number) {
             true => Reply::error(503, "SlowDown"),

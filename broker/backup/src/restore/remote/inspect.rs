@@ -23,7 +23,8 @@ pub(super) struct RemoteLog {
     /// The highest upload round among the partition's object names.
     pub(super) round: Round,
     pub(super) damage: Option<Damage>,
-    /// Segments follow the manifest's end: a round was interrupted, or its manifest is lost.
+    /// Whether the store has segments after the manifest's end: an upload round was interrupted, or its manifest is
+    /// lost.
     pub(super) has_later_segments: bool,
 }
 
@@ -54,7 +55,7 @@ pub(super) async fn inspect_topic(
         let log = inspect_partition(bucket, GroupId::new(topic_id, partition), round, is_deep, accepts_loss).await?;
         Ok::<_, RemoteError>((partition, log))
     });
-    // A deep check holds a segment in memory, and topics are surveyed in parallel too.
+    // Limit concurrency: each deep check holds a segment in memory, and several topics are inspected at once.
     logs.buffered(if is_deep || accepts_loss {
         2
     } else {

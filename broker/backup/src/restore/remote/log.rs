@@ -30,7 +30,7 @@ use crate::tiered::{GroupOffset, SavedState};
 use crate::{Progress, REGISTRY_TOPIC};
 
 /// The remote logs and the saved state as the source of a restore.
-pub(super) struct RemoteOrigin<'a> {
+pub(super) struct RemoteRestoreSource<'a> {
     bucket: &'a Bucket,
     logs: HashMap<GroupId, RemoteLog>,
     topics: HashMap<Uuid, (String, LocalRestoreScope)>,
@@ -43,13 +43,12 @@ pub(super) struct RemoteOrigin<'a> {
 /// How much of a topic's remote log is restored locally.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LocalRestoreScope {
-    /// No records: the local log starts at the remote log's end.
-    Tail,
-    /// All records.
-    Whole,
+    /// The local log starts at the remote log's end.
+    NoRecords,
+    AllRecords,
 }
 
-impl<'a> RemoteOrigin<'a> {
+impl<'a> RemoteRestoreSource<'a> {
     pub(super) fn new(
         bucket: &'a Bucket,
         plan: &Plan,
@@ -59,8 +58,8 @@ impl<'a> RemoteOrigin<'a> {
     ) -> Self {
         let topics = plan.topics.iter().map(|topic| {
             let kind = match is_read_only || says_table(&topic.settings) {
-                true => LocalRestoreScope::Whole,
-                false => LocalRestoreScope::Tail,
+                true => LocalRestoreScope::AllRecords,
+                false => LocalRestoreScope::NoRecords,
             };
             (topic.id, (topic.name.clone(), kind))
         });
@@ -74,7 +73,7 @@ impl<'a> RemoteOrigin<'a> {
                 of_partition.push((group.as_str(), offsets.as_slice()));
             }
         }
-        RemoteOrigin {
+        RemoteRestoreSource {
             bucket,
             logs,
             topics,
@@ -148,7 +147,7 @@ impl<'a> RemoteOrigin<'a> {
     }
 }
 
-impl RestoreSource for RemoteOrigin<'_> {
+impl RestoreSource for RemoteRestoreSource<'_> {
     type Error = RemoteRestoreError;
 
     async fn write_log(
@@ -163,15 +162,15 @@ impl RestoreSource for RemoteOrigin<'_> {
         let epoch = recovery_epoch(known as u64, Timestamp::now().as_millisecond()) as i32;
         let (kind, mut written) = (self.topics[&group.topic_id].1, WriteResult::default());
         let start = remote.map_or(range.start, |remote| match kind {
-            LocalRestoreScope::Whole => remote.manifest.log_start,
-            LocalRestoreScope::Tail => remote.manifest.end,
+            LocalRestoreScope::AllRecords => remote.manifest.log_start,
+            LocalRestoreScope::NoRecords => remote.manifest.end,
         });
         let mut log = seed.log(&range.topic, group, start);
         let mut open = Vec::new();
         if let Some(remote) = remote {
             let (manifest, fillers) = self.prepare_manifest(range, remote).await?;
             let pointer = manifest.pointer();
-            if kind == LocalRestoreScope::Whole {
+            if kind == LocalRestoreScope::AllRecords {
                 let Some(downloaded) = self
                     .download((group, &manifest), fillers, log, progress, should_stop)
                     .await?

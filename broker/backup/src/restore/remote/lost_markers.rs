@@ -37,7 +37,8 @@ impl LostMarkers {
         }
         let abort_offset = aborted.of(header).map(|it| it.last_offset);
         let marker = Marker::read(header, batch).unwrap_or(marker_for(header, abort_offset.is_none()));
-        // Two committed transactions may share the second one's marker.
+        // Close the producer's earlier committed transaction if this batch has another outcome or epoch. Otherwise no
+        // marker is needed, because two committed transactions may share the second one's marker.
         if let Some((earlier, from)) = self.open.remove(&header.producer_id)
             && earlier.commits
             && (!marker.commits || (earlier.producer_epoch != marker.producer_epoch && !header.attributes.is_control()))

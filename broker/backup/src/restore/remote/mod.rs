@@ -26,7 +26,7 @@ use super::{
 };
 use crate::Error;
 use crate::tiered::{SavedState, probe};
-use log::RemoteOrigin;
+use log::RemoteRestoreSource;
 use plan::RemotePlan;
 
 const WARNINGS: [&str; 3] = [
@@ -34,7 +34,7 @@ const WARNINGS: [&str; 3] = [
     "records that were not uploaded are lost, and their offsets will be used again",
     "partitions end at different times, so a transaction may be restored in part, and a unique index may have duplicates",
 ];
-const STATE_LOST: &str =
+const STATE_LOST_NOTE: &str =
     "the saved state is lost, and with it topic settings, ACLs, quotas, users, schemas and group offsets";
 
 /// Why a restore from the remote store failed.
@@ -179,7 +179,7 @@ pub async fn restore_from_remote_with(
         ..0,
         WARNINGS.map(str::to_owned).into_iter().skip(options.read_only.into()),
     );
-    let origin = RemoteOrigin::new(&bucket, &plan, logs, &state, options.read_only);
+    let origin = RemoteRestoreSource::new(&bucket, &plan, logs, &state, options.read_only);
     let restored = if options.dry_run {
         let layout = compute_layout(&mut plan, &restore);
         Restored {
@@ -202,7 +202,7 @@ pub async fn restore_from_remote_with(
         let seed = init_data_dir(&directory, &restore)?;
         seed.upgrade()?;
         if takes_over {
-            // The other nodes derive the new store id from the state's name.
+            // Write a saved state if the store has none: the other nodes derive the new store id from its object name.
             if newest_state(&bucket.list_states().await?, found.store_id).is_none() {
                 bucket.put_state(id, state.encode()).await?;
             }
@@ -245,7 +245,7 @@ async fn read_state(
     let id = match found {
         Ok((id, Err(RemoteError::Corrupt { .. }))) if accepts_loss => id,
         Ok((_, Err(error @ RemoteError::Corrupt { .. }))) => {
-            return Err(RemoteRestoreError::Damaged(vec![format!("{error}; {STATE_LOST}")]));
+            return Err(RemoteRestoreError::Damaged(vec![format!("{error}; {STATE_LOST_NOTE}")]));
         }
         Ok((id, state)) => return Ok((id, state?)),
         // A fixed id, so that all nodes write the same object.
@@ -257,7 +257,7 @@ async fn read_state(
         Err(error) => return Err(error),
     };
     let empty = SavedState {
-        notes: vec![STATE_LOST.to_owned()],
+        notes: vec![STATE_LOST_NOTE.to_owned()],
         probe_interval_ms: Some(probe::MAX_INTERVAL_MS),
         ..SavedState::default()
     };

@@ -232,7 +232,8 @@ impl RemoteTopicInventory {
     /// Adds a topic that has manifests but is not in the saved state. Skips it if its name is ambiguous, invalid or
     /// taken.
     fn add_unknown_topic(&mut self, name: String, mut topics: Vec<(Uuid, RemoteLogs)>) {
-        // A tiered topic without objects was purged, and this one has taken its name.
+        // The name is also free if it belongs to a tiered topic without objects: that topic was purged, and the unknown
+        // topic has taken its name.
         let is_free = (self.topics.get(&name))
             .is_none_or(|(known, logs)| node::config::says_tiered(&known.settings) && logs.is_empty());
         let is_valid = validate_topic_name(&name).is_ok() && !is_internal_topic(&name);

@@ -210,7 +210,8 @@ pub(super) async fn upload_repair(
     bucket.put_manifest(group, manifest).await
 }
 
-/// A filler expires with the segment before it.
+/// The newest timestamp of the last segment before `offset`, or 0. A gap filler gets this timestamp, so that it expires
+/// with that segment.
 fn previous_segment_timestamp(manifest: &Manifest, offset: i64) -> i64 {
     let before = manifest.tail.iter().rfind(|it| it.extent.end <= offset);
     before.map_or(0, |it| it.extent.newest_ms.max(0))

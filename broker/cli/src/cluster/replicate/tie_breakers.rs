@@ -38,7 +38,7 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
         for partition in &topic.partitions {
             let name = (topic.name.clone(), partition.index);
             let state = existing.get(&name);
-            // The target of a reassignment in progress stays as it is.
+            // During a reassignment, use its target replicas, so that adding a tie-breaker does not change them.
             let mut listed = state.map_or(&partition.replicas, |it| &it.listed).clone();
             listed.retain(|id| leaving.get(&name).is_none_or(|leaving| !leaving.contains(id)));
             if listed.len() == 2 && state.is_none_or(|it| it.broker.is_none()) {
@@ -54,7 +54,7 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
         }
         args.client
             .note("waiting for the tie-breakers to catch up; Ctrl-C does not cancel the copying");
-        await_added(cluster, &targets).await?;
+        await_tie_breakers(cluster, &targets).await?;
     }
     args.client.show(&TieBreakerReport {
         partitions: targets.len(),
@@ -63,7 +63,7 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
     })
 }
 
-async fn await_added(cluster: &Cluster, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ToolError> {
+async fn await_tie_breakers(cluster: &Cluster, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ToolError> {
     /// How many polls may miss a tie-breaker, because a broker's metadata can lag behind the controller's.
     const MAX_STALE_POLLS: usize = 50;
     let mut stale_polls = 0;

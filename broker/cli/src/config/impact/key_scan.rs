@@ -82,7 +82,8 @@ impl KeyCounts {
             let offsets = cluster.offsets(&specs, committed).await?.into_values();
             Ok::<Vec<i64>, ToolError>(offsets.map(|offset| offset.unwrap_or(0)).collect())
         };
-        // In this order, a last stable offset is below the high watermark only if a transaction is open.
+        // Fetch the high watermarks before the last stable offsets, so that the latter are lower only if a transaction
+        // is open.
         let starts = offsets(OffsetSpec::Earliest, true).await?;
         let high = offsets(OffsetSpec::Latest, false).await?;
         let stable = offsets(OffsetSpec::Latest, true).await?;

@@ -124,8 +124,8 @@ async fn assess_topic(
     for change in changes.iter().filter(|it| !(is_default && is_overridden(it.name()))) {
         apply(change, &mut after);
     }
-    let may_choose = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
-    let of_table = table::assess(cluster, topic, &before, &after, may_choose, impact).await;
+    let may_choose_partitioner = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
+    let of_table = table::assess(cluster, topic, &before, &after, may_choose_partitioner, impact).await;
     tiers::assess(cluster, args, topic, &before, &after, impact).await;
     retention::assess(cluster, args, topic, &before, &after, &mut impact.warnings).await?;
     of_table

@@ -14,13 +14,14 @@ use crate::error::ToolError;
 /// Producers are assumed to have used a partitioner if it misplaces at most one key in this many.
 const MIN_KEYS_PER_MISPLACED: u64 = 10;
 
-/// `may_choose`: the user has not set `kv.partitioner`.
+/// Adds to `impact` what the table would hide or delete. `may_choose_partitioner` is true if the user has not set
+/// `kv.partitioner`.
 pub(super) async fn assess(
     cluster: &Arc<Cluster>,
     topic: &Topic,
     before: &Settings,
     after: &Settings,
-    may_choose: bool,
+    may_choose_partitioner: bool,
     impact: &mut Impact,
 ) -> Result<(), ToolError> {
     let is_table = |settings| has_value(settings, "kv.enable", "true");
@@ -54,7 +55,7 @@ pub(super) async fn assess(
     let partitioner = after.get(PARTITIONER).and_then(|name| name.parse().ok());
     let mut partitioner: KeyPartitioner = partitioner.unwrap_or_default();
     if is_enabled {
-        impact.partitioner = better_partitioner(&scan, partitioner).filter(|_| may_choose);
+        impact.partitioner = better_partitioner(&scan, partitioner).filter(|_| may_choose_partitioner);
         partitioner = impact.partitioner.unwrap_or(partitioner);
         let misplaced = misplaced_keys_warning(name, &scan, partitioner);
         impact

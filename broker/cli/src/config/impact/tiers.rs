@@ -11,8 +11,8 @@ use crate::error::ToolError;
 use crate::output::human_bytes;
 use crate::remote::report::{self, TIERING_SETTING};
 
-/// The broker disables tiering only if the topic allows deleting the remote log. That may have been set long ago, so
-/// ask for confirmation.
+/// Adds the deletion of the remote log to `impact` if the change disables tiering. The broker requires a topic setting
+/// that allows this deletion, but it may have been set long ago, so the user must still confirm.
 pub(super) async fn assess(
     cluster: &Cluster,
     args: &ClusterArgs,

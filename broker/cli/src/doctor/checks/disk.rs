@@ -25,8 +25,9 @@ const SLOW_MOUNT_OPTIONS: [&str; 2] = ["sync", "data=journal"];
 /// Thresholds for fsync: slower than a spinning disk, and slow enough for a leader to be considered dead.
 const SLOW_SYNC_MS: f64 = 20.0;
 const STALLED_SYNC_MS: f64 = 1000.0;
-/// Below the first threshold, writes are about to be rejected. Below the second, less than 10% free space is a warning.
+/// With less free space than this, writes are about to be rejected.
 const CRITICAL_FREE_BYTES: u64 = 128 << 20;
+/// Free space causes a warning if it is below both this and 10% of the disk.
 const LOW_FREE_BYTES: u64 = 10 << 30;
 /// The warning threshold for free inodes. Each segment needs three or more.
 const LOW_INODES: u64 = 10_000;

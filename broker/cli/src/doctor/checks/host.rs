@@ -20,7 +20,7 @@ const MAX_SWAPPINESS: u64 = 10;
 const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 /// How far in the future a file's modification time may be, since a filesystem can have its own clock.
 const MAX_MTIME_SKEW_MS: i64 = 60_000;
-/// Not reported, because idle clients reach this limit in normal operation.
+/// The limit whose counter is not reported, because idle clients reach it in normal operation.
 const IDLE_TIMEOUT_SETTING: &str = "connections.max.idle.ms";
 
 /// `broker` is the data directory's broker, if it responded.

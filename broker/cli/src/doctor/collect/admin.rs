@@ -14,7 +14,8 @@ use weir_config::HostPort;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
-/// `advertised` is the same port under the host name that a TLS certificate would carry.
+/// Stores the responses to `/metrics` and `/readyz` in `host`. If `address` denies access to the metrics, retries with
+/// credentials at `advertised`: the same port under the host name that a TLS certificate would carry.
 pub(super) async fn fetch(
     address: &HostPort,
     advertised: HostPort,

@@ -89,8 +89,8 @@ impl DatabaseExportArgs {
         export::check_no_skipped_rows(&log, allow_skipped)
     }
 
-    /// Writes all rows, and the log position if the table tracks one. `before`, the stored position, must have been
-    /// read before the rows.
+    /// Writes all rows to the database, and the log position if the database table tracks one. `before` is the position
+    /// stored in the database, and must have been read before the rows.
     pub(super) async fn write_snapshot(
         &self,
         sink: &mut Sink,

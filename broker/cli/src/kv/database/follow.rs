@@ -198,7 +198,7 @@ impl Follower<'_> {
     }
 }
 
-/// With `--follow`, every write stores a position.
+/// Unwraps the position that a database write returned. With `--follow`, every write stores one.
 fn require_position(position: Option<Position>) -> Result<Position, AttemptError> {
     position.ok_or(AttemptError::Database(databases::Error::Overtaken))
 }

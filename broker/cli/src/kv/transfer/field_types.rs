@@ -18,7 +18,8 @@ struct ScanResponseLine<'l> {
     message: Option<String>,
 }
 
-/// Scans the table until it has a sample and a value of each column. A column that no row has costs a scan of the whole table.
+/// Scans the table until it has seen `SAMPLE_ROWS` rows and a value for each of `columns`. If no row has one of the
+/// columns, the whole table is scanned.
 pub(in crate::kv) async fn scan(http: &HttpClient, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
     let mut lines = http.stream(&table_query(table, "all&scan")).await?;
     let (mut types, mut rows) = (FieldTypes::wanting(columns), 0);

@@ -89,15 +89,16 @@ impl Log {
         }))
     }
 
-    /// Returns the log id to store with the next offsets. The inner `Err` describes records below `offsets` that the
-    /// log has lost.
+    /// Returns the log id (topic id and leader epochs) to store with the offsets that are read next. The inner `Err`
+    /// describes records below `offsets` that the log has lost.
     pub(in crate::kv) async fn next_log_id(
         &self,
         log_id: &str,
         offsets: &[i64],
     ) -> Result<Result<String, String>, ToolError> {
         let topic = self.cluster.topic(&self.topic.name).await?;
-        // A recreated topic is detected after reading. A partition without a leader has no epoch.
+        // Keep the old log id if the topic was recreated, which is detected after reading, or if a partition has no
+        // leader and therefore no epoch.
         let is_usable = topic.has_log_id(log_id) && topic.partitions.iter().all(|it| it.leader_epoch.is_some());
         Ok(match self.cluster.lost_records(&topic, log_id, offsets).await? {
             Some(lost) => Err(lost),
@@ -241,8 +242,8 @@ impl Log {
         skipped.warn(&self.topic.name, partitioner.unwrap_or_default());
     }
 
-    /// The skipped keys that make an export incomplete. `kv.invalid=skip` declares invalid keys and values expected, but a key in the
-    /// wrong partition is a valid row that is missing.
+    /// Counts the skipped keys that make an export incomplete. With `kv.invalid=skip`, invalid keys and values are
+    /// expected and do not count. A key in the wrong partition always counts, because it is a valid row.
     fn missing_key_counts(&self) -> BTreeMap<SkipReason, u64> {
         let mut counts = self.skipped.lock().counts();
         let skips = self.settings.get("kv.invalid").is_some_and(|value| value == "skip");

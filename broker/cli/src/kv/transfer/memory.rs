@@ -20,8 +20,9 @@ use crate::http_client::{HttpClient, table_query};
 const LIMIT_SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
 const MIN_BYTES_PER_ROW: u64 = 50;
-/// A broker admits a whole batch, and reopens tables, only up to an eighth above the limit. A tiny row takes
-/// five times its size in memory, so a batch of a fortieth of the limit stays within that margin.
+/// The ratio of the memory limit to the combined size of one batch per partition. A broker admits a whole batch, and
+/// reopens tables, only up to 1/8 above the limit. A tiny row takes five times its size in memory, so batches that
+/// total 1/40 of the limit stay within that margin.
 const MEMORY_TO_BATCH_RATIO: u64 = 40;
 /// An unreachable broker delays an import by no more than this.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,7 +114,7 @@ async fn memory_used(http: &HttpClient, name: &str) -> Result<u64, ToolError> {
     Ok(stats.memory)
 }
 
-/// The error codes for this condition are shared with others, so only the message identifies it.
+/// Whether the broker reported that table memory is full. Checks the message, because other errors have the same codes.
 fn is_memory_error(problem: &ToolError) -> bool {
     matches!(problem, ToolError::Failed(message) if message.contains(LIMIT_SETTING))
 }

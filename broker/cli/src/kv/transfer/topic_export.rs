@@ -15,7 +15,8 @@ use crate::partitions::{offset_queries, partitions_of};
 /// The offsets in the exported range that had no record, except for transaction markers and aborted records.
 struct OffsetGaps {
     offsets: u64,
-    /// A log start offset has passed a gap, so retention or DeleteRecords may have caused it during the export.
+    /// Whether a gap lies below its partition's log start offset, so that retention or DeleteRecords may have caused it
+    /// during the export.
     maybe_deleted: bool,
 }
 
