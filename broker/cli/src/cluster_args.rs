@@ -21,7 +21,7 @@ use weir_config::HostPort;
 const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_TIMEOUT_SECS: u64 = 30;
 
-/// Which cluster, and how patiently.
+/// The cluster to connect to, and the request timeout.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct ClusterArgs {
     /// Bootstrap brokers, Weir or Apache Kafka; one is enough [env: WEIR_BOOTSTRAP] [default: 127.0.0.1:9092]

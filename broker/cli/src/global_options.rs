@@ -6,7 +6,7 @@ use std::ffi::{OsStr, OsString};
 
 use clap::{Arg, Args, Command};
 
-/// What the tools share and may be said first. Here they only have a name: what they mean is read where they are moved to.
+/// Options that may precede the subcommand. They are moved after it, and parsed there.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct GlobalArgs {
     /// Bootstrap brokers
