@@ -13,7 +13,7 @@ cargo_test() { cargo_with_clippy test --locked --workspace --exclude 'weir-sql*'
 part_build() {
     mkdir -p target/test-build
     rm -f "$test_binary"
-    if ! cargo_test --no-run --tests --examples --test command --message-format json >"$build_messages"; then
+    if ! cargo_test --no-run --tests --examples --message-format json >"$build_messages"; then
         no_diagnostics "$build_messages"
         return 1
     fi
@@ -49,6 +49,8 @@ part_rust() {
     check cargo_test "${tested[@]}" --exclude=weir-tests --quiet --lib --test command --test embedded --test remote -- \
         --include-ignored --test-threads=$(($(nproc) + 1))
     check cargo_test "${tested[@]}" --quiet --doc
+    # `build` leaves this target out, so `lint` does not see its warnings.
+    check no_diagnostics <(cargo_test "${tested[@]}" --exclude=weir-tests --no-run --test command --message-format json)
 }
 
 part_simulations() {
