@@ -117,7 +117,7 @@ pub struct Cli {
     leading: GlobalArgs,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run the broker (the default command)

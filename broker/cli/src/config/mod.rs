@@ -42,7 +42,7 @@ pub(super) async fn run(args: &ConfigArgs) -> Result<(), ToolError> {
     }
 }
 
-/// Whose settings.
+/// Selects the resource whose settings are read or changed.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("whose").required(true)))]
 pub(super) struct ResourceArgs {

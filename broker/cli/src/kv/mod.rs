@@ -72,7 +72,7 @@ enum KvCommand {
     Restore(restore::RestoreArgs),
 }
 
-/// Which table.
+/// Selects a table.
 #[derive(Debug, Args)]
 pub(super) struct TableArgs {
     /// Table (topic) name

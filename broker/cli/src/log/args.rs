@@ -18,7 +18,7 @@ pub struct LogArgs {
     pub command: LogCommand,
 }
 
-/// What to do with logs.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
     /// Print the contents of log files: batches, records, indexes, snapshots and the journal

@@ -17,7 +17,7 @@ use crate::kv::transfer::log::{self, Log};
 use crate::kv::transfer::{plural, run_blocking, with_hint};
 use crate::output::print_stderr;
 
-/// What an export to a database takes.
+/// Options of an export to a database.
 #[derive(Debug, Args)]
 pub(in crate::kv) struct DatabaseExportArgs {
     #[command(flatten)]

@@ -23,7 +23,7 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
 const DEFAULT_POLL_OVERLAP: Duration = Duration::from_secs(60);
 const MAX_PERIOD: Duration = Duration::from_secs(86_400);
 
-/// What an import from a database takes.
+/// Options of an import from a database.
 #[derive(Debug, Args)]
 pub(in crate::kv) struct DatabaseImportArgs {
     #[command(flatten)]
