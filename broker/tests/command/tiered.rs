@@ -111,3 +111,23 @@ fn old_records_are_read_from_the_store_also_after_a_restart() {
         files_in(store.path(), ".segment").is_empty()
     });
 }
+
+#[test]
+fn imported_table_is_tiered_only_if_the_cluster_has_tiered_storage() {
+    let [data, store, folder] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (tiered, plain) = (open_tiered(data, store.path(), &[]), Weir::start());
+    create_tiered(&tiered, "t", &["cleanup.policy=compact", "kv.enable=true"]);
+    tiered.ok(&["kv", "put", "t", "k", "stored"], "");
+    let file = folder.path().join("t.parquet").display().to_string();
+    tiered.ok(&["kv", "export", "t", &file], "");
+    for (weir, is_tiered) in [(&tiered, true), (&plain, false)] {
+        weir.ok(&["kv", "import", "copy", &file], "");
+        assert!(weir.ok(&["kv", "get", "copy", "k"], "").contains("stored"));
+        let description = weir.ok(&["topic", "describe", "copy"], "");
+        assert_eq!(
+            description.contains("remote.storage.enable"),
+            is_tiered,
+            "{description}"
+        );
+    }
+}

@@ -152,7 +152,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let topic = match existing {
         Some(log) => log.topic,
         None => {
-            let mut settings = read.settings.clone();
+            let mut settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
             settings.extend(wanted);
             let created = table_writer::create(&cluster, name, &settings, partitions).await;
             created.map_err(|problem| with_hint(problem, "no row was written"))?

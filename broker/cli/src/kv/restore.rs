@@ -100,7 +100,10 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let rows = read.spool.finish()?;
     let topic = match existing {
         Some(log) => log.topic,
-        None => table_writer::create(&cluster, name, &read.settings, origin.partitions()).await?,
+        None => {
+            let settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
+            table_writer::create(&cluster, name, &settings, origin.partitions()).await?
+        }
     };
     let written = memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await;
     let hint = format!("{name} is incomplete: delete it with `weir topic delete {name}` and restore it again");

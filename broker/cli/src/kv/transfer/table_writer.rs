@@ -55,6 +55,29 @@ pub(in crate::kv) async fn create(
     }
 }
 
+/// The settings that a new table takes from an export: all of them, but those of tiered storage only if this cluster has it.
+pub(in crate::kv) async fn inherited_settings(cluster: &Cluster, name: &str, exported: &Settings) -> Settings {
+    const TIERING: &str = "remote.storage.enable";
+    let mut settings = exported.clone();
+    if let Some(value) = exported.get(TIERING) {
+        let probe = NewTopic {
+            name: name.to_owned(),
+            partitions: Some(1),
+            replication_factor: None,
+            configs: [(TIERING.to_owned(), value.clone())].into(),
+        };
+        // This only validates. The real creation reports any other error.
+        let validated = cluster.create_topic(&probe, true).await;
+        if validated.is_err_and(|error| error.code() == Some(ErrorCode::INVALID_CONFIG)) {
+            eprintln!(
+                "the exported table was tiered, but this cluster rejects tiering; {name} keeps all rows on local disks"
+            );
+            settings.retain(|setting, _| !setting.starts_with("remote.") && !setting.starts_with("local.retention."));
+        }
+    }
+    settings
+}
+
 /// Writes the rows and returns their count. An error includes how many were written.
 pub(in crate::kv) async fn write_rows(
     cluster: Arc<Cluster>,
