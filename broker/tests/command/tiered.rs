@@ -116,7 +116,8 @@ fn old_records_are_read_from_the_store_also_after_a_restart() {
 fn imported_table_is_tiered_only_if_the_cluster_has_tiered_storage() {
     let [data, store, folder] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (tiered, plain) = (open_tiered(data, store.path(), &[]), Weir::start());
-    create_tiered(&tiered, "t", &["cleanup.policy=compact", "kv.enable=true"]);
+    let create = "topic create t -c cleanup.policy=compact -c kv.enable=true -c remote.storage.enable=true";
+    tiered.ok(&Vec::from_iter(create.split_whitespace()), "");
     tiered.ok(&["kv", "put", "t", "k", "stored"], "");
     let file = folder.path().join("t.parquet").display().to_string();
     tiered.ok(&["kv", "export", "t", &file], "");
