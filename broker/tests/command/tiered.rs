@@ -118,7 +118,7 @@ fn imported_table_is_tiered_only_if_the_cluster_has_tiered_storage() {
     let (tiered, plain) = (open_tiered(data, store.path(), &[]), Weir::start());
     let create = "topic create t -c cleanup.policy=compact -c kv.enable=true -c remote.storage.enable=true";
     tiered.ok(&Vec::from_iter(create.split_whitespace()), "");
-    tiered.ok(&["kv", "put", "t", "k", "stored"], "");
+    tiered.ok(&["kv", "put", "t", "k", r#"{"stored":1}"#], "");
     let file = folder.path().join("t.parquet").display().to_string();
     tiered.ok(&["kv", "export", "t", &file], "");
     for (weir, is_tiered) in [(&tiered, true), (&plain, false)] {
