@@ -10,6 +10,8 @@ macro_rules! bail {
 }
 
 mod aggregate;
+#[doc(hidden)]
+pub mod columns;
 mod condition;
 mod cursor;
 pub mod encode;

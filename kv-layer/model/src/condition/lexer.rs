@@ -58,6 +58,17 @@ impl<'t> Lexer<'t> {
         next
     }
 
+    /// Consumes all keywords and symbols of `phrase`, which are separated by spaces, or nothing.
+    pub(crate) fn consume_phrase(&mut self, phrase: &str) -> bool {
+        let start = self.pos;
+        let is_next = phrase.split(' ').all(|token| match token.starts_with(begins_word) {
+            true => self.consume_keyword(token),
+            false => self.consume_symbol(token),
+        });
+        self.pos = if is_next { self.pos } else { start };
+        is_next
+    }
+
     /// Consumes `keyword`, or fails with a syntax error that expects `what`.
     pub(crate) fn expect_keyword(&mut self, keyword: &str, what: &str) -> Result<()> {
         let is_next = self.consume_keyword(keyword);
@@ -174,7 +185,7 @@ impl<'t> Lexer<'t> {
         Ok(path.elements())
     }
 
-    fn parse_name(&mut self) -> Result<String> {
+    pub(crate) fn parse_name(&mut self) -> Result<String> {
         if let Some(name) = self.parse_quoted('"')? {
             return Ok(name);
         }
