@@ -16,6 +16,7 @@ use crate::secured::wire::Conn;
 const TIMEOUT: Duration = Duration::from_secs(90);
 const QUOTA: [&str; 4] = ["quota", "set", "producer_byte_rate=1MB", "--default-user"];
 const LIST_INDEX: [&str; 4] = ["kv", "add-index", "users", "items[].sku"];
+const COLUMNS: [&str; 4] = ["config", "set", "kv.columns=city text", "--topic=users"];
 
 struct Cluster {
     data: tempfile::TempDir,
@@ -118,6 +119,7 @@ fn cluster_of_every_release_starts_and_finalizes_upgrade() {
         for command in [
             QUOTA,
             LIST_INDEX,
+            COLUMNS,
             ["config", "set", "kv.indexes=items[].sku", "--topic=users"],
         ] {
             retry_until(&command, |said| {
@@ -137,8 +139,9 @@ fn cluster_of_every_release_starts_and_finalizes_upgrade() {
         retry_ok(&["cluster", "upgrade"]);
         retry_ok(&QUOTA);
         retry_ok(&LIST_INDEX);
+        retry_ok(&COLUMNS);
         retry_until(&["quota", "list"], |said| {
-            said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 6))
+            said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 7))
         });
     }
 }

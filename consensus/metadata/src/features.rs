@@ -50,7 +50,7 @@ pub const WEIR_VERSION: &str = "weir.version";
 
 /// Weir's own feature. A new cluster starts at the highest level. A standalone node raises the level only with the
 /// first record that needs it, and can be downgraded until then.
-pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=2);
+pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=3);
 
 /// The error message if [`knows_security`] is false.
 pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
@@ -58,7 +58,7 @@ pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored 
 
 /// Whether every node understands the records for users, tokens, ACLs and quotas.
 pub fn knows_security(image: &Image) -> bool {
-    is_standalone(image) || image.feature_level(WEIR_VERSION) >= 1
+    supports_level(image, 1)
 }
 
 fn is_standalone(image: &Image) -> bool {
@@ -67,7 +67,36 @@ fn is_standalone(image: &Image) -> bool {
 
 /// The record that sets `weir.version` to 1, which keeps out releases without that feature.
 pub fn finalize() -> Record {
-    Feature::new(WEIR_VERSION, 0..=1).at_max()
+    weir_version(1)
+}
+
+/// The record that sets `weir.version` to `level`.
+#[doc(hidden)]
+pub fn weir_version(level: i16) -> Record {
+    Feature::new(WEIR_VERSION, 0..=level).at_max()
+}
+
+/// Whether every node understands this level of `weir.version`. A standalone broker raises its level on first use.
+#[doc(hidden)]
+pub fn supports_level(image: &Image, level: i16) -> bool {
+    image.feature_level(WEIR_VERSION) >= level || is_standalone(image)
+}
+
+/// The level of `weir.version` that a topic setting needs, if that is 2 or more.
+#[doc(hidden)]
+pub fn level_of_setting(name: &str, value: &str) -> Option<i16> {
+    match name {
+        // Earlier releases would see only the local part of the topic.
+        "remote.storage.enable" => value.trim().eq_ignore_ascii_case("true").then_some(2),
+        // Releases without views would let clients write to one, and those of level 2 run only version 1.
+        "weir.view" => {
+            let definition: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
+            Some(if definition["version"].as_u64() > Some(1) { 3 } else { 2 })
+        }
+        // Earlier releases would compare values without their types, and reject every change to the topic's settings.
+        "kv.columns" => Some(3),
+        _ => None,
+    }
 }
 
 /// The error message if [`has_level_2`] is false.
@@ -80,7 +109,7 @@ pub fn has_level_2(image: &Image) -> bool {
 
 /// Whether every node knows the feature levels and settings that Kafka 4.4 added.
 pub fn knows_kafka_4_4(image: &Image) -> bool {
-    is_standalone(image) || has_level_2(image)
+    supports_level(image, 2)
 }
 
 /// Whether Kafka 4.4 added this level of a feature.

@@ -246,12 +246,7 @@ async fn write_logs_and_metadata<O: RestoreSource>(
     // Finalize `weir.version` if a unique index spans partitions: earlier releases would enforce it within each
     // partition only.
     let mut all = plan.topics.iter();
-    // A view already implies a higher `weir.version` level.
-    let has_view = plan
-        .topics
-        .iter()
-        .any(|topic| topic.settings.contains_key(tables::VIEW_SETTING));
-    if !has_view && all.any(|topic| tables::check_partitions(&topic.settings, topic.ranges.len()).is_err()) {
+    if all.any(|topic| tables::check_partitions(&topic.settings, topic.ranges.len()).is_err()) {
         records.push(finalize());
     }
     records.extend(more_records);

@@ -30,6 +30,7 @@ fn describe_topic_lists_kafka_and_weir_properties() {
     let section = section.split("# BROKER\n").next().unwrap();
     let mut expected: BTreeSet<&str> = section.lines().filter_map(|line| line.split('\t').next()).collect();
     let own = [
+        "kv.columns",
         "kv.enable",
         "kv.indexes",
         "kv.invalid",

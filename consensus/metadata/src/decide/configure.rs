@@ -2,8 +2,9 @@
 
 use super::assignment::check_listed_together;
 use super::{ConfigBudget, Context, Refusal, RefusalKind, needs_common_node, says_table};
-use crate::config::says_tiered;
-use crate::features::{NEEDS_LEVEL_2, SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_kafka_4_4, knows_security};
+use crate::features::{
+    SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_security, level_of_setting, supports_level,
+};
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
 
@@ -63,15 +64,16 @@ fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
 
 /// Rejects settings that a node of an earlier release would not know.
 fn check_cluster_support(context: &Context<'_>, overrides: &Overrides) -> Result<(), Refusal> {
-    let new = SETTINGS_OF_KAFKA_4_4.iter().find(|name| overrides.contains_key(**name));
-    let new = new.or(says_tiered(overrides).then_some(&"remote.storage.enable"));
-    match new.filter(|_| !knows_kafka_4_4(context.image)) {
-        Some(name) => Err(Refusal::new(
-            RefusalKind::Config,
-            format!("Cannot set {name}: {NEEDS_LEVEL_2}."),
-        )),
-        None => Ok(()),
+    for (name, value) in overrides {
+        let level = level_of_setting(name, value).or(SETTINGS_OF_KAFKA_4_4.contains(&name.as_str()).then_some(2));
+        if let Some(level) = level.filter(|level| !supports_level(context.image, *level)) {
+            let message = format!(
+                "Cannot set {name}: this requires {WEIR_VERSION} {level}: upgrade all nodes, then run `weir cluster upgrade`."
+            );
+            return Err(Refusal::new(RefusalKind::Config, message));
+        }
     }
+    Ok(())
 }
 
 /// Returns the feature level record that locks out earlier releases, if they would misread the topic. Fails if such a

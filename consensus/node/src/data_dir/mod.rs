@@ -22,7 +22,9 @@ use crate::base::log;
 const LOG_TARGET: &str = "broker::node::start::data_dir";
 
 /// The newest format that this release reads.
-pub const FORMAT: u32 = FORMAT_WITH_LEVEL_2;
+pub const FORMAT: u32 = FORMAT_WITH_LEVEL_3;
+/// Topics may have column types and version 2 view definitions, which older releases would not apply.
+const FORMAT_WITH_LEVEL_3: u32 = 7;
 /// The metadata may use level 2 of `weir.version`, which older releases would mistake for corruption.
 pub(crate) const FORMAT_WITH_LEVEL_2: u32 = 6;
 /// Partitions may be in other log directories, where older releases would not find them.
@@ -263,6 +265,16 @@ pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirErro
 /// Durably sets the directory's [joining id](ClusterIdentity::joining_id).
 pub(crate) fn mark_joining(disk: &dyn Disk, dir: &Path, id: Uuid) -> Result<(), DataDirError> {
     change_format(disk, dir, |stored| stored.joining = Some(id))
+}
+
+/// The format that locks out the releases which lack this level of `weir.version`.
+pub(crate) fn format_of_level(level: i16) -> u32 {
+    match level {
+        ..=0 => FORMAT_STANDALONE,
+        1 => FORMAT_WITH_SECURITY,
+        2 => FORMAT_WITH_LEVEL_2,
+        _ => FORMAT_WITH_LEVEL_3,
+    }
 }
 
 /// Durably raises the format version, which locks out older releases. Logs the upgrade unless the directory is new.

@@ -13,9 +13,11 @@ use uuid::Uuid;
 use super::metadata_batches::{CommittedLog, corrupt};
 use super::metadata_log::{AppendedState, MetadataError, Proposal, ReplayedState};
 use super::metadata_snapshot::load_newest;
-use crate::data_dir::{DataDirError, FORMAT_WITH_LEVEL_2, FORMAT_WITH_SECURITY, raise_format};
+use crate::data_dir::{DataDirError, FORMAT_WITH_SECURITY, format_of_level, raise_format};
 use crate::metadata::Decision;
-use crate::metadata::features::{WEIR, WEIR_VERSION, finalize, has_level_2, knows_kafka_4_4, knows_security};
+use crate::metadata::features::{
+    WEIR_VERSION, finalize, has_level_2, knows_security, level_of_setting, supports_level, weir_version,
+};
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, SnapshotPart};
 use crate::store::context::NodeContext;
@@ -171,20 +173,15 @@ impl Metadata {
             // Also raise it before writing settings that an older release would misread.
             self.require_format(FORMAT_WITH_SECURITY, context)?;
         }
-        let needs_level_2 = |record: &Record| match record {
-            Record::Config(set) if set.name == "remote.storage.enable" => set
-                .value
-                .as_ref()
-                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
-            Record::Config(set) => set.name == "weir.view",
-            _ => false,
-        };
-        let image = &appended.state.image;
-        if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(needs_level_2) {
-            // A standalone broker moves to `weir.version` 2 with its first view or tiered topic. An earlier release
-            // would let clients write to the view, and would see only the local part of the tiered topic.
-            self.require_format(FORMAT_WITH_LEVEL_2, context)?;
-            decision.records.push(WEIR.at_max());
+        let needed_levels = decision.records.iter().filter_map(|record| match record {
+            Record::Config(set) => level_of_setting(&set.name, set.value.as_deref()?),
+            _ => None,
+        });
+        let (image, level) = (&appended.state.image, needed_levels.max().unwrap_or(0));
+        if image.feature_level(WEIR_VERSION) < level && supports_level(image, level) {
+            // A standalone broker raises `weir.version` with the first setting that needs it, and no further.
+            self.require_format(format_of_level(level), context)?;
+            decision.records.push(weir_version(level));
         }
         appended.propose(&log, decision, context.clock.wall_ms())
     }

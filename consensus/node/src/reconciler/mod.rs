@@ -27,9 +27,9 @@ use uuid::Uuid;
 
 use crate::base::log;
 use crate::config::TopicSettings;
-use crate::data_dir::{ClusterIdentity, FORMAT_WITH_LEVEL_2, FORMAT_WITH_SECURITY, FORMAT_WITH_TRANSACTIONS};
+use crate::data_dir::{ClusterIdentity, FORMAT_WITH_TRANSACTIONS, format_of_level};
 use crate::maintenance::DiskSpaces;
-use crate::metadata::features::{WEIR_VERSION, has_level_2};
+use crate::metadata::features::WEIR_VERSION;
 use crate::metadata::image::{Image, Partition as ImagePartition, Topic};
 use crate::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 use crate::store::context::NodeContext;
@@ -418,14 +418,10 @@ impl Reconciler {
     /// Raises the data directory's format to match the features in use. If the transaction state topic exists, any log
     /// may get transactions. A failure is retried at the next metadata change.
     fn raise_data_dir_format(&self, image: &Image) {
-        let format = if has_level_2(image) {
-            FORMAT_WITH_LEVEL_2
-        } else if image.feature_level(WEIR_VERSION) >= 1 {
-            FORMAT_WITH_SECURITY
-        } else if image.topic(TRANSACTION_STATE_TOPIC).is_some() {
-            FORMAT_WITH_TRANSACTIONS
-        } else {
-            return;
+        let format = match image.feature_level(WEIR_VERSION) {
+            0 if image.topic(TRANSACTION_STATE_TOPIC).is_some() => FORMAT_WITH_TRANSACTIONS,
+            0 => return,
+            level => format_of_level(level),
         };
         if let Err(error) = self.metadata.require_format(format, &self.context) {
             tracing::warn!(target: FORMAT_LOG_TARGET, %error, "cannot raise the data directory format, which keeps older releases from opening it");

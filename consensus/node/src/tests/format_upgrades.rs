@@ -7,6 +7,7 @@ use crate::fixture::TestNode;
 use crate::metadata::Decision;
 use crate::metadata::decide::admit;
 use crate::metadata::features::{WEIR_VERSION, finalize};
+use crate::metadata::image::ResourceType;
 use crate::metadata::record::{ClientQuotaRecord, Record};
 use crate::reconciler::metadata_log::MetadataError;
 
@@ -56,7 +57,7 @@ async fn format_is_raised_before_writing_config_that_needs_new_feature_level() {
     node.create_topic("t", 2, &[]).await;
     node.stop_threads();
     let setting = Record::Config(crate::metadata::record::ConfigRecord {
-        resource_type: crate::metadata::image::ResourceType::Topic.code(),
+        resource_type: ResourceType::Topic.code(),
         resource_name: "t".to_owned(),
         name: "kv.indexes".to_owned(),
         value: Some("email:unique".to_owned()),
@@ -64,6 +65,27 @@ async fn format_is_raised_before_writing_config_that_needs_new_feature_level() {
     let records = vec![setting, finalize()];
     node.node.propose(|_| Decision { records, response: () }).unwrap();
     assert!(has_format(&node, 4));
+}
+
+#[tokio::test]
+async fn standalone_node_raises_its_level_only_as_far_as_a_setting_needs() {
+    for (name, value, level, format) in [
+        ("weir.view", r#"{"version":1}"#, 2, 6),
+        ("weir.view", r#"{"version":2}"#, 3, 7),
+        ("kv.columns", "id bigint", 3, 7),
+    ] {
+        let mut node = TestNode::start();
+        node.create_topic("t", 1, &[]).await;
+        node.stop_threads();
+        let records = vec![Record::config(ResourceType::Topic, "t", name, Some(&value.to_owned()))];
+        node.node.propose(|_| Decision { records, response: () }).unwrap();
+        assert!(has_format(&node, format), "{value}");
+        let appended = node.node.propose(|image| Decision {
+            records: Vec::new(),
+            response: image.feature_level(WEIR_VERSION),
+        });
+        assert_eq!(appended.unwrap().response, level, "{value}");
+    }
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ use uuid::Uuid;
 use super::{OpenNode, StartError};
 use crate::base::clock::SystemClock;
 use crate::config::{PartitionSettings, TopicSettings, metadata_partition};
-use crate::data_dir::{FORMAT_WITH_LEVEL_2, FORMAT_WITH_TRANSACTIONS, mark_joining};
+use crate::data_dir::{FORMAT_WITH_TRANSACTIONS, format_of_level, mark_joining};
 use crate::metadata::Decision;
 use crate::metadata::decide::seeding::{self, SeedLayout};
 use crate::metadata::features::{SUPPORTED, WEIR, finalize, has_level_2};
@@ -129,7 +129,7 @@ impl Seed {
 
     /// Raises the directory to the highest `weir.version`, which [`SeedLog::add_unread`] requires.
     pub fn upgrade(&self) -> Result<(), SeedError> {
-        self.require_format(FORMAT_WITH_LEVEL_2)?;
+        self.require_format(format_of_level(WEIR.max))?;
         self.commit(vec![WEIR.at_max()])
     }
 
@@ -188,13 +188,9 @@ impl Seed {
     fn write_metadata(
         &self,
         topics: &[SeedTopic],
-        mut others: Vec<Record>,
+        others: Vec<Record>,
         source: impl Fn(GroupId) -> i32,
     ) -> Result<(), SeedError> {
-        if has_level_2(&self.node.image()) {
-            // This record would lower the feature level.
-            others.retain(|record| *record != finalize());
-        }
         let dir = self.node.data_dir();
         let named = self.node.disk().sync_dir(dir);
         named.map_err(|error| SeedError::Name(dir.to_owned(), error))?;
@@ -232,7 +228,11 @@ impl Seed {
     }
 
     /// Proposes the records and waits until they are applied.
-    fn commit(&self, records: Vec<Record>) -> Result<(), SeedError> {
+    fn commit(&self, mut records: Vec<Record>) -> Result<(), SeedError> {
+        if has_level_2(&self.node.image()) {
+            // This record would lower the feature level.
+            records.retain(|record| *record != finalize());
+        }
         let proposal = self.node.propose(|_| Decision { records, response: () })?;
         while self.node.go_on() {}
         match proposal

@@ -14,9 +14,8 @@ use storage::planted::Defect;
 use crate::base::log;
 use crate::config::SnapshotSettings;
 use crate::data_dir::FORMAT_WITH_LEVEL_2;
-use crate::metadata::features::{WEIR_VERSION, has_level_2};
+use crate::metadata::features::{has_level_2, weir_version};
 use crate::metadata::image::Image;
-use crate::metadata::record::{FeatureLevelRecord, Record};
 use crate::node::Node;
 use crate::reconciler::metadata_batches::{BatchSource, CommittedLog};
 use crate::reconciler::metadata_log::MetadataError;
@@ -83,13 +82,7 @@ impl Node {
 
     fn raise_standalone_to_level_2(&self) -> Result<(), MetadataError> {
         self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
-        let raise = |image: &Image| {
-            let level_2 = Record::FeatureLevel(FeatureLevelRecord {
-                name: WEIR_VERSION.to_owned(),
-                feature_level: 2,
-            });
-            (!has_level_2(image)).then_some(level_2).into_iter().collect()
-        };
+        let raise = |image: &Image| (!has_level_2(image)).then(|| weir_version(2)).into_iter().collect();
         self.propose(raise).map(drop)
     }
 }
