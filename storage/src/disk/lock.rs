@@ -11,7 +11,7 @@ pub const LOCK_FILE: &str = ".lock";
 #[derive(Debug)]
 pub struct DirLock {
     path: PathBuf,
-    _file: File,
+    file: File,
 }
 
 /// Why a data directory could not be locked.
@@ -48,7 +48,7 @@ impl DirLock {
         file.set_len(0).map_err(failed)?;
         file.write_all(format!("{}\n", std::process::id()).as_bytes())
             .map_err(failed)?;
-        Ok(DirLock { path, _file: file })
+        Ok(DirLock { path, file })
     }
 
     /// Like [`DirLock::acquire`], for read-only tools: also works if the lock file is not writable, as on a read-only
@@ -79,12 +79,19 @@ impl DirLock {
             source,
         })?;
         lock(&mut file, dir, &path)?;
-        Ok(DirLock { path, _file: file })
+        Ok(DirLock { path, file })
     }
 
     /// The lock file.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is spawning shares the descriptor until its `exec`.
+        let _ = self.file.unlock();
     }
 }
 
@@ -126,6 +133,15 @@ fn read_holder(file: &mut File) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn drop_releases_the_lock_despite_an_inherited_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = DirLock::acquire(dir.path()).unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
+        drop(lock);
+        DirLock::acquire(dir.path()).unwrap();
+    }
 
     #[test]
     fn read_only_lock_is_exclusive_and_writes_nothing() {
