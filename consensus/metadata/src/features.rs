@@ -94,7 +94,7 @@ pub fn level_of_setting(name: &str, value: &str) -> Option<i16> {
             Some(if definition["version"].as_u64() > Some(1) { 3 } else { 2 })
         }
         // Earlier releases would compare values without their types, and reject every change to the topic's settings.
-        "kv.columns" => Some(3),
+        "kv.columns" | "weir.view.columns" => Some(3),
         _ => None,
     }
 }
