@@ -1,5 +1,6 @@
 //! Converts between SQL values and Arrow arrays. Five Arrow types store all SQL types.
 
+use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
@@ -82,6 +83,26 @@ impl Builder {
                 bytes
             })),
         }
+    }
+
+    /// Appends the `numeric` `unscaled / 10^scale`.
+    pub(crate) fn push_decimal(&mut self, unscaled: i128, scale: u32) {
+        self.push(&Numeric::new(unscaled, scale).into());
+    }
+
+    /// Appends a `character(length)`.
+    pub(crate) fn push_padded(&mut self, text: &str, length: usize) {
+        let Builder::Text(builder) = self else {
+            unreachable!("`character` is stored as text")
+        };
+        const BLANKS: &str = "                                ";
+        let mut missing = length.saturating_sub(text.chars().count());
+        _ = builder.write_str(text);
+        while missing > BLANKS.len() {
+            _ = builder.write_str(BLANKS);
+            missing -= BLANKS.len();
+        }
+        builder.append_value(&BLANKS[..missing]);
     }
 
     /// The bytes of its variable-length values.
