@@ -131,10 +131,7 @@ impl Job {
         let plan = runtime.plan(&bound.relation).await?;
         let texts = match self.query.mode {
             QueryMode::Rows => return Ok(runtime.execute(plan)?.map_err(Error::from).boxed()),
-            QueryMode::Describe => vec![
-                bound.names.clone(),
-                bound.relation.columns.iter().map(|it| it.of.to_string()).collect(),
-            ],
+            QueryMode::Describe => vec![bound.names.clone(), bound.type_names.clone()],
             QueryMode::Explain => vec![
                 [
                     plan_lines(&DisplayableExecutionPlan::new(&*plan)),

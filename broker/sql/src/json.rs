@@ -25,13 +25,31 @@ pub(crate) fn text(value: &str) -> Option<Cow<'_, str>> {
     model::json::string_lossy(value).or_else(|| (value != "null").then_some(Cow::Borrowed(value)))
 }
 
-/// Converts bytes to text. Bytes that are invalid UTF-8 or contain NUL become `\x` and hex digits, so that distinct
-/// binary values stay distinct. Text that already has this form is not escaped, and can equal one of them.
+/// Converts bytes to text, so that distinct values stay distinct. Bytes that are invalid UTF-8 or contain NUL become `\x` and hex
+/// digits, and so does text that is spelled like such a result.
 pub(crate) fn text_or_hex(bytes: &[u8]) -> Cow<'_, str> {
-    match str::from_utf8(bytes) {
-        Ok(text) if !text.contains('\0') => Cow::Borrowed(text),
-        _ => Cow::Owned(hex(bytes)),
-    }
+    plain_text(bytes).map_or_else(|| hex(bytes).into(), Cow::Borrowed)
+}
+
+/// The inverse of [`text_or_hex`].
+pub(crate) fn bytes_of(text: &str) -> Vec<u8> {
+    escaped_bytes(text).unwrap_or_else(|| text.into())
+}
+
+fn plain_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.contains('\0') && escaped_bytes(text).is_none())
+}
+
+/// The bytes for which [`text_or_hex`] returns this text in hex format.
+fn escaped_bytes(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| b"0123456789abcdef".iter().position(|it| it == byte);
+    let pairs = text.strip_prefix("\\x")?.as_bytes().chunks(2);
+    let bytes: Option<Vec<_>> = pairs
+        .map(|pair| Some((16 * digit(&pair[0])? + digit(pair.get(1)?)?) as u8))
+        .collect();
+    bytes.filter(|bytes| plain_text(bytes).is_none())
 }
 
 /// Formats bytes in PostgreSQL's `bytea` hex format.

@@ -1,8 +1,7 @@
 //! SQL queries over tables and topics.
 //!
 //! Invariant: only queries are parsed, and a query can access only its [`Source`]. A value that does not fit its
-//! column's type is never dropped: the type is widened and the query restarts. A field with both integers and
-//! fractions is `double precision`, which rounds integers beyond 2^53.
+//! column's type is never dropped: the type is widened and the query restarts.
 //!
 //! `statement` splits text into statements on the connection's thread. All else runs on the [`Engine`]'s threads: `parse` reads a query,
 //! `plan` opens its topics (`read`) and the `catalog`, `bind` gives it PostgreSQL's meaning as a `tree`, `execute` runs that with

@@ -1,24 +1,43 @@
 //! Parses and binds a query, and opens the tables that it references if the user may read them.
+//!
+//! A query is first bound to declared columns alone. If that fails, it gets sampled fields too, and then the inferred types of the
+//! columns that it misuses: imports and views declare columns automatically, which must not break a query.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use values::Session;
+use values::{Session, Type};
 
-use crate::bind::{BindOutcome, BoundQuery, Dialect, Table, TableName, bind};
+use crate::bind::{BindOutcome, BoundQuery, Dialect, Table, TableName, Trace, bind};
 use crate::catalog::Catalog;
 use crate::execute::Runtime;
 use crate::job::Job;
 use crate::parse::{NamesAndLiterals, parse};
-use crate::read::{TopicTable, columns};
+use crate::read::{Column, FieldType, Sampling, TopicSchema, TopicTable};
 use crate::{Error, Fault, Result, Source, Topic};
 
 const INFORMATION_SCHEMA: &str = "information_schema";
 
+/// The tables of one query.
+struct OpenTables<'j> {
+    job: &'j Job,
+    tables: HashMap<TableName, Table>,
+    /// For each table, the declared fields that are read as if they were not declared.
+    untyped: HashMap<TableName, HashSet<String>>,
+    /// Whether an earlier attempt overflowed, so that integer columns need the 64 bits that inference gives them.
+    widens_integers: bool,
+}
+
 /// Tries the preferred dialect, then the other. If both reject the query, the error is from the one that got further.
 pub(crate) async fn prepare(job: &Job, preferred: Dialect) -> Result<(BoundQuery, Arc<Runtime>)> {
-    let (mut tables, mut progress) = (HashMap::new(), [0, 0]);
+    let mut tables = OpenTables {
+        job,
+        tables: HashMap::new(),
+        untyped: HashMap::new(),
+        widens_integers: preferred == Dialect::DataFusion,
+    };
+    let mut progress = [0, 0];
     let first = prepare_in_dialect(job, preferred, &mut tables, &mut progress[0]).await;
     let other = match (&first, preferred) {
         (Ok((bound, _)), Dialect::Postgres) if bound.overflows => Dialect::DataFusion,
@@ -42,7 +61,7 @@ fn depends_on_dialect(error: &Error) -> bool {
 async fn prepare_in_dialect(
     job: &Job,
     dialect: Dialect,
-    tables: &mut HashMap<TableName, Table>,
+    open: &mut OpenTables<'_>,
     progress: &mut usize,
 ) -> Result<(BoundQuery, Arc<Runtime>)> {
     let (query, mut references) = parse(&job.query.tokens, dialect, &job.cancellation)?;
@@ -65,14 +84,44 @@ async fn prepare_in_dialect(
         objects: catalog.clone(),
     };
     let runtime = Runtime::new(session, job);
+    open.untyped.clear();
+    open.update_columns(&references);
+    let mut first_error = None;
     loop {
-        match bind(&query, dialect, &job.query.parameters, tables, &runtime, progress)? {
-            BindOutcome::Done(bound) => return Ok((bound, runtime)),
-            BindOutcome::NeedsTable(name) => {
-                let table = open_table(job, &catalog, &name, &references).await?;
-                tables.insert(name, table);
+        job.cancellation.check()?;
+        let mut trace = Trace::default();
+        match bind(
+            &query,
+            dialect,
+            &job.query.parameters,
+            &open.tables,
+            &runtime,
+            &mut trace,
+        ) {
+            Ok(BindOutcome::NeedsTable(name)) => open.open(name, &catalog, &references).await?,
+            Ok(BindOutcome::Done(bound)) => {
+                let is_narrow = |_: &TableName, _, it: &Column| matches!(it.sql_type(), Type::Int2 | Type::Int4);
+                let is_widened = open.widens_integers && open.ignore_types(is_narrow);
+                let is_sampled = (is_widened || trace.needs_all_fields) && open.sample(Sampling::Cached, false).await?;
+                if !is_widened && !is_sampled {
+                    return Ok((bound, runtime));
+                }
+            }
+            Err(error) if !depends_on_dialect(&error) => return Err(error),
+            Err(error) => {
+                let is_sampled = open.sample(Sampling::Cached, true).await?
+                    || (error.fault == Fault::NoColumn && open.sample(Sampling::Fresh, true).await?);
+                if !is_sampled {
+                    let first = first_error.get_or_insert((error, trace.bound_expressions));
+                    let is_suspect = |table: &TableName, at, _: &Column| trace.suspects.contains(&(table.clone(), at));
+                    if !open.ignore_types(is_suspect) && !open.ignore_types(|_, _, _| true) {
+                        *progress = first.1;
+                        return Err(first.0.clone());
+                    }
+                }
             }
         }
+        open.update_columns(&references);
     }
 }
 
@@ -82,38 +131,82 @@ pub(crate) fn now() -> i64 {
     since.map_or(0, |since| since.as_micros() as i64)
 }
 
-async fn open_table(job: &Job, catalog: &Catalog, name: &TableName, references: &NamesAndLiterals) -> Result<Table> {
-    let catalog_table = match name.schema.as_deref() {
-        None if name.name.starts_with("pg_") => catalog.table(&name.name, &references.literals).await?,
-        Some(INFORMATION_SCHEMA) => {
-            catalog
-                .table(&format!("{INFORMATION_SCHEMA}.{}", name.name), &references.literals)
-                .await?
-        }
-        _ => None,
-    };
-    if let Some(table) = catalog_table {
-        return Ok(table);
+impl OpenTables<'_> {
+    async fn open(&mut self, name: TableName, catalog: &Catalog, references: &NamesAndLiterals) -> Result<()> {
+        let catalog_table = match name.schema.as_deref() {
+            None if name.name.starts_with("pg_") => catalog.table(&name.name, &references.literals).await?,
+            Some(INFORMATION_SCHEMA) => {
+                catalog
+                    .table(&format!("{INFORMATION_SCHEMA}.{}", name.name), &references.literals)
+                    .await?
+            }
+            _ => None,
+        };
+        let table = match catalog_table {
+            Some(table) => table,
+            None => Table::Topic(self.open_topic(&name, references.relations > 1).await?),
+        };
+        self.tables.insert(name, table);
+        Ok(())
     }
-    let topic = find_topic(&*job.source, name).await?;
-    let (schema, offsets) = job.shared.schemas.sample(&*job.source, &topic).await?;
-    let columns = columns(&topic, &schema, &references.paths);
-    let types = columns
-        .iter()
-        .map(|column| (column.name.clone(), column.sql_type()))
-        .collect();
-    let relation = TopicTable {
-        source: job.source.clone(),
-        schemas: job.shared.schemas.clone(),
-        topic,
-        offsets,
-        columns,
-        top: None,
-    };
-    Ok(Table {
-        provider: Arc::new(relation),
-        columns: types,
-    })
+
+    async fn open_topic(&self, name: &TableName, may_be_joined: bool) -> Result<TopicTable> {
+        let (source, schemas) = (self.job.source.clone(), self.job.shared.schemas.clone());
+        let topic = find_topic(&*source, name).await?;
+        Ok(TopicTable {
+            fields: Arc::new(TopicSchema::load(&*source, &schemas, &topic, Sampling::None).await?),
+            table_rows: match topic.is_table && may_be_joined {
+                true => source.row_count(&topic).await,
+                false => None,
+            },
+            source,
+            schemas,
+            topic: Arc::new(topic),
+            columns: Arc::default(),
+            top: None,
+        })
+    }
+
+    /// Returns whether any topic lacked such a sample.
+    async fn sample(&mut self, wanted: Sampling, includes_strict: bool) -> Result<bool> {
+        let mut is_changed = false;
+        for table in self.tables.values_mut() {
+            if let Table::Topic(table) = table
+                && table.fields.sampling < wanted
+                && (includes_strict || !table.fields.is_strict())
+            {
+                table.fields = Arc::new(TopicSchema::load(&*table.source, &table.schemas, &table.topic, wanted).await?);
+                is_changed = true;
+            }
+        }
+        Ok(is_changed)
+    }
+
+    /// Ignores the declarations of the chosen columns, unless they are strict. Returns whether that changes anything.
+    fn ignore_types(&mut self, is_chosen: impl Fn(&TableName, usize, &Column) -> bool) -> bool {
+        let mut is_changed = false;
+        for (name, table) in &self.tables {
+            let Table::Topic(table) = table else { continue };
+            for (at, column) in table.columns.iter().enumerate() {
+                if let Some((field, FieldType::Declared(_))) = column.field()
+                    && !table.fields.is_strict()
+                    && is_chosen(name, at, column)
+                {
+                    is_changed |= self.untyped.entry(name.clone()).or_default().insert(field.to_owned());
+                }
+            }
+        }
+        is_changed
+    }
+
+    fn update_columns(&mut self, references: &NamesAndLiterals) {
+        for (name, table) in &mut self.tables {
+            if let Table::Topic(table) = table {
+                let untyped = self.untyped.entry(name.clone()).or_default();
+                table.columns = table.fields.columns(&table.topic, &references.paths, untyped).into();
+            }
+        }
+    }
 }
 
 /// Finds a topic by exact name, or else by a unique case-insensitive match. An unauthorized user cannot learn whether

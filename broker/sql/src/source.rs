@@ -1,13 +1,16 @@
 //! The interface through which queries read topics.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use model::{Find, Index};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use model::columns::Columns;
+use model::{Condition, Find, Index};
 
-use crate::Result;
+use crate::{Result, json};
 
 /// Access to topics with one user's permissions.
 #[async_trait]
@@ -32,6 +35,50 @@ pub trait Source: Send + Sync + 'static {
 
     /// Starts a read. Dropping the returned stream cancels it.
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks>;
+
+    /// Reads the rows of a table that have exactly these keys.
+    #[doc(hidden)]
+    async fn read_keys(&self, table: &Topic, keys: Vec<Bytes>) -> Result<Chunks> {
+        let mut reads = Vec::new();
+        for key in keys {
+            let mut find = Find::all(Condition::All);
+            (find.key, find.scan) = (Some(key.to_vec()), true);
+            let chunks = self.read(table, Wanted::Rows(Box::new(find))).await?;
+            // With numeric keys, looking up `07` may return the row with key `7`.
+            reads.push(chunks.map_ok(move |it| {
+                it.into_owned()
+                    .into_iter()
+                    .filter(|row| row.key.as_ref() == Some(&key))
+                    .collect()
+            }));
+        }
+        Ok(stream::iter(reads).flatten().boxed())
+    }
+
+    /// The columns in the topic's settings. [`Source::read`] must compare and sort by their types.
+    #[doc(hidden)]
+    fn declared_columns(&self, _topic: &Topic) -> Option<Arc<Columns>> {
+        None
+    }
+
+    /// The columns of the registered schemas of the topic's values.
+    #[doc(hidden)]
+    fn registered_columns(&self, _topic: &Topic) -> Option<Arc<Columns>> {
+        None
+    }
+
+    /// The number of rows in a table, if it is available.
+    #[doc(hidden)]
+    async fn row_count(&self, _table: &Topic) -> Option<u64> {
+        None
+    }
+
+    /// A number that grows with each row that is written to a table, and includes all acknowledged writes. `None` if it is not
+    /// cheaply available.
+    #[doc(hidden)]
+    async fn version(&self, _table: &Topic) -> Option<u64> {
+        None
+    }
 }
 
 /// A stream of records, in chunks of at most a few megabytes.
@@ -140,6 +187,12 @@ impl Record {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().map(|(name, value)| name.len() + length(value));
         size_of::<Self>() + length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+
+    /// The JSON text of a field of the value.
+    pub(crate) fn field(&self, path: &[String]) -> Option<&str> {
+        path.iter()
+            .try_fold(self.json()?, |value, name| json::get_field(value, name))
     }
 
     /// The value as text to parse as JSON, or `None` if it is null or not UTF-8.

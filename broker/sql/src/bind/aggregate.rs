@@ -12,6 +12,7 @@ use super::dialect::PERCENTILE_FUNCTIONS;
 use super::{Binder, invalid, names, unsupported};
 use crate::Result;
 use crate::execute::{FIRST, LAST, MAX, MIN};
+use crate::read::Use;
 use crate::tree::{AggregateCall, AggregateImpl, Kind, Scalar, SortDirection, compares_natively};
 
 const BUILTIN_AGGREGATES: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
@@ -70,6 +71,9 @@ impl Binder<'_> {
             });
         }
         arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::boolean(true)));
+        if let ("min" | "max", [value]) = (name, &arguments[..]) {
+            self.note_use(value, Use::ComparedAsText);
+        }
         let is_ordered_set = !function.within_group.is_empty();
         let uses_datafusion = PERCENTILE_FUNCTIONS.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
         if is_ordered_set && !uses_datafusion {

@@ -69,6 +69,7 @@ impl Binder<'_> {
                 if let Some(column) = self.find_column(&[Ident::new(name)])? {
                     return Ok(column.value);
                 }
+                self.trace.needs_all_fields = true;
             }
             FunctionArguments::List(list) => {
                 if let [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))] = &list.args[..] {

@@ -7,6 +7,7 @@ use super::call::plain_arguments;
 use super::coerce::text_if_unknown;
 use super::expression::array_of;
 use super::{Binder, invalid, names};
+use crate::read::Use;
 use crate::tree::{Cache, Comparison, Kind, Mode, Scalar, Subquery};
 use crate::{Fault, Result};
 
@@ -74,17 +75,23 @@ impl Binder<'_> {
         Ok([self.convert(left, of)?, self.convert(right, of)?])
     }
 
-    fn comparison_type(&self, symbol: &str, left: &Scalar, right: &Scalar) -> Result<Type> {
+    fn comparison_type(&mut self, symbol: &str, left: &Scalar, right: &Scalar) -> Result<Type> {
         let missing = || {
             invalid(
                 "42883",
                 format!("operator does not exist: {} {symbol} {}", left.of, right.of),
             )
         };
-        self.inferred_comparison_type(left, right)
+        let of = self
+            .inferred_comparison_type(left, right)
             .or(comparison_type(left.of, right.of))
             .or(self.string_comparison_type(left.of, right.of))
-            .ok_or_else(missing)
+            .ok_or_else(missing)?;
+        if of == Type::Text {
+            self.note_use(left, Use::ComparedAsText);
+            self.note_use(right, Use::ComparedAsText);
+        }
+        Ok(of)
     }
 
     pub(super) fn bind_row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {

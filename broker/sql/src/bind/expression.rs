@@ -16,8 +16,10 @@ use crate::{Fault, Result};
 impl Binder<'_> {
     pub(super) fn bind_expr(&mut self, expression: &Expr) -> Result<Scalar> {
         self.runtime.cancellation.check()?;
+        let start = self.references.len();
         self.bind_expr_inner(expression)
-            .inspect(|_| self.bound_expressions += 1)
+            .inspect(|_| self.trace.bound_expressions += 1)
+            .inspect_err(|_| self.note_failure(start))
     }
 
     fn bind_expr_inner(&mut self, expression: &Expr) -> Result<Scalar> {

@@ -9,7 +9,7 @@ use values::Type;
 use super::call::positional_argument;
 use super::names::{self, normalize_ident};
 use super::scope::{NamedColumn, Scope, find_column_in};
-use super::{Binder, invalid, reject_clauses, unsupported};
+use super::{Binder, Table, invalid, reject_clauses, unsupported};
 use crate::tree::{Comparison, Kind, Mode, Op, Relation, Scalar, SortDirection, Subquery};
 use crate::{Fault, Result};
 
@@ -94,17 +94,13 @@ impl Binder<'_> {
                 } else {
                     None
                 };
-                let (relation, columns) = match (common, self.tables.get(&name)) {
+                let (relation, columns) = match (common, self.tables.get_key_value(&name)) {
                     (Some(common), _) => common,
-                    (None, Some(table)) => {
-                        let (names, types): (Vec<_>, Vec<_>) = table.columns.iter().cloned().unzip();
+                    (None, Some((name, Table::Topic(table)))) => return self.bind_topic(name, table, alias.as_ref()),
+                    (None, Some((_, Table::Catalog(provider, columns)))) => {
+                        let (names, types): (Vec<_>, Vec<_>) = columns.iter().cloned().unzip();
                         (
-                            Relation::new(
-                                Op::Scan(table.provider.clone()),
-                                [],
-                                Vec::new(),
-                                self.new_columns(&types),
-                            ),
+                            Relation::new(Op::Scan(provider.clone()), [], Vec::new(), self.new_columns(&types)),
                             names,
                         )
                     }
@@ -197,6 +193,7 @@ impl Binder<'_> {
         let shared: Vec<Vec<Ident>> = match constraint {
             JoinConstraint::Using(columns) => columns.iter().map(names::parts).collect(),
             JoinConstraint::Natural => {
+                self.trace.needs_all_fields = true;
                 let shared = left
                     .1
                     .columns

@@ -24,6 +24,11 @@ pub(super) struct Grouping {
 }
 
 impl Grouping {
+    fn is_in_every_set(&self, id: ColumnId) -> bool {
+        let key = self.keys.iter().position(|(_, key)| key.kind == Kind::Column(id));
+        key.is_some_and(|key| self.sets.iter().all(|set| set.contains(&key)))
+    }
+
     pub(super) fn any_key_uses(&self, column: &Scalar) -> bool {
         self.keys
             .iter()
@@ -220,6 +225,14 @@ impl Binder<'_> {
                 };
                 let position = self.bind_call("+", vec![set, Scalar::constant(Type::Int4, 1)])?;
                 *scalar = self.bind_call("[]", vec![masks, position])?;
+            }
+            Kind::Column(id)
+                if input.has_column(id) && self.has_grouped_key(id, |key| grouping.is_in_every_set(key)) =>
+            {
+                let key = grouping.keys.len();
+                grouping.keys.push(self.column_for(scalar.clone()));
+                grouping.sets.iter_mut().for_each(|set| set.push(key));
+                *scalar = grouping.keys[key].0.to_scalar();
             }
             Kind::Column(id)
                 if self.is_datafusion()

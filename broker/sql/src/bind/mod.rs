@@ -20,9 +20,10 @@ mod query;
 mod scope;
 mod select;
 mod semi_join;
+mod topic;
 mod window;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -32,12 +33,14 @@ use datafusion::sql::sqlparser::ast;
 use values::Type;
 
 use crate::execute::Runtime;
+use crate::read::{TopicTable, Use};
 use crate::statement::Parameter;
 use crate::tree::{Column, ColumnId, Kind, Relation, Scalar};
 use crate::{Error, Fault, Result};
 pub(crate) use dialect::{Dialect, is_int4_overflow};
 use query::BoundCte;
 use scope::Scope;
+use topic::Origin;
 
 /// PostgreSQL's limit on the columns of a result.
 const MAX_COLUMNS: usize = 1_664;
@@ -58,15 +61,29 @@ pub(crate) struct TableName {
 }
 
 /// An open topic or catalog table.
-pub(crate) struct Table {
-    pub(crate) provider: Arc<dyn TableProvider>,
-    pub(crate) columns: Vec<(String, Type)>,
+pub(crate) enum Table {
+    Topic(TopicTable),
+    Catalog(Arc<dyn TableProvider>, Vec<(String, Type)>),
+}
+
+/// What binding has found out, whether or not it succeeded.
+#[derive(Default)]
+pub(crate) struct Trace {
+    pub(crate) bound_expressions: usize,
+    /// Whether the query's meaning depends on fields that it does not name, as with `*`.
+    pub(crate) needs_all_fields: bool,
+    /// The table and the index of each column in the innermost expression that failed.
+    pub(crate) suspects: HashSet<(TableName, usize)>,
 }
 
 /// A query that is ready to be planned.
 pub(crate) struct BoundQuery {
     pub(crate) relation: Relation,
     pub(crate) names: Vec<String>,
+    /// The type of each column with its modifiers and constraints, for `DESCRIBE`.
+    pub(crate) type_names: Vec<String>,
+    #[allow(dead_code)]
+    pub(crate) warnings: Vec<String>,
     pub(crate) parameter_types: Vec<Type>,
     /// Whether a constant expression overflowed a 32-bit integer during binding.
     pub(crate) overflows: bool,
@@ -96,8 +113,13 @@ struct Binder<'a> {
     arrow_types: HashMap<ColumnId, DataType>,
     has_structs: bool,
     overflows: bool,
+    /// The columns that are, or are copies of, columns of topics.
+    origins: HashMap<ColumnId, Origin<'a>>,
+    /// The references to them so far, in order.
+    references: Vec<Origin<'a>>,
+    warnings: BTreeSet<&'a str>,
+    trace: &'a mut Trace,
     next_id: ColumnId,
-    bound_expressions: usize,
     copied_nodes: usize,
     constant_bytes: usize,
 }
@@ -108,7 +130,7 @@ pub(crate) fn bind(
     parameters: &[Parameter],
     tables: &HashMap<TableName, Table>,
     runtime: &Arc<Runtime>,
-    bound_expressions: &mut usize,
+    trace: &mut Trace,
 ) -> Result<BindOutcome> {
     let mut binder = Binder {
         dialect,
@@ -125,12 +147,14 @@ pub(crate) fn bind(
         has_structs: false,
         overflows: false,
         next_id: 0,
-        bound_expressions: 0,
+        origins: HashMap::new(),
+        references: Vec::new(),
+        warnings: BTreeSet::new(),
+        trace,
         copied_nodes: 0,
         constant_bytes: 0,
     };
     let result = binder.bind_subquery(query);
-    *bound_expressions = binder.bound_expressions;
     if let Some(name) = binder.missing {
         return Ok(BindOutcome::NeedsTable(name));
     }
@@ -147,6 +171,15 @@ pub(crate) fn bind(
         relation.outer_columns().is_empty(),
         "the query uses a column that it does not produce"
     );
+    relation
+        .columns
+        .iter()
+        .for_each(|it| binder.note_use(&it.to_scalar(), Use::Selected));
+    let type_names = relation
+        .columns
+        .iter()
+        .map(|it| binder.describe_type(*it))
+        .collect::<Result<_>>()?;
     let parameter_types = binder
         .parameter_types
         .into_iter()
@@ -155,6 +188,8 @@ pub(crate) fn bind(
     Ok(BindOutcome::Done(BoundQuery {
         relation,
         names,
+        type_names,
+        warnings: binder.warnings.into_iter().map(str::to_owned).collect(),
         parameter_types,
         overflows: binder.overflows,
     }))
@@ -169,6 +204,9 @@ impl Binder<'_> {
     /// A new column for an expression's value.
     fn column_for(&mut self, scalar: Scalar) -> (Column, Scalar) {
         let column = self.new_column(scalar.of);
+        if let Some(origin) = self.origin(&scalar) {
+            self.origins.insert(column.id, origin);
+        }
         if let Some(fields) = self.fields_of(&scalar) {
             self.record_fields.insert(column.id, fields);
         }

@@ -7,6 +7,7 @@ use values::Type;
 
 use super::names::{normalize_ident, table_name};
 use super::{Binder, invalid};
+use crate::read::Use;
 use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
 
@@ -24,6 +25,8 @@ pub(super) struct NamedColumn {
 pub(super) struct RangeTableEntry {
     pub(super) name: String,
     pub(super) columns: Vec<NamedColumn>,
+    /// Further names, which `*` omits.
+    pub(super) hidden: Vec<NamedColumn>,
     /// A marker expression that is NULL only in the rows where an outer join found no match in this table.
     pub(super) is_present: Scalar,
     /// Set for a function without OUT parameters, whose name refers to its value rather than to a record.
@@ -51,6 +54,7 @@ impl Scope {
         let range = RangeTableEntry {
             name,
             columns: columns.clone(),
+            hidden: Vec::new(),
             is_present: Scalar::boolean(true),
             is_scalar: false,
         };
@@ -70,24 +74,33 @@ impl Scope {
         let qualified = (1..path.len())
             .rev()
             .find_map(|at| Some((self.find_table(&path[..at])?, &path[at..])));
-        match qualified {
+        let visible = match qualified {
             Some((range, name)) if is_exact => find_column_in(&range.columns, name, true),
             // A table and one of its JSON fields can share a name, so `a.b` may also be a nested field of `a`.
             Some((range, name)) => {
                 Ok(find_column_in(&range.columns, name, false)?.or(find_column_in(&self.columns, path, false)?))
             }
             None => find_column_in(&self.columns, path, is_exact),
+        };
+        match (visible?, qualified) {
+            (None, Some((range, name))) => find_column_in(&range.hidden, name, is_exact),
+            (None, None) => find_column_in(self.ranges.iter().flat_map(|range| &range.hidden), path, is_exact),
+            (visible, _) => Ok(visible),
         }
     }
 }
 
 pub(super) fn find_column_in<'c>(
-    columns: &'c [NamedColumn],
+    columns: impl IntoIterator<Item = &'c NamedColumn> + Clone,
     path: &[Ident],
     is_exact: bool,
 ) -> Result<Option<&'c NamedColumn>> {
     let folded = path.iter().map(normalize_ident).collect::<Vec<_>>().join(".");
-    let mut found: Vec<_> = columns.iter().filter(|column| column.name == folded).collect();
+    let mut found: Vec<_> = columns
+        .clone()
+        .into_iter()
+        .filter(|column| column.name == folded)
+        .collect();
     if found.is_empty() && !is_exact && path.iter().all(|part| part.quote_style.is_none()) {
         let written = path
             .iter()
@@ -96,7 +109,7 @@ pub(super) fn find_column_in<'c>(
             .join(".");
         found.extend(
             columns
-                .iter()
+                .into_iter()
                 .filter(|column| column.name.eq_ignore_ascii_case(&written)),
         );
         if found.iter().any(|column| column.name == written) {
@@ -149,6 +162,16 @@ impl Binder<'_> {
     /// Resolves a name to a column, a table's whole row or a fallback name, in that order.
     pub(super) fn resolve_name(&mut self, path: &[Ident]) -> Result<Scalar> {
         if let Some(column) = self.find_column(path)? {
+            // An undeclared field of an inner table would shadow an outer column.
+            let is_outer = |inner: &Scope| matches!(inner.column(path, false), Ok(None));
+            self.trace.needs_all_fields |=
+                path.len() == 1 && self.scopes.len() > 1 && self.scopes.last().is_some_and(is_outer);
+            if let Some(origin) = self.origin(&column.value) {
+                self.references.push(origin);
+                // `_value` can only mean the built-in column.
+                let is_explicit = column.name.starts_with('_');
+                self.note_use(&column.value, if is_explicit { Use::Selected } else { Use::Named });
+            }
             return Ok(column.value);
         }
         if self.resolve_table(path).is_ok() {
@@ -197,6 +220,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn bind_whole_row(&mut self, path: &[Ident]) -> Result<Scalar> {
+        self.trace.needs_all_fields = true;
         let range = self.resolve_table(path)?;
         if range.is_scalar {
             return Ok(range.columns[0].value.clone());

@@ -14,6 +14,7 @@ use super::query::QueryOutput;
 use super::scope::{NamedColumn, Scope, find_column_in};
 use super::window::OverClause;
 use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
+use crate::read::Use;
 use crate::tree::{Comparison, Kind, Op, Relation, Scalar, SortDirection};
 use crate::{Fault, Result};
 
@@ -279,6 +280,7 @@ impl Binder<'_> {
     fn bind_select_list(&mut self, items: &[SelectItem]) -> Result<Vec<NamedColumn>> {
         let mut outputs = Vec::new();
         for item in items {
+            self.trace.needs_all_fields |= matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
             match item {
                 SelectItem::UnnamedExpr(expression) => {
                     let column = match expression {
@@ -340,6 +342,7 @@ impl Binder<'_> {
     ) -> Result<(Vec<Scalar>, Vec<SortDirection>)> {
         let bound = |key: &OrderByExpr| {
             let scalar = self.bind_output_ref_or_expr(&key.expr, outputs, "ORDER BY")?;
+            self.note_use(&scalar, Use::ComparedAsText);
             Ok((self.sortable_key(scalar)?, sort_direction(key)?))
         };
         keys.iter().map(bound).collect()

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use model::columns::ColumnType;
 use values::{Type, Value};
 
 const BUILTIN_TXT: &str = include_str!("builtin.txt");
@@ -38,6 +39,7 @@ pub(super) struct TableDef {
 pub(super) struct Attribute {
     pub(super) name: String,
     pub(super) of: Type,
+    pub(super) declared: Option<ColumnType>,
     pub(super) is_not_null: bool,
 }
 
@@ -73,6 +75,7 @@ impl TableDef {
             Some(Attribute {
                 name: name.to_owned(),
                 of: Type::all().find(|it| it.short_name() == of.trim_end_matches('!'))?,
+                declared: None,
                 is_not_null: of.ends_with('!'),
             })
         };

@@ -11,7 +11,7 @@ use values::{Call, Error, Function, Objects, Result, Value};
 use super::builtin::{PG_TYPE_ROWS, Row, builtin_rows, keywords};
 use super::objects::{format_type, procedure, type_name};
 use super::tables::UTF8_ENCODING_ID;
-use super::{Catalog, ClassKind, PG_CATALOG, PUBLIC, privileges};
+use super::{Catalog, ClassKind, PG_CATALOG, PUBLIC, keys, privileges};
 use crate::settings::{Change, POSTGRES_VERSION};
 
 #[rustfmt::skip]
@@ -51,7 +51,8 @@ static CATALOG_FUNCTIONS: &[Function] = &[
     }).accepts_null(),
     Function::new("pg_table_is_visible", &[Oid], Bool, |it, call| {
         let classes = catalog(call).classes();
-        Ok(classes.find_by_oid(it[0].int()).map(|class| classes.is_visible(class)).into())
+        let is_visible = classes.find_by_oid(it[0].int()).map(|class| classes.is_visible(class));
+        Ok(is_visible.or_else(|| catalog(call).keys().get(&it[0].int()).map(|_| true)).into())
     }),
     Function::new("pg_type_is_visible", &[Oid], Bool, |it, _| Ok(PG_TYPE_ROWS.get(&it[0].int()).map(|_| true).into())),
     Function::new("pg_function_is_visible", &[Oid], Bool, |it, _| Ok(procedure(it[0].int()).map(|_| true).into())),
@@ -67,6 +68,10 @@ static CATALOG_FUNCTIONS: &[Function] = &[
     Function::new("pg_get_function_arguments", &[Oid], Text, function_arguments),
     Function::new("pg_get_function_identity_arguments", &[Oid], Text, function_arguments),
     Function::new("pg_get_serial_sequence", &[Text, Text], Text, |it, call| catalog(call).oid(RegClass, it[0].text()).map(|_| Value::Null)),
+    Function::new("pg_get_constraintdef", &[Oid], Text, keys::constraint_definition),
+    Function::new("pg_get_constraintdef", &[Oid, Bool], Text, keys::constraint_definition),
+    Function::new("pg_get_indexdef", &[Oid], Text, keys::index_definition),
+    Function::new("pg_get_indexdef", &[Oid, Int4, Bool], Text, keys::index_definition),
     Function::new("pg_get_viewdef", &[Oid], Text, view_definition),
     Function::new("pg_get_viewdef", &[Oid, Bool], Text, view_definition),
     // Every access control list in the catalogs is NULL.
@@ -85,15 +90,14 @@ static CATALOG_FUNCTIONS: &[Function] = &[
     }),
 ];
 
-/// Functions that return NULL: there are no comments, defaults, constraints, indexes or triggers, and sizes are unknown.
+/// Functions that return NULL: there are no comments, defaults or triggers, and sizes are unknown.
 #[rustfmt::skip]
 static ALWAYS_NULL_FUNCTIONS: &[(&str, &[&[values::Type]], values::Type)] = &[
     ("obj_description", &[&[Oid], &[Oid, Name]], Text),
     ("shobj_description", &[&[Oid, Name]], Text),
     ("col_description", &[&[Oid, Int4]], Text),
     ("pg_get_expr", &[&[Text, Oid], &[Text, Oid, Bool]], Text),
-    ("pg_get_constraintdef pg_get_ruledef pg_get_triggerdef", &[&[Oid], &[Oid, Bool]], Text),
-    ("pg_get_indexdef", &[&[Oid], &[Oid, Int4, Bool]], Text),
+    ("pg_get_ruledef pg_get_triggerdef", &[&[Oid], &[Oid, Bool]], Text),
     ("pg_get_function_sqlbody pg_get_partkeydef pg_get_statisticsobjdef pg_get_statisticsobjdef_columns", &[&[Oid]], Text),
     ("pg_opclass_is_visible pg_conversion_is_visible pg_statistics_obj_is_visible", &[&[Oid]], Bool),
     ("pg_indexam_has_property", &[&[Oid, Text]], Bool),

@@ -2,19 +2,20 @@
 //!
 //! Invariant: the catalog lists a topic only if the user may describe it, and its fields only if the user may read it.
 //!
-//! Each topic is a table in the schema `public`, without keys, indexes, defaults or comments.
+//! Each topic is a table in the schema `public`, without defaults or comments. Its only index is that of a declared primary key.
 
 mod builtin;
 mod functions;
+mod keys;
 mod objects;
 mod privileges;
 mod tables;
 
-use std::collections::{HashMap, HashSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use model::Partitioner;
 use tokio::sync::OnceCell;
 use values::{Type, Value};
 
@@ -22,12 +23,14 @@ use crate::bind::Table;
 use crate::cancellation::Cancellation;
 use crate::execute::arrays;
 use crate::job::Job;
-use crate::read::{InferredSchema, SchemaCache, columns};
+use crate::read::{Sampling, SchemaCache, TopicSchema};
 use crate::settings::Settings;
 use crate::{Result, Source, Topic};
 use builtin::{Attribute, Row, TABLE_DEFS, TableDef};
+use keys::PrimaryKey;
 
 pub(crate) use functions::functions;
+pub(crate) use objects::declared_type_name;
 
 const PG_CATALOG: &str = "pg_catalog";
 const PUBLIC: &str = "public";
@@ -36,6 +39,7 @@ const OWNER: &str = "weir";
 const OWNER_OID: i64 = 10;
 /// PostgreSQL reserves the OIDs below this one.
 const FIRST_OID: i64 = 16_384;
+const OID_COUNT: i32 = 1 << 29;
 const USER_OID: i64 = FIRST_OID - 1;
 const DATABASE_OID: i64 = 5;
 /// Longer strings do not fit the type `name`.
@@ -54,6 +58,7 @@ pub(crate) struct Catalog {
     /// When the query began, as a `timestamptz`.
     started: i64,
     classes: OnceLock<PgClasses>,
+    keys: OnceLock<BTreeMap<i64, PrimaryKey>>,
     columns: OnceCell<ColumnsByClass>,
 }
 
@@ -92,6 +97,7 @@ impl Catalog {
             settings,
             started: now,
             classes: OnceLock::new(),
+            keys: OnceLock::new(),
             columns: OnceCell::new(),
         })
     }
@@ -120,17 +126,14 @@ impl Catalog {
             of => (column.name.clone(), of),
         });
         let columns: Vec<_> = columns.collect();
-        Ok(Some(Table {
-            provider: arrays::memory_table(&columns, &rows)?,
-            columns,
-        }))
+        Ok(Some(Table::Catalog(arrays::memory_table(&columns, &rows)?, columns)))
     }
 
     pub(crate) async fn columns(&self, literals: &HashSet<String>) -> Result<&ColumnsByClass> {
         self.columns.get_or_try_init(|| self.sample_columns(literals)).await
     }
 
-    /// A topic's OID is a hash of its name, so that it is the same for every query and node.
+    /// A topic's OID is a hash of its name, so that it is the same for every query, node and build.
     fn classes(&self) -> &PgClasses {
         self.classes.get_or_init(|| {
             let (mut classes, mut topics) = (PgClasses::default(), self.source.topics());
@@ -144,9 +147,7 @@ impl Catalog {
             }
             topics.sort_by(|one, other| one.name.cmp(&other.name));
             for topic in topics {
-                let mut hasher = DefaultHasher::new();
-                topic.name.hash(&mut hasher);
-                let oid = FIRST_OID + (hasher.finish() >> 34) as i64;
+                let oid = FIRST_OID + i64::from(Partitioner::Murmur2.partition(topic.name.as_bytes(), OID_COUNT));
                 classes.add(oid, PUBLIC, topic.name.clone(), ClassKind::Topic(topic));
             }
             classes
@@ -163,7 +164,7 @@ impl Catalog {
         [(OWNER_OID, OWNER)].into_iter().chain(user)
     }
 
-    /// Returns the columns of each class. Topics that the query names bypass the schema cache.
+    /// Returns the columns of each class. Topics that the query does not name may have an outdated sample.
     async fn sample_columns(&self, literals: &HashSet<String>) -> Result<ColumnsByClass> {
         let mut all = Vec::new();
         for class in &self.classes().all {
@@ -175,23 +176,25 @@ impl Catalog {
                 }
             };
             let is_named = literals.contains(&topic.name) || literals.contains(&class.oid.to_string());
-            let sample = self.schemas.sample(&*self.source, topic);
-            let schema = match self.schemas.cached(topic) {
-                _ if !self.may_read(class) => Arc::<InferredSchema>::default(),
-                _ if is_named => sample.await?.0,
-                Some(recent) => recent,
-                None => match tokio::time::timeout(SCHEMA_SAMPLE_TIMEOUT, sample).await {
-                    Ok(Ok((schema, _))) => schema,
-                    Ok(Err(_)) | Err(_) => Arc::default(),
-                },
+            let cached = TopicSchema::cached(&*self.source, &self.schemas, topic);
+            let load = TopicSchema::load(&*self.source, &self.schemas, topic, Sampling::Cached);
+            let schema = match cached.sampling {
+                _ if !self.may_read(class) => TopicSchema::EMPTY,
+                _ if is_named => load.await?,
+                Sampling::None if !cached.is_strict() => {
+                    match tokio::time::timeout(SCHEMA_SAMPLE_TIMEOUT, load).await {
+                        Ok(Ok(schema)) => schema,
+                        Ok(Err(_)) | Err(_) => cached,
+                    }
+                }
+                _ => cached,
             };
-            let columns = columns(topic, &schema, &HashSet::new())
-                .into_iter()
-                .map(|column| Attribute {
-                    of: column.sql_type(),
-                    name: column.name,
-                    is_not_null: false,
-                });
+            let columns = schema.visible_columns(topic).into_iter().map(|column| Attribute {
+                of: column.sql_type(),
+                declared: column.declared_type(),
+                name: column.name,
+                is_not_null: column.is_not_null,
+            });
             all.push(columns.collect());
         }
         Ok(ColumnsByClass(all))

@@ -2,10 +2,12 @@
 
 use std::sync::LazyLock;
 
+use model::columns::{ColumnType, Scalar};
 use values::{Error, Objects, Result, Signature, Type, quote_identifier};
 
 use super::builtin::{PG_TYPE_ROWS, Row, builtin_rows, row};
 use super::{Catalog, OWNER_OID, PG_CATALOG, PUBLIC, PgClass};
+use crate::read::Column;
 use crate::settings::split_names;
 
 const SCHEMAS: [&str; 3] = [PG_CATALOG, PUBLIC, "information_schema"];
@@ -45,7 +47,14 @@ impl Objects for Catalog {
 
     fn oid(&self, of: Type, name: &str) -> Result<i64> {
         let (code, what, found) = match of {
-            Type::RegClass => ("42P01", "relation", self.find_class(name)?.map(|class| class.oid)),
+            Type::RegClass => (
+                "42P01",
+                "relation",
+                match self.find_class(name)? {
+                    Some(class) => Some(class.oid),
+                    None => self.find_key(&name_parts(name)?.join(".")),
+                },
+            ),
             Type::RegType => ("42704", "type", find_type(name)?),
             Type::RegProc => ("42883", "function", find_procedure(name)?),
             _ => ("3F000", "schema", namespace_oid(&name_parts(name)?.join("."))),
@@ -61,7 +70,8 @@ impl Objects for Catalog {
                 .map(|class| match self.classes().is_visible(class) {
                     true => quote_identifier(&class.name),
                     false => format!("{}.{}", class.schema, quote_identifier(&class.name)),
-                }),
+                })
+                .or_else(|| self.keys().get(&oid).map(|key| quote_identifier(&key.name))),
             Type::RegType => type_name(oid),
             Type::RegProc => {
                 let name = procedure(oid)?.text("proname");
@@ -101,6 +111,25 @@ pub(super) fn procedure(oid: i64) -> Option<&'static Row> {
 pub(super) fn type_name(oid: i64) -> Option<String> {
     let known = Type::by_oid(oid.try_into().ok()?).map(|of| of.to_string());
     known.or_else(|| PG_TYPE_ROWS.get(&oid).map(|row| quote_identifier(row.text("typname"))))
+}
+
+/// `pg_attribute.atttypmod`, or `None` if the type has no modifier.
+pub(super) fn type_modifier(of: ColumnType) -> Option<i64> {
+    match of.scalar {
+        Scalar::Varchar(Some(length)) | Scalar::Char(length) => Some(i64::from(length) + VARLENA_HEADER_BYTES),
+        Scalar::Numeric(Some((precision, scale))) => Some(i64::from(precision << 16 | scale) + VARLENA_HEADER_BYTES),
+        // SQL has only microseconds.
+        Scalar::Time(digits) | Scalar::Timestamp(digits) | Scalar::TimestampTz(digits) => Some(digits?.min(6).into()),
+        _ => None,
+    }
+}
+
+/// A column's type with its modifiers.
+pub(crate) fn declared_type_name(column: &Column) -> Result<String> {
+    format_type(
+        column.sql_type().oid().into(),
+        column.declared_type().and_then(type_modifier),
+    )
 }
 
 /// PostgreSQL's `format_type`.

@@ -1,10 +1,11 @@
 //! The rows of the catalog tables that depend on topics and on the session.
 
+use model::columns::Scalar;
 use values::{Interval, Type, Value, Zone};
 
 use super::builtin::{Attribute, PG_TYPE_ROWS, Row, TableDef, builtin_rows, row};
-use super::objects::{PROCEDURES, namespace_oid};
-use super::{Catalog, ClassKind, DATABASE_OID, OWNER, OWNER_OID, PG_CATALOG, PUBLIC, PgClass};
+use super::objects::{PROCEDURES, namespace_oid, type_modifier};
+use super::{Catalog, ClassKind, DATABASE_OID, OWNER, OWNER_OID, PG_CATALOG, PUBLIC, PgClass, keys};
 
 pub(super) const UTF8_ENCODING_ID: i32 = 6;
 const HEAP_AM_OID: i32 = 2;
@@ -21,9 +22,9 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
     let (database, user) = (catalog.settings.database(), catalog.settings.user.as_str());
     let classes = || catalog.classes().all.iter();
     let attributes = || classes().zip(columns).flat_map(|(class, all)| all.iter().zip(1..).map(move |(it, at)| (class, it, at)));
-    match layout.name {
+    let mut rows = match layout.name {
         "pg_attribute" => attributes().map(|(class, column, number)| attribute_row(class, column, number)).collect(),
-        "pg_class" => classes().map(class_row).collect(),
+        "pg_class" => classes().map(|it| class_row(it, catalog.has_key(it))).collect(),
         "pg_database" => vec![row! {
             oid: DATABASE_OID, datname: database, datdba: OWNER_OID, encoding: UTF8_ENCODING_ID, datlocprovider: "c", datallowconn: true,
             datconnlimit: -1, dattablespace: DEFAULT_TABLESPACE, datcollate: "C.UTF-8", datctype: "C.UTF-8",
@@ -40,8 +41,8 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
             relid: it.oid, schemaname: PUBLIC, relname: &*it.name,
         }).collect(),
         "pg_tables" => classes().filter(|it| !it.is_view()).map(|it| row! {
-            schemaname: it.schema, tablename: &*it.name, tableowner: OWNER, hasindexes: false, hasrules: false, hastriggers: false,
-            rowsecurity: false,
+            schemaname: it.schema, tablename: &*it.name, tableowner: OWNER, hasindexes: catalog.has_key(it), hasrules: false,
+            hastriggers: false, rowsecurity: false,
         }).collect(),
         "pg_timezone_names" => values::zone_names().filter_map(|name| timezone_row(name, catalog.started)).collect(),
         "pg_user" => catalog.roles().filter(|(_, name)| *name == user).map(|(oid, name)| row! {
@@ -67,11 +68,13 @@ pub(super) fn rows(layout: &TableDef, catalog: &Catalog, columns: &[Vec<Attribut
             is_insertable_into: "NO", is_trigger_updatable: "NO", is_trigger_deletable: "NO", is_trigger_insertable_into: "NO",
         }).collect(),
         _ => layout.rows.clone(),
-    }
+    };
+    rows.extend(keys::rows(layout.name, catalog));
+    rows
 }
 
 #[rustfmt::skip]
-fn class_row(class: &PgClass) -> Row {
+fn class_row(class: &PgClass, has_index: bool) -> Row {
     let (kind, method, identity) = if class.is_view() { ("v", 0, "n") } else { ("r", HEAP_AM_OID, "d") };
     // NULL for topics, because counting their columns would require sampling every topic.
     let columns = match class.kind {
@@ -81,6 +84,7 @@ fn class_row(class: &PgClass) -> Row {
     row! {
         oid: class.oid, relname: &*class.name, relnamespace: namespace_oid(class.schema), relowner: OWNER_OID, relam: method,
         reltuples: -1.0, relpersistence: "p", relkind: kind, relnatts: columns, relispopulated: true, relreplident: identity,
+        relhasindex: has_index,
     }
 }
 
@@ -89,7 +93,8 @@ fn attribute_row(class: &PgClass, column: &Attribute, number: i32) -> Row {
     let of = PG_TYPE_ROWS[&column.of.oid().into()];
     row! {
         attrelid: class.oid, attname: &*column.name, atttypid: column.of.oid(), attstattarget: -1, attnum: number,
-        attlen: i32::from(column.of.length()), attndims: i32::from(column.of.element().is_some()), attcacheoff: -1, atttypmod: -1,
+        attlen: i32::from(column.of.length()), attndims: i32::from(column.of.element().is_some()), attcacheoff: -1,
+        atttypmod: column.declared.and_then(type_modifier).unwrap_or(-1),
         attbyval: of.get("typbyval").is_some(), attalign: of.text("typalign"), attstorage: of.text("typstorage"),
         attnotnull: column.is_not_null, attislocal: true, attcollation: of.get("typcollation").map_or(0, Value::int),
     }
@@ -99,18 +104,30 @@ fn attribute_row(class: &PgClass, column: &Attribute, number: i32) -> Row {
 #[rustfmt::skip]
 fn column_row(database: &str, class: &PgClass, column: &Attribute, number: i32) -> Row {
     let of = column.of;
-    let precision = match of {
-        Type::Float4 => Some(24),
-        Type::Float8 => Some(53),
-        _ => of.is_integer().then(|| 8 * i32::from(of.length())),
+    let declared = column.declared.filter(|it| !it.is_array);
+    let (precision, radix, scale) = match (of, declared.map(|it| it.scalar)) {
+        (_, Some(Scalar::Numeric(Some((precision, scale))))) => (Some(precision), Some(10), Some(scale)),
+        (Type::Numeric, _) => (None, Some(10), None),
+        (Type::Float4, _) => (Some(24), Some(2), None),
+        (Type::Float8, _) => (Some(53), Some(2), None),
+        _ if of.is_integer() => (Some(8 * of.length() as u32), Some(2), Some(0)),
+        _ => (None, None, None),
+    };
+    let length = match declared.map(|it| it.scalar) {
+        Some(Scalar::Varchar(Some(length)) | Scalar::Char(length)) => Some(length as i32),
+        _ => None,
+    };
+    let time_digits = match of {
+        Type::Date => Some(0),
+        _ => matches!(of.category(), 'D' | 'T').then(|| declared.and_then(type_modifier).unwrap_or(6)),
     };
     row! {
         table_catalog: database, table_schema: class.schema, table_name: &*class.name, column_name: &*column.name,
         ordinal_position: number, is_nullable: if column.is_not_null { "NO" } else { "YES" },
         data_type: of.element().map_or_else(|| of.to_string(), |_| "ARRAY".to_owned()),
-        character_octet_length: matches!(of, Type::Text | Type::Varchar).then_some(MAX_TEXT_BYTES),
-        numeric_precision: precision, numeric_precision_radix: precision.map(|_| 2), numeric_scale: of.is_integer().then_some(0),
-        datetime_precision: matches!(of, Type::TimestampTz | Type::Interval).then_some(6),
+        character_maximum_length: length,
+        character_octet_length: length.map(|it| 4 * it).or(matches!(of, Type::Text | Type::Varchar).then_some(MAX_TEXT_BYTES)),
+        numeric_precision: precision, numeric_precision_radix: radix, numeric_scale: scale, datetime_precision: time_digits,
         udt_catalog: database, udt_schema: PG_CATALOG, udt_name: of.short_name(), dtd_identifier: number.to_string(),
         is_self_referencing: "NO", is_identity: "NO", identity_cycle: "NO", is_generated: "NEVER", is_updatable: "NO",
     }

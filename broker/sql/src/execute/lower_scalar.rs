@@ -42,9 +42,13 @@ impl Lowering<'_> {
             return Ok(native);
         }
         Ok(match (&scalar.kind, &scalar.operands[..]) {
-            (Kind::Compare(Comparison::Equal), [left, right]) => self
-                .lower_scalar(&left.clone().into_sort_key())?
-                .eq(self.lower_scalar(&right.clone().into_sort_key())?),
+            // This may become the key of a hash join.
+            (Kind::Compare(Comparison::Equal), [left, right])
+                if [left, right].iter().all(|it| self.try_eval_constant(it).is_none()) =>
+            {
+                self.lower_scalar(&left.clone().into_sort_key())?
+                    .eq(self.lower_scalar(&right.clone().into_sort_key())?)
+            }
             _ => Program::wrap_in_udf(scalar, false, &self.parameters, self.runtime),
         })
     }
@@ -77,7 +81,7 @@ impl Lowering<'_> {
     }
 
     /// Evaluates an expression that is constant for all rows. An error is deferred until a row needs the value.
-    fn try_eval_constant(&self, scalar: &Scalar) -> Option<Value> {
+    pub(super) fn try_eval_constant(&self, scalar: &Scalar) -> Option<Value> {
         let varies = |kind: &Kind| match kind {
             Kind::Column(id) => !self.parameters.contains_key(id),
             Kind::Function(call) => call.function.is_volatile || call.function.returns_set,
@@ -165,7 +169,7 @@ fn is_noop_cast(from: Type, to: Type) -> bool {
     ) || (from.is_oid() && (to.is_oid() || to == Int8))
 }
 
-fn operator(comparison: Comparison) -> Operator {
+pub(crate) fn operator(comparison: Comparison) -> Operator {
     match comparison {
         Comparison::Equal => Operator::Eq,
         Comparison::NotEqual => Operator::NotEq,

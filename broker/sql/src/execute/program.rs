@@ -21,8 +21,8 @@ use crate::tree::{ByAddress, ColumnId, Kind, Scalar};
 /// The values of outer columns during one run of a correlated subquery.
 pub(super) type OuterColumnValues = Arc<HashMap<ColumnId, Value>>;
 
-pub(super) struct Program {
-    scalar: Scalar,
+pub(crate) struct Program {
+    pub(crate) scalar: Scalar,
     /// The column id of each argument.
     columns: Vec<ColumnId>,
     parameters: OuterColumnValues,
@@ -84,6 +84,19 @@ impl Program {
             Ok(TreeNodeRecursion::Continue)
         });
         last
+    }
+
+    pub(crate) fn called_by(expression: &Expr) -> Option<&Program> {
+        match expression {
+            Expr::ScalarFunction(call) => Some(call.func.inner().downcast_ref::<ByAddress<Program>>()?),
+            _ => None,
+        }
+    }
+
+    /// The value of a part of the program, if it is the same for all rows.
+    pub(crate) fn constant(&self, part: &Scalar) -> Option<Value> {
+        let (runtime, parameters) = (&self.runtime, self.parameters.clone());
+        super::lower_scalar::Lowering { runtime, parameters }.try_eval_constant(part)
     }
 
     fn run(&self, arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {

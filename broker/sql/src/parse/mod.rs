@@ -29,7 +29,7 @@ pub(crate) struct NamesAndLiterals {
     pub(crate) paths: HashSet<String>,
     /// String and numeric literals, which may identify topics in a catalog query.
     pub(crate) literals: HashSet<String>,
-    relations: usize,
+    pub(crate) relations: usize,
     depth: usize,
 }
 

@@ -1,109 +1,116 @@
-//! Chooses a secondary index for a query, and builds the index lookups.
-//!
-//! An index follows the table engine's comparison rules, where `"30"` is not a number and `null` sorts first. These
-//! agree with SQL's only if all values of a field have the column's type. A [`TypeMismatchProbe`] therefore first searches the
-//! index for a value of another type, which widens the column as a full scan would.
+//! Chooses the primary key or a secondary index for a query, and builds the lookups.
 
 use std::fmt;
 
-use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Operator;
-use model::{Condition, Cursor, FieldPath, Find, Found, Index, Number, Order, Test, Value};
+use model::{Condition, FieldPath, Find, Index, Order, Test, Value};
 
 use super::TopN;
-use super::predicate::{Comparison, Predicate};
-use crate::json;
-use crate::read::{Kind, RecordPart, TopicTable};
+use super::field::{IndexField, Translation};
+use super::predicate::Predicate;
+use crate::read::{RecordPart, TopicTable};
 
-/// 2^53. From here on, a float column cannot distinguish all integers, but an index can.
-const EXACT_FLOAT_LIMIT: f64 = 9_007_199_254_740_992.0;
-/// Strings shorter than this are compared in full when the table engine sorts.
-const SORT_PREFIX_BYTES: usize = 250;
+/// The table engine reads at most this many keys for one condition.
+const MAX_KEYS: usize = 10_000;
 
-/// A query against a secondary index.
+/// A query against an index.
 #[derive(Debug)]
 pub(crate) struct IndexScan {
-    index: Index,
+    /// `None` for the primary key.
+    index: Option<Index>,
     pub(crate) condition: Condition,
-    pub(crate) probes: Vec<TypeMismatchProbe>,
+    /// If one of these finds a row, the index may miss others.
+    pub(crate) probes: Vec<(IndexField, Find)>,
     pub(crate) top_n: Option<OrderedLimit>,
+    /// Whether the first field is limited to a list of values.
+    pub(crate) is_lookup: bool,
     /// The number of leading index fields that are fixed by `=` or `IS NULL`.
     fixed_fields: usize,
     pushed_filters: usize,
 }
 
-/// An index lookup that finds a row only if the field has a value of a type other than `kind`.
-#[derive(Debug)]
-pub(crate) struct TypeMismatchProbe {
-    pub(crate) path: Vec<String>,
-    pub(crate) kind: Kind,
-    pub(crate) find: Find,
-}
-
 /// A limit that an index can apply, because it returns rows in the requested order.
 #[derive(Debug)]
 pub(crate) struct OrderedLimit {
-    pub(crate) path: Vec<String>,
-    field: FieldPath,
-    kind: Kind,
+    pub(crate) field: IndexField,
+    min_value: Value,
     top: TopN,
 }
 
 impl IndexScan {
     /// Chooses the best index for `terms`. `filter_count` includes the filters that cannot be pushed down.
-    pub(super) fn choose(relation: &TopicTable, terms: &[Predicate<'_>], filter_count: usize) -> Option<Self> {
-        let all = relation.topic.indexes.iter().filter(|index| !index.is_text());
-        all.map(|index| IndexScan::for_index(index, relation, terms, filter_count))
-            .filter(|it| it.pushed_filters > 0 || it.top_n.is_some())
-            .max_by_key(|it| (it.fixed_fields, it.top_n.is_some(), it.pushed_filters))
+    pub(super) fn choose(table: &TopicTable, terms: &[Predicate<'_>], filter_count: usize) -> Option<Self> {
+        IndexScan::for_primary_key(table, terms).or_else(|| {
+            let all = table.topic.indexes.iter().filter(|index| !index.is_text());
+            all.map(|index| IndexScan::for_index(index, table, terms, filter_count))
+                .filter(|it| it.pushed_filters > 0 || it.top_n.is_some())
+                .max_by_key(|it| (it.fixed_fields, it.top_n.is_some(), it.is_lookup, it.pushed_filters))
+        })
     }
 
-    fn for_index(index: &Index, relation: &TopicTable, terms: &[Predicate<'_>], filter_count: usize) -> Self {
-        let mut chosen = IndexScan {
-            index: index.clone(),
+    fn new(index: Option<Index>) -> Self {
+        IndexScan {
+            is_lookup: index.is_none(),
+            index,
             condition: Condition::All,
             probes: Vec::new(),
             top_n: None,
             fixed_fields: 0,
             pushed_filters: 0,
-        };
-        for field in index.fields() {
-            let found = relation.columns.iter().find_map(|column| match &column.part {
-                RecordPart::Field(path, kind @ (Kind::Bool | Kind::Int | Kind::Float | Kind::Text))
-                    if path == field.names() && !field.has_lists() =>
-                {
-                    Some((column, *kind))
-                }
-                _ => None,
-            });
-            let Some((column, kind)) = found else { break };
+        }
+    }
+
+    /// The engine reads the keys that the condition implies, and the rows that are stored under another key than their columns give.
+    fn for_primary_key(table: &TopicTable, terms: &[Predicate<'_>]) -> Option<Self> {
+        let (mut chosen, mut keys) = (IndexScan::new(None), 1_usize);
+        for at in table.primary_key() {
+            let column = &table.columns[at];
+            let field = IndexField::new(table, column, &FieldPath::named(column.field()?.0))?;
             let of_field = terms.iter().filter(|term| *term.part == column.part);
-            let tests: Vec<_> = of_field
-                .filter_map(|term| to_index_predicate(&term.comparison, kind))
+            let lists =
+                of_field.filter_map(|term| field.translate(&term.comparison, true).filter(|it| !it.needs_probes));
+            let (count, list) = lists
+                .filter_map(|it| Some((value_count(&it)?, it)))
+                .min_by_key(|it| it.0)?;
+            (keys, chosen.condition) = (keys.saturating_mul(count), field.narrow(chosen.condition, list.tests));
+        }
+        (chosen.condition != Condition::All && keys <= MAX_KEYS).then_some(chosen)
+    }
+
+    fn for_index(index: &Index, table: &TopicTable, terms: &[Predicate<'_>], filter_count: usize) -> Self {
+        let (mut chosen, mut is_exact) = (IndexScan::new(Some(index.clone())), true);
+        for path in index.fields() {
+            let found = table
+                .columns
+                .iter()
+                .find_map(|it| Some((it, IndexField::new(table, it, path)?)));
+            let Some((column, field)) = found else { break };
+            let of_field = terms.iter().filter(|term| *term.part == column.part);
+            let is_last = chosen.fixed_fields + 1 == index.fields().len();
+            let filters: Vec<_> = of_field
+                .filter_map(|term| field.translate(&term.comparison, is_last))
                 .collect();
-            let is_fixed = tests.iter().any(|test| matches!(test, Test::Eq(_) | Test::IsNull));
-            chosen.pushed_filters += tests.len();
+            let is_fixed = filters
+                .iter()
+                .any(|it| matches!(it.tests[..], [Test::Eq(_) | Test::IsNull]));
+            chosen.is_lookup |= filters.iter().any(|it| value_count(it).is_some());
+            chosen.pushed_filters += filters.len();
+            is_exact &= filters.iter().all(|it| it.is_exact);
             // Push the limit down only if the index evaluates every filter. Any other filter could reject the first
             // rows.
-            let is_in_order = !is_fixed && chosen.pushed_filters == filter_count;
-            let top = relation
-                .top
-                .clone()
-                .filter(|top| is_in_order && top.column == column.name);
-            if tests.is_empty() && top.is_none() {
-                break;
-            }
-            chosen
-                .probes
-                .extend(type_mismatch_probes(&chosen.condition, field, kind));
-            let tests = tests.into_iter().map(|test| Condition::test(field.clone(), test));
-            chosen.condition = tests.fold(chosen.condition, |all, one| all & one);
-            chosen.top_n = top.map(|top| OrderedLimit {
-                path: field.names().to_vec(),
-                field: field.clone(),
-                kind,
-                top,
+            let is_in_order = !is_fixed && is_exact && chosen.pushed_filters == filter_count;
+            let top = table.top.clone().filter(|top| is_in_order && top.column == column.name);
+            chosen.top_n = top.and_then(|top| {
+                Some(OrderedLimit {
+                    min_value: field.min_value()?,
+                    field: field.clone(),
+                    top,
+                })
             });
+            if chosen.top_n.is_some() || filters.iter().any(|it| it.needs_probes) {
+                let probes = field.probes(&chosen.condition).into_iter();
+                chosen.probes.extend(probes.map(|find| (field.clone(), find)));
+            }
+            chosen.condition = field.narrow(chosen.condition, filters.into_iter().flat_map(|it| it.tests));
             if !is_fixed {
                 break;
             }
@@ -113,12 +120,39 @@ impl IndexScan {
     }
 }
 
+/// How many values a translated `=` or `IN` allows.
+fn value_count(translation: &Translation) -> Option<usize> {
+    match &translation.tests[..] {
+        [Test::Eq(_)] => Some(1),
+        [Test::OneOf(values)] => Some(values.len()),
+        _ => None,
+    }
+}
+
+impl TopicTable {
+    /// Whether the key or an index finds the rows that have given values in these columns.
+    #[allow(dead_code)]
+    pub(crate) fn has_lookup(&self, columns: &[usize]) -> bool {
+        let columns = || columns.iter().map(|at| &self.columns[*at]);
+        let is_given = |path: &FieldPath| columns().any(|it| IndexField::new(self, it, path).is_some());
+        let key = self.fields.declared.as_ref().map_or(&[][..], |it| &it.key);
+        self.topic.is_table
+            && (columns().any(|it| it.part == RecordPart::Key)
+                || (!key.is_empty() && key.iter().all(|name| is_given(&FieldPath::named(name))))
+                || self
+                    .topic
+                    .indexes
+                    .iter()
+                    .any(|it| !it.is_text() && is_given(&it.fields()[0])))
+    }
+}
+
 impl OrderedLimit {
     /// Builds the lookup of the first N rows whose sort field is not NULL.
     pub(crate) fn first_rows_lookup(&self, condition: &Condition) -> Find {
-        let mut find = self.lookup_by_sort_field(condition, Test::Gte(min_value(self.kind)));
+        let mut find = self.lookup_by_sort_field(condition, [Test::Gte(self.min_value.clone())]);
         find.order = vec![Order {
-            field: self.field.clone(),
+            field: self.field.path.clone(),
             descending: self.top.descending,
         }];
         find.limit = Some(self.top.rows);
@@ -130,107 +164,37 @@ impl OrderedLimit {
         let TopN { rows, is_only_key, .. } = self.top;
         let mut rest = Vec::new();
         if found >= rows {
-            match last.and_then(|last| parse_exact_value(last, self.kind)) {
+            match last.and_then(|last| self.field.ties_with(last)) {
                 None => return vec![Find::all(condition.clone())],
-                Some(last) if !is_only_key => rest.push(self.lookup_by_sort_field(condition, Test::Eq(last))),
-                Some(_) => {}
+                Some(_) if is_only_key && self.field.is_exact() => {}
+                Some(ties) => rest.push(self.lookup_by_sort_field(condition, ties)),
             }
         }
-        if (self.top.nulls_first || found < rows) && !condition.fields().contains(&&self.field) {
-            let mut nulls = self.lookup_by_sort_field(condition, Test::IsNull);
+        if (self.top.nulls_first || found < rows) && !condition.fields().contains(&&self.field.path) {
+            let mut nulls = self.lookup_by_sort_field(condition, [Test::IsNull]);
             nulls.limit = is_only_key.then_some(rows);
             rest.push(nulls);
         }
         rest
     }
 
-    fn lookup_by_sort_field(&self, condition: &Condition, test: Test) -> Find {
-        Find::all(condition.clone() & Condition::test(self.field.clone(), test))
+    fn lookup_by_sort_field(&self, condition: &Condition, tests: impl IntoIterator<Item = Test>) -> Find {
+        Find::all(self.field.narrow(condition.clone(), tests))
     }
-}
-
-/// Parses a value, or returns `None` if SQL and the index might order it differently.
-fn parse_exact_value(value: &str, kind: Kind) -> Option<Value> {
-    match kind {
-        Kind::Bool => value.parse::<bool>().ok().map(Value::from),
-        Kind::Int => value.parse::<i64>().ok().map(Value::from),
-        Kind::Float => value
-            .parse::<f64>()
-            .ok()
-            .filter(|it| it.abs() < EXACT_FLOAT_LIMIT)
-            .map(Value::from),
-        _ => json::text(value)
-            .filter(|it| it.len() < SORT_PREFIX_BYTES)
-            .map(|it| Value::from(&*it)),
-    }
-}
-
-/// Translates a SQL comparison into the table engine's equivalent test.
-fn to_index_predicate(comparison: &Comparison, kind: Kind) -> Option<Test> {
-    let value = |value: &ScalarValue| match (kind, value) {
-        (Kind::Bool, ScalarValue::Boolean(truth)) => truth.map(Value::from),
-        (Kind::Int, ScalarValue::Int64(number)) => number.map(Value::from),
-        (Kind::Float, ScalarValue::Float64(number)) => {
-            number.filter(|it| it.abs() < EXACT_FLOAT_LIMIT).map(Value::from)
-        }
-        (Kind::Text, text) => text.try_as_str()?.map(Value::from),
-        _ => None,
-    };
-    Some(match comparison {
-        Comparison::Compare(Operator::Eq, other) => Test::Eq(value(other)?),
-        Comparison::Compare(Operator::Lt, other) => Test::Lt(value(other)?),
-        Comparison::Compare(Operator::LtEq, other) => Test::Lte(value(other)?),
-        Comparison::Compare(Operator::Gt, other) => Test::Gt(value(other)?),
-        Comparison::Compare(Operator::GtEq, other) => Test::Gte(value(other)?),
-        Comparison::OneOf(others) => Test::OneOf(others.iter().map(value).collect::<Option<_>>()?),
-        Comparison::StartsWith(prefix) if kind == Kind::Text => Test::StartsWith(prefix.clone()),
-        Comparison::IsNull => Test::IsNull,
-        Comparison::Compare(..) | Comparison::StartsWith(_) => return None,
-    })
-}
-
-fn min_value(kind: Kind) -> Value {
-    match kind {
-        Kind::Bool => false.into(),
-        Kind::Int | Kind::Float => f64::MIN.into(),
-        _ => "".into(),
-    }
-}
-
-/// Builds one probe for each type that sorts before `kind` in an index, and one for anything that sorts after it.
-fn type_mismatch_probes(prefix: &Condition, field: &FieldPath, kind: Kind) -> Vec<TypeMismatchProbe> {
-    let (before, last): (&[Kind], _) = match kind {
-        Kind::Bool => (&[], Found::Bool(true)),
-        Kind::Int | Kind::Float => (
-            &[Kind::Bool],
-            Number::from_f64(f64::MAX).map_or(Found::Null, Found::Number),
-        ),
-        _ => (&[Kind::Bool, Kind::Float], Found::Text(char::MAX.to_string().into())),
-    };
-    let mut after = Find::all(prefix.clone());
-    after.order = vec![Order {
-        field: field.clone(),
-        descending: false,
-    }];
-    after.after = Some(Cursor::behind(&after.order, vec![last], b""));
-    let any = |kind: &Kind| Find::all(prefix.clone() & Condition::test(field.clone(), Test::Gte(min_value(*kind))));
-    let probe = |find: Find| TypeMismatchProbe {
-        path: field.names().to_vec(),
-        kind,
-        find: Find { limit: Some(1), ..find },
-    };
-    before.iter().map(any).chain([after]).map(probe).collect()
 }
 
 impl fmt::Display for IndexScan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "index {}", self.index)?;
+        match &self.index {
+            Some(index) => write!(f, "index {index}")?,
+            None => f.write_str("primary key")?,
+        }
         if self.condition != Condition::All {
             write!(f, " where {}", self.condition)?;
         }
         self.top_n.iter().try_for_each(|OrderedLimit { field, top, .. }| {
             let direction = if top.descending { " desc" } else { "" };
-            write!(f, " order by {field}{direction} limit {}", top.rows)
+            write!(f, " order by {}{direction} limit {}", field.path, top.rows)
         })
     }
 }

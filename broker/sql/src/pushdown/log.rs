@@ -6,8 +6,8 @@
 use std::fmt;
 use std::ops::Range;
 
-use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
+use values::Value;
 
 use super::predicate::{Comparison, Predicate};
 use crate::read::RecordPart;
@@ -75,8 +75,8 @@ impl ScanBounds {
 impl IntBounds {
     /// Intersects the range with a comparison, whose values are first divided by `unit`.
     fn narrow(&mut self, comparison: &Comparison, unit: i64) -> Option<()> {
-        let number = |value: &ScalarValue| match value {
-            ScalarValue::Int64(number) => number.map(|number| number.div_euclid(unit)),
+        let number = |value: &Value| match value {
+            Value::Int(number) => Some(number.div_euclid(unit)),
             _ => None,
         };
         // A rounded bound must stay inclusive.

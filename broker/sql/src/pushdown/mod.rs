@@ -5,6 +5,7 @@
 //! [`predicate`] extracts the predicates, [`index`] and [`log`] choose the access path for tables and for other topics,
 //! and [`top_n`] pushes down `ORDER BY ... LIMIT`.
 
+mod field;
 mod index;
 mod log;
 mod predicate;
@@ -13,13 +14,17 @@ mod top_n;
 use std::collections::BTreeSet;
 use std::fmt;
 
+use bytes::Bytes;
 use datafusion::logical_expr::{Expr, Operator};
+use values::Value;
 
+use crate::json;
 use crate::read::{RecordPart, TopicTable};
 use predicate::{Comparison, Predicate};
 
 pub(crate) use index::{IndexScan, OrderedLimit};
 pub(crate) use log::ScanBounds;
+pub(crate) use predicate::is_infallible;
 pub(crate) use top_n::{TopN, push_down_top_n};
 
 /// How a topic is read.
@@ -28,8 +33,8 @@ pub(crate) enum AccessPath {
     /// A full table scan, with an optional row limit.
     All(Option<usize>),
     /// Point lookups by key.
-    Keys(BTreeSet<String>),
-    /// A secondary index scan.
+    Keys(Vec<Bytes>),
+    /// A lookup by primary key, or a secondary index scan.
     Index(Box<IndexScan>),
     /// A range scan of a topic that is not a table.
     Log(ScanBounds),
@@ -55,17 +60,15 @@ impl AccessPath {
     }
 }
 
-/// The keys of an `=` or `IN` predicate on the key, unless one starts with `\x` and so may be hex-encoded.
-fn lookup_keys(term: &Predicate<'_>) -> Option<BTreeSet<String>> {
+/// The distinct keys of an `=` or `IN` predicate on the key.
+fn lookup_keys(term: &Predicate<'_>) -> Option<Vec<Bytes>> {
     let values = match (term.part, &term.comparison) {
         (RecordPart::Key, Comparison::Compare(Operator::Eq, value)) => std::slice::from_ref(value),
         (RecordPart::Key, Comparison::OneOf(values)) => values.as_slice(),
         _ => return None,
     };
-    let texts = values.iter().map(|value| value.try_as_str().flatten());
-    texts
-        .map(|text| text.filter(|text| !text.starts_with("\\x")).map(str::to_owned))
-        .collect()
+    let texts: BTreeSet<_> = values.iter().map(Value::text).collect();
+    Some(texts.into_iter().map(|text| json::bytes_of(text).into()).collect())
 }
 
 impl fmt::Display for AccessPath {

@@ -8,7 +8,9 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort};
 
 use crate::Result;
+use crate::execute::Program;
 use crate::read::TopicTable;
+use crate::tree::Kind;
 
 /// A larger limit is not pushed down to an ordered index scan.
 const MAX_ROWS: usize = 10_000;
@@ -84,11 +86,16 @@ fn push_to_scan(plan: &LogicalPlan, at: usize, top: TopN) -> Option<Arc<LogicalP
     Some(Arc::new(plan))
 }
 
-/// Returns the index of `expression` among the columns of `plan`, if it is a plain column.
+/// Returns the index of `expression` among the columns of `plan`, if it is a plain column or its sort key.
 fn column_index(expression: &Expr, plan: &LogicalPlan) -> Option<usize> {
     match expression {
         Expr::Alias(alias) => column_index(&alias.expr, plan),
         Expr::Column(column) => plan.schema().maybe_index_of_column(column),
+        Expr::ScalarFunction(call) => {
+            let key = &Program::called_by(expression)?.scalar;
+            let is_plain = key.kind == Kind::SortKey && matches!(key.operands[0].kind, Kind::Column(_));
+            column_index(call.args.first().filter(|_| is_plain)?, plan)
+        }
         _ => None,
     }
 }

@@ -1,29 +1,23 @@
-//! Schema inference: the fields of a topic's values and their types, from a sample and from the rows that queries have read since.
+//! Schema inference: the fields of a topic's values and their types, from a sample.
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use futures_util::TryStreamExt;
+use model::columns::Scalar;
+use model::json::{EXACT, Scanner};
 use model::{Condition, Find};
-use parking_lot::Mutex;
 
-use crate::{At, Result, Source, Topic, Wanted, json};
+use crate::{Result, Source, Topic, Wanted, json};
 
 /// Limits on the rows, bytes and partitions of one sample.
-const SAMPLE_ROWS: usize = 1_000;
+pub(super) const SAMPLE_ROWS: usize = 1_000;
 const SAMPLE_BYTES: usize = 8 << 20;
 const SAMPLE_PARTITIONS: usize = 50;
 /// The maximum number of top-level fields in a schema. Nested fields have a separate limit of the same size.
 const MAX_FIELDS: usize = 500;
 const MAX_DEPTH: usize = 4;
 const MAX_NAME_BYTES: usize = 255;
-/// How long catalog queries reuse a sample.
-const SAMPLE_TTL: Duration = Duration::from_secs(60);
-/// How long a column stays widened after a query found a value that did not fit.
-const WIDENED_TYPE_TTL: Duration = Duration::from_secs(3_600);
-const MAX_CACHED_TOPICS: usize = 4_096;
 
 /// The inferred type of a JSON field. Every type is nullable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +25,11 @@ pub(crate) enum Kind {
     Null,
     Bool,
     Int,
+    /// Integers, some of which a float would round.
+    WideInt,
     Float,
+    /// Both fractions and integers that a float would round.
+    Numeric,
     Text,
     /// JSON objects and arrays.
     Nested,
@@ -47,9 +45,12 @@ impl Kind {
             Some(b't' | b'f') => Kind::Bool,
             Some(b'"') => Kind::Text,
             Some(b'[' | b'{') => Kind::Nested,
-            _ if value.parse::<i64>().is_ok() => Kind::Int,
-            _ if value.contains(['.', 'e', 'E']) => Kind::Float,
-            _ => Kind::Mixed,
+            _ => match value.parse::<i64>() {
+                Ok(integer) if integer.unsigned_abs() <= EXACT => Kind::Int,
+                Ok(_) => Kind::WideInt,
+                Err(_) if value.contains(['.', 'e', 'E']) => Kind::Float,
+                Err(_) => Kind::Mixed,
+            },
         }
     }
 
@@ -58,22 +59,58 @@ impl Kind {
         match (self, other) {
             (Kind::Null, kind) | (kind, Kind::Null) => kind,
             (Kind::Int, Kind::Float) | (Kind::Float, Kind::Int) => Kind::Float,
+            (Kind::Int, Kind::WideInt) | (Kind::WideInt, Kind::Int) => Kind::WideInt,
             _ if self == other => self,
+            _ if self.is_number() && other.is_number() => Kind::Numeric,
             _ => Kind::Mixed,
         }
     }
+
+    /// Whether a column of this type can hold a JSON value.
+    pub(super) fn holds(self, value: &str) -> bool {
+        let wider = self.widen(Kind::of(value));
+        wider == self || (self, wider) == (Kind::Int, Kind::WideInt)
+    }
+
+    /// A faster [`Kind::holds`] with false negatives.
+    #[inline]
+    pub(super) fn obviously_holds(self, mut value: Scanner<'_>) -> bool {
+        match (self, value.peek()) {
+            (Kind::Mixed, _) | (_, Some(b'n')) | (Kind::Text, Some(b'"')) => true,
+            (Kind::Bool, Some(b't' | b'f')) | (Kind::Nested, Some(b'[' | b'{')) => true,
+            (Kind::Int | Kind::WideInt, _) => value.number().is_some_and(|it| it.int().is_some()),
+            (Kind::Float, _) => value.number().is_some_and(|it| !it.is_whole() || it.fits_float()),
+            _ => false,
+        }
+    }
+
+    fn is_number(self) -> bool {
+        matches!(self, Kind::Int | Kind::WideInt | Kind::Float | Kind::Numeric)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct InferredField {
+    pub(super) path: Vec<String>,
+    pub(super) kind: Kind,
+    /// Whether its first value is a string with a date and a time.
+    pub(super) has_timestamps: bool,
 }
 
 /// Fields by their paths, in the order in which they were first seen.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct InferredSchema {
-    pub(crate) fields: Vec<(Vec<String>, Kind)>,
+#[derive(Debug, Default)]
+pub(super) struct InferredSchema {
+    pub(super) fields: Vec<InferredField>,
     positions: HashMap<Vec<String>, usize>,
     /// The number of top-level fields and of nested fields.
     counts: [usize; 2],
 }
 
 impl InferredSchema {
+    pub(super) fn get(&self, path: &[String]) -> Option<&InferredField> {
+        self.positions.get(path).map(|at| &self.fields[*at])
+    }
+
     fn add_object(&mut self, object: &str, path: &mut Vec<String>) {
         let mut found = Vec::new();
         if !json::for_each_field(object, |name, value| found.push((name.to_vec(), value))) {
@@ -85,7 +122,7 @@ impl InferredSchema {
                 continue;
             };
             path.push(name);
-            self.add_field(path, Kind::of(value));
+            self.add_field(path, value);
             if path.len() < MAX_DEPTH {
                 self.add_object(value, path);
             }
@@ -93,93 +130,39 @@ impl InferredSchema {
         }
     }
 
-    fn add_field(&mut self, path: &[String], kind: Kind) {
+    fn add_field(&mut self, path: &[String], value: &str) {
         let count = &mut self.counts[usize::from(path.len() > 1)];
-        match self.positions.get(path) {
-            Some(index) => self.fields[*index].1 = self.fields[*index].1.widen(kind),
+        let index = match self.positions.get(path) {
+            Some(index) => *index,
             None if *count < MAX_FIELDS => {
                 *count += 1;
                 self.positions.insert(path.to_vec(), self.fields.len());
-                self.fields.push((path.to_vec(), kind));
+                self.fields.push(InferredField {
+                    path: path.to_vec(),
+                    kind: Kind::Null,
+                    has_timestamps: false,
+                });
+                self.fields.len() - 1
             }
-            None => {}
-        }
-    }
-}
-
-/// The inferred schemas, by topic ID.
-#[derive(Debug, Default)]
-pub(crate) struct SchemaCache {
-    sampled: SchemasByTopic,
-    widened: SchemasByTopic,
-}
-
-type SchemasByTopic = Mutex<HashMap<u128, (Instant, Arc<InferredSchema>)>>;
-
-impl SchemaCache {
-    /// Infers a schema from a new sample. Also returns each partition's offset range, unless the topic is a table.
-    pub(crate) async fn sample(
-        &self,
-        source: &dyn Source,
-        topic: &Topic,
-    ) -> Result<(Arc<InferredSchema>, Vec<Range<i64>>)> {
-        let (mut schema, ranges) = match topic.is_table {
-            true => {
-                let mut find = Find::all(Condition::All);
-                find.limit = Some(SAMPLE_ROWS);
-                (
-                    infer_schema(source, topic, Wanted::Rows(Box::new(find))).await?,
-                    Vec::new(),
-                )
-            }
-            false => sample_log(source, topic).await?,
+            None => return,
         };
-        for (path, kind) in cache_get(&self.widened, topic, WIDENED_TYPE_TTL)
-            .iter()
-            .flat_map(|widened| &widened.fields)
-        {
-            schema.add_field(path, *kind);
+        let field = &mut self.fields[index];
+        if field.kind == Kind::Null {
+            field.has_timestamps = value.contains(':') && Scalar::TimestampTz(None).read(value).is_some();
         }
-        let schema = Arc::new(schema);
-        cache_insert(&mut self.sampled.lock(), topic, schema.clone());
-        Ok((schema, ranges))
-    }
-
-    /// Returns the cached schema, unless it has expired.
-    pub(crate) fn cached(&self, topic: &Topic) -> Option<Arc<InferredSchema>> {
-        cache_get(&self.sampled, topic, SAMPLE_TTL)
-    }
-
-    /// Widens a field to `kind`, after a query found a value that did not fit its type.
-    pub(crate) fn widen_field_type(&self, topic: &Topic, path: &[String], kind: Kind) {
-        let mut widened = self.widened.lock();
-        let before = widened
-            .remove(&topic.id)
-            .filter(|(at, _)| at.elapsed() < WIDENED_TYPE_TTL);
-        let mut schema = before.map(|(_, schema)| schema).unwrap_or_default();
-        Arc::make_mut(&mut schema).add_field(path, kind);
-        cache_insert(&mut widened, topic, schema);
+        field.kind = field.kind.widen(Kind::of(value));
     }
 }
 
-fn cache_get(cache: &SchemasByTopic, topic: &Topic, ttl: Duration) -> Option<Arc<InferredSchema>> {
-    let (at, schema) = cache.lock().get(&topic.id).cloned()?;
-    (at.elapsed() < ttl).then_some(schema)
-}
-
-fn cache_insert(cache: &mut HashMap<u128, (Instant, Arc<InferredSchema>)>, topic: &Topic, schema: Arc<InferredSchema>) {
-    if cache.len() >= MAX_CACHED_TOPICS {
-        cache.clear();
+/// Samples a table, or the newest records of a topic. If those have no fields, for example because they were aborted, it
+/// takes the oldest.
+pub(super) async fn sample(source: &dyn Source, topic: &Topic, offsets: &[Range<i64>]) -> Result<InferredSchema> {
+    if topic.is_table {
+        let mut find = Find::all(Condition::All);
+        find.limit = Some(SAMPLE_ROWS);
+        return infer_schema(source, topic, Wanted::Rows(Box::new(find))).await;
     }
-    cache.insert(topic.id, (Instant::now(), schema));
-}
-
-/// Samples the newest records, or the oldest if the newest have no fields, for example because they were aborted.
-async fn sample_log(source: &dyn Source, topic: &Topic) -> Result<(InferredSchema, Vec<Range<i64>>)> {
-    let beginnings = source.offsets(topic, At::Beginning).await?;
-    let ends = source.offsets(topic, At::End).await?;
-    let ranges: Vec<_> = beginnings.into_iter().zip(ends).map(|(from, to)| from..to).collect();
-    let non_empty = (0..).zip(ranges.clone()).filter(|(_, offsets)| !offsets.is_empty());
+    let non_empty = (0..).zip(offsets.to_vec()).filter(|(_, offsets)| !offsets.is_empty());
     let non_empty: Vec<(i32, Range<i64>)> = non_empty.take(SAMPLE_PARTITIONS).collect();
     let per_partition = (SAMPLE_ROWS / non_empty.len().max(1)) as i64;
     let newest = non_empty
@@ -191,7 +174,7 @@ async fn sample_log(source: &dyn Source, topic: &Topic) -> Result<(InferredSchem
     if schema.fields.is_empty() && !is_all {
         schema = infer_schema(source, topic, Wanted::Records(non_empty)).await?;
     }
-    Ok((schema, ranges))
+    Ok(schema)
 }
 
 async fn infer_schema(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<InferredSchema> {

@@ -1,10 +1,21 @@
-//! Reads a topic as a relation: [`inference`] infers the fields of its values, [`relation`] maps them to columns,
-//! [`scan`] reads the chosen access path, and [`decode`] builds the Arrow batches.
+//! Reads a topic as a relation. [`columns`] maps its declared fields and those that [`inference`] finds to columns, and [`cache`]
+//! keeps what queries have learned about them. [`scan`] reads the chosen access path, [`fields`] locates values in the rows,
+//! [`convert`] gives them their types, and [`decode`] builds the Arrow batches.
 
+mod access;
+mod cache;
+mod columns;
+mod convert;
 mod decode;
+mod fields;
 mod inference;
 mod relation;
 mod scan;
+mod schema;
 
-pub(crate) use inference::{InferredSchema, Kind, SchemaCache};
-pub(crate) use relation::{Column, RecordPart, TopicTable, columns};
+pub(crate) use cache::SchemaCache;
+pub(crate) use columns::{Column, FieldType, RecordPart, Use};
+pub(crate) use convert::{DEFAULT_SESSION, read_value};
+pub(crate) use inference::Kind;
+pub(crate) use relation::TopicTable;
+pub(crate) use schema::{Sampling, TopicSchema};

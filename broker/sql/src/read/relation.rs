@@ -1,99 +1,131 @@
-//! Maps a topic to columns, and implements DataFusion's `TableProvider` for it.
+//! A topic as a table of one query, and DataFusion's `TableProvider` for it.
 
 use std::collections::HashSet;
 use std::fmt;
-use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::DFSchema;
 use datafusion::error::Result as Planned;
+use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
-use values::Type;
 
+use super::cache::Mismatch;
+use super::decode::{Decoder, RowFilter};
 use super::scan::Scan;
-use super::{InferredSchema, Kind, SchemaCache};
+use super::{Column, FieldType, Kind, RecordPart, SchemaCache, TopicSchema};
 use crate::execute::arrays::storage_type;
-use crate::pushdown::{AccessPath, TopN};
-use crate::{Source, Topic};
-
-/// The part of a record that a column holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum RecordPart {
-    Partition,
-    Offset,
-    Timestamp,
-    Key,
-    Headers,
-    Field(Vec<String>, Kind),
-    Value,
-}
-
-/// A column of a topic.
-#[derive(Debug, Clone)]
-pub(crate) struct Column {
-    pub(crate) name: String,
-    pub(crate) part: RecordPart,
-}
-
-impl Column {
-    pub(crate) fn sql_type(&self) -> Type {
-        match self.part {
-            RecordPart::Partition => Type::Int4,
-            RecordPart::Offset | RecordPart::Field(_, Kind::Int) => Type::Int8,
-            RecordPart::Timestamp => Type::TimestampTz,
-            RecordPart::Field(_, Kind::Bool) => Type::Bool,
-            RecordPart::Field(_, Kind::Float) => Type::Float8,
-            RecordPart::Key | RecordPart::Headers | RecordPart::Field(..) | RecordPart::Value => Type::Text,
-        }
-    }
-}
-
-/// Returns the columns of a topic. A field whose name collides with a built-in column gets a `_` suffix. A nested field
-/// becomes a column only if its lower-case path is in `referenced`.
-pub(crate) fn columns(topic: &Topic, schema: &InferredSchema, referenced: &HashSet<String>) -> Vec<Column> {
-    let builtin = [
-        ("partition", RecordPart::Partition),
-        ("offset", RecordPart::Offset),
-        ("timestamp", RecordPart::Timestamp),
-        ("key", RecordPart::Key),
-        ("headers", RecordPart::Headers),
-        ("value", RecordPart::Value),
-    ];
-    let builtin = builtin.into_iter().map(|(name, part)| (name.to_owned(), part));
-    let builtin = builtin.filter(|(_, part)| !topic.is_table || matches!(part, RecordPart::Key | RecordPart::Value));
-    let mut columns: Vec<_> = builtin.map(|(name, part)| Column { name, part }).collect();
-    let outer = schema.fields.iter().filter(|(path, _)| path.len() == 1);
-    let outer: HashSet<&str> = outer.map(|(path, _)| path[0].as_str()).collect();
-    let mut taken: HashSet<String> = columns.iter().map(|column| column.name.clone()).collect();
-    for (path, kind) in &schema.fields {
-        let mut name = path.join(".");
-        if path.len() > 1 && (!referenced.contains(&name.to_lowercase()) || outer.contains(name.as_str())) {
-            continue;
-        }
-        while taken.contains(&name) || (name != path[0] && outer.contains(name.as_str())) {
-            name.push('_');
-        }
-        taken.insert(name.clone());
-        let part = RecordPart::Field(path.clone(), *kind);
-        columns.insert(columns.len() - 1, Column { name, part });
-    }
-    columns
-}
+use crate::pushdown::{TopN, is_infallible};
+use crate::{Error, Fault, Result, Source, Topic};
 
 /// A topic with its columns and offsets as of the start of a query.
 #[derive(Clone)]
 pub(crate) struct TopicTable {
     pub(crate) source: Arc<dyn Source>,
     pub(crate) schemas: Arc<SchemaCache>,
-    pub(crate) topic: Topic,
-    /// The offset range of each partition. Empty for a table.
-    pub(crate) offsets: Vec<Range<i64>>,
-    pub(crate) columns: Vec<Column>,
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) fields: Arc<TopicSchema>,
+    pub(crate) columns: Arc<[Column]>,
+    /// The size of a table, if the query may join it.
+    pub(crate) table_rows: Option<u64>,
     /// A pushed-down `ORDER BY ... LIMIT`.
     pub(crate) top: Option<TopN>,
+}
+
+impl TopicTable {
+    /// An estimate of the number of rows.
+    #[allow(dead_code)]
+    pub(crate) fn row_count(&self) -> Option<usize> {
+        let records = || {
+            self.fields
+                .offsets
+                .iter()
+                .map(|it| it.start.abs_diff(it.end))
+                .fold(0, u64::saturating_add)
+        };
+        self.table_rows
+            .or_else(|| (!self.topic.is_table).then(records))?
+            .try_into()
+            .ok()
+    }
+
+    /// The indexes of the columns of the declared primary key, in key order.
+    pub(crate) fn primary_key(&self) -> Vec<usize> {
+        (0..)
+            .map_while(|position| self.columns.iter().position(|it| it.key_position == Some(position)))
+            .collect()
+    }
+
+    /// The sets of columns that identify a row.
+    pub(crate) fn unique_keys(&self) -> impl Iterator<Item = Vec<usize>> {
+        let key = self
+            .columns
+            .iter()
+            .position(|it| it.part == RecordPart::Key && self.topic.is_table);
+        [self.primary_key(), Vec::from_iter(key)]
+            .into_iter()
+            .filter(|key| !key.is_empty())
+    }
+
+    /// Whether a plan that reads this table can run again. Fails if the user may no longer read it.
+    #[allow(dead_code)]
+    pub(crate) async fn is_current(&self) -> Result<bool> {
+        let then = &*self.topic;
+        self.source.may_read(&then.name, true)?;
+        let is_same = self.source.topic(&then.name).await?.is_some_and(|now| {
+            now.is_table && (now.id, now.has_json_rows, &now.indexes) == (then.id, then.has_json_rows, &then.indexes)
+        });
+        Ok(then.is_table && is_same && self.fields.is_current(&*self.source, &self.schemas, then).await)
+    }
+
+    pub(super) fn schema_of(&self, columns: &[usize]) -> SchemaRef {
+        let fields = columns.iter().map(|at| &self.columns[*at]);
+        let fields = fields.map(|column| Field::new(&column.name, storage_type(column.sql_type()), true));
+        Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+    }
+
+    /// Records a value that does not fit its column, so that the next attempt uses a type that holds it.
+    pub(super) fn report_mismatch(&self, path: &[String], of: FieldType, value: &str, key: Option<&[u8]>) -> Error {
+        let (kind, declared) = match of {
+            FieldType::Declared(of) => (Kind::of(value), Some(of)),
+            // Its exponent is too large for `numeric`, or it is no number.
+            FieldType::Inferred(Kind::Numeric) => (Kind::Mixed, None),
+            FieldType::Inferred(kind) => (kind.widen(Kind::of(value)), None),
+        };
+        let mismatch = Mismatch {
+            path: path.to_vec(),
+            kind,
+            declared,
+            key: key
+                .filter(|_| self.topic.is_table && declared.is_some())
+                .map(Bytes::copy_from_slice),
+            found: Instant::now(),
+        };
+        self.schemas.add_mismatch(&self.topic, mismatch);
+        Fault::Changed.because(format!(
+            "the column type of field {} in {} was widened to fit the value {value:.60}; run the query again",
+            path.join("."),
+            self.topic.name
+        ))
+    }
+
+    fn row_filter(&self, condition: Expr, session: &dyn Session) -> Planned<RowFilter> {
+        let names: HashSet<_> = condition.column_refs().into_iter().map(|it| &it.name).collect();
+        let columns: Vec<_> = (0..self.columns.len())
+            .filter(|at| names.contains(&self.columns[*at].name))
+            .collect();
+        let schema = self.schema_of(&columns);
+        Ok(RowFilter {
+            condition: session.create_physical_expr(condition, &DFSchema::try_from(schema.clone())?)?,
+            columns,
+            schema,
+        })
+    }
 }
 
 impl fmt::Debug for TopicTable {
@@ -105,28 +137,33 @@ impl fmt::Debug for TopicTable {
 #[async_trait]
 impl TableProvider for TopicTable {
     fn schema(&self) -> SchemaRef {
-        let field = |column: &Column| Field::new(&column.name, storage_type(column.sql_type()), true);
-        Arc::new(Schema::new(self.columns.iter().map(field).collect::<Vec<_>>()))
+        self.schema_of(&Vec::from_iter(0..self.columns.len()))
     }
 
     fn table_type(&self) -> TableType {
         TableType::Base
     }
 
-    /// Filters only narrow the scan. DataFusion applies them again, with SQL semantics, to every row read.
+    /// The scan evaluates the filters that cannot fail. DataFusion applies the others afterwards, in the query's order.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Planned<Vec<TableProviderFilterPushDown>> {
-        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+        use TableProviderFilterPushDown::{Exact, Inexact};
+        Ok(filters
+            .iter()
+            .map(|it| if is_infallible(it) { Exact } else { Inexact })
+            .collect())
     }
 
     async fn scan(
         &self,
-        _: &dyn Session,
+        session: &dyn Session,
         projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Planned<Arc<dyn ExecutionPlan>> {
         let indexes = projection.map_or_else(|| (0..self.columns.len()).collect(), <[usize]>::to_vec);
-        let access = AccessPath::choose(self, filters, limit);
-        Ok(Arc::new(Scan::new(self.clone(), &indexes, access)?))
+        let condition = conjunction(filters.iter().filter(|it| is_infallible(it)).cloned());
+        let filter = condition.map(|it| self.row_filter(it, session)).transpose()?;
+        let decoder = Decoder::new(self.clone(), &indexes, filter);
+        Ok(Arc::new(Scan::new(Arc::new(decoder), filters.to_vec(), limit)))
     }
 }

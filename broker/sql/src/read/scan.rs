@@ -6,55 +6,67 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::catalog::TableProvider;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as Planned;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures_util::TryStreamExt;
-use model::{Condition, Find};
+use model::Condition;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::TopicTable;
 use super::decode::Decoder;
-use crate::pushdown::{AccessPath, IndexScan, OrderedLimit, ScanBounds};
-use crate::{At, Chunks, Fault, Record, Records, Result, Wanted, json};
+use crate::pushdown::{AccessPath, OrderedLimit, ScanBounds};
+use crate::{At, Chunks, Fault, Record, Records, Result, Wanted};
 
 /// The physical operator that reads a topic.
 #[derive(Debug)]
-pub(super) struct Scan {
+pub(crate) struct Scan {
     decoder: Arc<Decoder>,
+    filters: Vec<Expr>,
     access: Arc<AccessPath>,
     properties: Arc<PlanProperties>,
 }
 
 impl Scan {
-    pub(super) fn new(relation: TopicTable, projection: &[usize], access: AccessPath) -> Result<Self> {
-        let schema = Arc::new(relation.schema().project(projection)?);
+    pub(super) fn new(decoder: Arc<Decoder>, filters: Vec<Expr>, limit: Option<usize>) -> Self {
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(schema.clone()),
+            EquivalenceProperties::new(decoder.schema.clone()),
             Partitioning::UnknownPartitioning(1),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Ok(Scan {
-            decoder: Arc::new(Decoder::new(relation, projection, schema)),
-            access: Arc::new(access),
+        Scan {
+            access: Arc::new(AccessPath::choose(&decoder.relation, &filters, limit)),
+            decoder,
+            filters,
             properties: Arc::new(properties),
-        })
+        }
+    }
+
+    #[allow(dead_code)]
+    pub(crate) fn table(&self) -> &TopicTable {
+        &self.decoder.relation
+    }
+
+    /// A scan that may skip the rows that `extra` rejects.
+    #[allow(dead_code)]
+    pub(crate) fn narrowed(&self, extra: &[Expr]) -> Scan {
+        Scan::new(self.decoder.clone(), [&self.filters, extra].concat(), None)
     }
 }
 
 impl DisplayAs for Scan {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Decoder { relation, schema, .. } = &*self.decoder;
-        let names: Vec<_> = schema.fields().iter().map(|field| field.name().as_str()).collect();
+        let Decoder { relation, columns, .. } = &*self.decoder;
+        let names: Vec<_> = columns.iter().map(|at| relation.columns[*at].name.as_str()).collect();
         write!(
             f,
             "Read {} ({}): {}",
@@ -112,84 +124,69 @@ struct Reader {
 
 impl Reader {
     async fn run(mut self, access: &AccessPath) -> Result<()> {
+        let table = self.decoder.relation.clone();
         match access {
-            AccessPath::All(limit) => {
-                let mut find = Find::all(Condition::All);
-                find.limit = *limit;
-                let mut chunks = self.read(scan_request(find)).await?;
-                while let Some(chunk) = chunks.try_next().await? {
-                    self.spawn_decode(chunk).await?;
-                }
-            }
+            AccessPath::All(limit) => self.scan(table.read_matching(Condition::All, *limit).await?).await?,
             AccessPath::Keys(keys) => {
-                for key in keys {
-                    let mut find = Find::all(Condition::All);
-                    find.key = Some(key.clone().into_bytes());
-                    // Compare the key again: with numeric keys, looking up `07` returns the row with key `7`.
-                    self.scan_filtered(scan_request(find), |row| row.key.as_deref() == Some(key.as_bytes()))
-                        .await?;
-                }
+                self.scan(table.source.read_keys(&table.topic, keys.clone()).await?)
+                    .await?
             }
-            AccessPath::Index(indexed) => self.scan_index(indexed).await?,
+            AccessPath::Index(indexed) => match (table.is_reliable(indexed).await?, &indexed.top_n) {
+                (false, _) => self.scan(table.read_matching(Condition::All, None).await?).await?,
+                (true, None) => {
+                    self.scan(table.read_matching(indexed.condition.clone(), None).await?)
+                        .await?
+                }
+                (true, Some(top_n)) => self.scan_top_n(&indexed.condition, top_n).await?,
+            },
             AccessPath::Log(bounds) => self.scan_log(bounds).await?,
         }
         self.emit_decoded_batches(0).await
-    }
-
-    async fn scan_index(&mut self, indexed: &IndexScan) -> Result<()> {
-        for probe in &indexed.probes {
-            let chunks = self.read(scan_request(probe.find.clone())).await?;
-            let found: Vec<Record> = chunks.map_ok(Records::into_owned).try_concat().await?;
-            for value in found.iter().filter_map(|row| json_field_at(row, &probe.path)) {
-                self.decoder.check_type(&probe.path, probe.kind, value)?;
-            }
-        }
-        match &indexed.top_n {
-            Some(top_n) => self.scan_top_n(&indexed.condition, top_n).await,
-            None => {
-                self.scan_filtered(scan_request(Find::all(indexed.condition.clone())), |_| true)
-                    .await
-            }
-        }
     }
 
     /// Reads the first rows in index order, plus the ties and NULLs that SQL may sort before some of them.
     async fn scan_top_n(&mut self, condition: &Condition, top_n: &OrderedLimit) -> Result<()> {
         let (mut keys, mut last) = (HashSet::<Option<Bytes>>::new(), None);
         let track = |row: &Record| {
-            last = json_field_at(row, &top_n.path).map(str::to_owned);
+            last = row.field(top_n.field.path.names()).map(str::to_owned);
             keys.insert(row.key.as_deref().map(Bytes::copy_from_slice))
         };
-        self.scan_filtered(scan_request(top_n.first_rows_lookup(condition)), track)
+        let first = self
+            .decoder
+            .relation
+            .read_rows(top_n.first_rows_lookup(condition))
             .await?;
+        self.scan_filtered(first, track).await?;
         for find in top_n.tie_and_null_lookups(condition, keys.len(), last.as_deref()) {
-            self.scan_filtered(scan_request(find), |row| !keys.contains(&row.key))
-                .await?;
+            let rest = self.decoder.relation.read_rows(find).await?;
+            self.scan_filtered(rest, |row| !keys.contains(&row.key)).await?;
         }
         Ok(())
     }
 
     async fn scan_log(&mut self, bounds: &ScanBounds) -> Result<()> {
         let TopicTable {
-            source, topic, offsets, ..
+            source, topic, fields, ..
         } = &self.decoder.relation;
         let time_offsets = match bounds.min_timestamp() {
             Some(since) => source.offsets(topic, At::Time(since)).await?,
             None => Vec::new(),
         };
-        let wanted = Wanted::Records(bounds.offset_ranges_to_read(offsets, &time_offsets));
-        self.scan_filtered(wanted, |record| bounds.contains_timestamp(record.timestamp))
+        let wanted = Wanted::Records(bounds.offset_ranges_to_read(&fields.offsets, &time_offsets));
+        let chunks = source.read(topic, wanted).await?;
+        self.scan_filtered(chunks, |record| bounds.contains_timestamp(record.timestamp))
             .await
     }
 
-    async fn read(&self, wanted: Wanted) -> Result<Chunks> {
-        let TopicTable { source, topic, .. } = &self.decoder.relation;
-        source.read(topic, wanted).await
+    async fn scan(&mut self, mut chunks: Chunks) -> Result<()> {
+        while let Some(chunk) = chunks.try_next().await? {
+            self.spawn_decode(chunk).await?;
+        }
+        Ok(())
     }
 
-    /// Reads `wanted`, and decodes the records for which `keep` returns true.
-    async fn scan_filtered(&mut self, wanted: Wanted, mut keep: impl FnMut(&Record) -> bool) -> Result<()> {
-        let mut chunks = self.read(wanted).await?;
+    /// Decodes the records for which `keep` returns true.
+    async fn scan_filtered(&mut self, mut chunks: Chunks, mut keep: impl FnMut(&Record) -> bool) -> Result<()> {
         while let Some(mut chunk) = chunks.try_next().await?.map(Records::into_owned) {
             chunk.retain(&mut keep);
             self.spawn_decode(Records::Owned(chunk)).await?;
@@ -217,18 +214,12 @@ impl Reader {
             let batch = decoding
                 .await
                 .map_err(|error| Fault::Internal.because(error.to_string()))??;
+            if batch.num_rows() == 0 {
+                continue;
+            }
             let sent = self.batches.send(Ok(batch)).await;
             sent.map_err(|_| Fault::Cancelled.because("the scan was canceled"))?;
         }
         Ok(())
     }
-}
-
-fn scan_request(find: Find) -> Wanted {
-    Wanted::Rows(Box::new(Find { scan: true, ..find }))
-}
-
-fn json_field_at<'r>(row: &'r Record, path: &[String]) -> Option<&'r str> {
-    path.iter()
-        .try_fold(row.json()?, |value, name| json::get_field(value, name))
 }

@@ -81,6 +81,22 @@ impl<'a> Number<'a> {
         self.parse_as().filter(|_| self.count <= DECIMAL_DIGITS)
     }
 
+    /// The digits as one integer, and how many of them follow the point. `None` with an exponent, or beyond [`DECIMAL_DIGITS`].
+    #[inline(always)]
+    pub fn unscaled(&self) -> Option<(i128, u32)> {
+        let magnitude = match self.count {
+            count if self.has_exponent || count > DECIMAL_DIGITS => return None,
+            ..=MAX_DIGITS_WITHOUT_OVERFLOW => self.digits.into(),
+            _ => {
+                (self.text.iter().filter(|it| it.is_ascii_digit())).fold(0, |sum, it| sum * 10 + i128::from(it - b'0'))
+            }
+        };
+        Some((
+            if self.text[0] == b'-' { -magnitude } else { magnitude },
+            self.decimals as u32,
+        ))
+    }
+
     /// The nearest float.
     #[inline(always)]
     pub fn float(&self) -> Option<f64> {

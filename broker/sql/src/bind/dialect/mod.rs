@@ -22,9 +22,12 @@ pub(crate) enum Dialect {
     DataFusion,
 }
 
-/// Whether this is a 32-bit overflow, which 64-bit literals may avoid.
+/// Whether this is an overflow of at most 32 bits, which 64-bit literals and columns may avoid.
 pub(crate) fn is_int4_overflow(error: &Error) -> bool {
-    error.code == "22003" && error.message.starts_with("integer out of range")
+    error.code == "22003"
+        && ["integer out of range", "smallint out of range"]
+            .iter()
+            .any(|it| error.message.starts_with(it))
 }
 
 impl super::Binder<'_> {

@@ -1,0 +1,106 @@
+//! Binds a topic in `FROM`, and tracks its columns through the query for warnings, keys and declared types.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::TableAlias;
+
+use super::from::{FromItem, aliased_scope};
+use super::scope::NamedColumn;
+use super::{Binder, TableName};
+use crate::read::{TopicTable, Use};
+use crate::tree::{Column, ColumnId, Kind, Op, Relation, Scalar};
+use crate::{Result, catalog};
+
+/// A column of a topic.
+#[derive(Clone, Copy)]
+pub(super) struct Origin<'a> {
+    name: &'a TableName,
+    table: &'a TopicTable,
+    index: usize,
+    /// The id of the scan's first column. The others follow it.
+    first_id: ColumnId,
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn bind_topic(
+        &mut self,
+        name: &'a TableName,
+        table: &'a TopicTable,
+        alias: Option<&TableAlias>,
+    ) -> Result<FromItem> {
+        let scanned: Vec<_> = table.columns.iter().map(|it| self.new_column(it.sql_type())).collect();
+        let (mut visible, mut hidden, first_id) = (Vec::new(), Vec::new(), scanned[0].id);
+        for (index, (column, scanned)) in table.columns.iter().zip(&scanned).enumerate() {
+            self.origins.insert(
+                scanned.id,
+                Origin {
+                    name,
+                    table,
+                    index,
+                    first_id,
+                },
+            );
+            let named = |name: &String| NamedColumn {
+                name: name.clone(),
+                value: scanned.to_scalar(),
+            };
+            hidden.extend(column.alias.as_ref().map(named));
+            if column.is_hidden { &mut hidden } else { &mut visible }.push(named(&column.name));
+        }
+        self.trace.needs_all_fields |= alias.is_some_and(|alias| !alias.columns.is_empty());
+        let mut scope = aliased_scope(visible, name.name.clone(), alias)?;
+        scope.ranges[0].hidden = hidden;
+        Ok((
+            Relation::new(Op::Scan(Arc::new(table.clone())), [], Vec::new(), scanned),
+            scope,
+        ))
+    }
+
+    pub(super) fn origin(&self, scalar: &Scalar) -> Option<Origin<'a>> {
+        match scalar.kind {
+            Kind::Column(id) => self.origins.get(&id).copied(),
+            _ => None,
+        }
+    }
+
+    /// If `scalar` is a column of a topic, reports its warning for this use.
+    pub(super) fn note_use(&mut self, scalar: &Scalar, usage: Use) {
+        let Some(origin) = self.origin(scalar) else { return };
+        match &origin.table.columns[origin.index].warning {
+            Some((on, text)) if *on == usage || *on == Use::Selected => _ = self.warnings.insert(text),
+            _ => {}
+        }
+    }
+
+    /// Blames the columns that were referenced after the first `start` references, unless an inner expression has failed already.
+    pub(super) fn note_failure(&mut self, start: usize) {
+        if self.trace.suspects.is_empty() {
+            self.trace.suspects = self.references[start..]
+                .iter()
+                .map(|it| (it.name.clone(), it.index))
+                .collect();
+        }
+    }
+
+    /// Whether `id` is a column of a table that has a key whose columns all satisfy `is_grouped`.
+    pub(super) fn has_grouped_key(&self, id: ColumnId, is_grouped: impl Fn(ColumnId) -> bool) -> bool {
+        let scanned = self.origins.get(&id).filter(|it| it.first_id + it.index == id);
+        scanned.is_some_and(|it| {
+            it.table
+                .unique_keys()
+                .any(|key| key.iter().all(|at| is_grouped(it.first_id + at)))
+        })
+    }
+
+    pub(super) fn describe_type(&self, column: Column) -> Result<String> {
+        let Some(column) = self.origins.get(&column.id).map(|it| &it.table.columns[it.index]) else {
+            return Ok(column.of.to_string());
+        };
+        let constraint = match column.key_position {
+            Some(_) => " primary key",
+            None if column.is_not_null => " not null",
+            None => "",
+        };
+        Ok(catalog::declared_type_name(column)? + constraint)
+    }
+}
