@@ -33,6 +33,7 @@ impl Tables {
         self.maintain_commits();
         self.step_tables_within_budget(KEY_LIST_BUDGET, |table| table.write_key_list_step(false));
         self.step_tables_within_budget(INDEX_SAVE_BUDGET, |table| table.save_index_step(false));
+        self.step_tables_within_budget(KEY_LIST_BUDGET, Table::full_save_step);
     }
 
     fn maintain_tables(&self) {
@@ -43,6 +44,7 @@ impl Tables {
             table.evict_history_if_stale();
             table.expire_write_ids();
             table.log_skipped();
+            table.schedule_full_save();
             let started = Instant::now();
             while !table.end_rows().is_empty() && started.elapsed() < EXPIRY_BUDGET {}
         }

@@ -70,6 +70,7 @@ impl Table {
             cache_owner: setup.memory.batch_cache().new_owner(),
             history: HistoryCache::default(),
             key_lists: Mutex::default(),
+            save_schedule: Mutex::default(),
             cleaned: Mutex::default(),
             tracked_from: AtomicI64::new(0),
             checked_from: AtomicI64::new(i64::MAX),

@@ -19,6 +19,7 @@ mod page_cache;
 mod participant;
 mod point_in_time;
 mod read;
+mod save_schedule;
 mod scan;
 mod schema;
 mod siblings;
@@ -94,6 +95,7 @@ pub struct Table {
     pub(crate) cache_owner: CacheOwner,
     pub(crate) history: HistoryCache,
     pub(crate) key_lists: Mutex<KeyLists>,
+    pub(crate) save_schedule: Mutex<save_schedule::SaveSchedule>,
     /// Compacted segments whose record positions the keydir does not have yet.
     pub(crate) cleaned: Mutex<VecDeque<SegmentSwap>>,
     /// The pending window tracks every record from this offset on.

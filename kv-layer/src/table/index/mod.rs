@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use super::Table;
@@ -40,8 +40,10 @@ const CATCH_ALL_PREFIX: &[u8] = &[0];
 const LIST_ROWS_PREFIX: &[u8] = &[1];
 /// The lower bound of the encoded values.
 const VALUE_RANGE_START: &[u8] = &[2];
-/// The number of rows that an index build reads before it adds their entries.
-const ROWS_PER_STEP: usize = if cfg!(test) { 2 } else { 64 };
+/// The number of entries that an index build adds under one lock.
+const ENTRIES_PER_LOCK: usize = if cfg!(test) { 2 } else { 64 };
+/// The limit of the entries that an index build sorts at once. They are not counted as table memory.
+const MAX_SORT_BYTES: usize = 4 << 20;
 /// The number of keys that are read from an index under one lock. The rows are read without the lock.
 pub(crate) const KEYS_PER_STEP: usize = if cfg!(test) { 2 } else { 256 };
 
@@ -357,26 +359,33 @@ impl Table {
     ) -> Result<bool> {
         self.mark_index_used(&definition.used_ms);
         self.check_index_memory(&definition.kind)?;
-        let mut batch = Vec::with_capacity(ROWS_PER_STEP);
-        for row in rows.take(ROWS_PER_STEP) {
-            let row = row?;
+        // Entries are added in order, and more at once as the index grows, so that several share a block's cache misses.
+        let wanted = ENTRIES_PER_LOCK.max(definition.filled.load(Ordering::Relaxed) / 16);
+        let (mut bytes, mut entries, mut count) = (Vec::new(), Vec::new(), 0);
+        while count < wanted
+            && bytes.len() + size_of_val(&entries[..]) < MAX_SORT_BYTES
+            && let Some(row) = rows.next().transpose()?
+        {
             let hash = self.keydir.hash(&row.key);
-            batch.push((
-                row.offset,
-                definition.entries(&self.layout.keys, hash, &row.key, &row.value),
-            ));
-        }
-        let mut list = self.indexes.list.write();
-        let index = list.iter_mut().find(|index| index.has_definition(definition));
-        let Some(index) = index else { return Ok(false) };
-        for (offset, entries) in &batch {
-            // If the row was overwritten meanwhile, its new entries exist already, and these are stale.
-            for entry in entries {
-                index.blocks.put(entry, *offset);
+            for entry in definition.entries(&self.layout.keys, hash, &row.key, &row.value) {
+                entries.push((bytes.len()..bytes.len() + entry.len(), row.offset));
+                bytes.extend(entry);
             }
+            count += 1;
         }
-        definition.filled.fetch_add(batch.len(), Ordering::Relaxed);
-        Ok(!batch.is_empty())
+        entries.sort_unstable_by_key(|(range, _)| &bytes[range.clone()]);
+        for entries in entries.chunks(ENTRIES_PER_LOCK) {
+            let mut list = self.indexes.list.write();
+            let index = list.iter_mut().find(|index| index.has_definition(definition));
+            let Some(index) = index else { return Ok(false) };
+            // If a row was overwritten meanwhile, its new entries exist already, and these are stale.
+            for (range, offset) in entries {
+                index.blocks.put(&bytes[range.clone()], *offset);
+            }
+            RwLockWriteGuard::unlock_fair(list);
+        }
+        definition.filled.fetch_add(count, Ordering::Relaxed);
+        Ok(count > 0)
     }
 
     /// Reads up to [`KEYS_PER_STEP`] entries from the range `rest` and advances it, from its end if `backwards`.

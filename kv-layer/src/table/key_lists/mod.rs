@@ -20,7 +20,7 @@ use write::KeyListWriter;
 
 const LOG_TARGET: &str = "tables::lists";
 
-/// At shutdown, the active segment gets a key list only if at least this many of its bytes are unlisted. With fewer,
+/// In a full save, the active segment gets a key list only if at least this many of its bytes are unlisted. With fewer,
 /// reading the segment at startup is just as fast.
 const MIN_UNLISTED_BYTES: u64 = if cfg!(test) { 1 } else { 4 << 20 };
 /// From this many entries on, key lists are loaded by several threads.
@@ -151,8 +151,8 @@ impl Table {
     }
 
     /// Writes the next chunk of a sealed segment's missing key list, and returns whether there is more to do. With
-    /// `at_shutdown`, the active segment gets a list too.
-    pub(crate) fn write_key_list_step(&self, at_shutdown: bool) -> bool {
+    /// `is_full_save`, the active segment gets a list too.
+    pub(crate) fn write_key_list_step(&self, is_full_save: bool) -> bool {
         if !self.serves() {
             return false;
         }
@@ -163,7 +163,8 @@ impl Table {
             None => {
                 // Read the limit first, so that the segments include the markers of all transactions below it.
                 let (limit, segments) = (self.reader.watermarks(), self.reader.segments());
-                let Some((segment, end, end_offset)) = self.next_unlisted_segment(lists, &segments, limit, at_shutdown)
+                let Some((segment, end, end_offset)) =
+                    self.next_unlisted_segment(lists, &segments, limit, is_full_save)
                 else {
                     return false;
                 };
@@ -199,7 +200,7 @@ impl Table {
         lists: &mut KeyLists,
         segments: &[Arc<Segment>],
         limit: Watermarks,
-        at_shutdown: bool,
+        is_full_save: bool,
     ) -> Option<(Arc<Segment>, u64, i64)> {
         let (is_all_stable, limit) = (limit.stable == limit.committed, limit.stable);
         let exists = |base: i64| {
@@ -217,7 +218,7 @@ impl Table {
         }
         let active = segments
             .last()
-            .filter(|active| at_shutdown && is_all_stable && active.base_offset() == limit.segment_base)?;
+            .filter(|active| is_full_save && is_all_stable && active.base_offset() == limit.segment_base)?;
         (limit.position >= lists.listed_bytes(active) + MIN_UNLISTED_BYTES)
             .then(|| (active.clone(), limit.position, limit.offset))
     }

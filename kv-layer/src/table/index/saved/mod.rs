@@ -34,14 +34,14 @@ const LOG_TARGET: &str = "tables::index::saved";
 
 /// With fewer entries, or fewer new records, reading the log is just as fast.
 const MIN_ENTRIES_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
-/// While serving, an index is saved again after `entries / SAVE_RATIO` new records. That writes about one entry per
-/// record.
-const SAVE_RATIO: usize = 1;
-/// Like [`SAVE_RATIO`] at a clean shutdown, where saving pays off if it takes less time than the next start would lose.
-const SHUTDOWN_SAVE_RATIO: usize = 50;
+/// A busy table saves an index again after `entries / SAVE_RATIO` new records. It must exceed 1, or an index that only
+/// grows would never be due.
+const SAVE_RATIO: usize = 4;
+/// Like [`SAVE_RATIO`] for a full save, which a quiet table and a clean shutdown make.
+const FULL_SAVE_RATIO: usize = 50;
 
-/// A larger index would delay shutdown too much, so it is saved only while serving.
-const MAX_SHUTDOWN_BYTES: usize = 256 << 20;
+/// A full save leaves out a larger index, which would delay shutdown too much.
+const MAX_FULL_SAVE_BYTES: usize = 256 << 20;
 
 /// Which indexes of a table are saved, and the one that is being written.
 #[derive(Default)]
@@ -91,8 +91,8 @@ impl Table {
         IndexFingerprint(XxHash3_128::oneshot(&all))
     }
 
-    /// Writes the next chunk of a due index, and returns whether work remains. `at_shutdown` lowers the threshold.
-    pub(crate) fn save_index_step(&self, at_shutdown: bool) -> bool {
+    /// Writes the next chunk of a due index, and returns whether work remains. `is_full_save` lowers the threshold.
+    pub(crate) fn save_index_step(&self, is_full_save: bool) -> bool {
         if !self.indexes.has_any() || !self.serves() {
             return false;
         }
@@ -100,7 +100,7 @@ impl Table {
         let mut writing = match saves.writing.take() {
             Some(writing) => writing,
             None => {
-                let Some(to_save) = self.next_index_to_save(&saves, at_shutdown) else {
+                let Some(to_save) = self.next_index_to_save(&saves, is_full_save) else {
                     return false;
                 };
                 // A placeholder until the file is complete.
@@ -133,10 +133,10 @@ impl Table {
         tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot save an index; the next start rebuilds it");
     }
 
-    fn next_index_to_save(&self, saves: &SavedIndexes, at_shutdown: bool) -> Option<IndexToSave> {
+    fn next_index_to_save(&self, saves: &SavedIndexes, is_full_save: bool) -> Option<IndexToSave> {
         let applied = self.applied_offset();
-        let ratio = match at_shutdown {
-            true => SHUTDOWN_SAVE_RATIO,
+        let ratio = match is_full_save {
+            true => FULL_SAVE_RATIO,
             false => SAVE_RATIO,
         };
         let list = self.indexes.list.read();
@@ -147,7 +147,7 @@ impl Table {
         built.into_iter().find_map(|(definition, len, size)| {
             let identity = self.index_fingerprint(&definition.kind);
             let is_due = len >= MIN_ENTRIES_TO_SAVE
-                && (!at_shutdown || size <= MAX_SHUTDOWN_BYTES)
+                && (!is_full_save || size <= MAX_FULL_SAVE_BYTES)
                 && saves.records_since_save(identity, &self.reader, applied) >= MIN_ENTRIES_TO_SAVE.max(len / ratio);
             is_due.then_some(IndexToSave {
                 definition,

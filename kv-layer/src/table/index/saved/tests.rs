@@ -109,6 +109,17 @@ fn saved_index_is_loaded_and_catches_up() {
 }
 
 #[test]
+fn index_that_only_grows_is_saved_again() {
+    let env = TestEnv::start(&SimulatedDisk::new(1), &Arc::default());
+    for keys in [0..50, 50..ROWS] {
+        keys.for_each(|key| write(&env, key, Some(key % 5)));
+        find(&env, 3);
+        assert!(env.table.save_index_step(false));
+        while env.table.save_index_step(false) {}
+    }
+}
+
+#[test]
 fn ignores_corrupt_or_foreign_index_file() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
     let env = TestEnv::start(&disk, &clock);
