@@ -1,9 +1,11 @@
 //! Secondary index definitions: a row's index entries, and the ranges to scan for a condition.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
+use crate::columns::Columns;
 use crate::condition::Lexer;
 use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
 
@@ -23,6 +25,7 @@ pub struct Index {
     fields: Vec<FieldPath>,
     is_unique: bool,
     is_text: bool,
+    is_primary_key: bool,
 }
 
 /// The index ranges to scan for a condition.
@@ -45,6 +48,7 @@ impl Index {
             fields: fields.into_iter().collect(),
             is_unique: false,
             is_text: false,
+            is_primary_key: false,
         }
     }
 
@@ -54,6 +58,57 @@ impl Index {
             is_text: true,
             ..Index::over([field])
         }
+    }
+
+    /// The implicit index of a declared primary key: see [`Index::omits`].
+    #[doc(hidden)]
+    pub fn primary_key(columns: &Columns) -> Option<Self> {
+        (!columns.key.is_empty()).then(|| Index {
+            is_primary_key: true,
+            ..Index::over(columns.key.iter().map(|name| FieldPath::named(name).typed(columns)))
+        })
+    }
+
+    #[doc(hidden)]
+    pub fn is_primary_key(&self) -> bool {
+        self.is_primary_key
+    }
+
+    /// This index, sorted by the declared types. It serves conditions that are bound to them.
+    #[doc(hidden)]
+    pub fn typed(&self, columns: &Columns) -> Self {
+        let bind = |field: &FieldPath| {
+            if self.is_text {
+                field.clone()
+            } else {
+                field.typed(columns)
+            }
+        };
+        Index {
+            fields: self.fields.iter().map(bind).collect(),
+            ..*self
+        }
+    }
+
+    /// What the entries depend on besides the index's text. Empty if it has no typed field.
+    #[doc(hidden)]
+    pub fn collations(&self) -> String {
+        let typed = self
+            .fields
+            .iter()
+            .filter_map(|field| Some(format!("\n{field} {}", field.collation()?)));
+        typed.collect()
+    }
+
+    /// Replaces the values of typed fields by their keys. `None` if one does not fit.
+    pub(crate) fn collation_keys<'f, 'r>(&self, found: &'f [Found<'r>]) -> Option<Cow<'f, [Found<'r>]>> {
+        let mut keys = Cow::Borrowed(found);
+        for (position, (field, value)) in self.fields.iter().zip(found).enumerate() {
+            if let Some(collation) = field.collation() {
+                keys.to_mut()[position] = collation.key(value)?;
+            }
+        }
+        Some(keys)
     }
 
     /// Whether this is a full-text index.
@@ -132,9 +187,9 @@ impl Index {
     }
 
     /// The index entries for a row's field values: one, or one per array element. Returns `None` if they are too many
-    /// or too large.
+    /// or too large, or if a value does not fit its declared type.
     pub fn entries(&self, found: &[Found<'_>]) -> Option<Vec<Vec<u8>>> {
-        cross_product(found.iter().map(encode::entries))
+        cross_product(self.collation_keys(found)?.iter().map(encode::entries))
     }
 
     /// The entries to which the uniqueness constraint applies: those in which every field is a non-null scalar. A row
@@ -188,24 +243,26 @@ impl Index {
     /// ranges means the whole index.
     pub fn lookup_in_order(&self, condition: &Condition, field: &FieldPath) -> Option<Lookup> {
         let lookup = self.lookup(condition).unwrap_or_default();
-        let is_in_order = !self.is_text && self.fields.get(lookup.known) == Some(field) && lookup.ranges.len() <= 1;
+        let is_in_order = !self.is_text
+            && !self.is_primary_key
+            && self.fields.get(lookup.known) == Some(field)
+            && lookup.ranges.len() <= 1;
         (is_in_order && (lookup.fields == 0 || !lookup.ranges.is_empty())).then_some(lookup)
     }
 
     /// The ranges to scan for a condition, or `None` if this index cannot serve it.
     pub fn lookup(&self, condition: &Condition) -> Option<Lookup> {
-        if self.is_text {
+        if self.is_text || self.is_primary_key && self.record_keys(condition).is_none() {
             return None;
         }
-        let mut tests = Vec::new();
-        collect_conjuncts(condition, &mut tests);
+        let tests = key_tests(condition);
         let (mut begin, mut known) = (Vec::new(), 0);
         for field in &self.fields {
             let of_field = || {
                 tests
                     .iter()
                     .filter(|(tested, _)| *tested == field)
-                    .map(|(_, test)| *test)
+                    .map(|(_, test)| &**test)
             };
             let value = of_field().find_map(|test| match test {
                 Test::Eq(value) | Test::Has(value) => Some(Found::from(value)),
@@ -251,6 +308,7 @@ impl fmt::Display for Index {
         match self.is_unique {
             true => f.write_str(":unique"),
             false if self.is_text => f.write_str(":text"),
+            false if self.is_primary_key => f.write_str(" (primary key)"),
             false => Ok(()),
         }
     }
@@ -281,6 +339,16 @@ fn cross_product(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u
         all = all.iter().flat_map(with).collect();
     }
     Some(all)
+}
+
+/// The tests that every matching row must pass, as they apply to index entries.
+pub(crate) fn key_tests(condition: &Condition) -> Vec<(&FieldPath, Cow<'_, Test>)> {
+    let mut tests = Vec::new();
+    collect_conjuncts(condition, &mut tests);
+    let tests = tests.into_iter();
+    tests
+        .map(|(field, test)| (field, field.test_on_keys(test).map_or(Cow::Borrowed(test), Cow::Owned)))
+        .collect()
 }
 
 /// Collects the tests that every matching row must pass.

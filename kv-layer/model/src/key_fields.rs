@@ -41,7 +41,7 @@ impl KeyFields {
             .paths
             .iter()
             .map(|field| key_text(required_value(condition, field)?));
-        self.join_key(&texts.collect::<Option<Vec<_>>>()?)
+        join_key(&texts.collect::<Option<Vec<_>>>()?)
     }
 
     /// The key prefix of all matching rows, if the condition fixes some leading key fields but not all. Otherwise
@@ -56,15 +56,7 @@ impl KeyFields {
             return Vec::new();
         }
         texts.push("");
-        self.join_key(&texts).unwrap_or_default()
-    }
-
-    fn join_key(&self, texts: &[&str]) -> Option<Vec<u8>> {
-        match texts {
-            [] => None,
-            [one] => Some(one.as_bytes().to_vec()),
-            several => string_key_format(several.len()).ok()?.join(several).ok(),
-        }
+        join_key(&texts).unwrap_or_default()
     }
 
     /// Whether the key fields extracted from a value agree with the key. False negatives are possible, false positives
@@ -95,6 +87,14 @@ impl KeyFields {
             (path.names()[0].clone(), json.unwrap_or(Json::String(text)))
         };
         Ok(fields.map(field).collect())
+    }
+}
+
+pub(crate) fn join_key(texts: &[&str]) -> Option<Vec<u8>> {
+    match texts {
+        [] => None,
+        [one] => Some(one.as_bytes().to_vec()),
+        several => string_key_format(several.len()).ok()?.join(several).ok(),
     }
 }
 
@@ -129,7 +129,7 @@ fn parse_field(text: &str, is_text: bool) -> Found<'_> {
 }
 
 /// A key format that consists of `fields` strings.
-fn string_key_format(fields: usize) -> Result<KeyFormat> {
+pub(crate) fn string_key_format(fields: usize) -> Result<KeyFormat> {
     vec!["string"; fields].join("/").parse()
 }
 

@@ -36,6 +36,7 @@ mod row_json;
 mod skip_reason;
 #[doc(hidden)]
 pub mod text_encoding;
+mod typed;
 mod watch;
 mod watch_filter;
 mod watch_group;

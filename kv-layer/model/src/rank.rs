@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
+use crate::condition::json_text;
 use crate::encode::{self, COMPARABLE_PREFIX_LEN};
 use crate::{Cursor, FieldPath, Find, Found, KeyFormat, Order, Picker, Relevance, Result};
 
@@ -23,6 +24,8 @@ pub struct Ranking {
 pub struct Rank {
     /// The row's values in the sort fields.
     fields: Vec<Found<'static>>,
+    /// The position and the cursor value of each field that has a collation, and so a key in `fields`.
+    stored: Vec<(usize, Found<'static>)>,
     key: Bytes,
     /// The order-preserving encoding of `key`.
     encoded_key: Bytes,
@@ -97,11 +100,20 @@ impl Ranking {
         if let Some(relevance) = &self.relevance {
             return Ok(self.scored(key, relevance.score(value)?));
         }
-        let fields = match self.order.is_empty() {
+        let picked = match self.order.is_empty() {
             true => Vec::new(),
-            false => self.picker.pick(value)?.into_iter().map(Found::into_sorted).collect(),
+            false => self.picker.pick(value)?,
         };
-        Ok(self.build_rank(fields, key))
+        let mut stored = Vec::new();
+        let fields = picked.into_iter().enumerate().map(|(position, found)| {
+            let Some(collation) = self.order[position].field.collation() else {
+                return found.into_sorted();
+            };
+            stored.push((position, collation.cursor_value(&found)));
+            collation.sort_key(&found).into_sorted()
+        });
+        let rank = self.build_rank(fields.collect(), key);
+        Ok(Rank { stored, ..rank })
     }
 
     /// The sort key of the row after which the cursor resumes.
@@ -111,12 +123,22 @@ impl Ranking {
             return Ok(self.scored(&Bytes::copy_from_slice(cursor.key()), score));
         }
         let (fields, key) = cursor.place(&self.order)?;
-        Ok(self.build_rank(fields.to_vec(), &Bytes::copy_from_slice(key)))
+        let mut rank = self.build_rank(fields.to_vec(), &Bytes::copy_from_slice(key));
+        for (position, (order, value)) in self.order.iter().zip(fields).enumerate() {
+            if let Some(collation) = order.field.collation() {
+                rank.fields[position] = collation
+                    .sort_key(&json_text(&value.to_json().to_string()))
+                    .into_sorted();
+                rank.stored.push((position, value.clone()));
+            }
+        }
+        Ok(rank)
     }
 
     fn build_rank(&self, fields: Vec<Found<'static>>, key: &Bytes) -> Rank {
         Rank {
             fields,
+            stored: Vec::new(),
             encoded_key: match self.keys.place(key) {
                 Cow::Owned(encoded) => encoded.into(),
                 Cow::Borrowed(_) => key.clone(),
@@ -129,7 +151,13 @@ impl Ranking {
     pub fn behind(&self, rank: &Rank) -> Cursor {
         match &self.relevance {
             Some(relevance) => relevance.cursor(rank.score(), &rank.key),
-            None => Cursor::behind(&self.order, rank.fields.clone(), &rank.key),
+            None => {
+                let mut values = rank.fields.clone();
+                for (position, value) in &rank.stored {
+                    values[*position] = value.clone();
+                }
+                Cursor::behind(&self.order, values, &rank.key)
+            }
         }
     }
 

@@ -1,8 +1,12 @@
 //! The running state of one aggregate function in one group. Null values are ignored.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 
+use super::typed::{DecimalSum, Extreme};
 use super::{Measure, text_len, to_json_text};
+use crate::typed::Collation;
 use crate::{Found, Number, Result, Value};
 
 /// The state of one aggregate function.
@@ -12,6 +16,9 @@ pub(super) enum Accumulator {
     Avg(RunningSum),
     Min(Value),
     Max(Value),
+    DecimalSum(Box<DecimalSum>),
+    DecimalAvg(Box<DecimalSum>),
+    Extreme(Box<Extreme>),
 }
 
 /// A running sum. Integers are added separately from floats so that they stay exact; 2^63 of them cannot overflow.
@@ -30,15 +37,22 @@ pub(super) struct RunningSum {
 pub(super) enum PartialAggregate {
     Total(i128, Option<(u64, u64)>, u64),
     Extreme(serde_json::Value),
+    DecimalTotal(String, u64),
+    /// The JSON text of a declared column.
+    TypedExtreme(Option<String>),
 }
 
 impl Accumulator {
-    pub(super) fn new(measure: Measure) -> Self {
-        match measure {
-            Measure::Sum => Accumulator::Sum(RunningSum::default()),
-            Measure::Avg => Accumulator::Avg(RunningSum::default()),
-            Measure::Min => Accumulator::Min(Value::Null),
-            Measure::Max => Accumulator::Max(Value::Null),
+    pub(super) fn new(measure: Measure, collation: Option<Collation>) -> Self {
+        match (measure, collation) {
+            (Measure::Sum, Some(Collation::Decimal)) => Accumulator::DecimalSum(Box::default()),
+            (Measure::Avg, Some(Collation::Decimal)) => Accumulator::DecimalAvg(Box::default()),
+            (Measure::Sum, _) => Accumulator::Sum(RunningSum::default()),
+            (Measure::Avg, _) => Accumulator::Avg(RunningSum::default()),
+            (Measure::Min, Some(collation)) => Accumulator::Extreme(Extreme::new(collation, Ordering::Less).into()),
+            (Measure::Max, Some(collation)) => Accumulator::Extreme(Extreme::new(collation, Ordering::Greater).into()),
+            (Measure::Min, None) => Accumulator::Min(Value::Null),
+            (Measure::Max, None) => Accumulator::Max(Value::Null),
         }
     }
 
@@ -52,6 +66,8 @@ impl Accumulator {
             (Accumulator::Sum(total) | Accumulator::Avg(total), Found::Number(number)) => total.add(*number),
             (Accumulator::Min(min), _) if *min == Value::Null || order(min).is_lt() => *min = owned(),
             (Accumulator::Max(max), _) if order(max).is_gt() => *max = owned(),
+            (Accumulator::DecimalSum(sum) | Accumulator::DecimalAvg(sum), Found::Text(json)) => sum.add(json),
+            (Accumulator::Extreme(extreme), Found::Text(json)) => extreme.add(json),
             _ => {}
         }
     }
@@ -65,6 +81,10 @@ impl Accumulator {
                 PartialAggregate::Total(total.integers, floats, total.count)
             }
             Accumulator::Min(value) | Accumulator::Max(value) => PartialAggregate::Extreme(value.into()),
+            Accumulator::DecimalSum(sum) | Accumulator::DecimalAvg(sum) => {
+                PartialAggregate::DecimalTotal(sum.total().to_plain_string(), sum.count)
+            }
+            Accumulator::Extreme(extreme) => PartialAggregate::TypedExtreme(extreme.json.clone()),
         }
     }
 
@@ -82,21 +102,33 @@ impl Accumulator {
             (Accumulator::Min(_) | Accumulator::Max(_), PartialAggregate::Extreme(value)) => {
                 self.add(&Found::from(&Value::try_from(value).ok()?));
             }
+            (
+                Accumulator::DecimalSum(sum) | Accumulator::DecimalAvg(sum),
+                PartialAggregate::DecimalTotal(total, count),
+            ) => sum.merge(total, *count)?,
+            (Accumulator::Extreme(extreme), PartialAggregate::TypedExtreme(json)) => {
+                json.iter().for_each(|it| extreme.add(it))
+            }
             _ => return None,
         }
         Some(())
     }
 
-    /// Length in bytes of the retained string, for memory accounting.
-    pub(super) fn text_len(&self) -> usize {
+    #[inline]
+    pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Accumulator::Sum(_) | Accumulator::Avg(_) => 0,
             Accumulator::Min(value) | Accumulator::Max(value) => text_len(value),
+            Accumulator::DecimalSum(sum) | Accumulator::DecimalAvg(sum) => sum.heap_bytes(),
+            Accumulator::Extreme(extreme) => extreme.heap_bytes(),
         }
     }
 
     pub(super) fn result_json(&self) -> Result<String> {
         let rounded = match self {
+            Accumulator::DecimalSum(sum) => return Ok(sum.total().to_plain_string()),
+            Accumulator::DecimalAvg(sum) => return Ok(sum.average().map_or("null".into(), |it| it.to_plain_string())),
+            Accumulator::Extreme(extreme) => return Ok(extreme.json.as_deref().unwrap_or("null").to_owned()),
             Accumulator::Min(value) | Accumulator::Max(value) => return Ok(to_json_text(value)),
             Accumulator::Sum(total) if !total.has_floats => return Ok(total.integers.to_string()),
             Accumulator::Avg(total) if total.count == 0 => return Ok(to_json_text(&Value::Null)),

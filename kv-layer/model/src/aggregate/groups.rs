@@ -6,8 +6,10 @@ use std::collections::HashMap;
 use foldhash::fast::RandomState;
 
 use super::accumulator::{Accumulator, PartialAggregate};
-use super::{MAX_RESULT_BYTES, Measure, Summary, text_len, to_json_text};
-use crate::{Column, Condition, Error, Filter, Found, KvRow, Result, Value};
+use super::input::Input;
+use super::{MAX_RESULT_BYTES, Summary, text_len};
+use crate::columns::Columns;
+use crate::{Condition, Error, Filter, Found, KvRow, Result, Value};
 
 /// Maximum number of groups. This also limits `distinct`, which makes one group per value.
 pub(super) const MAX_GROUPS: usize = 100_000;
@@ -16,11 +18,13 @@ pub(super) const MAX_GROUPS: usize = 100_000;
 #[derive(Debug)]
 pub struct Groups<'s> {
     summary: &'s Summary,
-    /// The grouping columns, then the aggregated columns. The flag is set if the value must be a number.
-    columns: Vec<(&'s Column, bool)>,
+    /// The grouping columns, then the aggregated columns.
+    columns: Vec<Input<'s>>,
+    /// The positions of the grouping columns in which equal values can have different spellings.
+    typed_positions: Vec<usize>,
     /// Also extracts `columns`.
     filter: Filter,
-    /// Maps a group's [`encode_group_value`]d values to its index in `groups`.
+    /// Maps a group's [`Input::encode`]d values to its index in `groups`.
     positions: HashMap<Box<[u8]>, usize, RandomState>,
     groups: Vec<Group>,
     /// The encoded values of the current row.
@@ -46,13 +50,22 @@ impl<'s> Groups<'s> {
 
     /// Like [`Groups::new`], but ignores rows that do not match `condition`. Each row is parsed once for both.
     pub fn filtered(summary: &'s Summary, condition: &Condition) -> Self {
-        let grouped = summary.group.iter().map(|column| (column, false));
+        Groups::typed(summary, condition, &Columns::default())
+    }
+
+    /// Like [`Groups::filtered`], but groups and aggregates by declared types. `condition` is used as it is.
+    #[doc(hidden)]
+    pub fn typed(summary: &'s Summary, condition: &Condition, declared: &Columns) -> Self {
+        let grouped = summary.group.iter().map(|column| Input::new(column, None, declared));
         let measured = summary.measures();
-        let measured = measured.map(|(measure, column)| (column, matches!(measure, Measure::Sum | Measure::Avg)));
+        let measured = measured.map(|(measure, column)| Input::new(column, Some(measure), declared));
         let columns: Vec<_> = grouped.chain(measured).collect();
         let mut groups = Groups {
             summary,
-            filter: Filter::with_extra_fields(condition, columns.iter().map(|(column, _)| &column.field)),
+            filter: Filter::with_extra_fields(condition, columns.iter().map(|column| &column.field)),
+            typed_positions: (0..summary.group.len())
+                .filter(|at| columns[*at].field.collation().is_some())
+                .collect(),
             columns,
             positions: HashMap::default(),
             groups: Vec::new(),
@@ -99,16 +112,8 @@ impl<'s> Groups<'s> {
         }
         let first = found.len() - self.columns.len();
         let values = &mut found[first..];
-        for (value, (column, is_number)) in values.iter_mut().zip(&self.columns) {
-            if matches!(value, Found::Null) {
-                *value = Found::from(&column.missing);
-            }
-            let needed = match value {
-                Found::Null | Found::Number(_) => continue,
-                _ if *is_number => "number",
-                Found::Bool(_) | Found::Text(_) => continue,
-                Found::List(_) | Found::Other => "scalar value",
-            };
+        for (value, column) in values.iter_mut().zip(&self.columns) {
+            let Err(needed) = column.prepare(value) else { continue };
             return match self.summary.skip_invalid {
                 true => Ok(()),
                 false => Err(wrong_type(key, column, needed)),
@@ -120,9 +125,9 @@ impl<'s> Groups<'s> {
         let group = &mut self.groups[position];
         group.count += 1;
         for (accumulator, value) in group.accumulators.iter_mut().zip(measured) {
-            self.bytes -= accumulator.text_len();
+            self.bytes -= accumulator.heap_bytes();
             accumulator.add(value);
-            self.bytes += accumulator.text_len();
+            self.bytes += accumulator.heap_bytes();
         }
         self.check_size()
     }
@@ -143,23 +148,35 @@ impl<'s> Groups<'s> {
     #[inline]
     fn find_or_create_group(&mut self, values: &[Found<'_>]) -> usize {
         self.encoded.clear();
-        values
-            .iter()
-            .for_each(|value| encode_group_value(value, &mut self.encoded));
+        for (value, column) in values.iter().zip(&self.columns) {
+            column.encode(value, &mut self.encoded);
+        }
         if let Some(position) = self.positions.get(&self.encoded[..]) {
+            // Show the least spelling, so that the result does not depend on the order of the rows.
+            for at in &self.typed_positions {
+                if let (Found::Text(json), Value::Text(shown)) = (&values[*at], &mut self.groups[*position].values[*at])
+                    && **json < **shown
+                {
+                    self.bytes = self.bytes + json.len() - shown.len();
+                    *shown = json.to_string();
+                }
+            }
             return *position;
         }
-        let measures = self.summary.measures();
+        let measures = self.summary.measures().zip(&self.columns[values.len()..]);
         let group = Group {
             values: values
                 .iter()
                 .flat_map(|value| Value::try_from_scalar(value.clone()))
                 .collect(),
             count: 0,
-            accumulators: measures.map(|(measure, _)| Accumulator::new(measure)).collect(),
+            accumulators: measures
+                .map(|((measure, _), column)| Accumulator::new(measure, column.field.collation()))
+                .collect(),
         };
         self.bytes += size_of_val(&*group.values) + size_of_val(&*group.accumulators);
         self.bytes += group.values.iter().map(text_len).sum::<usize>();
+        self.bytes += group.accumulators.iter().map(Accumulator::heap_bytes).sum::<usize>();
         self.positions.insert(self.encoded[..].into(), self.groups.len());
         self.groups.push(group);
         self.groups.len() - 1
@@ -191,9 +208,9 @@ impl<'s> Groups<'s> {
             let group = &mut self.groups[position];
             group.count += count;
             for (accumulator, partial) in group.accumulators.iter_mut().zip(&partials) {
-                self.bytes -= accumulator.text_len();
+                self.bytes -= accumulator.heap_bytes();
                 accumulator.merge(partial).ok_or_else(malformed)?;
-                self.bytes += accumulator.text_len();
+                self.bytes += accumulator.heap_bytes();
             }
             self.check_size()?;
         }
@@ -203,13 +220,23 @@ impl<'s> Groups<'s> {
     /// Returns the sorted groups as a JSON array. Each group is an array of the values of [`Summary::columns`].
     pub fn into_json(mut self) -> Result<String> {
         self.groups.sort_unstable_by(|one, other| {
-            let values = one.values.iter().zip(&other.values);
-            let mut orders = values.map(|(one, other)| Found::from(one).order(&other.into()));
-            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+            let values = one.values.iter().zip(&other.values).zip(&self.columns);
+            let by_key = values
+                .clone()
+                .map(|((one, other), column)| column.sort_key(one).order(&column.sort_key(other)));
+            // A number that does not fit its type can tie with a key.
+            let by_text = values.map(|((one, other), _)| Found::from(one).order(&other.into()));
+            by_key
+                .chain(by_text)
+                .find(|order| order.is_ne())
+                .unwrap_or(Ordering::Equal)
         });
         let mut text = String::from("[");
         for (index, group) in self.groups.iter().enumerate() {
-            let mut columns: Vec<_> = group.values.iter().map(to_json_text).collect();
+            let values = group.values.iter().zip(&self.columns);
+            let mut columns: Vec<_> = values
+                .map(|(value, column)| column.to_json(value).into_owned())
+                .collect();
             columns.push(group.count.to_string());
             for accumulator in &group.accumulators {
                 columns.push(accumulator.result_json()?);
@@ -220,27 +247,8 @@ impl<'s> Groups<'s> {
     }
 }
 
-/// Appends a scalar. Two sequences have the same bytes exactly if their values are equal, as 1 and 1.0 are.
-#[inline]
-fn encode_group_value(value: &Found<'_>, out: &mut Vec<u8>) {
-    match value {
-        Found::Null | Found::List(_) | Found::Other => out.push(0),
-        Found::Bool(bool) => out.push(1 + u8::from(*bool)),
-        Found::Number(number) => {
-            out.push(3);
-            number.encode(out);
-        }
-        Found::Text(text) => {
-            out.push(4);
-            out.extend_from_slice(text.as_bytes());
-            // Terminate the string with a byte that never occurs in UTF-8.
-            out.push(0xff);
-        }
-    }
-}
-
 #[cold]
-fn wrong_type(key: &[u8], column: &Column, needed: &str) -> Error {
+fn wrong_type(key: &[u8], column: &Input<'_>, needed: &str) -> Error {
     Error::Invalid {
         field: Some(column.field.to_string()),
         reason: format!(

@@ -4,7 +4,9 @@
 
 mod accumulator;
 mod groups;
+mod input;
 mod sample;
+mod typed;
 
 #[cfg(test)]
 mod tests;

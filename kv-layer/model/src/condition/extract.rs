@@ -124,6 +124,8 @@ pub struct Picker {
 struct PathNode {
     /// The output slots that receive this node's value. Empty if only nested fields are requested.
     slots: Vec<usize>,
+    /// The slots of paths with a collation, which receive [`json_text`].
+    typed_slots: Vec<usize>,
     /// The requested nested fields, sorted by name.
     children: Vec<(String, PathNode)>,
     /// The paths that have `[]` here.
@@ -193,7 +195,10 @@ impl PathNode {
         let names = &field.names()[skipped..list.unwrap_or(field.names().len())];
         let node = names.iter().fold(self, |node, name| node.get_or_insert_child(name));
         let Some(list) = list else {
-            return node.slots.push(slot);
+            return match field.collation() {
+                Some(_) => node.typed_slots.push(slot),
+                None => node.slots.push(slot),
+            };
         };
         let mut rest = PathNode::default();
         rest.add_path(field, list, 0);
@@ -231,6 +236,9 @@ impl PathNode {
             others.iter().for_each(|slot| found[*slot] = read.clone());
             found[*last] = read;
         }
+        for slot in &self.typed_slots {
+            found[*slot].set(json_text(value));
+        }
         if !self.children.is_empty() {
             // A value that is not an object has no fields.
             self.extract_fields(value, found);
@@ -244,7 +252,8 @@ impl PathNode {
     /// contain no escapes.
     #[inline]
     fn extract_trusted<'r>(&self, mut scanner: Scanner<'r>, found: &mut [Found<'r>]) {
-        if let Some(integer) = scanner.clone().number().and_then(|number| number.int()) {
+        let is_plain = self.typed_slots.is_empty();
+        if is_plain && let Some(integer) = scanner.clone().number().and_then(|number| number.int()) {
             for slot in &self.slots {
                 found[*slot].set(Found::Number(integer.into()));
             }
@@ -257,7 +266,7 @@ impl PathNode {
             value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')),
             &self.slots[..],
         ) {
-            (Some(text), [slot]) => found[*slot].set(Found::Text(text.into())),
+            (Some(text), [slot]) if is_plain => found[*slot].set(Found::Text(text.into())),
             _ => self.extract(value, found),
         }
     }
@@ -297,6 +306,21 @@ pub(crate) fn parse_value(value: &str) -> Found<'_> {
     match value.starts_with('[').then(|| json::elements(value)).flatten() {
         Some(elements) => Found::List(elements.into_iter().map(parse_scalar).collect()),
         None => parse_scalar(value),
+    }
+}
+
+/// `Null`, a value's JSON as `Text`, or a `List` of those.
+pub(crate) fn json_text<'r>(value: &'r str) -> Found<'r> {
+    let single = |json: &'r str| {
+        if json == "null" {
+            Found::Null
+        } else {
+            Found::Text(json.into())
+        }
+    };
+    match value.starts_with('[').then(|| json::elements(value)).flatten() {
+        Some(elements) => Found::List(elements.into_iter().map(single).collect()),
+        None => single(value),
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::Lexer;
+use crate::typed::{Collation, LongLiterals};
 use crate::{Error, Result};
 
 /// Maximum number of names in a parsed path.
@@ -20,6 +21,9 @@ pub struct FieldPath {
     names: Vec<String>,
     /// For each `[]`, the number of names before it. Strictly ascending.
     lists: Vec<usize>,
+    /// Set if the path is bound to a declared column.
+    collation: Option<Collation>,
+    pub(crate) literals: LongLiterals,
 }
 
 impl FieldPath {
@@ -28,6 +32,8 @@ impl FieldPath {
         FieldPath {
             names: vec![name.into()],
             lists: Vec::new(),
+            collation: None,
+            literals: LongLiterals::default(),
         }
     }
 
@@ -53,6 +59,23 @@ impl FieldPath {
     /// Whether the path has a `[]`.
     pub fn has_lists(&self) -> bool {
         !self.lists.is_empty()
+    }
+
+    /// This path without its binding to a declared column.
+    #[doc(hidden)]
+    pub fn untyped(&self) -> Self {
+        self.with_collation(None)
+    }
+
+    pub(crate) fn with_collation(&self, collation: Option<Collation>) -> Self {
+        FieldPath {
+            collation,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn collation(&self) -> Option<Collation> {
+        self.collation
     }
 
     /// Finds the first `[]` deeper than `after`, and returns its depth: the number of names before it.
@@ -140,7 +163,7 @@ mod tests {
     proptest! {
         #[test]
         fn path_round_trips_through_text(names in prop::collection::vec(any::<String>(), 1..5)) {
-            let path = FieldPath { names, lists: Vec::new() };
+            let path = FieldPath { names, ..FieldPath::named("") };
             prop_assert_eq!(path.to_string().parse(), Ok(path));
         }
     }

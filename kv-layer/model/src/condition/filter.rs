@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use super::{Condition, FieldPath, Found, Picker, Test, Value};
 use crate::Result;
+use crate::typed::TypedTest;
 
 /// A condition compiled for evaluation on many rows.
 #[derive(Debug, Clone)]
@@ -19,6 +20,7 @@ enum CompiledCondition {
     Test(usize, Test),
     /// A test of a path with `[]`.
     AnyElement(usize, Test),
+    Typed(usize, Box<TypedTest>),
     And(Vec<CompiledCondition>),
     Or(Vec<CompiledCondition>),
     Not(Box<CompiledCondition>),
@@ -78,10 +80,10 @@ fn compile(condition: &Condition, fields: &[&FieldPath]) -> CompiledCondition {
         Condition::All => CompiledCondition::All,
         Condition::Test { field, test } => {
             let slot = fields.partition_point(|other| *other < field);
-            let mut test = test.clone();
-            if let Test::OneOf(values) = &mut test {
-                values.sort_by(|one, other| Found::from(one).order(&Found::from(other)));
+            if let Some(typed) = TypedTest::new(field, test) {
+                return CompiledCondition::Typed(slot, Box::new(typed));
             }
+            let test = with_sorted_values(test.clone());
             match field.has_lists() && !test.is_full_text() {
                 true => CompiledCondition::AnyElement(slot, test),
                 false => CompiledCondition::Test(slot, test),
@@ -101,6 +103,7 @@ impl CompiledCondition {
             CompiledCondition::AnyElement(slot, test) => {
                 matches!(&found[*slot], Found::List(elements) if elements.iter().any(|one| satisfies_predicate(test, one)))
             }
+            CompiledCondition::Typed(slot, test) => test.passes(&found[*slot]),
             CompiledCondition::And(parts) => parts.iter().all(|part| part.evaluate(found)),
             CompiledCondition::Or(parts) => parts.iter().any(|part| part.evaluate(found)),
             CompiledCondition::Not(inner) => !inner.evaluate(found),
@@ -108,8 +111,16 @@ impl CompiledCondition {
     }
 }
 
+pub(crate) fn with_sorted_values(mut test: Test) -> Test {
+    if let Test::OneOf(values) = &mut test {
+        values.sort_by(|one, other| Found::from(one).order(&Found::from(other)));
+    }
+    test
+}
+
 /// Whether a field passes a test. The values of `OneOf` are sorted.
-fn satisfies_predicate(test: &Test, found: &Found<'_>) -> bool {
+#[inline]
+pub(crate) fn satisfies_predicate(test: &Test, found: &Found<'_>) -> bool {
     let compared = |value: &Value| match (found, value) {
         (Found::Number(number), Value::Number(other)) => Some(number.cmp(other)),
         _ => found.compare(&value.into()),

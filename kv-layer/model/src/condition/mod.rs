@@ -31,10 +31,11 @@ mod tests;
 use std::ops::{BitAnd, BitOr, Not};
 
 pub use extended::ExtendedTest;
-pub(crate) use extract::parse_value;
 pub use extract::{Found, Picker};
+pub(crate) use extract::{json_text, parse_value};
 pub use field::FieldPath;
 pub use filter::Filter;
+pub(crate) use filter::{satisfies_predicate, with_sorted_values};
 pub(crate) use lexer::Lexer;
 pub use number::Number;
 pub use pattern::Pattern;

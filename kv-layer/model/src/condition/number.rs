@@ -40,6 +40,14 @@ impl Number {
         number.is_finite().then(|| Self::from_finite(number))
     }
 
+    /// Also takes the infinities and NaN, which sorts last. The result may only be ordered and encoded.
+    pub(crate) fn sort_key_of(float: f64) -> Self {
+        Number {
+            floor: if float.is_nan() { f64::NAN.abs() } else { float + 0.0 },
+            rest: 0,
+        }
+    }
+
     fn from_finite(finite: f64) -> Self {
         Number {
             floor: finite + 0.0,

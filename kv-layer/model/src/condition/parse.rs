@@ -18,6 +18,7 @@ use std::str::FromStr;
 
 use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
 use crate::full_text::{MAX_MATCH_CLAUSES, MAX_SEARCH_BYTES};
+use crate::typed::LongLiterals;
 use crate::{Error, Result, Words};
 
 /// Maximum nesting of parentheses and `not`. Also bounds stack use.
@@ -46,6 +47,8 @@ impl Condition {
             search_bytes: 0,
             argument_bytes: 0,
             pattern_bytes: 0,
+            first_operand: 0,
+            literals: LongLiterals::default(),
         };
         if parser.lexer.at_end() {
             return Ok(Condition::All);
@@ -75,6 +78,9 @@ struct Parser<'t> {
     search_bytes: usize,
     argument_bytes: usize,
     pattern_bytes: usize,
+    /// The number of values before the current test.
+    first_operand: usize,
+    literals: LongLiterals,
 }
 
 impl<'t> Parser<'t> {
@@ -122,8 +128,10 @@ impl<'t> Parser<'t> {
         if self.lexer.consume_keyword("or") {
             return Ok(Condition::Or(self.parse_prefix_operands()?));
         }
-        let field = self.lexer.parse_field_with_lists()?;
+        let mut field = self.lexer.parse_field_with_lists()?;
+        self.first_operand = self.values;
         let (test, negated) = self.parse_predicate()?;
+        field.literals = std::mem::take(&mut self.literals);
         let condition = Condition::Test { field, test };
         Ok(if negated { !condition } else { condition })
     }
@@ -234,11 +242,14 @@ impl<'t> Parser<'t> {
             let value = self.argument(number)?;
             return self.bind_argument(number, value);
         }
+        let input = self.lexer.rest();
         let value = match self.lexer.parse_literal()? {
             Some(value) => value,
             None if self.lexer.consume_keyword("null") => Value::Null,
             None => return Err(self.lexer.syntax_error(EXPECTED_VALUE)),
         };
+        let literal = input[..input.len() - self.lexer.rest().len()].trim_end();
+        self.literals.add(self.values - self.first_operand, literal, &value);
         self.count_value()?;
         Ok(value)
     }
