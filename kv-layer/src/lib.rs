@@ -50,6 +50,8 @@ pub use model::{
 };
 pub use query::{Keys, Matches, merge_pages};
 pub use runtime::{Task, block_on, yield_now};
+#[doc(hidden)]
+pub use store::columns_of;
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,

@@ -16,7 +16,7 @@ mod unloaded;
 mod views;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
 use std::time::Instant;
@@ -34,7 +34,7 @@ use uuid::Uuid;
 
 use crate::runtime::{Worker, block_on, spawn_error, spawn_thread};
 use crate::store::{
-    IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, indexes_of, load_secret, uses_schema,
+    IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, indexes_of, load_secret, main_form, uses_schema,
     validates_produced_batches,
 };
 use crate::table::{Cluster, DECISION_LOG_PARTITION, OpeningTable, Participant, Table, TableHandle, await_metadata};
@@ -363,6 +363,11 @@ impl TopicObserver for Tables {
             if handle.settings == *settings {
                 return true;
             }
+            if handle.settings.get(model::columns::SETTING) != settings.get(model::columns::SETTING)
+                && let Some(table) = handle.loaded()
+            {
+                table.retyped_at.store(table.reader.end_offset(), Ordering::Release);
+            }
             handle.settings.clone_from(settings);
             let is_table = is_table(image, topic);
             if !is_table && let Some(Ok(table)) = &*handle.table.borrow() {
@@ -397,6 +402,7 @@ impl TopicObserver for Tables {
                 table.drop_undeclared_indexes();
                 block_on(table.maintain_unique_indexes());
                 for index in indexes.into_iter().filter(|index| !index.is_text()) {
+                    let index = main_form(&index, table.columns().as_deref());
                     // A query that needs the index reports the error.
                     let _ = block_on(table.build_index(&IndexKind::for_index_fields(&index)));
                 }

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use model::{AsStored, Find, Groups, KvRow, Matcher, Result, Sample, Summary};
+use model::{AsStored, Condition, Find, Groups, KvRow, Matcher, Result, Sample, Summary};
 
 use super::YieldBudget;
 use super::plan::Plan;
@@ -20,8 +20,9 @@ impl Topic {
 
     /// Like [`Topic::summary`], but the result can be merged with those of other partitions.
     pub async fn groups<'s>(&self, find: &Find, shape: AsStored, summary: &'s Summary) -> Result<Groups<'s>> {
+        let (find, columns) = (&*self.typed(find), self.columns().unwrap_or_default());
         if let Some(mut blocks) = self.full_scan_blocks(&find.as_set(), &shape).await? {
-            let mut groups = Groups::filtered(summary, &find.condition);
+            let mut groups = Groups::typed(summary, &find.condition, &columns);
             while let Some((_, block)) = blocks.next_block()? {
                 let (mut rows, mut pace) = (block.rows(), YieldBudget::default());
                 while rows.len() > 0 {
@@ -35,7 +36,7 @@ impl Topic {
             }
             return Ok(groups);
         }
-        let mut groups = Groups::new(summary);
+        let mut groups = Groups::typed(summary, &Condition::All, &columns);
         self.for_each_match(find, shape, |row| groups.add(row)).await?;
         Ok(groups)
     }
@@ -49,7 +50,8 @@ impl Topic {
     /// Like [`Topic::sample`]. Samples with the same seed can be merged: sampling their union equals sampling all rows.
     pub async fn sample_with_seed(&self, find: &Find, shape: AsStored, wanted: usize, seed: u64) -> Result<Vec<KvRow>> {
         let mut sample = Sample::new(wanted, seed)?;
-        self.for_each_match(find, shape, |row| sample.add(row)).await?;
+        self.for_each_match(&self.typed(find), shape, |row| sample.add(row))
+            .await?;
         Ok(sample.into_rows())
     }
 

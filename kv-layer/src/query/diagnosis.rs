@@ -17,8 +17,11 @@ impl Topic {
     /// Returns a warning if part of a query seems unable to match any row. Unless the result `is_empty`, this checks
     /// only a field named `key`, which users mistake for the row's key.
     pub async fn diagnose(&self, find: &Find, is_empty: bool) -> Result<Option<String>> {
+        let find = &*self.typed(find);
         let mut probes = build_field_probes(find);
         probes.retain(|probe| is_empty || probe.field.names() == ["key"]);
+        // A declared column is not misspelled, and its type decides how it compares.
+        probes.retain(|probe| *probe.field == probe.field.untyped());
         let is_lookup = find.key.is_some() || find.after.is_some();
         if probes.is_empty() || is_lookup || self.past().is_some() || self.values() != Values::Json {
             return Ok(None);

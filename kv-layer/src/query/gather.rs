@@ -9,17 +9,17 @@ use crate::topic::Topic;
 impl Topic {
     /// Whether the query is rejected if the whole table is large. Needs no replica.
     pub fn is_limited_by_size(&self, find: &Find, is_page: bool) -> bool {
-        !find.scan && Plan::choose(find, self, is_page).is_subject_to_scan_limit(find)
+        !find.scan && Plan::choose(&self.typed(find), self, is_page).is_subject_to_scan_limit(find)
     }
 
     /// Whether the query's ranking depends on [`Topic::term_statistics`]. Needs no replica.
     pub fn uses_text_index(&self, find: &Find) -> bool {
-        matches!(Plan::choose(find, self, true), Plan::Text(_))
+        matches!(Plan::choose(&self.typed(find), self, true), Plan::Text(_))
     }
 
     /// The frequencies of each of the query's [`SearchTerms`].
     pub async fn term_statistics(&self, find: &Find) -> Result<Vec<TermStatistics>> {
-        match Plan::choose(find, self, true) {
+        match Plan::choose(&self.typed(find), self, true) {
             Plan::Text(words) => Ok(words.search(self).await?.1),
             _ => Ok(SearchTerms::all(&find.condition)
                 .iter()

@@ -18,7 +18,7 @@ mod top_n;
 
 use std::ops::Deref;
 
-use model::{Condition, Error, Find, KvRow, Matcher, Page, QuerySnapshot, Ranking, Relevance, Result, Shape};
+use model::{Condition, Cursor, Error, Find, KvRow, Matcher, Page, QuerySnapshot, Ranking, Relevance, Result, Shape};
 
 use crate::runtime::yield_now;
 use crate::store::IndexKind;
@@ -73,6 +73,7 @@ impl Topic {
         if find.has_order() {
             return Ok(self.page(find, shape).await?.rows);
         }
+        let find = &*self.typed(find);
         let matcher = Matcher::new(&find.condition, shape);
         let mut matches = self.matches(find, &matcher).await?;
         let (mut rows, limit) = (Vec::new(), find.limit.unwrap_or(usize::MAX));
@@ -86,6 +87,7 @@ impl Topic {
 
     /// Returns a page of rows in the query's order (by default key order), with the cursor of the next page.
     pub async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
+        let find = &*self.typed(find);
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
         let ranking = Ranking::of(find, order, self.key_format().await?)?;
@@ -135,7 +137,8 @@ impl Topic {
         Ok((self.page(&find, shape).await?, seen))
     }
 
-    /// Streams the rows that match the condition, ignoring the query's order and limit.
+    /// Streams the rows that match the condition, ignoring the query's order and limit. The caller binds `find` to
+    /// the declared columns, and builds the matcher from the result.
     pub async fn matches<S: Shape, M: Deref<Target = Matcher<S>>>(
         &self,
         find: &Find,
@@ -145,9 +148,13 @@ impl Topic {
         Ok(Matches::new(plan.candidates(find, self).await?, matcher, find))
     }
 
-    /// Counts the matching rows as they are stored, whether or not they can be decoded as `shape`.
+    /// Counts the matching rows after the cursor as they are stored, whether or not they can be decoded as `shape`.
     pub async fn count<S: Shape>(&self, find: &Find, shape: S) -> Result<u64> {
         let limit = find.limit.map_or(u64::MAX, |limit| limit as u64);
+        let find = &*self.typed(find);
+        if let Some(after) = &find.after {
+            return self.count_after(find, shape, after, limit).await;
+        }
         if find.condition == Condition::All && find.prefix.is_empty() {
             return Ok(self.len().await?.min(limit));
         }
@@ -155,9 +162,23 @@ impl Topic {
         self.matches(find, &matcher).await?.count(limit).await
     }
 
+    async fn count_after<S: Shape>(&self, find: &Find, shape: S, after: &Cursor, limit: u64) -> Result<u64> {
+        let order = shape.whole_order(&find.order);
+        let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
+        let ranking = Ranking::of(find, order, self.key_format().await?)?;
+        let after = ranking.rank_of(after)?;
+        let (mut matches, mut count) = (self.matches(find, &matcher).await?, 0);
+        while count < limit
+            && let Some(row) = matches.next().await?
+        {
+            count += u64::from(ranking.compare(&ranking.rank(&row.key, &row.value)?, &after).is_gt());
+        }
+        Ok(count)
+    }
+
     /// Describes the query and its plan without running it. With `is_page`, the plan is that of [`Topic::page`].
     pub async fn explain(&self, find: &Find, is_page: bool) -> Result<String> {
-        plan::explain(find, self, is_page).await
+        plan::explain(&self.typed(find), self, is_page).await
     }
 
     async fn plan(&self, find: &Find, is_page: bool) -> Result<Plan> {

@@ -10,7 +10,7 @@ use model::{Condition, Error, FieldPath, Find, Index, Lookup, Order, Result, Sea
 use super::filter::Candidates;
 use super::full_text::TextPlan;
 use crate::store::{UniqueState, checksum};
-use crate::topic::{Rows, Topic};
+use crate::topic::{Rows, Topic, is_in_key};
 
 const LOG_TARGET: &str = "tables::find::plan";
 
@@ -49,9 +49,7 @@ impl IndexOrder {
     fn choose(find: &Find, topic: &Topic, best: Option<&(Index, Lookup)>) -> Option<Self> {
         find.limit?;
         let first = find.order.first()?;
-        let in_key = find.in_key.paths();
-        let indexes = topic.indexes().into_iter();
-        let indexes = indexes.filter(|index| !index.fields().iter().any(|field| in_key.contains(field)));
+        let indexes = topic.usable_indexes(find.in_key.paths()).into_iter();
         let in_order = indexes.filter_map(|index| {
             let lookup = index.lookup_in_order(&find.condition, &first.field)?;
             Some((index, lookup))
@@ -60,7 +58,9 @@ impl IndexOrder {
         let rank = |(index, lookup): &(Index, Lookup)| (lookup.known, lookup.fields, Reverse(index.fields().len()));
         let (index, lookup) = in_order.max_by_key(rank)?;
         let is_more_selective = |(index, best): &(Index, Lookup)| {
-            index.names_one(&find.condition) || (best.known, best.fields) > (lookup.known, lookup.fields)
+            index.is_primary_key()
+                || index.names_one(&find.condition)
+                || (best.known, best.fields) > (lookup.known, lookup.fields)
         };
         (!best.is_some_and(is_more_selective)).then_some(IndexOrder {
             index,
@@ -102,7 +102,7 @@ impl Plan {
             Plan::Key(key) if !topic.covers(key)? => Ok(Rows::of(None)),
             Plan::Key(key) => Ok(Rows::of(topic.get(key).await?)),
             Plan::Index(index, lookup) | Plan::InOrder(IndexOrder { index, lookup, .. }) => {
-                topic.search(index, lookup).await
+                topic.search(index, lookup, &find.condition).await
             }
             Plan::KeyOrder => {
                 // With an explicit order, the cursor is no lower bound for the keys.
@@ -180,14 +180,19 @@ fn suggest_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
         return vec![index];
     }
     let mut fields = condition.fields();
-    fields.retain(|field| !in_key.contains(field));
+    fields.retain(|field| !is_in_key(field, in_key));
     let lookup = |field: &&model::FieldPath| Index::over([(*field).clone()]).lookup(condition);
     let (known, ranged): (Vec<_>, Vec<_>) = fields
         .into_iter()
         .filter_map(|field| Some((field, lookup(&field)?)))
         .partition(|(_, lookup)| lookup.known > 0);
     let names = known.into_iter().chain(ranged.into_iter().take(1));
-    names.map(|(field, _)| field.to_string()).collect()
+    // A field is listed twice if it is tested both by its type and as text.
+    let mut seen = BTreeSet::new();
+    names
+        .map(|(field, _)| field.to_string())
+        .filter(|name| seen.insert(name.clone()))
+        .collect()
 }
 
 /// Checksums of the warnings that were logged.

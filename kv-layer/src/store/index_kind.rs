@@ -16,6 +16,10 @@ impl IndexKind {
     pub(crate) fn for_index_fields(index: &model::Index) -> Self {
         IndexKind::Fields(index.clone().plain())
     }
+
+    pub(crate) fn is_primary_key(&self) -> bool {
+        matches!(self, IndexKind::Fields(index) if index.is_primary_key())
+    }
 }
 
 impl fmt::Display for IndexKind {

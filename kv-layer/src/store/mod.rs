@@ -4,6 +4,7 @@ mod append_cache;
 mod batch_cache;
 mod batches;
 mod blob;
+mod declared_columns;
 mod expiry;
 mod hash_secret;
 mod idempotency;
@@ -36,6 +37,8 @@ pub(crate) use batches::{
     read_up_to,
 };
 pub(crate) use blob::Blob;
+pub use declared_columns::columns_of;
+pub(crate) use declared_columns::{all_forms, main_form};
 pub(crate) use expiry::{EXPIRED_HEADER, EXPIRES_HEADER, Expiries};
 pub(crate) use hash_secret::load_secret;
 pub(crate) use idempotency::ledger::{ID_RETENTION_MS, Ledger};

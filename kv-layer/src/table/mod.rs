@@ -31,6 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use model::columns::Columns;
 use model::{Error, Result};
 use node::{Errand, Node, Partition};
 use parking_lot::Mutex;
@@ -38,7 +39,7 @@ use storage::log::LogReader;
 
 use crate::store::{
     AppendCache, CacheOwner, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, PendingRecords, Reservation,
-    RowLocks, SegmentFiles, ValueCheck, WriteQueue,
+    RowLocks, SegmentFiles, ValueCheck, WriteQueue, columns_of,
 };
 use apply::SegmentSwap;
 use key_lists::KeyLists;
@@ -104,6 +105,8 @@ pub struct Table {
     pub(crate) checked_from: AtomicI64,
     /// The leader epoch for which the pending window is valid, in a replicated partition.
     pub(crate) write_epoch: AtomicI64,
+    /// The end of the log when the declared columns last changed, or -1.
+    pub(crate) retyped_at: AtomicI64,
     /// The partition is out of service.
     pub(crate) has_failed: AtomicBool,
     /// Unvalidated records were appended since the table was opened.
@@ -162,6 +165,10 @@ impl Table {
 
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
+    }
+
+    pub(crate) fn columns(&self) -> Option<Arc<Columns>> {
+        columns_of(&self.node.image(), &self.partition.topic)
     }
 
     /// The current time for expiry.

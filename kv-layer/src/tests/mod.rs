@@ -7,6 +7,7 @@
 mod batching;
 mod by_schema;
 mod cluster;
+mod columns;
 mod command_batch;
 mod corruption;
 pub(crate) mod fixture;

@@ -369,7 +369,7 @@ impl CommandBatch {
 
     /// Writes a row, or deletes it if `value` is `None`. `expiry_ms` is a Unix time.
     pub fn write(&mut self, key: &Bytes, value: Option<Bytes>, expiry_ms: Option<i64>) -> Result<(), BatchPause> {
-        let key = &self.stored_key(key)?;
+        let (shown, key) = (key, &self.stored_key(key)?);
         let Some(partition) = self.partition_of(key)? else {
             return match value {
                 Some(_) => Err(BatchPause::NoTopic),
@@ -383,7 +383,7 @@ impl CommandBatch {
             table.check_size(&write)?;
         }
         if let Some(json) = &self.json {
-            json.validate(key, write.value.as_deref())?;
+            json.validate(shown, write.value.as_deref())?;
         }
         let bytes = self.bytes + write.size();
         if self.writes.len() >= self.max_writes() || bytes > MAX_BYTES_TOGETHER {

@@ -2,6 +2,7 @@
 
 mod blocks;
 mod bulk_write;
+mod columns;
 mod command_batch;
 mod declared_indexes;
 mod distributed;
@@ -31,6 +32,7 @@ use crate::store::{UniqueState, WriteId, expiry_of};
 use crate::table::Table;
 
 pub use blocks::Blocks;
+pub(crate) use columns::is_in_key;
 pub use command_batch::{BatchMark, BatchPause, CommandBatch, LedPartitions, Settling};
 pub use declared_indexes::DeclaredIndexes;
 pub use distributed::Snapshot;
@@ -309,10 +311,14 @@ impl Topic {
     }
 
     /// The candidate rows of an index lookup.
-    pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
+    pub(crate) async fn search(&self, index: &Index, lookup: &Lookup, condition: &Condition) -> Result<Rows> {
+        let keys = index.record_keys(condition).unwrap_or_default();
         let mut partitions = Vec::new();
         for table in self.readable_tables().await?.iter() {
-            partitions.push(rows::rows_of(table, table.search(index, lookup).await?));
+            partitions.push(rows::rows_of(
+                table,
+                table.search(index, lookup).await?.with_keys(&keys),
+            ));
         }
         Ok(Rows::new(partitions, false))
     }
@@ -373,12 +379,18 @@ impl Topic {
 
     /// The best index for a condition, and the ranges to read.
     pub(crate) fn best_index(&self, condition: &Condition, in_key: &[FieldPath]) -> Option<(Index, Lookup)> {
-        let has_all = |index: &Index| !index.fields().iter().any(|field| in_key.contains(field));
-        let lookups = self.indexes().into_iter().filter(has_all).filter_map(|index| {
+        let lookups = self.usable_indexes(in_key).into_iter().filter_map(|index| {
             let lookup = index.lookup(condition)?;
             Some((index, lookup))
         });
-        lookups.max_by_key(|(index, lookup)| (index.names_one(condition), lookup.known, lookup.fields))
+        lookups.max_by_key(|(index, lookup)| {
+            (
+                index.names_one(condition),
+                index.is_primary_key(),
+                lookup.known,
+                lookup.fields,
+            )
+        })
     }
 
     /// The tables of all partitions, or `None` if the topic does not exist.

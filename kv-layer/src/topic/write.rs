@@ -81,7 +81,7 @@ impl Topic {
         }
     }
 
-    /// Rejects a value that is not a JSON object, unless the table stores bytes.
+    /// Rejects a value that is not a JSON object, unless the table stores bytes, and a row that violates strict columns.
     pub(super) fn validate(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let Some(value) = value else { return Ok(()) };
         if self.values() == Values::Bytes {
@@ -94,7 +94,8 @@ impl Topic {
             };
         }
         let picked = Picker::new([]).pick(value);
-        picked.map(drop).map_err(|error| with_row_key(key, error))
+        let checked = picked.and_then(|_| self.columns().map_or(Ok(()), |it| it.check_write(key, value)));
+        checked.map_err(|error| with_row_key(key, error))
     }
 
     /// Atomic read-modify-write. `change` gets the row and returns the new value, or `None` to write nothing. It runs

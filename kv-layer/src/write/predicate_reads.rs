@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::{AsStored, Error, Matcher, PredicateRead, Ranking, Result, Revision, Shape, Values};
+use model::{AsStored, Condition, Error, Find, Matcher, PredicateRead, Ranking, Result, Revision, Shape, Values};
 use storage::planted::Bug;
 
 use crate::runtime::yield_now;
@@ -26,17 +26,24 @@ impl PredicateReads {
         table: &Table,
         partition: i32,
     ) -> Result<()> {
-        let (find, keys) = (&searched.find, &table.layout.keys);
+        let of_partition = |at: &&Revision| at.partition == partition;
+        let end = searched.ends.iter().find(of_partition).map(|end| end.offset);
+        // Check from offset 0 if the partition did not exist, or if its log is now shorter and so was replaced.
+        let from = end.filter(|end| *end <= table.reader.end_offset()).unwrap_or(0);
+        // The query may have compared by other types, so any write since then is a conflict.
+        let is_retyped = from <= table.retyped_at.load(Ordering::Acquire);
+        let (find, until) = match table.columns() {
+            _ if is_retyped => (&Find::all(Condition::All), &None),
+            Some(columns) => (&searched.find.clone().typed(&columns), &searched.until),
+            None => (&searched.find, &searched.until),
+        };
+        let keys = &table.layout.keys;
         let shape = AsStored::new(values, find.in_key.clone());
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
         let ranking = Ranking::of(find, order, keys.clone())?;
         let rank = |cursor: &Option<_>| cursor.as_ref().map(|cursor| ranking.rank_of(cursor)).transpose();
-        let (after, until) = (rank(&find.after)?, rank(&searched.until)?);
-        let of_partition = |at: &&Revision| at.partition == partition;
-        let end = searched.ends.iter().find(of_partition).map(|end| end.offset);
-        // Check from offset 0 if the partition did not exist, or if its log is now shorter and so was replaced.
-        let from = end.filter(|end| *end <= table.reader.end_offset()).unwrap_or(0);
+        let (after, until) = (rank(&find.after)?, rank(until)?);
         let checked_to = self.checked_to.get_mut();
         *checked_to = match self.list.is_empty() {
             true => from,

@@ -2,6 +2,7 @@
 //! backend.
 
 use bytes::Bytes;
+use model::columns::Columns;
 use model::{
     AsStored, Change, Commit, End, Entry, Find, From, Index, KvRow, Matcher, Page, Precondition, QuerySnapshot, Result,
     Revision, Shape, Summary, WatchPlace,
@@ -207,6 +208,19 @@ impl Table {
 
     pub(crate) async fn indexes(&self) -> Result<Vec<Index>> {
         backend!(Table, self, table => table.known_indexes().await)
+    }
+
+    /// The declared columns. On a remote table this takes a request.
+    pub(crate) async fn columns(&self) -> Result<std::sync::Arc<Columns>> {
+        backend!(Table, self, table => table.known_columns().await)
+    }
+
+    /// Binds a query to the declared columns, so that this process evaluates it as the table does.
+    pub(crate) async fn typed(&self, find: Find) -> Result<Find> {
+        if find.order.is_empty() && find.condition.fields().is_empty() {
+            return Ok(find);
+        }
+        Ok(find.typed(&*self.columns().await?))
     }
 
     /// Returns whether the index existed.

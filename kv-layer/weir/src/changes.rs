@@ -45,7 +45,7 @@ impl Resume for Revision {
 
 /// A watch on a [`Kv`] table: yields its changes in log order. Created by [`Kv::watch`].
 pub struct KvChanges {
-    table: Table,
+    pub(crate) table: Table,
     pub(crate) from: From,
     /// Lets the backend omit rows that do not match, or report them as deleted.
     pub(crate) filter: Option<Find>,

@@ -262,6 +262,9 @@ async fn stats(topic: &Topic) -> Result<Value> {
         "rows": known.rows, "invalid": known.invalid, "values": topic.values().to_string(), "indexes": indexes, "bytes": known.bytes,
         "memory": known.memory,
     });
+    if let Some(columns) = topic.columns() {
+        stats["columns"] = columns.to_string().into();
+    }
     for (reason, keys) in topic.skipped().await? {
         stats["skipped"][reason.name()] = keys.into();
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::BodyDataStream;
 use futures_util::StreamExt;
-use model::{AsStored, Condition, From, KvRow, Matcher, Select, Values, WatchEvent, WatchFilter};
+use model::{AsStored, Condition, Find, From, KvRow, Matcher, Select, Values, WatchEvent, WatchFilter};
 use table_api::{ApiError, Chunk, ChunkBuffer, Item, Search, check_has_fields};
 use tables::{Matches, Rows, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
@@ -82,8 +82,9 @@ pub(super) async fn open_row_source(topic: &Topic, search: &Search, shape: AsSto
     let rows = if search.is_unfiltered && !is_full_scan {
         RowSource::Unfiltered(topic.scan_for(limit).await?)
     } else {
-        let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
-        let mut matches = topic.matches(&search.find, matcher).await?;
+        let find = topic.typed(&search.find);
+        let matcher = Arc::new(Matcher::new(&find.condition, shape));
+        let mut matches = topic.matches(&find, matcher).await?;
         match is_full_scan && matches.blocks().is_none() {
             true => RowSource::Unfiltered(topic.scan_for(limit).await?),
             false => RowSource::Matching(Box::new(matches)),
@@ -107,8 +108,9 @@ pub(super) async fn open_watch_source(topic: &Topic, request: &table_api::Watch,
     let (values, mut filter) = (topic.values(), None);
     if request.condition != Condition::All {
         check_has_fields(values)?;
+        let find = Find::keyed(request.condition.clone(), request.in_key.clone());
         filter = Some(WatchFilter::new(
-            &request.condition,
+            &topic.typed(&find).condition,
             AsStored::new(values, request.in_key.clone()),
             from,
         ));

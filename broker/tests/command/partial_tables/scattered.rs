@@ -126,7 +126,7 @@ fn fill_and_convert(broker: &Weir, replicas: u32) {
         let (city, email) = (format!("c{}", n % 5), format!("u{}", n % (ROWS - 1)));
         format!(
             "r{n}={}\n",
-            json!({"city": city, "email": email, "age": n * 7 % 43, "score": n as f64 / 4.0, "bio": bio})
+            json!({"city": city, "email": email, "age": n * 7 % 43, "score": n as f64 / 4.0, "bio": bio, "fee": format!("{n}.1")})
         )
     };
     broker.ok(&["produce", "p", "-K", "="], &(0..ROWS).map(record).collect::<String>());
@@ -167,6 +167,24 @@ fn check_queries(broker: &Weir, single: &Weir) {
     };
     assert_eq!(sorted(broker), sorted(single));
     assert_eq!(stream(broker, "all&limit=17").count(), 17);
+}
+
+/// `fee` is a decimal in a string.
+fn check_declared_columns(broker: &Weir) {
+    let declare = r#"{"settings":{"kv.columns":"fee numeric, email text primary key"}}"#;
+    assert_eq!(retry_http(broker, "POST /kv/p", declare).status, 200);
+    eventually(|| match query(broker, "where=fee > 8 and fee < 11&sum=fee&max=fee") {
+        found if found["groups"] == json!([[3, 27.3, "10.1"]]) => Ok(()),
+        found => Err(found.to_string()),
+    });
+    let pages = pages(broker, "order=fee&limit=70");
+    let rows = pages.iter().flat_map(|page| page["rows"].as_array().unwrap());
+    assert!(
+        rows.map(|row| row["key"].clone())
+            .eq((0..ROWS).map(|n| format!("r{n}"))),
+        "{pages:?}"
+    );
+    assert_eq!(query(broker, "count&where=email = 'u0'")["count"], 2);
 }
 
 /// Sends each `SCAN` page request to a different broker.
@@ -287,6 +305,7 @@ fn results_do_not_depend_on_placement_and_are_never_partial() {
     assert_eq!(follow(&brokers[4], &before, 1).0, ["r299"]);
     assert!(printed.next().unwrap().contains(r#""age":1,"#));
     assert!(watcher.wait().unwrap().success());
+    check_declared_columns(&brokers[4]);
     check_unique(&brokers[4]);
 
     // Some partitions are left without a majority.

@@ -64,7 +64,11 @@ impl Table {
         backwards: bool,
     ) -> Result<Search> {
         let kind = IndexKind::for_index_fields(kind);
-        let mut is_indexed = self.try_build_index(&kind).await?;
+        let mut is_indexed = match self.try_build_index(&kind).await {
+            // The indexes or the declared columns have changed since the query was planned.
+            Err(_) if self.indexes.is_dropped(&kind) => false,
+            built => built?,
+        };
         self.apply_committed()?;
         if is_indexed && let Err(error) = self.reindex_catch_all(&kind).await {
             // The index may have been evicted meanwhile.
@@ -90,6 +94,15 @@ impl Table {
 }
 
 impl Search {
+    /// Also returns the rows with these displayed keys. Call it before the first row is read.
+    pub(crate) fn with_keys(mut self, keys: &[Vec<u8>]) -> Self {
+        let (table, layout) = (&self.table, &self.table.layout);
+        let stored = keys.iter().filter_map(|key| layout.keys.stored(key).ok());
+        let own = stored.filter(|key| layout.partition(key) == table.partition_index());
+        self.found = Vec::from_iter(own.map(|key| (table.keydir.hash(&key), i64::MAX))).into_iter();
+        self
+    }
+
     /// Whether the last row is still the version in its ordered entry. If so, all later rows sort after it, except for
     /// concurrent writes.
     pub(crate) fn is_in_order(&self, row: &Row) -> bool {

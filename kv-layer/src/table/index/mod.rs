@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use super::Table;
 use crate::runtime::spawn_error;
-use crate::store::{HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, has_schema_header, indexes_of};
+use crate::store::{HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, all_forms, has_schema_header, indexes_of};
 use blocks::Blocks;
 use saved::SavedIndexes;
 use text::TextIndexes;
@@ -53,7 +53,7 @@ pub(crate) struct Indexes {
     list: RwLock<Vec<Index>>,
     /// Whether `list` is non-empty. Changes only under `Table::applying`.
     has_any: AtomicBool,
-    /// The indexes that the topic declares, if known. Changes only under a read or write lock of `list`.
+    /// The indexes that stay in memory if the settings change, if known. Changes only under a read or write lock of `list`.
     declared: Mutex<Option<Vec<IndexKind>>>,
     saves: Mutex<SavedIndexes>,
     /// The memory of the index that is being loaded from its file.
@@ -127,6 +127,9 @@ impl IndexDefinition {
                     json.is_some() || !has_schema_header(value) || found.is_empty(),
                     "an undecoded row would be indexed outside the catch-all range"
                 );
+                if index.is_primary_key() && index.omits(&keys.shown(key.clone()), &found) {
+                    return Vec::new();
+                }
                 let mut fields = index.entries(&found).filter(|_| !found.is_empty());
                 let lists = (0..).zip(&found).filter(|(_, found)| matches!(found, Found::List(_)));
                 if let Some(fields) = &mut fields {
@@ -239,10 +242,14 @@ impl Table {
             .collect()
     }
 
-    /// Sets the topic's declared indexes; no others are built. Returns whether the table has indexes to drop.
+    /// Sets the topic's declared indexes, and returns whether the table has indexes to drop. Those include the untyped form of a typed
+    /// index, which the next query that tests the field as text builds again.
     pub(crate) fn declare_indexes(&self, indexes: &[model::Index]) -> bool {
+        let columns = self.columns();
+        let mut kept = all_forms(indexes.to_vec(), columns.as_deref());
+        kept.retain(|index| index.is_unique() || columns.as_ref().is_none_or(|it| index.typed(it) == *index));
         let list = self.indexes.list.read();
-        *self.indexes.declared.lock() = Some(indexes.iter().map(IndexKind::for_index_fields).collect());
+        *self.indexes.declared.lock() = Some(kept.iter().map(IndexKind::for_index_fields).collect());
         list.iter().any(|index| self.indexes.is_dropped(&index.definition.kind))
     }
 
@@ -265,7 +272,16 @@ impl Table {
     /// Deletes the files of indexes that are no longer declared.
     pub(crate) fn remove_undeclared_files(&self) {
         let declared = self.indexes.declared.lock().clone().unwrap_or_default();
-        self.remove_index_files(&[&declared[..], &[IndexKind::Keys]].concat());
+        self.remove_index_files(&[declared, self.buildable_kinds(), vec![IndexKind::Keys]].concat());
+    }
+
+    /// The indexes that queries can use according to the latest metadata.
+    fn buildable_kinds(&self) -> Vec<IndexKind> {
+        let listed = indexes_of(&self.node.image(), &self.partition.topic);
+        all_forms(listed, self.columns().as_deref())
+            .iter()
+            .map(IndexKind::for_index_fields)
+            .collect()
     }
 
     /// Adds an empty index, unless it exists. If this returns a definition, the caller must backfill the index.
@@ -302,11 +318,7 @@ impl Table {
     /// Fails if an index was dropped, or was evicted too recently.
     fn check_buildable(&self, kind: &IndexKind) -> Result<()> {
         // The index may have just been added to the metadata.
-        let is_declared = || {
-            let known = indexes_of(&self.node.image(), &self.partition.topic);
-            known.iter().any(|index| IndexKind::for_index_fields(index) == *kind)
-        };
-        if self.indexes.is_dropped(kind) && !is_declared() {
+        if self.indexes.is_dropped(kind) && !self.buildable_kinds().contains(kind) {
             return Err(index_dropped_error(kind));
         }
         self.check_rebuild_delay(kind)

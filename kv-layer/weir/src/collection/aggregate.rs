@@ -1,6 +1,6 @@
 //! Aggregates over all rows of a query, or over each group.
 
-use model::{Column, Error, FieldPath, Find, Groups, Measure, Result, Summary, Value};
+use model::{Column, Condition, Error, FieldPath, Find, Groups, Measure, Result, Summary, Value};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::value::RawValue;
 
@@ -88,7 +88,8 @@ impl<T: Row> Query<T> {
                 Source::Table(table) => table.aggregate(&find, untyped_shape::<T>(), &summary).await?,
                 Source::Transaction(within) => {
                     let found = within.page(&find, untyped_shape::<T>()).await?.rows;
-                    let mut groups = Groups::new(&summary);
+                    let columns = within.table().columns().await?;
+                    let mut groups = Groups::typed(&summary, &Condition::All, &columns);
                     found.iter().try_for_each(|row| groups.add(row))?;
                     groups.into_json()?
                 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{Condition, Error, Find, Matcher, Result};
 
 use super::join_all::join_all;
-use super::row_decoding::TypedShape;
+use super::row_decoding::{TypedShape, typed_condition};
 use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::background::lock;
 
@@ -26,7 +26,8 @@ impl<T: Row> Collection<T> {
         condition: impl FnOnce(&T::Handles<T>) -> W,
         change: impl FnMut(&mut T) + Send,
     ) -> Result<u64> {
-        let condition = condition(&T::handles(&[])).into().into_condition()?;
+        let condition =
+            typed_condition::<T>(self.kv.table(), condition(&T::handles(&[])).into().into_condition()?).await?;
         let matcher = &Matcher::new(&condition, TypedShape::<T>::with_version_conversion(&condition));
         let change = Mutex::new(change);
         let change = |key: &[u8], value: &[u8]| stored::modify(key, value, stored::infallible(&mut *lock(&change)));
@@ -39,7 +40,8 @@ impl<T: Row> Collection<T> {
     /// This is not atomic: each row is checked again and deleted by itself, so concurrent writes are not lost. After an error some rows may
     /// have been deleted; after [`Error::Decode`], all that could be evaluated.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
-        let condition = condition(&T::handles(&[])).into().into_condition()?;
+        let condition =
+            typed_condition::<T>(self.kv.table(), condition(&T::handles(&[])).into().into_condition()?).await?;
         let matcher = &Matcher::new(&condition, TypedShape::<T>::with_version_conversion(&condition));
         self.write_each_match(&condition, matcher, WRITE_CONCURRENCY, |key| async move {
             while let Some(row) = self.kv.row(&key).await? {

@@ -3,7 +3,7 @@
 use model::{Change as KvChange, Condition, Find, Result, Revision, WatchFilter};
 
 use super::row_decoding::TypedShape;
-use super::{Collection, Row, Where, key_fields, stored, version};
+use super::{Collection, Row, Where, key_fields, stored, typed_condition, version};
 use crate::changes::{KvChanges, Resume, WatchCursor};
 
 /// A change to a row of a collection.
@@ -109,7 +109,7 @@ impl<T: Row> Changes<T> {
         if self.has_failed {
             return None;
         }
-        if let Err(error) = self.prepare_filter() {
+        if let Err(error) = self.prepare_filter().await {
             self.has_failed = true;
             return Some(Err(error));
         }
@@ -141,13 +141,14 @@ impl<T: Row> Changes<T> {
 
     /// Starts the watch, so that it sees every later write. Otherwise the first call of [`next`](Self::next) starts it.
     pub async fn begin(&mut self) -> Result<()> {
-        self.prepare_filter()?;
+        self.prepare_filter().await?;
         self.changes.begin().await
     }
 
-    fn prepare_filter(&mut self) -> Result<()> {
+    async fn prepare_filter(&mut self) -> Result<()> {
         let condition = self.condition.as_ref().map_err(Clone::clone)?;
         if self.filter.is_none() && *condition != Condition::All {
+            let condition = &typed_condition::<T>(&self.changes.table, condition.clone()).await?;
             // If the watch has started or belongs to a group, the watcher may already hold rows. `From::Now` keeps the
             // filter from assuming that it starts empty.
             let from = match self.changes.cursor().is_some() || self.changes.group.is_some() {

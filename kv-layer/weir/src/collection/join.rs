@@ -139,7 +139,7 @@ impl<T: Row> Query<T> {
 
     /// Returns each key's row if it matches the query. Duplicate keys are fetched once.
     async fn fetch_by_keys(self, keys: Vec<Option<Vec<u8>>>) -> Result<Vec<Option<T>>> {
-        let find = self.find?;
+        let find = self.source.table().typed(self.find?).await?;
         let unique = keys.iter().flatten().filter(|key| key.starts_with(&find.prefix));
         let unique: Vec<_> = unique.cloned().collect::<BTreeSet<_>>().into_iter().collect();
         let values = match &self.source {

@@ -39,6 +39,7 @@ pub use order::OrderBy;
 pub use prepared_query::{Answer, Answers};
 pub use query::Query;
 pub(crate) use query::Source;
+pub(crate) use row_decoding::typed_condition;
 pub use selection::{Plain, Selection};
 pub use stream::Stream;
 pub use table::{Collection, Stored};

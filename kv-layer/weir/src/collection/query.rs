@@ -35,6 +35,15 @@ pub(crate) enum Source {
     Transaction(KvIn),
 }
 
+impl Source {
+    pub(crate) fn table(&self) -> &Table {
+        match self {
+            Source::Table(table) => table,
+            Source::Transaction(rows) => rows.table(),
+        }
+    }
+}
+
 impl<T> Clone for Query<T> {
     fn clone(&self) -> Self {
         Query {
@@ -153,10 +162,7 @@ impl<T: Row> Query<T> {
 
     /// Describes the query and its plan without running it.
     pub async fn explain(self) -> Result<String> {
-        let table = match &self.source {
-            Source::Table(table) => table,
-            Source::Transaction(rows) => rows.table(),
-        };
+        let table = self.source.table();
         table.explain(&self.find?).await
     }
 

@@ -3,13 +3,19 @@
 use std::borrow::Cow;
 use std::marker::PhantomData;
 
-use model::{AsStored, Condition, KeyFields, KvRow, Order, Picker, Result, Shape, Values};
+use model::{AsStored, Condition, Find, KeyFields, KvRow, Order, Picker, Result, Shape, Values};
 
 use super::{Row, key_fields, stored, version};
+use crate::backend::Table;
 
 /// The untyped shape of `T`'s rows, as a broker sees them.
 pub(super) fn untyped_shape<T: Row>() -> AsStored {
     AsStored::new(Values::Json, key_fields::<T>())
+}
+
+/// Binds a condition on `T`'s rows to the table's declared columns.
+pub(crate) async fn typed_condition<T: Row>(table: &Table, condition: Condition) -> Result<Condition> {
+    Ok(table.typed(Find::keyed(condition, key_fields::<T>())).await?.condition)
 }
 
 /// The [`Shape`] that decodes rows as `T`.

@@ -9,6 +9,7 @@ mod watch_group;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use model::columns::Columns;
 use model::{Find, From, Index, KeyFormat, Result, Values};
 use tables::Topic;
 
@@ -61,6 +62,10 @@ impl Table {
     pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
         self.topic.exists().await?;
         Ok(self.topic.indexes())
+    }
+
+    pub(crate) async fn known_columns(&self) -> Result<Arc<Columns>> {
+        Ok(self.topic.columns().unwrap_or_default())
     }
 
     /// Ignores the filter, because there is no network traffic to save.

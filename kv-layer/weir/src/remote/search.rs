@@ -1,6 +1,9 @@
 //! Remote queries. The condition is sent as text with separate arguments, and rows are decoded on the client.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use model::columns::Columns;
 use model::{Cursor, Error, Find, Index, KvRow, Order, Page, PredicateRead, QuerySnapshot, Result, Revision, Shape};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -23,8 +26,10 @@ struct ExplainResponse {
     explain: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Default)]
 struct StatsResponse {
+    #[serde(default)]
+    columns: String,
     indexes: Vec<String>,
 }
 
@@ -173,11 +178,20 @@ impl Table {
     }
 
     pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
+        Index::list(&self.stats().await?.indexes.join(" "))
+    }
+
+    pub(crate) async fn known_columns(&self) -> Result<Arc<Columns>> {
+        // Statistics have no other read mode.
+        let newest = self.clone().with_read_mode(model::Reading::Newest);
+        newest.stats().await?.columns.parse().map(Arc::new)
+    }
+
+    async fn stats(&self) -> Result<StatsResponse> {
         let query = query_params(&Find::all(model::Condition::All), &[("stats", json!(true))])?;
-        match self.search(query).await? {
-            Some(text) => Index::list(&parse::<StatsResponse>(&text)?.indexes.join(" ")),
-            None => Ok(Vec::new()),
-        }
+        self.search(query)
+            .await?
+            .map_or(Ok(StatsResponse::default()), |text| parse(&text))
     }
 
     /// `is_page` selects the plan that returns sorted rows.
@@ -200,7 +214,7 @@ impl Table {
         let (table, mut find) = (self.clone(), Find::all(model::Condition::All));
         find.prefix = prefix.to_vec();
         let mut after = None::<String>;
-        let read_pages = |pool: std::sync::Arc<super::pool::Pool>, sender: rows::RowSender| async move {
+        let read_pages = |pool: Arc<super::pool::Pool>, sender: rows::RowSender| async move {
             loop {
                 let mut extra = vec![("limit", json!(super::MAX_ROWS))];
                 extra.extend(after.take().map(|after| ("after", json!(after))));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{Condition, Filter, Result, Revision};
 
 use super::KvIn;
-use crate::collection::{Query, Row, Source, Stored, Where, key_text, stored, version};
+use crate::collection::{Query, Row, Source, Stored, Where, key_text, stored, typed_condition, version};
 
 /// A collection inside a [`Transaction`](super::Transaction). Reads see the transaction's own writes, which are buffered until it commits.
 pub struct CollectionIn<T> {
@@ -65,6 +65,7 @@ impl<T: Row> CollectionIn<T> {
         if T::FROM_OLDER.is_none() {
             return Ok(rows);
         }
+        let condition = typed_condition::<T>(self.rows.table(), condition).await?;
         let (filter, mut matched) = (Filter::new(&condition), Vec::new());
         for row in rows {
             if filter.holds(&stored::to_json(&row)?)? {

@@ -49,26 +49,17 @@ fn is_after_snapshot(at: &Revision, snapshot: &model::QuerySnapshot) -> bool {
 impl KvIn {
     /// Returns one sorted page of a query, and the next cursor.
     pub(crate) async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
-        let order = shape.whole_order(&find.order);
-        let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
-        let page = self.search(find, &matcher, order).await?;
+        let page = self.search(find, &shape).await?;
         let rows = page.rows.into_iter();
-        let rows = rows.filter_map(|row| find.read(matcher.shape(), row).transpose());
+        let rows = rows.filter_map(|row| find.read(&shape, row).transpose());
         Ok(Page::new(rows.collect::<Result<_>>()?, page.next))
     }
 
     pub(crate) async fn count<S: Shape>(&self, find: &Find, shape: S) -> Result<u64> {
-        let order = shape.whole_order(&find.order);
-        let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
-        Ok(self.search(find, &matcher, order).await?.rows.len() as u64)
+        Ok(self.search(find, &shape).await?.rows.len() as u64)
     }
 
-    async fn search<S: Shape>(
-        &self,
-        find: &Find,
-        matcher: &Matcher<S>,
-        order: Vec<model::Order>,
-    ) -> Result<Page<KvRow>> {
+    async fn search<S: Shape>(&self, find: &Find, shape: &S) -> Result<Page<KvRow>> {
         let limit = find.limit.unwrap_or(usize::MAX);
         if limit == 0 {
             return Ok(Page::new(Vec::new(), None));
@@ -79,11 +70,11 @@ impl KvIn {
             limit: Some(limit.saturating_add(buffered.len()).min(MAX_ROWS + 1)),
             ..find.clone()
         };
-        let shape = UndecodedShape {
-            shape: matcher.shape(),
+        let undecoded = || UndecodedShape {
+            shape,
             skip_invalid: find.skip_invalid,
         };
-        let (found, snapshot) = self.kv.table().page_with_snapshot(find, shape).await?;
+        let (found, snapshot) = self.kv.table().page_with_snapshot(find, undecoded()).await?;
         if found.rows.len() > MAX_ROWS {
             return Err(Error::invalid(format!(
                 "a transaction can read at most {MAX_ROWS} rows, and the query on {} matches more: add a limit or a condition",
@@ -97,6 +88,13 @@ impl KvIn {
             found: revisions.filter(|at| is_after_snapshot(at, &snapshot)).collect(),
             ends: snapshot.ends,
         };
+        if buffered.is_empty() {
+            self.record_reads(predicate, &found.rows);
+            return Ok(found);
+        }
+        let find = &self.table().typed(find.clone()).await?;
+        let order = shape.whole_order(&find.order);
+        let matcher = Matcher::new(&find.condition, undecoded()).sorted_by(&order);
         let ranking = Ranking::of(find, order, snapshot.keys)?;
         let start = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let mut rows = Vec::with_capacity(found.rows.len());

@@ -12,6 +12,7 @@ use weir::Collection;
 pub(crate) mod bulk;
 pub(crate) mod bytes;
 pub(crate) mod cached;
+pub(crate) mod columns;
 pub(crate) mod endings;
 pub(crate) mod indexes;
 pub(crate) mod keys;
@@ -40,6 +41,10 @@ macro_rules! run_all {
             }
             cached {
                 writes_invalidate_cached_rows,
+            }
+            columns {
+                every_condition_compares_by_declared_type,
+                strict_table_rejects_unfit_writes_and_keeps_its_rows,
             }
             endings {
                 aggregates_all_rows_and_groups,

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use model::columns::Columns;
 use node::Node;
 use table_api::{ApiError, Operation, Output, Request, Table};
 use tables::{PartitionSet, Preference, Topic};
@@ -32,6 +33,8 @@ pub(super) struct Gather<'a> {
     table: Table,
     /// Used only for the table's definition, so it never waits for a partition.
     topic: Topic,
+    /// The declared columns when the request began.
+    columns: Arc<Columns>,
 }
 
 /// A node's result for some partitions.
@@ -77,6 +80,7 @@ impl TableService {
                 reading: table.reading,
                 ..Table::named(&table.name)
             },
+            columns: topic.columns().unwrap_or_default(),
             topic,
         };
         let outcome = match operation {

@@ -1,11 +1,12 @@
 //! One node's part of a gathered request: the request itself, and two headers that limit it to some partitions.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use model::columns::Columns;
 use model::{Error, From};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use table_api::{ApiError, Operation, Reply, Request};
-use tables::PartitionSet;
+use tables::{PartitionSet, Topic};
 
 use crate::service::{Outcome, RequestContext, Result, TableService, stream};
 
@@ -29,6 +30,8 @@ pub(in crate::service) struct SubRequestOptions {
     pub(in crate::service) seed: u64,
     /// The initial cursor of a full-text query. It carries the term weights of the whole table.
     pub(in crate::service) start: Option<String>,
+    /// The [`Columns::checksum`] of the gathering node, if the result depends on the declared columns.
+    pub(super) columns: Option<u32>,
 }
 
 /// What a part returns.
@@ -85,7 +88,12 @@ impl TableService {
             .for_partitions(set, options.table_rows);
         let no_table = ApiError::no_table(&table.name);
         let position = match (operation, &options.step) {
-            (Operation::Search(search), _) => return self.search(context, topic, search, Some(options)).await,
+            (Operation::Search(search), _) => {
+                let expected = options.columns;
+                check_columns(&topic, expected)?;
+                let outcome = self.search(context, topic.clone(), search, Some(options)).await?;
+                return check_columns(&topic, expected).map(|()| outcome);
+            }
             (Operation::Watch(watch), _) => {
                 let source = self
                     .with_timeout(stream::open_watch_source(&topic, watch, &watch.from))
@@ -106,5 +114,15 @@ impl TableService {
         Ok(Outcome::Reply(Reply::Document(
             json!({ "position": position.to_string() }),
         )))
+    }
+}
+
+/// Parts that compare by different types cannot be merged.
+fn check_columns(topic: &Topic, expected: Option<u32>) -> Result<()> {
+    match expected.is_none_or(|it| it == Columns::checksum(&topic.columns().unwrap_or_default())) {
+        true => Ok(()),
+        false => Err(ApiError::unavailable(
+            "the table's columns have just changed: try again",
+        )),
     }
 }

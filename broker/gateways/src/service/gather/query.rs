@@ -3,7 +3,9 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use model::{AsStored, Find, Groups, KvRow, Ranking, Relevance, Revision, Sample, SearchTerms, Shape, TermStatistics};
+use model::{
+    AsStored, Condition, Find, Groups, KvRow, Ranking, Relevance, Revision, Sample, SearchTerms, Shape, TermStatistics,
+};
 use serde_json::Value;
 use table_api::{Operation, Output, Page, Reply, Search, check_has_fields};
 use tables::{Preference, merge_pages};
@@ -82,7 +84,11 @@ impl Gather<'_> {
             Output::Summary | Output::Sample(_) => &search.find.as_set(),
             _ => &search.find,
         };
-        let mut options = SubRequestOptions::default();
+        let compares = find.condition != Condition::All || !find.order.is_empty() || search.output == Output::Summary;
+        let mut options = SubRequestOptions {
+            columns: compares.then(|| self.columns.checksum()),
+            ..SubRequestOptions::default()
+        };
         if search.explain || self.topic.is_limited_by_size(find, search.output == Output::Page) {
             options.table_rows = Some(self.sum_counts(&Arc::new(Search::count_all()), &options).await?.0);
         }
@@ -124,7 +130,10 @@ impl Gather<'_> {
 
     /// Merges one page from all parts. Rows are not projected yet, because the sort order may use unselected fields.
     async fn gather_page(&self, search: &Arc<Search>) -> Result<Page> {
-        let (mut find, mut options) = (search.find.clone(), self.sub_request_options(search).await?);
+        let (mut find, mut options) = (
+            search.find.clone().typed(&self.columns),
+            self.sub_request_options(search).await?,
+        );
         if find.is_ranked() && find.after.is_none() {
             find.after = Some(self.gather_term_weights(search).await?.beginning());
             options.start = find.after.as_ref().map(ToString::to_string);
@@ -215,7 +224,7 @@ impl Gather<'_> {
     async fn gather_aggregates(&self, search: &Arc<Search>) -> Result<Reply> {
         let mut partials = Vec::new();
         if is_paginated(&search.find) {
-            let mut groups = Groups::new(&search.summary);
+            let mut groups = Groups::typed(&search.summary, &Condition::All, &self.columns);
             self.for_each_selected_row(search, |row| groups.add(row)).await?;
             partials.push(groups.into_partial());
         } else {
@@ -227,9 +236,9 @@ impl Gather<'_> {
                 partials.push(partial);
             }
         }
-        let search = search.clone();
+        let (search, columns) = (search.clone(), self.columns.clone());
         offload_if_large(partials.iter().map(String::len).sum(), move || {
-            let mut groups = Groups::new(&search.summary);
+            let mut groups = Groups::typed(&search.summary, &Condition::All, &columns);
             partials.iter().try_for_each(|partial| groups.merge(partial))?;
             Ok(Reply::Summary(search.summary.columns(), groups.into_json()?))
         })

@@ -21,6 +21,8 @@ enum RejectionCause {
     Row(SkipReason),
     KeyTooLong,
     InvalidExpires,
+    /// The row violates strict columns.
+    Columns,
 }
 
 impl RejectionCause {
@@ -29,12 +31,14 @@ impl RejectionCause {
             RejectionCause::Row(reason) => reason.name(),
             RejectionCause::KeyTooLong => "key_too_long",
             RejectionCause::InvalidExpires => "invalid_expires",
+            RejectionCause::Columns => "strict_columns",
         }
     }
 
     fn advice(self, partitioner: KeyPartitioner) -> String {
         match self {
             RejectionCause::Row(reason) => format!("{}: {}", reason.problem(), reason.fix(partitioner)),
+            RejectionCause::Columns => "write rows that fit kv.columns, or declare them without `strict`".to_owned(),
             RejectionCause::KeyTooLong => format!("use keys of at most {MAX_KEY_BYTES} bytes"),
             RejectionCause::InvalidExpires => {
                 "the header `expires` must be milliseconds since 1970: rename it, or set kv.invalid=skip to ignore it"
@@ -66,6 +70,7 @@ pub(super) fn check(
     }
     let (json, layout) = (Picker::new([]), Layout::of(&context.node.image(), &partition.topic));
     let partitioner = layout.key_partitioner();
+    let columns = tables::columns_of(&context.node.image(), &partition.topic).filter(|it| it.is_strict);
     let problem = |record: &Record| {
         if settings.row_check == RowCheck::Json
             && let Some(value) = &record.value
@@ -88,6 +93,11 @@ pub(super) fn check(
         if !tables::says_end(&record.headers) {
             let problem = "the header 'expires' must be milliseconds since 1970 as decimal text";
             return Some((RejectionCause::InvalidExpires, problem.to_owned()));
+        }
+        if let (Some(columns), Some(key), Some(value)) = (&columns, &record.key, &record.value)
+            && let Err(error) = columns.check_write(&layout.keys.shown(key.clone()), value)
+        {
+            return Some((RejectionCause::Columns, error.to_string()));
         }
         let expected = layout.partition(record.key.as_deref()?);
         (expected != partition.id.partition).then(|| {
@@ -120,9 +130,12 @@ pub(super) fn check(
             .rejected_records
             .record_rejection(&partition.topic, cause.name(), fix);
     }
+    let advice = match columns {
+        Some(_) => "The table has strict columns (kv.columns)",
+        None => "Set kv.invalid=skip on the topic to accept such records without treating them as rows",
+    };
     let message = format!(
-        "{} is a table, and record {} of the batch is not a valid row: {}. Set kv.invalid=skip on the topic to accept such \
-         records without treating them as rows",
+        "{} is a table, and record {} of the batch is not a valid row: {}. {advice}",
         partition.topic,
         first.batch_index,
         first.batch_index_error_message.as_deref().unwrap_or_default()

@@ -145,6 +145,33 @@ async fn duplicate_from_before_table_conversion_skips_row_validation() {
 }
 
 #[tokio::test]
+async fn only_a_strict_table_rejects_rows_that_do_not_fit_its_columns() {
+    let node = TestNode::start(&[]);
+    let invalid = ResponseError::InvalidRecord.code();
+    for (topic, mode, unfit) in [("a", "", 0), ("b", "strict", invalid)] {
+        let columns = format!("{mode} (id int primary key, at date)");
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("kv.enable", "true"),
+            ("kv.key", "integer"),
+            ("kv.columns", &columns),
+        ];
+        node.create_topic(topic, 1, &settings).await;
+        for (value, code) in [
+            (Some(r#"{"id":7}"#), 0),
+            (None, 0),
+            (Some(r#"{"id":8}"#), unfit),
+            (Some(r#"{"id":7,"at":"soon"}"#), unfit),
+        ] {
+            let mut batch = BatchBuilder::new(Codec::None);
+            batch.push(0, Some(&7_i32.to_be_bytes()), value.map(str::as_bytes), &[]);
+            let result = produce(&node, &[(topic, &[(0, batch.build())])]).await;
+            assert_eq!(result[0].1.error_code, code, "{columns}: {value:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn batch_after_a_rejected_batch_gets_the_same_error() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;

@@ -82,11 +82,11 @@ struct IndexToSave {
 impl Table {
     /// A hash of everything besides the log on which an index's entries depend.
     fn index_fingerprint(&self, over: &IndexKind) -> IndexFingerprint {
-        let kind = match over {
-            IndexKind::Keys => "keys",
-            IndexKind::Fields(_) => "fields",
+        let (kind, collations) = match over {
+            IndexKind::Keys => ("keys", String::new()),
+            IndexKind::Fields(index) => ("fields", index.collations()),
         };
-        let text = format!("{kind}\n{over}\n{}", self.layout);
+        let text = format!("{kind}\n{over}\n{}{collations}", self.layout);
         let all = [&self.keydir.secret()[..], text.as_bytes()].concat();
         IndexFingerprint(XxHash3_128::oneshot(&all))
     }
@@ -145,6 +145,12 @@ impl Table {
         let built: Vec<_> = built.collect();
         drop(list);
         built.into_iter().find_map(|(definition, len, size)| {
+            // A primary key has few entries, but building it reads every row.
+            let len = if definition.kind.is_primary_key() {
+                self.keydir.len()
+            } else {
+                len
+            };
             let identity = self.index_fingerprint(&definition.kind);
             let is_due = len >= MIN_ENTRIES_TO_SAVE
                 && (!is_full_save || size <= MAX_FULL_SAVE_BYTES)

@@ -1,0 +1,57 @@
+//! Reads a topic's declared columns, and derives the indexes that they imply.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::Index;
+use model::columns::{Columns, SETTING};
+use node::metadata::image::{Image, ResourceType};
+use parking_lot::RwLock;
+
+/// The cache is cleared when the texts of its declarations exceed this size.
+const MAX_CACHED_BYTES: usize = 4 << 20;
+
+/// Parsed declarations by their text, and the total size of the texts.
+static PARSED: RwLock<(BTreeMap<String, Arc<Columns>>, usize)> = RwLock::new((BTreeMap::new(), 0));
+
+/// The columns that a topic declares, if any. Cheap enough to call for each request.
+pub fn columns_of(image: &Image, topic: &str) -> Option<Arc<Columns>> {
+    let text = image.overrides(ResourceType::Topic, topic).get(SETTING)?;
+    if let Some(columns) = PARSED.read().0.get(text) {
+        return Some(columns.clone());
+    }
+    // Invalid values were rejected when they were set.
+    let columns = Arc::new(text.parse::<Columns>().ok().filter(|it| !it.is_empty())?);
+    let (parsed, bytes) = &mut *PARSED.write();
+    if *bytes > MAX_CACHED_BYTES {
+        (*parsed, *bytes) = Default::default();
+    }
+    *bytes += text.len();
+    Some(parsed.entry(text.clone()).or_insert(columns).clone())
+}
+
+/// The form of an index that is built before a query needs it. A unique constraint compares stored values, because nodes learn of a
+/// declaration at different times, and must agree on which values are equal.
+pub(crate) fn main_form(index: &Index, columns: Option<&Columns>) -> Index {
+    columns
+        .filter(|_| !index.is_unique())
+        .map_or_else(|| index.clone(), |columns| index.typed(columns))
+}
+
+/// Every index that a query can use: each listed one by stored and by typed values, and the primary key. Of equally good ones, the last
+/// is the cheapest.
+pub(crate) fn all_forms(listed: Vec<Index>, columns: Option<&Columns>) -> Vec<Index> {
+    let Some(columns) = columns else { return listed };
+    let mut forms = Vec::new();
+    for index in listed {
+        let typed = index.typed(columns);
+        forms.extend(if index.is_unique() {
+            [typed, index]
+        } else {
+            [index, typed]
+        });
+    }
+    forms.dedup();
+    forms.extend(Index::primary_key(columns));
+    forms
+}

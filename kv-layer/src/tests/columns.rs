@@ -1,0 +1,205 @@
+//! Queries on a table whose declared columns and indexes change, across restarts. The oracle knows what each generated value means.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use model::{AsStored, Find, KeyFields, Order};
+use node::TopicObserver;
+use node::config::{NodeConfig, Settings};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use storage::disk::SimulatedDisk;
+
+use super::fixture::{TOPIC, TestHost};
+use super::run_seeds;
+use crate::{Tables, Topic, Values};
+
+/// Each declaration, and the seconds that the integer 1000 means in `at`.
+const DECLARATIONS: [(&str, Option<i64>); 3] = [
+    ("", None),
+    ("id bigint primary key, at timestamptz", Some(1)),
+    ("id numeric primary key, at timestamptz(0)", Some(1_000)),
+];
+
+/// The variants are in sort order.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Plain {
+    Number(i64),
+    Text(String),
+}
+
+#[derive(Clone)]
+struct Time {
+    stored: Plain,
+    /// `None` if it is no time.
+    second: Option<i64>,
+}
+
+impl Time {
+    fn random(random: &mut StdRng) -> Self {
+        let (second, zone, form) = (
+            random.random_range(0..6),
+            random.random_range(0..3),
+            random.random_range(0..6),
+        );
+        let stored = match form {
+            0 => Plain::Text("1970-01".to_owned()),
+            1 | 2 => Plain::Number(second * 1_000),
+            _ => Plain::Text(format!("1970-01-01T0{zone}:00:0{second}+0{zone}")),
+        };
+        Time {
+            stored,
+            second: (form > 0).then_some(second),
+        }
+    }
+
+    fn quoted(&self, quote: char) -> String {
+        match &self.stored {
+            Plain::Number(number) => number.to_string(),
+            Plain::Text(text) => format!("{quote}{text}{quote}"),
+        }
+    }
+
+    fn meaning(&self, unit: Option<i64>) -> Option<Plain> {
+        let (second, unit) = (self.second?, unit?);
+        Some(Plain::Number(if matches!(self.stored, Plain::Number(_)) {
+            second * unit
+        } else {
+            second
+        }))
+    }
+
+    fn is_at_least(&self, bound: &Time, unit: Option<i64>) -> bool {
+        let typed = self.meaning(unit).zip(bound.meaning(unit));
+        let (one, other) = typed.unwrap_or((self.stored.clone(), bound.stored.clone()));
+        std::mem::discriminant(&one) == std::mem::discriminant(&other) && one >= other
+    }
+}
+
+struct Broker {
+    tables: Arc<Tables>,
+    topic: Topic,
+}
+
+impl Broker {
+    fn start(disk: &SimulatedDisk) -> Self {
+        let node = TestHost::start(disk, &Arc::default()).node;
+        let tables = Arc::new(Tables::new(node, &NodeConfig::new(Settings::default()).unwrap()));
+        let topic = Topic::new(tables.clone(), TOPIC, Values::Json, Vec::new());
+        Broker { tables, topic }
+    }
+
+    /// Has no limit on the number of polls, because tables load and build indexes on other threads.
+    fn run<T>(&self, future: impl Future<Output = model::Result<T>>) -> T {
+        let mut future = pin!(future);
+        loop {
+            match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(result) => return result.unwrap(),
+                Poll::Pending if self.tables.node.go_on() => {}
+                Poll::Pending => std::thread::yield_now(),
+            }
+        }
+    }
+
+    fn set(&self, name: &str, value: &str) {
+        self.run(self.topic.alter(&[(name, value)]));
+        self.tables.configured(&self.tables.node.image());
+    }
+
+    /// Pages through a query in the order of `at`, and counts the remaining rows before each page.
+    fn check(&self, condition: &str, mut expected: &[&String], plan: &str) {
+        let shape = || AsStored::new(Values::Json, KeyFields::default());
+        let mut find = Find::all(condition.parse().unwrap());
+        find.order = Order::parse("at").unwrap();
+        let explained = self.run(self.topic.explain(&find, false));
+        assert!(explained.contains(plan), "{explained}");
+        loop {
+            assert_eq!(
+                self.run(self.topic.count(&find, shape())),
+                expected.len() as u64,
+                "{explained}"
+            );
+            let page = self.run(self.topic.page(
+                &Find {
+                    limit: Some(3),
+                    ..find.clone()
+                },
+                shape(),
+            ));
+            let keys = Vec::from_iter(page.rows.iter().map(|row| str::from_utf8(&row.key).unwrap()));
+            assert_eq!(
+                keys,
+                expected.split_off(..expected.len().min(3)).unwrap(),
+                "{explained}"
+            );
+            let Some(next) = page.next else { break };
+            find.after = Some(next.to_string().parse().unwrap());
+        }
+        assert!(expected.is_empty(), "{explained}");
+    }
+}
+
+fn run(seed: u64, _: bool) -> u64 {
+    let (disk, random) = (SimulatedDisk::new(seed), &mut StdRng::seed_from_u64(seed));
+    let (mut broker, mut rows, mut unit, mut is_indexed, mut matches) =
+        (Broker::start(&disk), BTreeMap::new(), None, false, 0);
+    for _ in 0..40 {
+        let (key, at) = (random.random_range(0..10), Time::random(random));
+        let id = if random.random_bool(0.3) {
+            random.random_range(0..10)
+        } else {
+            key
+        };
+        let value = format!("{{\"id\":{id},\"at\":{}}}", at.quoted('"'));
+        broker.run(broker.topic.put_many([(key.to_string().into(), value.into())]));
+        rows.insert(key.to_string(), (id, at));
+        match random.random_range(0..5) {
+            0 => {
+                let declaration;
+                (declaration, unit) = DECLARATIONS[random.random_range(0..3)];
+                broker.set("kv.columns", declaration);
+            }
+            1 => {
+                is_indexed = random.random_bool(0.8);
+                broker.set("kv.indexes", if is_indexed { "at" } else { "" });
+            }
+            2 => {
+                broker.tables.stop();
+                drop(broker);
+                disk.kill(false);
+                broker = Broker::start(&disk);
+            }
+            _ => {}
+        }
+        let mut sorted = Vec::from_iter(rows.keys());
+        sorted.sort_by_key(|key| rows[*key].1.meaning(unit).unwrap_or(rows[*key].1.stored.clone()));
+        let (bound, id) = (Time::random(random), random.random_range(0..10));
+        let later = Vec::from_iter(
+            sorted
+                .iter()
+                .copied()
+                .filter(|key| rows[*key].1.is_at_least(&bound, unit)),
+        );
+        broker.check(
+            &format!("at >= {}", bound.quoted('\'')),
+            &later,
+            if is_indexed { "index at" } else { "no index" },
+        );
+        sorted.retain(|it| [id, key].contains(&rows[*it].0));
+        broker.check(
+            &format!("id in ({id}, {key})"),
+            &sorted,
+            unit.map_or("no index", |_| "primary key"),
+        );
+        matches += (later.len() + sorted.len()) as u64;
+    }
+    matches
+}
+
+#[test]
+fn queries_match_the_oracle_under_any_declaration_and_index() {
+    let (seeds, matches) = run_seeds(6, run);
+    assert!(matches > 40 * seeds);
+}

@@ -1,0 +1,37 @@
+//! Binds queries and indexes to the table's declared columns.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use model::columns::Columns;
+use model::{FieldPath, Find, Index};
+
+use super::Topic;
+use crate::store::{all_forms, columns_of};
+
+impl Topic {
+    /// The table's declared columns, if any.
+    #[doc(hidden)]
+    pub fn columns(&self) -> Option<Arc<Columns>> {
+        columns_of(&self.tables.node.image(), &self.name)
+    }
+
+    /// Binds a query to the declared columns. Every query method does this itself, except [`Topic::matches`].
+    #[doc(hidden)]
+    pub fn typed<'f>(&self, find: &'f Find) -> Cow<'f, Find> {
+        self.columns()
+            .map_or(Cow::Borrowed(find), |columns| Cow::Owned(find.clone().typed(&columns)))
+    }
+
+    /// The indexes from which the planner chooses. Values may lack the fields `in_key`, so an index on one would miss rows.
+    pub(crate) fn usable_indexes(&self, in_key: &[FieldPath]) -> Vec<Index> {
+        let columns = self.columns().filter(|_| self.past().is_none());
+        let mut indexes = all_forms(self.indexes(), columns.as_deref());
+        indexes.retain(|index| !index.fields().iter().any(|field| is_in_key(field, in_key)));
+        indexes
+    }
+}
+
+pub(crate) fn is_in_key(field: &FieldPath, in_key: &[FieldPath]) -> bool {
+    !field.has_lists() && in_key.iter().any(|it| it.names() == field.names())
+}
