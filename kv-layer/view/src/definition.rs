@@ -109,9 +109,9 @@ pub(crate) struct Measure {
 /// Why a definition is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct DefinitionError(String);
+pub struct DefinitionError(pub(crate) String);
 
-fn require(holds: bool, problem: &str) -> Result<(), DefinitionError> {
+pub(crate) fn require(holds: bool, problem: &str) -> Result<(), DefinitionError> {
     holds.then_some(()).ok_or_else(|| DefinitionError(problem.to_owned()))
 }
 
@@ -128,13 +128,7 @@ impl Definition {
 
     /// Decodes and [validates](Self::validate) the value of the setting.
     pub fn parse(text: &str) -> Result<Self, DefinitionError> {
-        let malformed = |error| DefinitionError(format!("not a view definition: {error}"));
-        // The version comes first, because a later one has unknown fields.
-        let json: serde_json::Value = serde_json::from_str(text).map_err(malformed)?;
-        let unsupported = format!("this release supports only definitions with \"version\":{VERSION}");
-        require(json["version"] == VERSION, &unsupported)?;
-        let definition: Definition = serde_json::from_str(text).map_err(malformed)?;
-        definition.validate().map(|()| definition)
+        crate::Spec::parse(text).map(|spec| spec.definition)
     }
 
     /// Serializes the definition for the `weir.view` setting.
@@ -168,7 +162,7 @@ impl Definition {
             self.key.is_empty() || !self.is_aggregate(),
             "an aggregate is keyed by --group-by and --window: omit --key",
         )?;
-        if self.unwrap == Some(Envelope::Debezium) {
+        if self.version < 2 && self.unwrap == Some(Envelope::Debezium) {
             self.require_latest_value_by_source_key("Debezium events update and delete rows")?;
         }
         require(
@@ -212,8 +206,7 @@ impl Definition {
 
     fn require_latest_value_by_source_key(&self, because: &str) -> Result<(), DefinitionError> {
         let problem = format!(
-            "{because}, but aggregates and --key never retract an earlier record: create a latest-value view, and use an index \
-             or a group-by query on it"
+            "{because}, but without --upsert, which needs weir.version 3, aggregates and --key never retract an earlier record"
         );
         require(self.key.is_empty() && !self.is_aggregate(), &problem)
     }

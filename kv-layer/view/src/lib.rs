@@ -17,6 +17,7 @@ mod description;
 mod mapper;
 mod progress;
 mod share;
+mod spec;
 mod stamp;
 mod state;
 mod tally;
@@ -31,5 +32,7 @@ pub use definition::{Definition, DefinitionError, Envelope, Format, OnError, RES
 pub use description::{Description, PartitionDescription, PartitionStatus, ViewState};
 pub use mapper::{DecodeError, Mapper, Paused, SourceRecord, Target};
 pub use share::{Loss, MappedBatch, Share, ShareBuilder, SourceBounds};
+#[doc(hidden)]
+pub use spec::Spec;
 pub use state::{STATE_HEADER, State, ViewRecord};
 pub use writer::{Batch, FoldContext, Writer};
