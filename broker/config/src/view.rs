@@ -5,7 +5,7 @@ use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::is_internal_topic;
 use node::topic_id;
-use weir_view::{Definition, SETTING};
+use weir_view::{Definition, SETTING, Spec};
 
 use crate::BrokerConfig;
 use crate::topic::TopicKind;
@@ -18,14 +18,12 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
     let Some(text) = settings.get(SETTING) else {
         return Ok(());
     };
-    let checked = Definition::parse(text)
-        .map_err(|it| it.to_string())
-        .and_then(|definition| {
-            require(knows_kafka_4_4(image), NEEDS_LEVEL_2)?;
-            require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
-            check_source(config, image, &definition)?;
-            check_table(&definition, settings)
-        });
+    let checked = Spec::parse(text).map_err(|it| it.to_string()).and_then(|spec| {
+        require(knows_kafka_4_4(image), NEEDS_LEVEL_2)?;
+        require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
+        check_source(config, image, &spec)?;
+        check_table(&spec.definition, settings)
+    });
     checked.map_err(|problem| Refusal::new(RefusalKind::Config, format!("Cannot create view '{topic}': {problem}")))?;
     tables::check_view_change(settings, settings)
 }
@@ -34,7 +32,8 @@ fn require(holds: bool, problem: &str) -> Result<(), String> {
     holds.then_some(()).ok_or_else(|| problem.to_owned())
 }
 
-fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -> Result<(), String> {
+fn check_source(config: &BrokerConfig, image: &Image, spec: &Spec) -> Result<(), String> {
+    let definition = &spec.definition;
     let name = &definition.source;
     let source = image
         .topic(name)
@@ -46,11 +45,14 @@ fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -
         &format!("source_id must be the id of '{name}', {id}"),
     )?;
     require(!is_internal_topic(name), "the source cannot be an internal topic")?;
-    require(!tables::is_view(image, name), "the source cannot be another view")?;
+    require(
+        spec.is_upsert || !tables::is_view(image, name),
+        "the source can be another view only with --upsert, which needs weir.version 3",
+    )?;
     let config = config
         .node
         .topic(image.overrides(ResourceType::Topic, name), TopicKind::User);
-    let checked = definition.check_source(config.cleanup_policy.compact || config.kv_enable);
+    let checked = spec.check_source(config.cleanup_policy.compact || config.kv_enable);
     checked.map_err(|it| it.to_string())
 }
 

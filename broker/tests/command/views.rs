@@ -4,6 +4,7 @@ mod access;
 mod backups_and_links;
 mod cluster;
 mod restores;
+mod upserts;
 
 use std::io::{BufRead, BufReader, Write};
 use std::time::{Duration, Instant};
@@ -200,8 +201,6 @@ fn bad_definitions_and_all_writes_are_refused() {
         format!("topic create w -c cleanup.policy=compact -c kv.enable=true -c weir.view={definition}")
     };
     for (command, reason) in [
-        ("view create w --from v", "another view"),
-        ("view create w --from users --group-by city", "compacted"),
         ("view create w --from t --where n>", "--where"),
         (
             "view create w --from t --key a --key b --key-type int",
@@ -214,7 +213,7 @@ fn bad_definitions_and_all_writes_are_refused() {
             "view create v --from users --if-not-exists",
             "not a view with this definition",
         ),
-        (&raw("{\"version\":2}"), "\"version\":1"),
+        (&raw("{\"version\":3}"), "\"version\":1"),
         (&raw(&definition.replace("\"t\"", "\"users\"")), "source_id must be"),
         (&raw(&definition.replace("on_error", "join")), "unknown field"),
         (

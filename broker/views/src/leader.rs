@@ -62,7 +62,8 @@ impl Task {
             checkpoint,
             metadata.source.partitions.len(),
             self.cluster_time_ms().map_err(|it| it.to_string())?,
-        );
+        )
+        .for_partition(replica.partition.id.partition);
         if epoch >= FIRST_RECOVERY_EPOCH {
             writer.require_whole_source();
         }
@@ -110,9 +111,12 @@ impl Task {
         table: &Table,
         metadata: &Metadata,
     ) -> Result<Option<(Bytes, Batch)>, Paused> {
-        let read_row = |key: &[u8]| match table.get(key) {
-            Ok(row) => Ok(row.map(|row| row.value)),
-            Err(error) => Err(Paused(error.to_string())),
+        let read_row = |key: &[u8]| {
+            let value = match self.state.state_record_offset(key) {
+                Some(offset) => table.view_state_at(offset),
+                None => table.get(key).map(|row| row.map(|row| row.value)),
+            };
+            value.map_err(|error| Paused(error.to_string()))
         };
         let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.cluster_time_ms()?);
         let mut emit = |record: ViewRecord<'_>| {

@@ -29,7 +29,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 use weir_kafka::api::Context;
 use weir_metrics::Metrics;
-use weir_view::{Definition, Mapper, RESUME_SETTING, SETTING};
+use weir_view::{Mapper, RESUME_SETTING, SETTING, Spec};
 
 use cache::BatchCache;
 use replica::Replica;
@@ -159,14 +159,14 @@ impl Views {
 impl View {
     fn new(image: &Image, topic: &Topic) -> Result<Self, String> {
         let text = image.overrides(ResourceType::Topic, &topic.name).get(SETTING);
-        let definition = Definition::parse(text.ok_or("the topic is not a view")?).map_err(|it| it.to_string())?;
-        let source_id = topic_id::decode(&definition.source_id).ok_or("the source's id is invalid")?;
+        let spec = Spec::parse(text.ok_or("the topic is not a view")?).map_err(|it| it.to_string())?;
+        let source_id = topic_id::decode(&spec.definition.source_id).ok_or("the source's id is invalid")?;
         let (keys, partitions) = (Layout::of(image, &topic.name).keys, topic.partitions.len());
         Ok(View {
             name: topic.name.clone(),
             id: topic.id,
             source_id,
-            mapper: Mapper::new(definition, keys, partitions as i32).map_err(|it| it.to_string())?,
+            mapper: Mapper::from_spec(spec, keys, partitions as i32).map_err(|it| it.to_string())?,
             readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
         })
     }

@@ -38,6 +38,8 @@ impl ViewService for Views {
             let mut partitions: Vec<i32> = keys.map_or_else(|| view.partitions(), of_keys);
             partitions.sort_unstable();
             partitions.dedup();
+            let started = Instant::now();
+            self.await_source_view(&view, &freshness).await?;
             if !freshness.fresh && freshness.min_offsets.is_empty() {
                 return if freshness.stale {
                     Ok(())
@@ -52,7 +54,9 @@ impl ViewService for Views {
                 self.wait_for_partitions(&view, partitions, Some(&goal), is_readable, &mut String::new())
                     .await
             };
-            timeout(freshness.timeout, reached).await.unwrap_or(Err(Error::Timeout))
+            timeout(freshness.timeout.saturating_sub(started.elapsed()), reached)
+                .await
+                .unwrap_or(Err(Error::Timeout))
         })
     }
 
@@ -131,6 +135,19 @@ impl Views {
             _ => true,
         };
         is_known.then_some(status)
+    }
+
+    /// A view of a view is only as fresh and as healthy as its source.
+    async fn await_source_view(self: &Arc<Self>, view: &View, freshness: &Freshness) -> Result<()> {
+        let source = view.source(&self.node.image()).ok();
+        let Some(source) = source.filter(|it| tables::is_view(&self.node.image(), &it.name)) else {
+            return Ok(());
+        };
+        let mut freshness = freshness.clone();
+        freshness.min_offsets.clear();
+        self.clone()
+            .await_readable(source.name.to_string(), None, freshness)
+            .await
     }
 
     /// Fails if a partition is not running.

@@ -133,11 +133,10 @@ pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
 
 impl Task {
     fn new(views: &Arc<Views>, replica: &Arc<Replica>) -> Self {
-        let is_aggregate = replica.view.mapper.definition().is_aggregate();
         Task {
             views: views.clone(),
             replica: replica.clone(),
-            state: State::new(is_aggregate, Uuid::new_v4().as_u64_pair().1),
+            state: State::for_view(&replica.view.mapper, Uuid::new_v4().as_u64_pair().1),
             applied: 0,
             checked_ms: 0,
             purged_ms: 0,
@@ -252,7 +251,8 @@ impl Task {
                     value: record.value,
                     header: record.header(STATE_HEADER),
                 };
-                self.state.apply(stored, record.timestamp(&header))?;
+                let offset = header.base_offset + i64::from(record.offset_delta);
+                self.state.apply_at(stored, offset, record.timestamp(&header))?;
             }
             self.applied = header.next_offset();
         }

@@ -144,6 +144,9 @@ impl Views {
             // for the read index before reporting divergence.
             await_read_index(&partition).await?;
         }
+        if view.mapper.spec().is_upsert {
+            self.tables.open_for_expiry(&partition);
+        }
         let (visible, bounds) = source_offset_bounds(&self.node, &partition, from);
         Ok((partition, visible, bounds))
     }

@@ -89,7 +89,7 @@ impl Tables {
         }
     }
 
-    fn is_in_reopen_backoff(&self, partition: &Partition) -> bool {
+    pub(super) fn is_in_reopen_backoff(&self, partition: &Partition) -> bool {
         let opened = self.opened.read();
         opened
             .get(&partition.id)

@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::Result;
 use node::Partition;
+use node::metadata::decide::says_table;
+use node::metadata::image::ResourceType;
 
 use super::Tables;
 use crate::runtime::Task;
@@ -105,6 +107,17 @@ impl Tables {
     /// The likely leader of a partition of any topic.
     pub fn leader_of(&self, topic: &node::metadata::image::Topic, partition: i32) -> Option<i32> {
         crate::table::leader_of(&self.node, topic, partition)
+    }
+
+    /// Starts loading a view's source if it is a table, because only a loaded table writes the tombstones of rows with
+    /// their own expiry time.
+    #[doc(hidden)]
+    pub fn open_for_expiry(&self, partition: &Arc<Partition>) {
+        let image = self.node.image();
+        if says_table(image.overrides(ResourceType::Topic, &partition.topic)) && !self.is_in_reopen_backoff(partition) {
+            // The next pull retries after a failure.
+            let _ = self.open(partition, &image);
+        }
     }
 
     /// Loads the table of one local replica, unless it is loaded.

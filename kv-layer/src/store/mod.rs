@@ -74,6 +74,7 @@ pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;
 pub(crate) use unique::intent::{Intent, UniquenessClearance, ValuePosition, ValueQuery, ValueStatus, WriterPriority};
 pub(crate) use unique::{Constraint, Constraints, UniqueKeys, Violation};
+pub(crate) use view::is_view_state_key;
 pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use view::{VIEW_OWNER_SETTINGS, redact_view_reason};
 pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, count_fitting_in_batch};

@@ -11,6 +11,11 @@ pub const VIEW_OWNER_SETTINGS: [&str; 2] = ["weir.view.owner", "weir.view.owner.
 /// The key of the tombstone that ends each batch of a view.
 pub const VIEW_CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
 
+/// Whether a key is that of a view's state record. Its value is a JSON array, and thus never a row.
+pub(crate) fn is_view_state_key(key: &[u8]) -> bool {
+    key.starts_with(b"__weir_view_state/")
+}
+
 /// Whether a topic is a materialized view.
 pub fn is_view(image: &Image, topic: &str) -> bool {
     image.overrides(ResourceType::Topic, topic).contains_key(VIEW_SETTING)

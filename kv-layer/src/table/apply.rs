@@ -113,6 +113,7 @@ impl Table {
         match value {
             None => RecordKind::Tombstone,
             Some(value) if self.is_valid_row(offset, key, value.bytes) => RecordKind::Row(value.expiry_ms),
+            Some(_) if crate::store::is_view_state_key(key) => RecordKind::Tombstone,
             Some(_) => RecordKind::Skipped(self.layout.skip_reason(self.partition.id.partition, key)),
         }
     }

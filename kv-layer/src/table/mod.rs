@@ -205,7 +205,8 @@ impl Table {
     pub(crate) fn is_valid_row(&self, offset: i64, key: &[u8], value: &[u8]) -> bool {
         let is_checked =
             offset >= self.checked_from.load(Ordering::Acquire) && !self.has_unchecked.load(Ordering::Acquire);
-        is_checked && self.is_ready_leader() || self.layout.is_valid_row(self.partition.id.partition, key, value)
+        is_checked && self.is_ready_leader() && !crate::store::is_view_state_key(key)
+            || self.layout.is_valid_row(self.partition.id.partition, key, value)
     }
 
     pub(crate) fn has_unique_index(&self) -> bool {

@@ -20,4 +20,10 @@ impl Table {
         let is_unchanged = || !self.is_retired() && self.reader.end_offset() == end;
         self.append_locked_rows_in_epoch(batch, Some(epoch), is_unchanged).await
     }
+
+    /// The value of a view's state record, which is not in the keydir.
+    #[doc(hidden)]
+    pub fn view_state_at(&self, offset: i64) -> Result<Option<Bytes>> {
+        Ok(self.record_at(offset)?.and_then(|record| record.value))
+    }
 }

@@ -5,10 +5,13 @@
 //! changes   length u32 | change...
 //! change    kind u8 | offset i64 | epoch i32 | timestamp i64 | length u32 | key | length u32 | value
 //! ```
+//!
+//! If the view keeps entries, the value of a put or a truncate begins with an origin and the types from the
+//! record's schema, and the row is not filtered yet.
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 
-use crate::Share;
+use crate::{Paused, Share};
 
 /// The effect of one source record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub struct Change<'a> {
     pub epoch: i32,
     /// The source record's timestamp.
     pub timestamp: i64,
-    /// The key of the view's row.
+    /// The key of the view's row; in a view that retracts, the source key.
     pub key: &'a [u8],
     /// See [`ChangeKind`].
     pub value: &'a [u8],
@@ -59,6 +62,12 @@ impl From<TryGetError> for FormatError {
 impl From<serde_json::Error> for FormatError {
     fn from(error: serde_json::Error) -> Self {
         FormatError(error.to_string())
+    }
+}
+
+impl From<FormatError> for Paused {
+    fn from(error: FormatError) -> Self {
+        Paused(error.to_string())
     }
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
+use crate::entry::Origin;
 
 /// The key of a checkpoint's tombstone. No row can have it.
 pub const CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
@@ -46,6 +47,9 @@ pub struct Checkpoint {
     /// The source partition and offset of the record that stopped the view before the last resume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) accepted: Option<(i32, i64)>,
+    /// The latest truncate. Rows that precede it are dropped, also if a lagging source partition delivers them later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) truncation: Option<Origin>,
 }
 
 /// The next offset to read in a source partition, and the leader epoch of the last batch read (-1 if unknown).
@@ -120,6 +124,10 @@ impl Checkpoint {
     pub fn stop_reason(&self, resume: i64) -> Option<&str> {
         let stop = self.stop.as_ref().filter(|_| resume <= self.resumed);
         stop.map(|stop| stop.reason.as_str())
+    }
+
+    pub(crate) fn has_expired(&self, window_end_ms: Option<i64>) -> bool {
+        window_end_ms.is_some() && window_end_ms <= self.horizon_ms
     }
 
     /// The later of the start time and the caught-up time. The view may lack records written after it.

@@ -106,6 +106,12 @@ pub(crate) struct Measure {
     pub(crate) column: String,
 }
 
+impl Measure {
+    pub(crate) fn is_extreme(&self) -> bool {
+        matches!(self.function, AggregateFunction::Min | AggregateFunction::Max)
+    }
+}
+
 /// Why a definition is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

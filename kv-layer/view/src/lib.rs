@@ -14,8 +14,11 @@ mod change;
 mod checkpoint;
 mod definition;
 mod description;
+mod entry;
 mod mapper;
+mod packed_map;
 mod progress;
+mod ranks;
 mod share;
 mod spec;
 mod stamp;
@@ -23,7 +26,10 @@ mod state;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod totals;
+mod typed;
 pub mod unwrap;
+mod varint;
 mod writer;
 
 pub use change::{Change, ChangeKind, FormatError, decode_shares, encode_shares};
@@ -35,4 +41,6 @@ pub use share::{Loss, MappedBatch, Share, ShareBuilder, SourceBounds};
 #[doc(hidden)]
 pub use spec::Spec;
 pub use state::{STATE_HEADER, State, ViewRecord};
+#[doc(hidden)]
+pub use state::{STATE_KEY_PREFIX, is_reserved_key};
 pub use writer::{Batch, FoldContext, Writer};

@@ -11,9 +11,9 @@ use crate::{Definition, DefinitionError, Envelope};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Spec {
     pub definition: Definition,
-    /// Whether a source record replaces the previous one with its key.
+    /// Whether a source record replaces the previous one with its key. Debezium's envelope implies it.
     pub is_upsert: bool,
-    /// The types of the source's fields. They never change, because they decide which group a record is in.
+    /// The declared types of the source's fields. They never change, because they decide which group a record is in.
     pub columns: Option<Columns>,
 }
 
@@ -32,8 +32,9 @@ struct Document {
 impl From<Definition> for Spec {
     fn from(definition: Definition) -> Self {
         Spec {
+            is_upsert: definition.version >= 2 && definition.unwrap == Some(Envelope::Debezium),
             definition,
-            ..Spec::default()
+            columns: None,
         }
     }
 }
@@ -50,11 +51,9 @@ impl Spec {
         )?;
         let document: Document = serde_json::from_str(text).map_err(malformed)?;
         let columns = document.columns.as_deref().map(str::parse).transpose();
-        let spec = Spec {
-            definition: document.definition,
-            is_upsert: document.upsert,
-            columns: columns.map_err(|error| DefinitionError(format!("columns: {error}")))?,
-        };
+        let mut spec = Spec::from(document.definition);
+        spec.is_upsert |= document.upsert;
+        spec.columns = columns.map_err(|error| DefinitionError(format!("columns: {error}")))?;
         spec.validate().map(|()| spec)
     }
 
@@ -71,16 +70,10 @@ impl Spec {
     /// Checks everything that does not depend on the source.
     pub fn validate(&self) -> Result<(), DefinitionError> {
         self.definition.validate()?;
-        match self.definition.version {
-            ..2 => require(
-                !self.is_upsert && self.columns.is_none(),
-                "upsert and columns need \"version\":2",
-            ),
-            _ => require(
-                self.is_upsert || self.definition.unwrap != Some(Envelope::Debezium),
-                "Debezium events update and delete rows: add --upsert",
-            ),
-        }
+        require(
+            self.definition.version >= 2 || (!self.is_upsert && self.columns.is_none()),
+            "upsert and columns need \"version\":2",
+        )
     }
 
     /// Checks that the view can be computed from a source with this cleanup policy.
@@ -101,13 +94,13 @@ impl Spec {
     /// An aggregate's `kv.columns`, if the source has types. Fields of unknown type are left undeclared.
     pub fn aggregate_columns(&self) -> Option<Columns> {
         let definition = &self.definition;
-        self.columns.as_ref().filter(|_| definition.is_aggregate())?;
+        let source = self.columns.as_ref().filter(|_| definition.is_aggregate())?;
         let groups = parse_fields(&definition.group_by).ok()?.into_iter();
-        let groups = groups.filter_map(|field| Some(Column::new(column_name(&field), self.type_of(&field)?)));
+        let groups = groups.filter_map(|field| Some(Column::new(column_name(&field), type_of(source, &field)?)));
         let windows = definition.window_ms.iter().flat_map(|_| ["window_start", "window_end"]);
         let windows = windows.map(|name| Column::new(name, Scalar::TimestampTz(None)));
         let measures = definition.measures().ok()?.into_iter().filter_map(|measure| {
-            let ty = self.type_of(&measure.field)?;
+            let ty = type_of(source, &measure.field)?;
             let result = match (measure.function, ty.scalar) {
                 (AggregateFunction::Min | AggregateFunction::Max, _) => ty,
                 (_, Scalar::Real | Scalar::Double) => Scalar::Double.into(),
@@ -122,11 +115,11 @@ impl Spec {
             ..Columns::default()
         })
     }
+}
 
-    pub(crate) fn type_of(&self, field: &FieldPath) -> Option<ColumnType> {
-        match field.names() {
-            [name] => self.columns.as_ref()?.type_of(name),
-            _ => None,
-        }
+pub(crate) fn type_of(columns: &Columns, field: &FieldPath) -> Option<ColumnType> {
+    match field.names() {
+        [name] => columns.type_of(name),
+        _ => None,
     }
 }

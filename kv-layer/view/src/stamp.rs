@@ -11,6 +11,8 @@ use bytes::Buf;
 
 use crate::FormatError;
 
+pub(crate) const STAMP_BYTES: usize = 12;
+
 /// The highest timestamp seen for a key, and the source partition that has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stamp {
@@ -29,8 +31,8 @@ impl Stamp {
         }
     }
 
-    pub(crate) fn encode(self) -> [u8; 12] {
-        let mut header = [0; 12];
+    pub(crate) fn encode(self) -> [u8; STAMP_BYTES] {
+        let mut header = [0; STAMP_BYTES];
         header[..8].copy_from_slice(&self.timestamp.to_be_bytes());
         header[8..].copy_from_slice(&self.partition.to_be_bytes());
         header

@@ -1,19 +1,27 @@
 //! A replica's in-memory state for a view partition, apart from the rows. Like the table, it is rebuilt from the
 //! committed log.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 use twox_hash::XxHash3_128;
 
+use crate::entry::Entry;
+use crate::packed_map::PackedMap;
+use crate::ranks::Ranks;
 use crate::stamp::Stamp;
 use crate::tally::Tally;
-use crate::{CHECKPOINT_KEY, Checkpoint, FormatError};
+use crate::varint::{get_optional, put_optional};
+use crate::{CHECKPOINT_KEY, Checkpoint, FormatError, Mapper};
 
 /// The record header that holds a row's ordering stamp, a group's aggregate state, or the checkpoint.
 pub const STATE_HEADER: &str = "weir.view";
+/// With a source key, this forms the key of a state record, which holds the entry of a row that the view does not show.
+pub const STATE_KEY_PREFIX: &[u8] = b"__weir_view_state/";
 
-/// Stamps and tallies are split into this many maps, so that growing one takes little time and memory.
+/// A group's key is replaced by a hash of this length, unless it is shorter.
+const GROUP_HASH_BYTES: usize = 12;
+/// Stamps are split into this many maps, so that growing one takes little time and memory.
 const SHARDS: usize = 64;
 
 /// A record of a view's log.
@@ -22,26 +30,37 @@ pub struct ViewRecord<'a> {
     pub key: &'a [u8],
     /// The row, or `None` for a tombstone.
     pub value: Option<&'a [u8]>,
-    /// The value of [`STATE_HEADER`]. The tombstone of an expired window has none.
+    /// The value of [`STATE_HEADER`]. The tombstone of a group has none, nor has a row that a claim derives.
     pub header: Option<&'a [u8]>,
 }
 
-/// A view partition's last checkpoint, and its per-key state: ordering stamps, or running aggregates (tallies).
+/// A view partition's last checkpoint, and its per-key state: ordering stamps, entries and running aggregates.
 #[derive(Debug)]
 pub struct State {
-    is_aggregate: bool,
+    row_header: RowHeader,
+    keeps_entries: bool,
     /// Keeps producers from choosing keys whose hashes collide.
     seed: u64,
     /// Indexed by key hash. Deleted keys keep their stamp, so that an older record cannot recreate the row.
     stamps: Vec<HashMap<u128, PackedStamp, RandomState>>,
-    /// Indexed by key hash. Stored encoded to save memory.
-    tallies: Vec<HashMap<u128, Box<[u8]>, RandomState>>,
-    /// The keys of `tallies` by the end of their window.
-    windows: BTreeSet<(i64, Box<[u8]>)>,
-    /// The allocations of the boxes in `tallies` and `windows`.
-    heap_bytes: usize,
+    /// By source key: the optional offset of its state record, and its entry. A key with an entry is not in `stamps`.
+    entries: PackedMap,
+    pub(crate) ranks: Ranks,
+    /// Packed tallies or encoded totals.
+    groups: PackedMap,
+    /// The end of each group's window, followed by its key.
+    windows: PackedMap,
     checkpoint: Option<Checkpoint>,
     has_rows_after_checkpoint: bool,
+}
+
+/// What the header of a view's row holds.
+#[derive(Debug, Clone, Copy)]
+enum RowHeader {
+    Stamp,
+    Entry,
+    Group,
+    Nothing,
 }
 
 /// A [`Stamp`] in 16 bytes, with the age of its tombstone.
@@ -53,23 +72,58 @@ struct PackedStamp {
     deleted_s: u32,
 }
 
+/// Whether a record of a view's log is a checkpoint or a state record.
+pub fn is_reserved_key(key: &[u8]) -> bool {
+    key == CHECKPOINT_KEY || key.starts_with(STATE_KEY_PREFIX)
+}
+
+pub(crate) fn state_key(source_key: &[u8]) -> Vec<u8> {
+    [STATE_KEY_PREFIX, source_key].concat()
+}
+
 impl State {
-    /// The state of an empty log. `seed` should be random.
+    /// The state of a version-1 view's empty log. `seed` should be random.
     pub fn new(is_aggregate: bool, seed: u64) -> Self {
         State {
-            is_aggregate,
+            row_header: if is_aggregate {
+                RowHeader::Group
+            } else {
+                RowHeader::Stamp
+            },
+            keeps_entries: false,
             seed,
             stamps: vec![HashMap::default(); SHARDS],
-            tallies: vec![HashMap::default(); SHARDS],
-            windows: BTreeSet::new(),
-            heap_bytes: 0,
+            entries: PackedMap::default(),
+            ranks: Ranks::default(),
+            groups: PackedMap::default(),
+            windows: PackedMap::default(),
             checkpoint: None,
             has_rows_after_checkpoint: false,
         }
     }
 
+    /// Like [`Self::new`], for a view of any version.
+    #[doc(hidden)]
+    pub fn for_view(mapper: &Mapper, seed: u64) -> Self {
+        let mut state = State::new(mapper.definition().is_aggregate(), seed);
+        state.keeps_entries = mapper.keeps_entries;
+        state.ranks.first_slot = mapper.measures.iter().take_while(|it| !it.is_extreme()).count();
+        state.row_header = match state.row_header {
+            RowHeader::Stamp if mapper.spec().retracts() => RowHeader::Nothing,
+            RowHeader::Stamp if mapper.keeps_entries => RowHeader::Entry,
+            other => other,
+        };
+        state
+    }
+
     /// Applies the next committed record, which was appended at `appended_ms`.
     pub fn apply(&mut self, record: ViewRecord<'_>, appended_ms: i64) -> Result<(), FormatError> {
+        self.apply_at(record, 0, appended_ms)
+    }
+
+    /// Like [`Self::apply`], and keeps the record's offset for [`Self::state_record_offset`].
+    #[doc(hidden)]
+    pub fn apply_at(&mut self, record: ViewRecord<'_>, offset: i64, appended_ms: i64) -> Result<(), FormatError> {
         let header = || {
             let missing = || FormatError("a record was not written by the view".to_owned());
             record.header.ok_or_else(missing)
@@ -78,22 +132,29 @@ impl State {
         if record.key == CHECKPOINT_KEY {
             self.checkpoint = Some(Checkpoint::decode(header()?)?);
             self.has_rows_after_checkpoint = false;
-        } else if !self.is_aggregate {
-            let Stamp { timestamp, partition } = Stamp::decode(header()?)?;
-            let deleted_s = u32::try_from(appended_ms / 1000 + 1).ok();
-            let slot = PackedStamp {
-                timestamp,
-                partition,
-                deleted_s: deleted_s.filter(|_| record.value.is_none()).unwrap_or(u32::MAX),
-            };
-            let hash = self.hash(record.key);
-            self.stamps[shard_index(hash)].insert(hash, slot);
-        } else if record.value.is_some() {
-            self.put_tally(record.key, header()?)?;
-        } else {
-            self.remove_tally(record.key);
+            return Ok(());
         }
-        Ok(())
+        let (key, offset, kind) = match record.key.strip_prefix(STATE_KEY_PREFIX) {
+            Some(source_key) if self.keeps_entries => (source_key, Some(offset), RowHeader::Entry),
+            _ => (record.key, None, self.row_header),
+        };
+        match (kind, record.value) {
+            (RowHeader::Nothing, _) => Ok(()),
+            (RowHeader::Group, None) => self.remove_group(key),
+            (RowHeader::Group, Some(_)) => self.put_group(key, header()?),
+            (RowHeader::Entry, Some(_)) => self.put_entry(key, offset, header()?),
+            (RowHeader::Stamp, Some(_)) => self.put_stamp(key, header()?, None),
+            (RowHeader::Entry | RowHeader::Stamp, None) => {
+                self.replace_entry(key, None);
+                self.put_stamp(key, header()?, Some(appended_ms))
+            }
+        }
+    }
+
+    /// The offset of the current state record with this key. The table does not index such records.
+    #[doc(hidden)]
+    pub fn state_record_offset(&self, key: &[u8]) -> Option<i64> {
+        unpack_entry(self.entries.get(key.strip_prefix(STATE_KEY_PREFIX)?)?).0
     }
 
     /// The last checkpoint; `None` for an empty log. Fails if the log does not end with one, because the view cannot continue then.
@@ -116,10 +177,10 @@ impl State {
     /// The approximate memory in use.
     pub fn bytes(&self) -> usize {
         self.stamps.iter().map(map_bytes).sum::<usize>()
-            + self.tallies.iter().map(map_bytes).sum::<usize>()
-            // Doubled, because ascending inserts leave the B-tree's nodes half full.
-            + self.windows.len() * 2 * size_of::<(i64, Box<[u8]>)>()
-            + self.heap_bytes
+            + self.entries.bytes()
+            + self.ranks.bytes()
+            + self.groups.bytes()
+            + self.windows.bytes()
     }
 
     pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
@@ -131,42 +192,82 @@ impl State {
         })
     }
 
-    pub(crate) fn tally(&self, key: &[u8]) -> Option<Tally> {
-        let hash = self.hash(key);
-        self.tallies[shard_index(hash)]
-            .get(&hash)
-            .map(|encoded| decode_tally(encoded))
+    pub(crate) fn entry(&self, source_key: &[u8]) -> Option<Entry<'_>> {
+        Some(unpack_entry(self.entries.get(source_key)?).1)
+    }
+
+    pub(crate) fn entries_from<'s>(&'s self, start: &[u8]) -> impl Iterator<Item = (&'s [u8], Entry<'s>)> {
+        self.entries.ascending(start).map(|(key, it)| (key, unpack_entry(it).1))
+    }
+
+    pub(crate) fn group(&self, key: &[u8]) -> Option<&[u8]> {
+        self.groups.get(&self.group_id(key))
     }
 
     /// The keys of the windows that end at or before the horizon.
     pub(crate) fn expired_window_keys(&self, horizon_ms: i64) -> impl Iterator<Item = &[u8]> {
-        let expired = self.windows.iter().take_while(move |(end_ms, _)| *end_ms <= horizon_ms);
-        expired.map(|(_, key)| &**key)
+        let horizon = window_key(horizon_ms, &[]);
+        let windows = self.windows.ascending(&[]).map(|it| it.0.split_at(size_of::<i64>()));
+        windows.take_while(move |(end, _)| **end <= *horizon).map(|it| it.1)
     }
 
-    fn put_tally(&mut self, key: &[u8], encoded: &[u8]) -> Result<(), FormatError> {
-        let (tally, hash): (Tally, _) = (serde_json::from_slice(encoded)?, self.hash(key));
-        self.heap_bytes += allocation_size(encoded);
-        if let Some(old) = self.tallies[shard_index(hash)].insert(hash, encoded.into()) {
-            self.heap_bytes -= allocation_size(&old);
-        } else if let Some(end_ms) = tally.window_end_ms {
-            self.windows.insert((end_ms, key.into()));
-            self.heap_bytes += allocation_size(key);
+    fn put_stamp(&mut self, key: &[u8], header: &[u8], deleted_ms: Option<i64>) -> Result<(), FormatError> {
+        let Stamp { timestamp, partition } = Stamp::decode(header)?;
+        let deleted_s = deleted_ms.and_then(|ms| u32::try_from(ms / 1000 + 1).ok());
+        let slot = PackedStamp {
+            timestamp,
+            partition,
+            deleted_s: deleted_s.unwrap_or(u32::MAX),
+        };
+        let hash = self.hash(key);
+        self.stamps[shard_index(hash)].insert(hash, slot);
+        Ok(())
+    }
+
+    fn put_entry(&mut self, key: &[u8], offset: Option<i64>, header: &[u8]) -> Result<(), FormatError> {
+        if let Some(member) = Entry::decode(header)?.member {
+            self.ranks.apply(member, 1);
+        }
+        let (mut packed, hash) = (Vec::with_capacity(header.len() + 8), self.hash(key));
+        put_optional(&mut packed, offset);
+        packed.extend_from_slice(header);
+        self.replace_entry(key, Some(&packed));
+        self.stamps[shard_index(hash)].remove(&hash);
+        Ok(())
+    }
+
+    fn replace_entry(&mut self, key: &[u8], packed: Option<&[u8]>) {
+        let old = self.entries.set(key, packed);
+        if let Some(member) = old.as_deref().and_then(|old| unpack_entry(old).1.member) {
+            self.ranks.apply(member, -1);
+        }
+    }
+
+    fn put_group(&mut self, key: &[u8], header: &[u8]) -> Result<(), FormatError> {
+        let packed = match header {
+            [b'{', ..] => &serde_json::from_slice::<Tally>(header)?.pack(),
+            totals => totals,
+        };
+        let window_end_ms = get_optional(&mut { packed })?;
+        if let (None, Some(end_ms)) = (self.groups.set(&self.group_id(key), Some(packed)), window_end_ms) {
+            self.windows.set(&window_key(end_ms, key), Some(&[]));
         }
         Ok(())
     }
 
-    fn remove_tally(&mut self, key: &[u8]) {
-        let hash = self.hash(key);
-        let tallies = &mut self.tallies[shard_index(hash)];
-        let Some(old) = tallies.remove(&hash) else { return };
-        tallies.shrink_to(tallies.len() * 2);
-        self.heap_bytes -= allocation_size(&old);
-        if decode_tally(&old)
-            .window_end_ms
-            .is_some_and(|end_ms| self.windows.remove(&(end_ms, key.into())))
+    fn remove_group(&mut self, key: &[u8]) -> Result<(), FormatError> {
+        if let Some(old) = self.groups.set(&self.group_id(key), None)
+            && let Some(end_ms) = get_optional(&mut &old[..])?
         {
-            self.heap_bytes -= allocation_size(key);
+            self.windows.set(&window_key(end_ms, key), None);
+        }
+        Ok(())
+    }
+
+    fn group_id(&self, key: &[u8]) -> Vec<u8> {
+        match key.len() < GROUP_HASH_BYTES {
+            true => key.to_vec(),
+            false => self.hash(key).to_le_bytes()[..GROUP_HASH_BYTES].to_vec(),
         }
     }
 
@@ -175,8 +276,13 @@ impl State {
     }
 }
 
-fn decode_tally(tally: &[u8]) -> Tally {
-    serde_json::from_slice(tally).expect("put_tally validated the tally")
+fn unpack_entry(mut packed: &[u8]) -> (Option<i64>, Entry<'_>) {
+    let offset = get_optional(&mut packed).expect("put_entry encoded the offset");
+    (offset, Entry::decode(packed).expect("put_entry validated the entry"))
+}
+
+fn window_key(end_ms: i64, key: &[u8]) -> Vec<u8> {
+    [&(end_ms ^ i64::MIN).to_be_bytes(), key].concat()
 }
 
 /// Skewed so that the first shard gets twice the keys of the last. Equal shards would all resize in the same batch, far
@@ -193,11 +299,4 @@ fn map_bytes<V>(map: &HashMap<u128, V, RandomState>) -> usize {
         0 => 0,
         capacity => (capacity + 1).next_power_of_two() * (size_of::<(u128, V)>() + 1),
     }
-}
-
-/// The allocator has four size classes per power of two, at least 16 bytes apart.
-fn allocation_size(bytes: &[u8]) -> usize {
-    bytes
-        .len()
-        .next_multiple_of((bytes.len().next_power_of_two() / 8).max(16))
 }

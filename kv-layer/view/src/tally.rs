@@ -1,4 +1,4 @@
-//! The state of one group of an aggregate. It is stored as JSON in a header of the group's row, so integer sums stay exact.
+//! The state of one group of a version-1 aggregate. It is stored as JSON in a header of the group's row, so integer sums stay exact.
 
 use bytes::{Buf, BufMut};
 use model::{Measure as AggregateFunction, Number};
@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
 use crate::definition::Measure;
+use crate::varint::{get_int, get_optional, put_int, put_optional};
 
 const AMOUNT_BYTES: usize = 17;
 
@@ -127,6 +128,50 @@ impl Amount {
 }
 
 impl Tally {
+    /// The compact form in which a replica keeps the tally in memory. It begins with the window's end.
+    pub(crate) fn pack(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(32);
+        // With its bytes swapped, a float with few digits is a small integer.
+        let float = |float: f64| i128::from(float.to_bits().swap_bytes() as i64);
+        put_optional(&mut out, self.window_end_ms);
+        put_int(&mut out, self.count);
+        for it in &self.measures {
+            let n = it.n.into();
+            let numbers: &[i128] = match (it.extreme, it.floats) {
+                (None, None) => &[n, 0, it.integers],
+                (None, Some((sum, lost))) => &[n, 1, it.integers, float(sum), float(lost)],
+                (Some(Amount::Integer(extreme)), _) => &[n, 2, extreme],
+                (Some(Amount::Float(extreme)), _) => &[n, 3, float(extreme)],
+            };
+            numbers.iter().for_each(|number| put_int(&mut out, *number));
+        }
+        out
+    }
+
+    pub(crate) fn unpack(mut bytes: &[u8]) -> Result<Self, FormatError> {
+        let bytes = &mut bytes;
+        let float = |bytes: &mut &[u8]| get_int(bytes).map(|bits: i64| f64::from_bits((bits as u64).swap_bytes()));
+        let mut tally = Tally {
+            window_end_ms: get_optional(bytes)?,
+            count: get_int(bytes)?,
+            measures: Vec::new(),
+        };
+        while !bytes.is_empty() {
+            let mut it = Accumulator {
+                n: get_int(bytes)?,
+                ..Accumulator::default()
+            };
+            match get_int::<u8>(bytes)? {
+                0 => it.integers = get_int(bytes)?,
+                1 => (it.integers, it.floats) = (get_int(bytes)?, Some((float(bytes)?, float(bytes)?))),
+                2 => it.extreme = Some(Amount::Integer(get_int(bytes)?)),
+                _ => it.extreme = Some(Amount::Float(float(bytes)?)),
+            }
+            tally.measures.push(it);
+        }
+        Ok(tally)
+    }
+
     pub(crate) fn add(&mut self, event: &AggregateInput<'_>, measures: &[Measure]) {
         self.window_end_ms = event.window_end_ms;
         self.count += 1;

@@ -6,6 +6,8 @@ use std::cell::Cell;
 use weir_view::{State, ViewRecord};
 
 const KEYS: usize = 20_000;
+/// What a group may take in all, less the most that the table's index takes for it.
+const MAX_GROUP_BYTES: usize = 150 - 55;
 
 struct CountingAllocator;
 
@@ -29,8 +31,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 }
 
-/// Adds and then deletes rows with this header, comparing reported and allocated memory.
-fn check(is_aggregate: bool, header: &[u8]) {
+/// Adds and then deletes rows with this header, comparing reported and allocated memory. Returns the bytes per row.
+fn check(is_aggregate: bool, header: &[u8]) -> usize {
     let mut state = State::new(is_aggregate, 7);
     let (empty, mut previous) = (HEAP.get(), usize::MAX);
     let apply = |state: &mut State, number: usize, value| {
@@ -54,10 +56,12 @@ fn check(is_aggregate: bool, header: &[u8]) {
             previous = real;
         }
     }
+    let bytes_per_row = state.bytes() / KEYS;
     (1..=KEYS).for_each(|number| apply(&mut state, number, None));
     state.forget_tombstones(i64::MAX);
     assert_eq!(state.bytes(), 0);
     assert!(HEAP.get() - empty < 1_000);
+    bytes_per_row
 }
 
 #[test]
@@ -67,7 +71,11 @@ fn reports_memory_of_latest_value_view() {
 
 #[test]
 fn reports_memory_of_aggregate_view() {
-    check(true, br#"{"count":1,"measures":[{"n":1,"integers":450}]}"#);
+    for (window, max_bytes) in [("", 35), (r#""window_end_ms":1800000000000,"#, MAX_GROUP_BYTES)] {
+        let header = format!(r#"{{{window}"count":1,"measures":[{{"n":1,"integers":450}}]}}"#);
+        let bytes = check(true, header.as_bytes());
+        assert!(bytes <= max_bytes, "{bytes} bytes for {header}");
+    }
 }
 
 #[test]

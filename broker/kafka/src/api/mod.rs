@@ -90,7 +90,8 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 mod users;
-mod view_owner;
+#[doc(hidden)]
+pub mod view_owner;
 
 #[cfg(test)]
 mod coordinator_tests;

@@ -333,7 +333,8 @@ impl WatchedPartition {
         let layout = &self.table.layout;
         let key = record.key.clone().filter(|key| layout.accepts_key(self.number, key))?;
         let shown = layout.keys.shown(key.clone());
-        if !shown.starts_with(prefix) || (self.table.is_view && key == crate::store::VIEW_CHECKPOINT_KEY) {
+        let is_reserved = || key == crate::store::VIEW_CHECKPOINT_KEY || crate::store::is_view_state_key(&key);
+        if !shown.starts_with(prefix) || (self.table.is_view && is_reserved()) {
             return None;
         }
         let keydir = &self.table.keydir;

@@ -4,8 +4,10 @@
 
 mod consistency;
 mod oracle;
+mod recompute;
 mod rules;
 mod source;
+mod upserts;
 mod view;
 mod world;
 
@@ -21,15 +23,26 @@ fn run(seed: u64, bug: Option<DriverBug>) -> Result<world::Coverage, String> {
 
 #[test]
 fn views_equal_their_definition_at_every_commit() {
+    simulate(120, |seed| run(seed, None));
+}
+
+#[test]
+fn views_of_changing_rows_equal_their_recomputation_at_every_commit() {
+    let total = simulate(108, |seed| world::World::of_changing_rows(seed).run());
+    assert!(total.commits < 1_000 || total.partial_truncates > 0, "{total:?}");
+}
+
+fn simulate(runs: u64, run: impl Fn(u64) -> Result<world::Coverage, String>) -> world::Coverage {
     let seeds =
-        env_number("WEIR_VIEW_SEED").map_or(0..env_number("WEIR_VIEW_SEEDS").unwrap_or(120), |seed| seed..seed + 1);
+        env_number("WEIR_VIEW_SEED").map_or(0..env_number("WEIR_VIEW_SEEDS").unwrap_or(runs), |seed| seed..seed + 1);
     let mut total = world::Coverage::default();
     for seed in seeds.clone() {
-        total += run(seed, None).unwrap_or_else(|problem| panic!("WEIR_VIEW_SEED={seed}: {problem}"));
+        total += run(seed).unwrap_or_else(|problem| panic!("WEIR_VIEW_SEED={seed}: {problem}"));
     }
     println!("{total:?}");
     let counts = [total.commits, total.failovers, total.stops, total.dropped_tombstones];
     assert!(seeds.count() < 100 || !counts.contains(&0), "{total:?}");
+    total
 }
 
 /// If a seed no longer triggers its bug, the failure message suggests one that does.

@@ -11,7 +11,7 @@ use crate::Checkpoint;
 pub(super) const MIN_NUMBER: i64 = 20;
 pub(super) const WINDOW_MS: i64 = 1_000;
 
-fn consumed_records<'a>(
+pub(super) fn consumed_records<'a>(
     sources: &'a [SourceLog],
     checkpoint: &'a Checkpoint,
 ) -> impl Iterator<Item = (i32, &'a Entry)> {

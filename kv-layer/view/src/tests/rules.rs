@@ -31,10 +31,14 @@ fn parse(fields: &str) -> Result<Definition, String> {
 
 impl Fixture {
     pub(super) fn new(fields: &str) -> Self {
-        let definition = parse(fields).unwrap();
+        Fixture::of(parse(fields).unwrap().into())
+    }
+
+    pub(super) fn of(spec: crate::Spec) -> Self {
+        let mapper = Mapper::from_spec(spec, KeyFormat::default(), 1).unwrap();
         Fixture {
-            state: State::new(definition.is_aggregate(), 0),
-            mapper: Mapper::new(definition, KeyFormat::default(), 1).unwrap(),
+            state: State::for_view(&mapper, 0),
+            mapper,
             rows: BTreeMap::new(),
             log: Vec::new(),
             start: 0,
@@ -99,7 +103,11 @@ impl Fixture {
             }
         }
         let text = |(key, row): (&Bytes, &Bytes)| String::from_utf8([key, &b"="[..], row].concat()).unwrap();
-        self.rows.iter().map(text).collect()
+        self.rows
+            .iter()
+            .filter(|it| !crate::is_reserved_key(it.0))
+            .map(text)
+            .collect()
     }
 
     pub(super) fn checkpoint(&self) -> &Checkpoint {

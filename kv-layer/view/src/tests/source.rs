@@ -1,10 +1,17 @@
 //! A simulated source partition, with transactions, leader changes, retention and compaction.
 
+use serde_json::{Value, json};
+
 use crate::{DecodeError, MappedBatch, Mapper, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
+
+pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Content {
     Number(i64),
+    /// An update that leaves the tag unchanged, and does not repeat it.
+    Partial(i64),
+    Truncate,
     Tombstone,
     Invalid,
     Commit,
@@ -15,6 +22,8 @@ pub(super) enum Content {
 pub(super) struct Entry {
     pub(super) key: u8,
     pub(super) content: Content,
+    /// The order in which entries were produced, across partitions.
+    pub(super) lsn: u64,
     pub(super) timestamp: i64,
     pub(super) is_transactional: bool,
     pub(super) produced_ms: i64,
@@ -32,6 +41,15 @@ pub(super) struct SourceLog {
     pub(super) epoch: i32,
 }
 
+/// A row of a source whose rows change.
+pub(super) fn row(key: u8, n: i64, tag: &str) -> Value {
+    json!({"k": format!("k{key}"), "n": n, "tag": tag, "price": (n - 50) as f64 / 10.0})
+}
+
+pub(super) fn tag(n: i64) -> String {
+    format!("t{}", n % 3)
+}
+
 impl Entry {
     fn is_marker(&self) -> bool {
         matches!(self.content, Content::Commit | Content::Abort)
@@ -39,7 +57,15 @@ impl Entry {
 
     fn map(&self, offset: usize, mapper: &Mapper, batch: &mut MappedBatch) {
         let key = format!("k{}", self.key);
+        let event = |op: &str, row: Value| match mapper.definition().unwrap {
+            Some(_) => Some(json!({"op": op, "after": row, "source": {"lsn": self.lsn}}).to_string()),
+            None => (!row.is_null()).then(|| row.to_string()),
+        };
         let value = match self.content {
+            Content::Number(n) if mapper.spec().is_upsert => event("u", row(self.key, n, &tag(n))),
+            Content::Partial(n) => event("u", row(self.key, n, PLACEHOLDER)),
+            Content::Truncate => event("t", Value::Null),
+            Content::Tombstone if offset.is_multiple_of(2) => event("d", Value::Null),
             Content::Number(n) => Some(format!(r#"{{"k":"{key}","n":{n}}}"#)),
             Content::Tombstone => None,
             _ => Some("oops".to_owned()),
@@ -47,7 +73,7 @@ impl Entry {
         let record = SourceRecord {
             offset: offset as i64,
             timestamp: self.timestamp,
-            key: Some(key.as_bytes()),
+            key: (self.content != Content::Truncate).then_some(key.as_bytes()),
             value: value.as_deref().map(str::as_bytes),
         };
         let no_registry = |_: &[u8]| Err(DecodeError::Unavailable(String::new()));

@@ -75,7 +75,6 @@ pub(super) struct Leader {
 }
 
 pub(super) struct ViewLog {
-    is_aggregate: bool,
     bug: Option<DriverBug>,
     batches: Vec<Vec<LogRecord>>,
     committed: usize,
@@ -96,9 +95,8 @@ fn checkpoint_of(batch: &[LogRecord]) -> Option<Checkpoint> {
 }
 
 impl ViewLog {
-    pub(super) fn new(is_aggregate: bool, bug: Option<DriverBug>) -> Self {
+    pub(super) fn new(bug: Option<DriverBug>) -> Self {
         ViewLog {
-            is_aggregate,
             bug,
             batches: Vec::new(),
             committed: 0,
@@ -141,17 +139,22 @@ impl ViewLog {
     }
 
     /// Starts a writer from the cleaned log, as after a restart. A new leader calls this only after it has committed its log.
-    pub(super) fn become_leader(&mut self, source_partitions: usize, now_ms: i64) -> Result<(), String> {
+    pub(super) fn become_leader(
+        &mut self,
+        (mapper, index): (&Mapper, usize),
+        source_partitions: usize,
+        now_ms: i64,
+    ) -> Result<(), String> {
         let mut leader = Leader {
             writer: Writer::new(None, source_partitions, now_ms + self.skew_ms),
             responses: Vec::new(),
-            state: State::new(self.is_aggregate, 7),
+            state: State::for_view(mapper, 7),
             applied: 0,
             appended: self.committed,
         };
         leader.catch_up(&self.batches[..self.committed]);
         let checkpoint = leader.state.checkpoint().map_err(|it| it.to_string())?;
-        leader.writer = Writer::new(checkpoint, source_partitions, now_ms + self.skew_ms);
+        leader.writer = Writer::new(checkpoint, source_partitions, now_ms + self.skew_ms).for_partition(index as i32);
         if self.bug == Some(DriverBug::CheckpointReadTooEarly) {
             leader.appended = self.batches.len();
         }
@@ -166,10 +169,16 @@ impl ViewLog {
         }
         leader.catch_up(&self.batches[..self.committed.min(leader.appended)]);
         let now_ms = now_ms + self.skew_ms;
+        let applied = self.batches[..leader.applied].iter().flatten().map(|it| &it.record);
         let context = FoldContext {
             mapper,
             state: &leader.state,
-            read_row: &|_| unreachable!("only Debezium's placeholders need a row"),
+            read_row: &|key| {
+                Ok(applied
+                    .clone()
+                    .rfind(|it| it.key == key)
+                    .and_then(|it| it.value.clone()))
+            },
             now_ms,
             source_partitions: source.0,
             source_tombstone_ms: source.1,

@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use super::oracle::{self, MIN_NUMBER, WINDOW_MS};
+use super::recompute::Shape;
 use super::source::{Content, Entry, Pull, SourceLog};
 use super::view::{DriverBug, ViewLog};
 use crate::{Checkpoint, Definition, Mapper, Position};
@@ -32,6 +33,10 @@ enum Scenario {
     Retention,
     /// Each key in one partition, and compaction may overtake the view.
     Compaction,
+    /// As `Latest`, with Debezium's events and truncates.
+    Truncates,
+    /// Debezium's events with placeholders, and each key in one partition.
+    Placeholders,
 }
 
 /// How much a run has exercised.
@@ -41,11 +46,15 @@ pub(super) struct Coverage {
     pub(super) failovers: u64,
     pub(super) stops: u64,
     pub(super) dropped_tombstones: u64,
+    pub(super) partial_truncates: u64,
 }
 
 pub(super) struct World {
     rng: StdRng,
     scenario: Scenario,
+    /// Set if the source's records replace each other.
+    shape: Option<Shape>,
+    lsn: u64,
     bug: Option<DriverBug>,
     mapper: Mapper,
     /// The fraction of steps taken by the source. If it is small, the view is mostly caught up and tombstones expire.
@@ -68,6 +77,7 @@ impl World {
         ];
         let scenario = scenarios[seed as usize % scenarios.len()];
         let mut definition = Definition::new("t", "");
+        definition.version = 1 + (seed / 4 % 2) as u32;
         definition.condition = Some(format!("n >= {MIN_NUMBER}"));
         if scenario == Scenario::Windows {
             (definition.group_by, definition.sum) = (vec!["k".into()], vec!["n".into()]);
@@ -76,14 +86,28 @@ impl World {
         World {
             rng: StdRng::seed_from_u64(seed),
             scenario,
+            shape: None,
+            lsn: 0,
             bug,
             source_step_ratio: [0.3, 0.1, 0.05][seed as usize % 3],
             now_ms: 1_800_000_000_000,
             sources: vec![SourceLog::default(), SourceLog::default()],
-            views: Vec::from_iter((0..VIEW_PARTITIONS).map(|_| ViewLog::new(definition.is_aggregate(), bug))),
+            views: Vec::from_iter((0..VIEW_PARTITIONS).map(|_| ViewLog::new(bug))),
             mapper: Mapper::new(definition, KeyFormat::default(), VIEW_PARTITIONS as i32).unwrap(),
             unreachable: None,
             coverage: Coverage::default(),
+        }
+    }
+
+    pub(super) fn of_changing_rows(seed: u64) -> Self {
+        let scenario = [Scenario::Truncates, Scenario::Placeholders, Scenario::Compaction][seed as usize / 12 % 3];
+        let shape = Shape::ALL[seed as usize % Shape::ALL.len()];
+        let spec = shape.spec(scenario != Scenario::Compaction);
+        World {
+            scenario,
+            shape: Some(shape),
+            mapper: Mapper::from_spec(spec, KeyFormat::default(), VIEW_PARTITIONS as i32).unwrap(),
+            ..World::new(seed, None)
         }
     }
 
@@ -142,13 +166,15 @@ impl World {
     }
 
     fn produce(&mut self, mut partition: usize) {
-        let key = self.rng.random_range(0..KEYS);
-        if self.scenario == Scenario::Compaction {
-            partition = usize::from(key) % self.sources.len();
+        let key = self.rng.random_range(0..self.shape.map_or(KEYS, |_| 2 * KEYS));
+        if matches!(self.scenario, Scenario::Compaction | Scenario::Placeholders) {
+            partition = usize::from(key) % 2;
         }
         let content = match self.rng.random_range(0..20) {
             0..5 => Content::Tombstone,
             5 => Content::Invalid,
+            6 if self.scenario == Scenario::Truncates => Content::Truncate,
+            6..12 if self.scenario == Scenario::Placeholders => Content::Partial(self.rng.random_range(0..100)),
             _ => Content::Number(self.rng.random_range(0..100)),
         };
         let is_transactional = self.rng.random_bool(0.15);
@@ -157,7 +183,9 @@ impl World {
 
     fn append(&mut self, partition: usize, key: u8, content: Content, is_transactional: bool) {
         let log = &mut self.sources[partition];
+        self.lsn += 1;
         log.entries.push(Entry {
+            lsn: self.lsn,
             key,
             content,
             // Coarse, so that there are ties.
@@ -188,7 +216,7 @@ impl World {
             }
             // The leader's task fails and starts again within the same epoch.
             2 => view.leader = None,
-            _ if view.leader.is_none() => view.become_leader(self.sources.len(), self.now_ms)?,
+            _ if view.leader.is_none() => view.become_leader((&self.mapper, index), self.sources.len(), self.now_ms)?,
             3..30 => self.pull(index),
             30..60 => self.fold(index),
             60..80 => self.commit(index)?,
@@ -262,8 +290,12 @@ impl World {
         require(may_stop || checkpoint.stop.is_none(), || {
             format!("it stopped: {:?}", checkpoint.stop)
         })?;
+        let is_truncating = checkpoint
+            .truncation
+            .is_some_and(|it| it.offset >= checkpoint.next_offset(it.partition));
+        self.coverage.partial_truncates += u64::from(is_truncating);
         // Compaction removes a record in favour of a later one, which may be beyond the checkpoint.
-        if self.scenario == Scenario::Compaction {
+        if self.scenario == Scenario::Compaction || is_truncating {
             Ok(())
         } else {
             self.check_rows(index)
@@ -280,21 +312,33 @@ impl World {
                 serde_json::from_slice::<Value>(row).unwrap(),
             )
         };
-        let rows = view.rows.iter().map(parse);
-        let skipped = if self.scenario == Scenario::Windows {
-            let end_ms = |row: &Value| {
+        let end_ms = |row: &Value| {
+            Some(
                 row["window_end"]
-                    .as_str()
-                    .unwrap()
+                    .as_str()?
                     .parse::<jiff::Timestamp>()
                     .unwrap()
-                    .as_millisecond()
+                    .as_millisecond(),
+            )
+        };
+        let rows = view.rows.iter().filter(|it| !crate::is_reserved_key(it.0)).map(parse);
+        let rows = rows.filter(|(_, row)| end_ms(row).is_none_or(|ms| Some(ms) > checkpoint.horizon_ms));
+        let skipped = if let Some(shape) = self.shape {
+            let mut expected = shape.rows(sources, checkpoint);
+            expected.retain(|key, _| is_here(key));
+            require_equal(&rows.collect(), &expected)?;
+            let counts = |key| match shape {
+                Shape::BySourceKey => is_here(&format!("k{key}")),
+                _ => index == 0,
             };
-            let live = rows.filter(|(_, row)| Some(end_ms(row)) > checkpoint.horizon_ms);
+            oracle::count(sources, checkpoint, |it| {
+                it.content == Content::Invalid && counts(it.key)
+            })
+        } else if self.scenario == Scenario::Windows {
             let sums = |row: Value| (row["count"].as_i64().unwrap(), row["sum_n"].as_i64().unwrap());
             let mut expected = oracle::windows(sources, checkpoint);
             expected.retain(|key, _| is_here(key));
-            require_equal(&live.map(|(key, row)| (key, sums(row))).collect(), &expected)?;
+            require_equal(&rows.map(|(key, row)| (key, sums(row))).collect(), &expected)?;
             oracle::count(sources, checkpoint, |it| {
                 index == 0 && !matches!(it.content, Content::Number(_))
             })
@@ -329,7 +373,7 @@ impl World {
                 rounds.next().ok_or("the view does not catch up")?;
                 self.commit_all(index)?;
                 if self.views[index].leader.is_none() {
-                    self.views[index].become_leader(self.sources.len(), self.now_ms)?;
+                    self.views[index].become_leader((&self.mapper, index), self.sources.len(), self.now_ms)?;
                 }
                 self.advance_time(1);
                 self.pull(index);
@@ -360,6 +404,7 @@ impl std::ops::AddAssign for Coverage {
     fn add_assign(&mut self, other: Self) {
         self.commits += other.commits;
         self.failovers += other.failovers;
+        self.partial_truncates += other.partial_truncates;
         self.stops += other.stops;
         self.dropped_tombstones += other.dropped_tombstones;
     }

@@ -3,7 +3,9 @@
 //! A writer lives within one leader epoch. Its caller appends each [`Batch`] atomically, only if the epoch and the log's end are unchanged,
 //! and applies it to the [`State`] before the next fold. After any failure it discards the writer.
 
+mod derived;
 mod output;
+mod upserts;
 
 use std::collections::VecDeque;
 
@@ -32,6 +34,9 @@ pub struct Writer {
     input: VecDeque<(Share, i64)>,
     /// One for each source partition.
     progress: Vec<Progress>,
+    view_partition: i32,
+    /// The source key at which the truncate at the front of the input continues.
+    truncate_cursor: Vec<u8>,
 }
 
 type ReadRow<'a> = &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, Paused>;
@@ -43,7 +48,7 @@ pub struct FoldContext<'a> {
     pub mapper: &'a Mapper,
     /// The state after all batches in the log.
     pub state: &'a State,
-    /// Reads a view row as of the end of the log.
+    /// Reads a view row or a state record as of the end of the log.
     pub read_row: ReadRow<'a>,
     /// The wall clock.
     pub now_ms: i64,
@@ -79,7 +84,16 @@ impl Writer {
             written: checkpoint.map(|checkpoint| (checkpoint.clone(), now_ms)),
             input: VecDeque::new(),
             draft,
+            view_partition: 0,
+            truncate_cursor: Vec::new(),
         }
+    }
+
+    /// Sets the view partition. In a view that retracts, each one gets every change and keeps only its own rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_partition(self, view_partition: i32) -> Self {
+        Writer { view_partition, ..self }
     }
 
     /// For a log that was restored or recovered, and may have lost rows that the source can no longer supply. Source partitions without
@@ -131,7 +145,11 @@ impl Writer {
         self.apply_metadata(context);
         let checkpoint_bytes = 1024 + 32 * self.draft.positions.len();
         let changes = Vec::from_iter(self.input.iter().map(|(share, _)| share.changes.clone()));
-        let mut output = Output::new(context, context.max_bytes.saturating_sub(checkpoint_bytes));
+        let mut output = Output::new(
+            context,
+            self.view_partition,
+            context.max_bytes.saturating_sub(checkpoint_bytes),
+        );
         if self.draft.stop.is_none() {
             self.expire_windows(context, &mut output);
             self.apply_queued_changes(context, &changes, &mut output)?;
@@ -141,7 +159,7 @@ impl Writer {
         if output.is_empty() && !self.is_checkpoint_due(context) {
             return Ok(None);
         }
-        let batch = output.finish(emit);
+        let batch = output.finish(emit)?;
         emit(ViewRecord {
             key: CHECKPOINT_KEY,
             value: None,
@@ -217,26 +235,64 @@ impl Writer {
             while !rest.is_empty() {
                 let folded = share.changes.len() - rest.len();
                 let change = &Change::decode(&mut rest).map_err(undecodable_change_error)?;
-                if !output.has_room(change) {
+                if !output.has_room(change) || !self.truncate(context, (share.partition, change), output)? {
                     share.changes.advance(folded);
                     self.input.push_front((share, requested_ms));
                     return Ok(());
                 }
-                let record = Some((share.partition, change.offset));
-                if let Some(reason) =
-                    stop_reason(context, share.partition, change).filter(|_| self.draft.accepted != record)
-                {
-                    self.stop(reason, record);
+                self.apply_change(context, (share.partition, change), output)?;
+                if self.draft.stop.is_some() {
                     return Ok(());
                 }
-                self.count_skipped_record(share.partition, change);
-                output.apply(share.partition, change, &mut self.draft)?;
                 self.draft.positions[partition] = Position::from((change.offset + 1, change.epoch));
             }
             self.draft.positions[partition] = share.next;
             self.progress[partition].advance(&share, requested_ms);
         }
         Ok(())
+    }
+
+    /// Returns false if the change is a truncate that needs another batch. The position stays before it until then, so
+    /// the next leader completes it, and readers that wait do not see a part of it.
+    fn truncate(
+        &mut self,
+        context: FoldContext<'_>,
+        change: (i32, &Change<'_>),
+        output: &mut Output<'_>,
+    ) -> Result<bool, Paused> {
+        let Output { upserts, budget, .. } = output;
+        match change.1.kind == ChangeKind::Truncate && context.mapper.keeps_entries {
+            true => upserts.truncate(change, &mut self.truncate_cursor, &mut self.draft, budget),
+            false => Ok(true),
+        }
+    }
+
+    /// Applies a change, or stops the view.
+    fn apply_change<'a>(
+        &mut self,
+        context: FoldContext<'_>,
+        (partition, change): (i32, &Change<'a>),
+        output: &mut Output<'a>,
+    ) -> Result<(), Paused> {
+        let row = output.upserts.evaluate(partition, change)?;
+        let problem = match change.kind {
+            ChangeKind::Invalid | ChangeKind::InvalidRow => Some(String::from_utf8_lossy(change.value).into_owned()),
+            _ => row.as_ref().and_then(|row| row.contribution.as_ref().err().cloned()),
+        };
+        let record = Some((partition, change.offset));
+        let reason = stop_reason(context, partition, change, problem.as_deref());
+        if let Some(reason) = reason.filter(|_| self.draft.accepted != record) {
+            self.stop(reason, record);
+            return Ok(());
+        }
+        // If every partition gets the change, only the first counts it.
+        if self.view_partition == 0 || !context.mapper.spec().retracts() {
+            self.draft.unfilled += row.as_ref().map_or(0, |row| row.unfilled as u64);
+            if let Some(reason) = problem {
+                self.count_skipped_record(partition, change.offset, reason);
+            }
+        }
+        output.apply(partition, change, row, &mut self.draft)
     }
 
     /// Describes the data loss that would make the view incorrect if it applied this share, if any.
@@ -257,7 +313,7 @@ impl Writer {
                     "the log was truncated or restored, and lacks records below offset {from} that the view has read"
                 )
             }
-            (None, Some(_)) if definition.check_source(true).is_err() => {
+            (None, Some(_)) if context.mapper.spec().check_source(true).is_err() => {
                 format!("compaction removed records after offset {from} before the view read them")
             }
             (None, Some(tombstone_ms)) if lag_ms > tombstone_ms && share.from != Position::EARLIEST => format!(
@@ -271,18 +327,16 @@ impl Writer {
     fn stop(&mut self, reason: String, record: Option<(i32, i64)>) {
         self.draft.stop = Some(Stop { reason, record });
         self.input.clear();
+        self.truncate_cursor.clear();
     }
 
-    fn count_skipped_record(&mut self, partition: i32, change: &Change<'_>) {
-        if !matches!(change.kind, ChangeKind::Invalid | ChangeKind::InvalidRow) {
-            return;
-        }
+    fn count_skipped_record(&mut self, partition: i32, offset: i64, reason: String) {
         self.draft.skipped += 1;
         let recent = &mut self.draft.recent_skips;
         recent.push(Skip {
             partition,
-            offset: change.offset,
-            reason: String::from_utf8_lossy(change.value).into_owned(),
+            offset,
+            reason,
         });
         recent.drain(..recent.len().saturating_sub(MAX_RECENT_SKIPS));
     }
@@ -316,13 +370,13 @@ fn undecodable_change_error(error: impl std::fmt::Display) -> Paused {
 }
 
 /// Returns the reason if this change must stop the view.
-fn stop_reason(context: FoldContext<'_>, partition: i32, change: &Change<'_>) -> Option<String> {
+fn stop_reason(context: FoldContext<'_>, partition: i32, change: &Change<'_>, problem: Option<&str>) -> Option<String> {
     let definition = context.mapper.definition();
     let cause = match change.kind {
-        ChangeKind::Truncate => "the source table was truncated, and the view still has its rows".to_owned(),
-        ChangeKind::Invalid | ChangeKind::InvalidRow if definition.on_error == OnError::Stop => {
-            format!("invalid record: {}", String::from_utf8_lossy(change.value))
+        ChangeKind::Truncate if !context.mapper.keeps_entries => {
+            "the source table was truncated, and the view still has its rows".to_owned()
         }
+        _ if definition.on_error == OnError::Stop => format!("invalid record: {}", problem?),
         _ => return None,
     };
     Some(format!(

@@ -5,14 +5,17 @@ use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
+use super::upserts::{SourceRow, Upserts};
 use super::{Batch, FoldContext, RecordSink, undecodable_change_error};
+use crate::entry::Member;
 use crate::stamp::Stamp;
 use crate::tally::{AggregateInput, Tally};
 use crate::unwrap::fill_unavailable;
+use crate::varint::get_bytes;
 use crate::{Change, ChangeKind, Checkpoint, Paused, ViewRecord};
 
 /// Upper estimates of the overhead per record, and per aggregated field.
-const RECORD_OVERHEAD_BYTES: usize = 64;
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 64;
 const BYTES_PER_MEASURE: usize = 200;
 
 pub(super) struct Output<'a> {
@@ -20,9 +23,21 @@ pub(super) struct Output<'a> {
     /// In the order of each key's first change.
     rows: Vec<(&'a [u8], Row<'a>)>,
     positions: HashMap<&'a [u8], usize, RandomState>,
-    bytes: usize,
+    pub(super) upserts: Upserts<'a>,
+    pub(super) budget: Budget,
+}
+
+/// The estimated size of a batch, and whether it needs more memory.
+pub(super) struct Budget {
+    pub(super) bytes: usize,
     max_bytes: usize,
-    grows: bool,
+    pub(super) grows: bool,
+}
+
+impl Budget {
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.bytes == 0 || self.bytes + bytes <= self.max_bytes
+    }
 }
 
 enum Row<'a> {
@@ -33,29 +48,33 @@ enum Row<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub(super) fn new(context: FoldContext<'a>, max_bytes: usize) -> Self {
+    pub(super) fn new(context: FoldContext<'a>, view_partition: i32, max_bytes: usize) -> Self {
         Output {
             context,
             rows: Vec::new(),
             positions: HashMap::default(),
-            bytes: 0,
-            max_bytes,
-            grows: false,
+            upserts: Upserts::new(context, view_partition),
+            budget: Budget {
+                bytes: 0,
+                max_bytes,
+                grows: false,
+            },
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.budget.bytes == 0
     }
 
     pub(super) fn has_room(&self, change: &Change<'_>) -> bool {
-        self.fits(self.estimate_record_size(change.key, change.value.len()))
+        self.budget
+            .fits(self.estimate_record_size(change.key, change.value.len()))
     }
 
     /// Deletes as many expired windows as fit in the batch.
     pub(super) fn expire_windows(&mut self, horizon_ms: i64) {
         for key in self.context.state.expired_window_keys(horizon_ms) {
-            if !self.fits(self.estimate_record_size(key, 0)) {
+            if !self.budget.fits(self.estimate_record_size(key, 0)) {
                 return;
             }
             self.put(key, Row::Expired);
@@ -63,15 +82,25 @@ impl<'a> Output<'a> {
     }
 
     /// Applies a change from a source partition, and updates the counters in `draft`.
-    pub(super) fn apply(&mut self, partition: i32, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+    pub(super) fn apply(
+        &mut self,
+        partition: i32,
+        change: &Change<'a>,
+        row: Option<SourceRow<'a>>,
+        draft: &mut Checkpoint,
+    ) -> Result<(), Paused> {
+        let (mapper, timestamp) = (self.context.mapper, change.timestamp);
+        let stamp = Stamp { timestamp, partition };
         match change.kind {
             ChangeKind::Invalid | ChangeKind::Truncate => Ok(()),
-            ChangeKind::Add => self.add_to_group(change, draft),
-            _ => self.replace_latest_value(partition, change, draft),
+            ChangeKind::Add if mapper.definition().version < 2 => self.add_to_tally(change, draft),
+            ChangeKind::Add => self.add_to_totals(change, draft),
+            _ if mapper.keeps_entries => self.upserts.replace((change.key, stamp), row, draft, &mut self.budget),
+            _ => self.replace_latest_value(stamp, change, draft),
         }
     }
 
-    pub(super) fn finish(self, emit: RecordSink<'_>) -> Batch {
+    pub(super) fn finish(self, emit: RecordSink<'_>) -> Result<Batch, Paused> {
         let measures = &self.context.mapper.measures;
         for (key, row) in &self.rows {
             let mut emit = |value: Option<&[u8]>, header: Option<&[u8]>| emit(ViewRecord { key, value, header });
@@ -84,12 +113,15 @@ impl<'a> Output<'a> {
                 Row::Expired => emit(None, None),
             }
         }
-        Batch { grows: self.grows }
+        self.upserts.finish(emit)?;
+        Ok(Batch {
+            grows: self.budget.grows,
+        })
     }
 
     fn replace_latest_value(
         &mut self,
-        partition: i32,
+        stamp: Stamp,
         change: &Change<'a>,
         draft: &mut Checkpoint,
     ) -> Result<(), Paused> {
@@ -97,8 +129,7 @@ impl<'a> Output<'a> {
             Some(Row::Latest(stamp, _)) => Some(*stamp),
             _ => self.context.state.stamp(change.key),
         };
-        let timestamp = change.timestamp;
-        let Some(stamp) = Stamp { timestamp, partition }.supersede(current) else {
+        let Some(stamp) = stamp.supersede(current) else {
             return Ok(());
         };
         assert!(Some(stamp) >= current, "a key's highest timestamp moved back");
@@ -107,7 +138,7 @@ impl<'a> Output<'a> {
             ChangeKind::PutPartial => self.fill_placeholders(change, draft)?.map(Cow::Owned),
             _ => None,
         };
-        self.grows |= current.is_none();
+        self.budget.grows |= current.is_none();
         self.put(change.key, Row::Latest(stamp, value));
         Ok(())
     }
@@ -120,7 +151,8 @@ impl<'a> Output<'a> {
         };
         let (row, unfilled) = fill_unavailable(change.value, old.as_deref());
         draft.unfilled += unfilled as u64;
-        match self.context.mapper.passes_filter(&row) {
+        let mapper = self.context.mapper;
+        match mapper.passes_filter(&row, &mapper.types.declared) {
             Ok(passes) => Ok(passes.then_some(row)),
             Err(_) => {
                 draft.skipped += 1;
@@ -129,14 +161,20 @@ impl<'a> Output<'a> {
         }
     }
 
-    fn add_to_group(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+    fn add_to_totals(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+        let mut rest = change.value;
+        let (group, member) = (get_bytes(&mut rest)?, Member::decode(rest)?);
+        if draft.has_expired(member.window_end_ms) {
+            draft.late += 1;
+            return Ok(());
+        }
+        self.upserts.derived.update(member, Some(group), &mut self.budget)
+    }
+
+    fn add_to_tally(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
         let measures = &self.context.mapper.measures;
         let event = AggregateInput::decode(change.value, measures.len()).map_err(undecodable_change_error)?;
-        if event
-            .window_end_ms
-            .zip(draft.horizon_ms)
-            .is_some_and(|(end, horizon)| end <= horizon)
-        {
+        if draft.has_expired(event.window_end_ms) {
             draft.late += 1;
             return Ok(());
         }
@@ -146,8 +184,8 @@ impl<'a> Output<'a> {
             tally.add(&event, measures);
             return Ok(());
         }
-        let stored = self.context.state.tally(change.key);
-        self.grows |= stored.is_none();
+        let stored = self.context.state.group(change.key).map(Tally::unpack).transpose()?;
+        self.budget.grows |= stored.is_none();
         let mut tally = stored.unwrap_or_default();
         tally.add(&event, measures);
         let group = str::from_utf8(event.group).map_err(undecodable_change_error)?;
@@ -165,20 +203,16 @@ impl<'a> Output<'a> {
             Row::Group(_, group) => group.len(),
             Row::Expired => 0,
         };
-        self.bytes += self.estimate_record_size(key, value_len(&row));
+        self.budget.bytes += self.estimate_record_size(key, value_len(&row));
         let index = *self.positions.entry(key).or_insert(self.rows.len());
         if index == self.rows.len() {
             return self.rows.push((key, row));
         }
         let replaced = std::mem::replace(&mut self.rows[index].1, row);
-        self.bytes -= self.estimate_record_size(key, value_len(&replaced));
+        self.budget.bytes -= self.estimate_record_size(key, value_len(&replaced));
     }
 
     fn estimate_record_size(&self, key: &[u8], value_len: usize) -> usize {
         key.len() + value_len + RECORD_OVERHEAD_BYTES + self.context.mapper.measures.len() * BYTES_PER_MEASURE
-    }
-
-    fn fits(&self, bytes: usize) -> bool {
-        self.rows.is_empty() || self.bytes + bytes <= self.max_bytes
     }
 }

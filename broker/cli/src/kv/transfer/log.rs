@@ -47,6 +47,19 @@ pub(in crate::kv) struct ReadProgress {
     pub(in crate::kv) has_gaps: bool,
 }
 
+/// Whether a record of a view, or of a copy of one, holds the view's internal state.
+fn is_view_state(record: &Record) -> bool {
+    let has_state_key = record
+        .key
+        .as_ref()
+        .is_some_and(|key| key.starts_with(weir_view::STATE_KEY_PREFIX));
+    has_state_key
+        && record
+            .headers
+            .iter()
+            .any(|header| header.key == weir_view::STATE_HEADER)
+}
+
 impl Log {
     /// Looks up a table. Returns `None` if the topic does not exist, and fails if it is not a table.
     pub(in crate::kv) async fn find(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
@@ -137,7 +150,7 @@ impl Log {
         let progress = Progress::for_records(Some(expected), expected >= super::MIN_ROWS_FOR_PROGRESS);
         let (mut records, mut bytes) = (0, 0);
         while let Some(chunk) = consumer.next().await? {
-            for (record, _) in &chunk.decoded.records {
+            for (record, _) in chunk.decoded.records.iter().filter(|it| !is_view_state(&it.0)) {
                 bytes += visit(chunk.partition.1, record)? as u64;
             }
             records += chunk.decoded.records.len() as u64;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use client::admin::OffsetSpec;
 use serde_json::{Value, json};
+use weir_kafka::api::view_owner::source_in_view_log;
 use weir_network::authorization::{Operation, ResourceType};
 
 use super::error::ConsoleError;
@@ -147,6 +148,10 @@ async fn requested_partitions(request: &ConsoleRequest, params: &Params) -> Resu
         .await?
         .partitions
         .len();
+    let source = source_in_view_log(&request.console.context.node.image(), params.required_name()?);
+    if let Some(source) = source {
+        request.authorize(Operation::Read, ResourceType::Topic, &source)?;
+    }
     match params.number::<usize>("partition")? {
         Some(index) if index < count => Ok(vec![index as i32]),
         Some(index) => Err(ConsoleError::invalid(format!(
