@@ -12,6 +12,7 @@
 
 mod authorization;
 mod cache;
+mod columns;
 mod http;
 mod rows;
 mod topic;
@@ -73,6 +74,7 @@ pub struct Registry {
     request_permits: Arc<Semaphore>,
     value_permits: Arc<Semaphore>,
     missing_ids: parking_lot::Mutex<values::MissingSchemaIds>,
+    columns: parking_lot::Mutex<columns::ColumnCache>,
 }
 
 /// A broker with a schema registry.
@@ -99,6 +101,7 @@ impl Registry {
             write_lock: Mutex::default(),
             request_permits: Arc::new(Semaphore::new(REQUEST_THREADS)),
             value_permits: Arc::new(Semaphore::new(VALUE_PROCESSING_THREADS)),
+            columns: parking_lot::Mutex::default(),
             missing_ids: parking_lot::Mutex::default(),
         })
     }

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::Error;
-use schemas::registry::{ValueError, Values};
+use model::columns::Columns;
+use schemas::registry::{SchemaCache, State, ValueError, Values};
 use tables::{SchemaError, Schemas};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::timeout;
@@ -59,6 +60,12 @@ impl Schemas for Registry {
         let _ = self.refresh_blocking();
     }
 
+    fn columns(self: Arc<Self>, topic: &str) -> Option<Arc<Columns>> {
+        let cache = self.cache.load_full();
+        self.is_cache_usable(&cache);
+        self.columns_of(&cache, topic)
+    }
+
     fn value(
         self: Arc<Self>,
         topic: Arc<str>,
@@ -88,6 +95,17 @@ impl RowToEncode {
 }
 
 impl Registry {
+    /// The schemas that this node knows, and their parsed forms. With `must_refresh`, it first blocks until it has all.
+    #[doc(hidden)]
+    pub fn snapshot(self: &Arc<Self>, must_refresh: bool) -> Result<(Arc<State>, &SchemaCache), String> {
+        let cache = match must_refresh {
+            true => self.refresh_blocking()?,
+            false => self.cache.load_full(),
+        };
+        self.is_cache_usable(&cache);
+        Ok((cache.state.clone(), &self.parsed_schemas))
+    }
+
     async fn encode_row(self: Arc<Self>, row: RowToEncode) -> model::Result<Bytes> {
         let cache = self.cache.load_full();
         if self.is_cache_usable(&cache)

@@ -41,6 +41,10 @@ impl JsonWriter {
         self.0.is_some()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.as_ref().map_or(0, String::len)
+    }
+
     /// Fails if the output exceeds the limit, since a small payload can expand into huge JSON.
     pub(crate) fn check_size(&self) -> Result<()> {
         match &self.0 {

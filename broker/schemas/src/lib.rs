@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod avro;
+mod connect;
 mod json;
 mod json_input;
 mod json_tree;

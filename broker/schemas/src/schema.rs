@@ -1,6 +1,8 @@
 //! A parsed schema in any of the supported formats.
 
+use std::borrow::Cow;
 use std::fmt;
+use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -101,6 +103,8 @@ pub struct Schema {
     text: String,
     canonical: [String; 2],
     fingerprints: Fingerprints,
+    /// The Protobuf message name and the Connect schema of the first payload that needed one.
+    connect_schema: OnceLock<(Option<String>, String)>,
 }
 
 enum ParsedSchema {
@@ -129,6 +133,7 @@ impl Schema {
             ),
             text: forms.text,
             canonical: forms.canonical,
+            connect_schema: OnceLock::new(),
         })
     }
 
@@ -164,6 +169,29 @@ impl Schema {
         let row = Some(self.decode(payload, budget, JsonWriter::with_sortable_timestamps())?)
             .filter(|json| json.starts_with('{'));
         row.ok_or_else(|| mismatch("the value has no fields: a row must be a record, a message or an object"))
+    }
+
+    /// Decodes a payload as Connect's `JsonConverter` writes it: `{"schema":…,"payload":…}`.
+    pub(crate) fn to_envelope(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
+        let json = self.decode(payload, budget, JsonWriter::with_sortable_timestamps())?;
+        let message = match &self.inner {
+            ParsedSchema::Protobuf(proto) => Some(proto.message_name(payload, budget)?),
+            ParsedSchema::Avro(_) | ParsedSchema::Json(_) => None,
+        };
+        let describe = || self.connect_schema(message.as_deref());
+        let schema = match self.connect_schema.get_or_init(|| (message.clone(), describe())) {
+            (cached, schema) if *cached == message => Cow::from(schema),
+            _ => describe().into(),
+        };
+        Ok([r#"{"schema":"#, &schema, r#","payload":"#, &json, "}"].concat())
+    }
+
+    pub(crate) fn connect_schema(&self, message: Option<&str>) -> String {
+        match &self.inner {
+            ParsedSchema::Avro(avro) => avro.connect_schema(),
+            ParsedSchema::Json(json) => json.connect_schema(),
+            ParsedSchema::Protobuf(proto) => proto.connect_schema(message),
+        }
     }
 
     /// Encodes a row; the inverse of [`Schema::to_row`]. `previous` is the payload that it updates, with its schema.

@@ -27,6 +27,12 @@ pub trait Schemas {
     /// Waits, with a timeout, until this node knows all schemas that are registered so far.
     fn know_all(self: Arc<Self>);
 
+    /// The columns of a topic's decoded values, across the versions of its subject that this node knows.
+    #[doc(hidden)]
+    fn columns(self: Arc<Self>, _topic: &str) -> Option<Arc<model::columns::Columns>> {
+        None
+    }
+
     /// Encodes a JSON object with the topic's latest schema. For an update, `before` is the previous value.
     fn value(
         self: Arc<Self>,

@@ -12,6 +12,7 @@
 
 mod change;
 mod checkpoint;
+mod decoder;
 mod definition;
 mod description;
 mod entry;

@@ -3,6 +3,7 @@
 
 mod canonical;
 mod compatibility;
+mod connect;
 mod decode;
 mod encode;
 mod flaws;
@@ -11,6 +12,7 @@ mod parse;
 
 use std::collections::HashMap;
 
+use crate::connect::Annotation;
 use crate::schema::SchemaFlaws;
 
 /// An index into [`Avro::types`].
@@ -21,6 +23,7 @@ pub(crate) struct Avro {
     types: Vec<Type>,
     root: TypeIndex,
     limits: HashMap<TypeIndex, LogicalConstraint>,
+    annotations: HashMap<TypeIndex, Annotation>,
     pub(crate) flaws: SchemaFlaws,
     /// The text with all references inlined, unless that nests too deeply.
     pub(crate) resolved: Option<String>,

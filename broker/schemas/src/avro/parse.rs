@@ -5,9 +5,11 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value};
 
 use super::canonical::{Document, OutputForm};
+use super::connect::annotation;
 use super::{
     Avro, Field, LogicalConstraint, LogicalType, Name, Type, TypeIndex, legacy_format, qualify_name, split_name,
 };
+use crate::connect::Annotation;
 use crate::json_tree::{self, Tree};
 use crate::schema::{SchemaFlaws, SchemaTextForms};
 use crate::validation_error::truncate_for_error;
@@ -25,6 +27,7 @@ struct Parser {
     types: Vec<Type>,
     named: HashMap<String, TypeIndex>,
     limits: HashMap<TypeIndex, LogicalConstraint>,
+    annotations: HashMap<TypeIndex, Annotation>,
     /// The first type of the document being parsed. A document may redefine the types of earlier documents.
     first_local: TypeIndex,
 }
@@ -45,6 +48,7 @@ impl Avro {
             types: parser.types,
             root,
             limits: parser.limits,
+            annotations: parser.annotations,
             flaws: SchemaFlaws::default(),
             resolved: None,
         };
@@ -83,6 +87,7 @@ impl Parser {
             Value::Object(object) => {
                 let id = self.parse_type_object(object, namespace)?;
                 self.limits.extend(logical_constraint(object).map(|limit| (id, limit)));
+                self.annotations.extend(annotation(json).map(|it| (id, it)));
                 Ok(id)
             }
             _ => Err(format!("a type must be a name, an array or an object, not {json}")),

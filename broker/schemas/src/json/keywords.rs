@@ -69,6 +69,7 @@ impl<'v> KeywordCompiler<'_, 'v> {
             condition,
             has_default,
             outline,
+            annotation: super::connect::annotation(self.json),
         };
         simplify_unevaluated(&mut node);
         Ok(node)

@@ -7,6 +7,7 @@
 mod comparison;
 mod compatibility;
 mod compile;
+mod connect;
 mod keywords;
 mod outline;
 mod pattern;
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::IgnoredAny;
 use serde_json::Number;
 
+use crate::connect::Annotation;
 use crate::json_tree::{self, Style};
 use crate::schema::SchemaTextForms;
 use crate::validation_error::{Result, invalid_json};
@@ -66,6 +68,7 @@ struct Node {
     condition: Option<[NodeIndex; 3]>,
     has_default: bool,
     outline: NodeStructure,
+    annotation: Option<Box<Annotation>>,
 }
 
 #[derive(Default, PartialEq)]

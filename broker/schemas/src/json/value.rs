@@ -30,6 +30,8 @@ impl Default for TypeSet {
 
 impl TypeSet {
     pub(super) const NONE: Self = TypeSet(0);
+    pub(super) const NULL: Self = TypeSet(1);
+    pub(super) const BOOLEAN: Self = TypeSet(2);
     pub(super) const INTEGER: Self = TypeSet(4);
     pub(super) const NUMBER: Self = TypeSet(4 | 8);
     pub(super) const STRING: Self = TypeSet(16);
@@ -47,8 +49,8 @@ impl TypeSet {
 
     pub(super) fn of(value: &Value) -> Self {
         match value {
-            Value::Null => TypeSet(1),
-            Value::Bool(_) => TypeSet(2),
+            Value::Null => Self::NULL,
+            Value::Bool(_) => Self::BOOLEAN,
             Value::Number(number) if to_f64(number).fract() == 0.0 => Self::INTEGER,
             Value::Number(_) => TypeSet(8),
             Value::String(_) => Self::STRING,

@@ -9,6 +9,7 @@
 mod canonical;
 mod compatibility;
 mod compile;
+mod connect;
 mod decode;
 mod encode;
 mod lenient;

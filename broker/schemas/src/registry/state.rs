@@ -130,6 +130,12 @@ impl State {
         after == *self
     }
 
+    /// The schema ids of a subject's versions, including soft-deleted ones.
+    #[doc(hidden)]
+    pub fn schema_ids(&self, subject: &str) -> impl Iterator<Item = i32> + use<'_> {
+        self.versions(subject, true).map(|(_, it)| it.id)
+    }
+
     fn insert_version(&mut self, subject: &str, version: i32, id: i32, value: &Value) {
         let Ok(definition) = SchemaDefinition::deserialize(value) else {
             return;

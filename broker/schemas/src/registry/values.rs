@@ -111,6 +111,20 @@ impl<'v> Values<'v> {
         self.with_schema(value, None, Schema::to_row)
     }
 
+    /// Decodes a key or value to `{"schema":…,"payload":…}`, with a Kafka Connect schema that describes the JSON.
+    #[doc(hidden)]
+    pub fn envelope_of(&mut self, value: &[u8]) -> Result<String, ValueError> {
+        self.with_schema(value, None, Schema::to_envelope)
+    }
+
+    /// The Kafka Connect schema of each version of `subject` that parses, oldest first. Soft-deleted versions are
+    /// included, because records may still use them.
+    #[doc(hidden)]
+    pub fn connect_schemas(&self, subject: &str) -> impl Iterator<Item = String> {
+        let versions = self.state.versions(subject, true);
+        versions.filter_map(|(_, it)| Some(self.cache.get_or_parse(self.state, it).ok()?.connect_schema(None)))
+    }
+
     /// Checks that each value decodes to a table row. The error includes the index of the first that does not.
     pub fn check_rows<B: AsRef<[u8]>>(
         mut self,

@@ -4,23 +4,37 @@ use std::borrow::Cow;
 
 use model::json;
 
-use super::{Envelope, UnwrapError, decode};
+use super::{UnwrapError, Unwrapper, mongodb};
 use crate::mapper::join_key_parts;
 
-pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
-    let envelope = matches!(key, [b'{' | b'"', ..]).then(|| Envelope::parse(key));
-    let Some(Envelope { schema, payload }) = envelope.flatten() else {
-        return Ok(Cow::Borrowed(key));
-    };
-    let decoded = decode(schema, payload)?;
-    let fields = match json::members(&decoded) {
-        Some(fields) => fields.into_iter().map(|(_, value)| key_part_text(value)).collect(),
-        None => key_part_text(&decoded).map(|text| vec![text]),
-    }?;
-    if fields.is_empty() {
-        return Err(UnwrapError::NullKey);
+impl Unwrapper {
+    /// See [`Unwrap::key`](super::Unwrap::key).
+    pub(crate) fn key<'k>(&self, key: &'k [u8]) -> Result<Cow<'k, [u8]>, UnwrapError> {
+        let envelope = matches!(key, [b'{' | b'"', ..]).then(|| self.key_schemas.open(key));
+        let Some(envelope) = envelope.flatten() else {
+            return Ok(Cow::Borrowed(key));
+        };
+        let decoded = envelope.decode(envelope.payload)?;
+        let Some(fields) = json::members(&decoded) else {
+            return Ok(key_part_text(&decoded)?.into_owned().into_bytes().into());
+        };
+        if let [(name, id)] = &fields[..]
+            && name == "id"
+            && self.may_be_mongodb()
+            && let Some(id) = mongodb::to_plain_json(id)
+        {
+            let text = json::string_lossy(&id).unwrap_or(Cow::Borrowed(&id));
+            return Ok(text.into_owned().into_bytes().into());
+        }
+        if fields.is_empty() {
+            return Err(UnwrapError::NullKey);
+        }
+        let parts = fields.iter().map(|(_, value)| key_part_text(value));
+        let parts = parts.collect::<Result<Vec<_>, _>>()?;
+        self.key_fields
+            .get_or_init(|| fields.iter().map(|(name, _)| name.to_string()).collect());
+        Ok(join_key_parts(&parts).into_owned().into_bytes().into())
     }
-    Ok(Cow::Owned(join_key_parts(&fields).into_owned().into_bytes()))
 }
 
 /// A string's contents, or the JSON text of another value. Null is refused, because it would collide with the string `null`.

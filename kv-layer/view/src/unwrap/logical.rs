@@ -10,12 +10,14 @@ use super::time::{self, MICROSECOND_DIGITS, MILLISECOND_DIGITS, NANOSECOND_DIGIT
 use super::{UnwrapError, decimal, find_field};
 
 /// The `u32` payloads are the unit's number of fractional digits, such as 3 for milliseconds.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(super) enum LogicalType {
     Decimal {
         scale: i32,
     },
     VariableScaleDecimal,
+    /// Like `VariableScaleDecimal`, but zero may have no bytes.
+    ProtobufDecimal,
     Date,
     Time(u32),
     /// A date and time without a zone.
@@ -34,6 +36,7 @@ impl LogicalType {
                     .ok_or(UnwrapError::Schema("a Decimal has no integer `scale`"))?,
             },
             "io.debezium.data.VariableScaleDecimal" => LogicalType::VariableScaleDecimal,
+            "confluent.type.Decimal" => LogicalType::ProtobufDecimal,
             "org.apache.kafka.connect.data.Date" | "io.debezium.time.Date" => LogicalType::Date,
             "org.apache.kafka.connect.data.Time" | "io.debezium.time.Time" => LogicalType::Time(MILLISECOND_DIGITS),
             "io.debezium.time.MicroTime" => LogicalType::Time(MICROSECOND_DIGITS),
@@ -52,11 +55,12 @@ impl LogicalType {
         let integer = || value.parse::<i64>().map_err(|_| "a 64-bit integer");
         let text = match self {
             LogicalType::Decimal { scale } => return decimal::decode(value, scale),
-            LogicalType::VariableScaleDecimal => {
+            LogicalType::VariableScaleDecimal | LogicalType::ProtobufDecimal => {
                 let fields = json::members(value).unwrap_or_default();
                 let parts = find_field(&fields, "value").zip(parse_decimal_scale(&fields));
                 let (unscaled, scale) = parts.ok_or("an object with `scale` and `value`")?;
-                return decimal::decode(unscaled, scale);
+                let is_zero = matches!(self, LogicalType::ProtobufDecimal) && unscaled == r#""""#;
+                return decimal::decode(if is_zero { "0" } else { unscaled }, scale);
             }
             // Text that is not JSON stays a string, so the rest of the row is not lost.
             LogicalType::Json => {

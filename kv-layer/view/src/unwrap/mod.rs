@@ -3,9 +3,13 @@
 //! Field order, numbers and strings keep their original text. Only values whose schema names a logical type are rewritten, so
 //! records without the `schema`/`payload` envelope keep Connect's encodings, such as days since 1970 for a date.
 
+mod columns;
 mod decimal;
+mod envelope;
+mod event;
 mod key;
 mod logical;
+mod mongodb;
 mod schema;
 mod time;
 mod unavailable;
@@ -16,8 +20,13 @@ mod tests;
 use std::borrow::Cow;
 
 use model::json;
-use schema::Schema;
+
+use crate::decoder::SourceEvent;
+#[doc(hidden)]
+pub use columns::registered_columns;
+pub(crate) use event::{DELETED_FIELD, Unwrapper};
 pub use unavailable::fill_unavailable;
+pub(crate) use unavailable::has_placeholder;
 
 /// The format of a source topic's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,90 +90,23 @@ impl Unwrap {
     /// The key as a table stores it: `{"id":7}` becomes `7`, and `{"shop":"a/b","id":7}` becomes `a%2Fb/7`. A key that is neither a
     /// JSON object nor a JSON string, such as one from `StringConverter`, is unchanged.
     pub fn key(self, key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
-        key::flatten(key)
+        Unwrapper::new(Some(self), 1).key(key)
     }
 
     /// Interprets a value. A tombstone has none, and is left to the caller.
     pub fn value(self, json: &[u8]) -> Result<Event, UnwrapError> {
-        let Envelope { schema, payload } = Envelope::parse(json).ok_or(UnwrapError::NotJson)?;
-        if payload == "null" {
-            return Ok(Event::Delete);
-        }
-        match self {
-            Unwrap::Connect => Ok(Event::Row {
-                json: decode_row("the payload", schema, payload)?.into_bytes(),
-                has_unavailable: false,
-            }),
-            Unwrap::Debezium => parse_change_event(schema, payload),
-        }
-    }
-}
-
-/// A valid JSON document, split into its payload and the schema that came with it.
-struct Envelope<'a> {
-    schema: Option<&'a str>,
-    payload: &'a str,
-}
-
-impl<'a> Envelope<'a> {
-    /// `None` if `bytes` are not JSON.
-    fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let text = str::from_utf8(bytes).ok()?.trim_ascii();
-        let bare = Envelope {
-            schema: None,
-            payload: text,
-        };
-        let Some(fields) = json::members(text) else {
-            return json::is_value(bytes).then_some(bare);
-        };
-        // As in `JsonConverter`, an envelope has no other fields. A row may have two columns with these names.
-        Some(
-            match (
-                fields.len(),
-                find_field(&fields, "schema"),
-                find_field(&fields, "payload"),
-            ) {
-                (2, Some("null"), Some(payload)) => Envelope { schema: None, payload },
-                (2, schema @ Some(object), Some(payload)) if object.starts_with('{') => Envelope { schema, payload },
-                _ => bare,
+        Ok(match Unwrapper::new(Some(self), 1).event(json)? {
+            SourceEvent::Row {
+                json, has_unavailable, ..
+            } => Event::Row {
+                json: json.into_owned(),
+                has_unavailable,
             },
-        )
+            SourceEvent::Delete => Event::Delete,
+            SourceEvent::Truncate(_) => Event::Truncate,
+            SourceEvent::Ignore => Event::Ignore,
+        })
     }
-}
-
-fn parse_change_event(schema: Option<&str>, payload: &str) -> Result<Event, UnwrapError> {
-    let fields = json::members(payload).ok_or(UnwrapError::NotAnObject("the change event"))?;
-    let operation = find_field(&fields, "op").ok_or(UnwrapError::NotAChangeEvent)?;
-    match json::string_lossy(operation).as_deref() {
-        Some("c" | "r" | "u") => {
-            let schema = schema.map(|schema| schema::field_schema(schema, "after")).transpose()?;
-            let row = decode_row("`after`", schema, find_field(&fields, "after").unwrap_or("null"))?;
-            Ok(Event::Row {
-                has_unavailable: unavailable::has_placeholder(&row),
-                json: row.into_bytes(),
-            })
-        }
-        Some("d") => Ok(Event::Delete),
-        Some("t") => Ok(Event::Truncate),
-        Some("m") => Ok(Event::Ignore),
-        _ => Err(UnwrapError::UnknownOperation),
-    }
-}
-
-fn decode_row(what: &'static str, schema: Option<&str>, value: &str) -> Result<String, UnwrapError> {
-    let row = decode(schema, value)?;
-    match json::is_object(row.as_bytes()) {
-        true => Ok(row),
-        false => Err(UnwrapError::NotAnObject(what)),
-    }
-}
-
-/// `value` with its logical types decoded.
-fn decode(schema: Option<&str>, value: &str) -> Result<String, UnwrapError> {
-    let schema = schema.map_or(Ok(Schema::Plain), Schema::parse)?;
-    let mut decoded = String::with_capacity(value.len());
-    schema.decode("payload", value, &mut decoded)?;
-    Ok(decoded)
 }
 
 /// The value of an object's field. If the name is repeated, the last one wins, as in tables.

@@ -11,18 +11,19 @@ use super::{UnwrapError, find_field, push_field_name, unavailable};
 /// The deepest nesting of structs, arrays and maps. It bounds the recursion of parsing and decoding.
 const MAX_DEPTH: usize = 32;
 
-pub(super) enum Schema<'a> {
+#[derive(Debug)]
+pub(super) enum Schema {
     /// Contains no logical type.
     Plain,
     Logical(LogicalType),
     /// Lists only the fields that contain a logical type.
-    Struct(BTreeMap<Cow<'a, str>, Schema<'a>>),
-    Array(Box<Schema<'a>>),
+    Struct(BTreeMap<String, Schema>),
+    Array(Box<Schema>),
     /// The schemas of keys and values.
-    Map(Box<[Schema<'a>; 2]>),
+    Map(Box<[Schema; 2]>),
 }
 
-type Attributes<'a> = Vec<(Cow<'a, str>, &'a str)>;
+pub(super) type Attributes<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
 /// The schema of one field of a struct.
 pub(super) fn field_schema<'a>(schema: &'a str, name: &str) -> Result<&'a str, UnwrapError> {
@@ -34,8 +35,8 @@ pub(super) fn field_schema<'a>(schema: &'a str, name: &str) -> Result<&'a str, U
     Err(UnwrapError::Schema("a field of the payload is missing"))
 }
 
-impl<'a> Schema<'a> {
-    pub(super) fn parse(schema: &'a str) -> Result<Self, UnwrapError> {
+impl Schema {
+    pub(super) fn parse(schema: &str) -> Result<Self, UnwrapError> {
         Self::from_attributes(&parse_attributes(schema)?, 0)
     }
 
@@ -86,7 +87,7 @@ impl<'a> Schema<'a> {
         Ok(())
     }
 
-    fn from_attributes(schema: &Attributes<'a>, depth: usize) -> Result<Self, UnwrapError> {
+    fn from_attributes(schema: &Attributes<'_>, depth: usize) -> Result<Self, UnwrapError> {
         if depth > MAX_DEPTH {
             return Err(UnwrapError::Schema("it is nested too deeply"));
         }
@@ -109,7 +110,7 @@ impl<'a> Schema<'a> {
                         let field = parse_attributes(field)?;
                         let schema = Self::from_attributes(&field, depth + 1)?;
                         if !matches!(schema, Schema::Plain) {
-                            schemas.insert(field_name(&field)?, schema);
+                            schemas.insert(field_name(&field)?.into_owned(), schema);
                         }
                     }
                     match schemas.is_empty() {
@@ -136,12 +137,12 @@ fn parse_attributes(schema: &str) -> Result<Attributes<'_>, UnwrapError> {
     json::members(schema).ok_or(UnwrapError::Schema("each type must be an object"))
 }
 
-fn struct_fields<'a>(schema: &Attributes<'a>) -> Result<Vec<&'a str>, UnwrapError> {
+pub(super) fn struct_fields<'a>(schema: &Attributes<'a>) -> Result<Vec<&'a str>, UnwrapError> {
     let fields = find_field(schema, "fields").and_then(json::elements);
     fields.ok_or(UnwrapError::Schema("a struct has no `fields`"))
 }
 
-fn field_name<'a>(field: &Attributes<'a>) -> Result<Cow<'a, str>, UnwrapError> {
+pub(super) fn field_name<'a>(field: &Attributes<'a>) -> Result<Cow<'a, str>, UnwrapError> {
     let name = find_field(field, "field").and_then(json::string_lossy);
     name.ok_or(UnwrapError::Schema("a struct's field has no name"))
 }

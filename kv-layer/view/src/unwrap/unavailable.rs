@@ -42,7 +42,7 @@ pub fn fill_unavailable(new: &[u8], old: Option<&[u8]>) -> (Vec<u8>, usize) {
 }
 
 /// Whether a field of `row` is a placeholder.
-pub(super) fn has_placeholder(row: &str) -> bool {
+pub(crate) fn has_placeholder(row: &str) -> bool {
     let mut is_found = false;
     json::each_member(row, |_, value| is_found |= is_placeholder(value));
     is_found
