@@ -3,6 +3,7 @@
 mod access;
 mod backups_and_links;
 mod cluster;
+mod registered;
 mod restores;
 mod upserts;
 
@@ -433,29 +434,6 @@ fn a_view_survives_the_compaction_of_its_own_log() {
     let weir = restart(weir);
     feed(&weir, "produce sales -K =", &sales(210..280));
     assert_eq!(rows(&weir, "totals"), totals(280));
-}
-
-#[test]
-fn values_with_a_registered_schema_become_json() {
-    let weir = Weir::start();
-    let schema = json!({"type": "record", "name": "P", "fields": [{"name": "age", "type": "int"}]});
-    let body = json!({"schema": schema.to_string()}).to_string();
-    let mut registry = std::net::TcpStream::connect(&weir.admin).unwrap();
-    let head = format!(
-        "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}",
-        body.len()
-    );
-    write!(
-        registry,
-        "POST /subjects/t-value/versions HTTP/1.0\r\n{head}\r\n\r\n{body}"
-    )
-    .unwrap();
-    assert!(std::io::read_to_string(registry).unwrap().contains("\"id\":1"));
-    run(&weir, "topic create t");
-    feed(&weir, "produce t -K =", "ana=\0\0\0\0\x01\x54\nbo=\0\0\0\0\x09\x54\n");
-    run(&weir, "view create v --from t --format schema");
-    assert_eq!(rows(&weir, "v"), json!({"ana": {"age": 42}}));
-    assert_eq!(wait(&weir, "v")["skipped"], 1);
 }
 
 #[test]

@@ -4,9 +4,11 @@
 //! it leads. [`source`] answers those pulls, [`readers`] holds back reads until a view is fresh enough, and [`rpc`] connects the brokers.
 
 mod cache;
+mod columns;
 mod leader;
 mod metrics;
 mod readers;
+mod registered;
 mod replica;
 mod rpc;
 mod source;
@@ -63,6 +65,8 @@ struct View {
     mapper: Mapper,
     /// Per partition, the monotonic time until which reads may assume the view is running without asking its leader.
     readable_until_ms: Vec<AtomicU64>,
+    schema_waits: Mutex<registered::SchemaWaits>,
+    column_updates: columns::ColumnUpdates,
 }
 
 impl Views {
@@ -168,6 +172,8 @@ impl View {
             source_id,
             mapper: Mapper::from_spec(spec, keys, partitions as i32).map_err(|it| it.to_string())?,
             readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
+            schema_waits: Mutex::default(),
+            column_updates: Arc::default(),
         })
     }
 

@@ -3,20 +3,21 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
+use std::time::Duration;
 
-use bytes::Bytes;
 use node::metadata::image::ResourceType;
 use node::tiering::TieredRead;
 use node::{Isolation, Node, Partition, Visible};
 use storage::compression::{Codec, decompress};
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords, verify_crc};
 use storage::txn_index::AbortedSet;
-use tables::{SchemaError, Schemas, VIEW_OWNER_SETTINGS};
+use tables::VIEW_OWNER_SETTINGS;
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
-use tokio::time::timeout;
-use weir_view::{DecodeError, Loss, MappedBatch, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
+use tokio::time::{sleep, timeout};
+use weir_view::{Loss, MappedBatch, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
 
+use super::registered::SchemaReader;
 use super::rpc::MAX_WAIT;
 use super::{View, Views};
 
@@ -26,6 +27,8 @@ const PULL_BYTES_PER_PARTITION: usize = 512 << 10;
 const MAX_CHANGE_BYTES_PER_PARTITION: usize = 4 * PULL_BYTES_PER_PARTITION;
 /// After this many bytes of log and changes, the remaining partitions wait for the next pull.
 const PULL_BYTES: usize = 4 << 20;
+/// The delay of a pull that has nothing to return until a schema is registered.
+const SCHEMA_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Fixed memory overhead of a cache entry.
 const ENTRY_OVERHEAD: usize = 256;
 
@@ -55,18 +58,30 @@ impl Views {
         if let Err(reason) = self.authorize_owner(view) {
             return vec![Err(reason); positions.len()];
         }
-        let _mapper = self.mappers.acquire().await;
-        let mut budget = PULL_BYTES;
+        let mapper = self.mappers.acquire().await;
+        let (mut budget, mut awaits_schema) = (PULL_BYTES, false);
         let read = |(source, (index, from)): (Result<_, String>, &(i32, Position))| {
-            let (partition, visible, bounds): (Arc<Partition>, _, _) = source?;
+            let (partition, visible, bounds): (Arc<Partition>, _, SourceBounds) = source?;
             let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, MAX_CHANGE_BYTES_PER_PARTITION);
             if budget > 0 {
-                budget =
-                    budget.saturating_sub(self.read_and_map(view, &partition, visible, &mut share)? + share.bytes());
+                let schemas = SchemaReader::new(self, view, *index, bounds.last_stable);
+                let bytes = match self.read_and_map(view, &partition, visible, &schemas, &mut share) {
+                    // The share ends before the batch that needs the schema.
+                    Err(_) if schemas.is_waiting() => 0,
+                    bytes => bytes?,
+                };
+                awaits_schema |= schemas.is_waiting();
+                budget = budget.saturating_sub(bytes + share.bytes());
             }
             Ok(share.finish())
         };
-        block_in_place(|| sources.into_iter().zip(positions).map(read).collect())
+        let shares = block_in_place(|| sources.into_iter().zip(positions).map(read).collect());
+        drop(mapper);
+        self.update_columns(view).await;
+        if awaits_schema && budget == PULL_BYTES {
+            sleep(SCHEMA_RETRY_INTERVAL).await;
+        }
+        shares
     }
 
     /// The last stable offset, read linearizably.
@@ -158,6 +173,7 @@ impl Views {
         view: &View,
         partition: &Partition,
         visible: Visible,
+        schemas: &SchemaReader<'_>,
         share: &mut ShareBuilder,
     ) -> Result<usize, String> {
         let Some(from) = share.wanted() else { return Ok(0) };
@@ -196,7 +212,7 @@ impl Views {
                 return Err(corrupt(&"its offsets go back"));
             }
             let is_hidden = header.attributes.is_control() || aborted.of(&header).is_some();
-            share.push(&*self.map_batch(view, partition, (&header, batch), is_hidden)?);
+            share.push(&*self.map_batch(view, partition, (&header, batch), is_hidden, schemas)?);
         }
         Ok(bytes.len())
     }
@@ -207,6 +223,7 @@ impl Views {
         partition: &Partition,
         (header, batch): (&BatchHeader, &[u8]),
         is_hidden: bool,
+        schemas: &SchemaReader<'_>,
     ) -> Result<Arc<MappedBatch>, String> {
         let key = (view.id, partition.id.partition, header.base_offset, header.crc);
         if let Some(cached) = self.cache.get(&key) {
@@ -241,7 +258,7 @@ impl Views {
                 key: record.key,
                 value: record.value,
             };
-            let decode = |value: &[u8]| self.decode_schema_value(value);
+            let decode = |bytes: &[u8]| schemas.decode(&record, bytes);
             view.mapper
                 .map(&record, &decode, &mut mapped)
                 .map_err(|it| it.to_string())?;
@@ -252,18 +269,6 @@ impl Views {
             self.cache.insert(key, mapped.clone(), bytes);
         }
         Ok(mapped)
-    }
-
-    fn decode_schema_value(&self, value: &[u8]) -> Result<Bytes, DecodeError> {
-        let registry = self.context.registry.get().cloned();
-        let registry =
-            registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
-        registry.row(value).map_err(|error| match error {
-            SchemaError::Away(reason) => DecodeError::Unavailable(reason),
-            // Omit the registry's message, because it can quote the record.
-            SchemaError::NoSchema(_) => DecodeError::Invalid("the record's schema is not registered".to_owned()),
-            SchemaError::Unfit(_) => DecodeError::Invalid("the record does not match a registered schema".to_owned()),
-        })
     }
 }
 

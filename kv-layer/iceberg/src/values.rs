@@ -65,7 +65,8 @@ impl Decoder {
     }
 }
 
-async fn load_registry(cluster: &Arc<Cluster>) -> std::result::Result<State, ClientError> {
+/// Reads the schema registry's topic.
+pub async fn load_registry(cluster: &Arc<Cluster>) -> std::result::Result<State, ClientError> {
     let mut state = State::default();
     let topic = match cluster.topic(SCHEMAS_TOPIC).await {
         Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(state),

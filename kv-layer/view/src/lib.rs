@@ -12,6 +12,7 @@
 
 mod change;
 mod checkpoint;
+mod declaration;
 mod decoder;
 mod definition;
 mod description;
@@ -20,6 +21,7 @@ mod mapper;
 mod packed_map;
 mod progress;
 mod ranks;
+mod sample;
 mod share;
 mod spec;
 mod stamp;
@@ -35,9 +37,13 @@ mod writer;
 
 pub use change::{Change, ChangeKind, FormatError, decode_shares, encode_shares};
 pub use checkpoint::{CHECKPOINT_KEY, Checkpoint, Position, Skip, Stop};
+#[doc(hidden)]
+pub use declaration::{DERIVED_COLUMNS_SETTING, Declaration};
 pub use definition::{Definition, DefinitionError, Envelope, Format, OnError, RESUME_SETTING, SETTING};
 pub use description::{Description, PartitionDescription, PartitionStatus, ViewState};
 pub use mapper::{DecodeError, Mapper, Paused, SourceRecord, Target};
+#[doc(hidden)]
+pub use sample::{Preview, Sample};
 pub use share::{Loss, MappedBatch, Share, ShareBuilder, SourceBounds};
 #[doc(hidden)]
 pub use spec::Spec;

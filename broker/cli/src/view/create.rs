@@ -1,16 +1,22 @@
 //! `weir view create`: creates a table whose setting `weir.view` holds the definition.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use clap::Args;
 use clap_complete::ArgValueCompleter;
 use client::admin::{NewTopic, Resource};
-use client::{Cluster, ErrorCode};
+use client::{ClientError, Cluster, ErrorCode};
+use model::columns::{self, Columns};
 use model::{Index, KeyFormat};
 use node::topic_id;
 use serde::Serialize;
-use weir_view::{Definition, Envelope, Format, OnError, SETTING};
+use weir_view::{DERIVED_COLUMNS_SETTING, Declaration, Definition, Envelope, Format, OnError, SETTING, Spec};
 
 use super::parse_duration_ms;
+use super::sample::SourceSample;
 use crate::cluster_args::{ClientArgs, existing_topic, setting_in, topic_setting};
+use crate::confirm::warn;
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail, explain};
 use crate::name_value::NameValue;
@@ -33,12 +39,20 @@ pub(super) struct CreateArgs {
     /// Source topic
     #[arg(long, value_name = "TOPIC", add = ArgValueCompleter::new(dynamic_completion::topics))]
     from: String,
-    /// Format of the source's values: JSON objects, values with a registered schema, or opaque bytes [default: the source's kv.value]
+    /// Format of the source's values: JSON objects, values with a registered schema, or opaque bytes [default: the source's kv.value,
+    /// or what a sample of its records has]
     #[arg(long, value_name = "FORMAT", value_parser = ["json", "schema", "bytes"])]
     format: Option<String>,
     /// Remove Kafka Connect's envelope, or apply Debezium change events
     #[arg(long, value_name = "ENVELOPE", value_parser = ["connect", "debezium"])]
     unwrap: Option<String>,
+    /// Each record replaces the previous one with its key, so aggregates and --key retract that one [default: for a compacted
+    /// source, and with --unwrap debezium]
+    #[arg(long)]
+    upsert: bool,
+    /// Types of the source's fields, such as "id bigint, total numeric(12,2)" [default: from its schemas or its kv.columns]
+    #[arg(long, value_name = "COLUMNS")]
+    columns: Option<Columns>,
     /// Key the rows by this field of the value, not by the record's key; may be repeated
     #[arg(long, value_name = "FIELD")]
     key: Vec<String>,
@@ -76,10 +90,10 @@ pub(super) struct CreateArgs {
     /// Delete a window this long after its end, such as 7d [default: never]
     #[arg(long, value_name = "TIME", value_parser = parse_duration_ms, help_heading = "Aggregates")]
     retain: Option<i64>,
-    /// Field with the event time, in milliseconds or RFC 3339 [default: the record's timestamp]
+    /// Field with the event time: ISO 8601, or seconds, ms, µs or ns since 1970 [default: the record's timestamp]
     #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
     time_field: Option<String>,
-    /// Number of partitions [default: one per broker, at most as many as the source has]
+    /// Number of partitions [default: one per broker, at most as many as the source has; one if the view retracts]
     #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// Number of replicas per partition [default: the source's]
@@ -91,7 +105,7 @@ pub(super) struct CreateArgs {
     /// Succeed without changes if a view with this definition exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only validate the request
+    /// Only validate the request, and try it on a sample
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -105,6 +119,14 @@ struct CreateReport {
     replication_factor: Option<i16>,
     definition: Definition,
     outcome: &'static str,
+}
+
+/// The view to create.
+struct Plan {
+    topic: NewTopic,
+    spec: Spec,
+    /// The definition without what was detected in the sample.
+    requested: Definition,
 }
 
 impl Report for CreateReport {
@@ -121,8 +143,26 @@ impl Report for CreateReport {
 
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.client.connect().await?;
-    let (mut topic, definition) = args.plan_view_topic(&cluster).await?;
-    let outcome = match cluster.create_topic(&topic, args.dry_run).await {
+    let Plan {
+        mut topic,
+        spec,
+        requested,
+    } = args.plan(&cluster).await?;
+    let mut definition = spec.definition.clone();
+    let mut created = cluster.create_topic(&topic, args.dry_run).await;
+    if created.as_ref().is_err_and(needs_upgrade) && !spec.retracts() && args.columns.is_none() {
+        warn(
+            "the cluster is not upgraded, so the view gets version 1: it has no column types, and stops at a TRUNCATE",
+        );
+        definition.version = 1;
+        let is_new = |name: &str| [SETTING, columns::SETTING, DERIVED_COLUMNS_SETTING].contains(&name);
+        topic
+            .configs
+            .retain(|(name, _)| !is_new(name) || args.configs.iter().any(|it| it.name == *name));
+        topic.configs.push((SETTING.to_owned(), definition.to_json()));
+        created = cluster.create_topic(&topic, args.dry_run).await;
+    }
+    let outcome = match created {
         Ok(_) if args.dry_run => "would be created",
         Ok(_) => {
             // Ignore a timeout: the view exists, and readers will wait for its leaders.
@@ -133,9 +173,17 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         }
         Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
             let existing = topic_setting(&cluster, &args.name, SETTING).await?;
-            if existing.and_then(|text| Definition::parse(&text).ok()).as_ref() != Some(&definition) {
+            let is_same = |existing: &Spec| {
+                let upgraded = Definition {
+                    version: requested.version,
+                    ..existing.definition.clone()
+                };
+                (upgraded == requested || upgraded == spec.definition) && (existing.is_upsert || !args.upsert)
+            };
+            let Some(existing) = existing.and_then(|text| Spec::parse(&text).ok()).filter(is_same) else {
                 bail!("'{}' exists, and is not a view with this definition", args.name);
-            }
+            };
+            definition = existing.definition;
             (topic.partitions, topic.replication_factor) = (None, None);
             "exists"
         }
@@ -154,8 +202,15 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     })
 }
 
+/// Whether an earlier release, or a cluster that may still have one, has refused a version 2 view.
+fn needs_upgrade(problem: &ClientError) -> bool {
+    let message = problem.to_string();
+    let is_unknown_setting = message.contains("Unknown") && message.contains(".columns");
+    is_unknown_setting || message.contains("weir.version 3") || message.contains(r#"definitions with "version":1"#)
+}
+
 impl CreateArgs {
-    async fn plan_view_topic(&self, cluster: &Cluster) -> Result<(NewTopic, Definition), ToolError> {
+    async fn plan(&self, cluster: &Arc<Cluster>) -> Result<Plan, ToolError> {
         let source = existing_topic(cluster, &self.from).await?;
         // The source's settings only supply defaults, and Read permission is not enough to see them.
         let settings = match cluster.configs(&Resource::topic(&self.from), false).await {
@@ -164,15 +219,89 @@ impl CreateArgs {
         };
         let source_setting = |name| setting_in(&settings, name).map(str::to_owned);
         let format = self.format.clone().or_else(|| source_setting("kv.value"));
-        let definition = self.definition(&topic_id::encode(source.id), format.as_deref());
-        definition.validate().map_err(ToolError::usage)?;
-        let keeps_keys = self.key.is_empty() && self.unwrap.is_none() && !definition.is_aggregate();
+        let requested = self.definition(&topic_id::encode(source.id), format.as_deref());
+        requested.validate().map_err(ToolError::usage)?;
+        let (sample, mut definition) = (SourceSample::read(cluster, &source).await, requested.clone());
+        sample.detect(&mut definition, self.format.is_some(), &self.client);
+        let is_compacted = source_setting("cleanup.policy").is_some_and(|it| it.contains("compact"));
+        let source_columns: Columns = source_setting(columns::SETTING)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or_default();
+        let has_upserts = is_compacted || sample.is_rekeyed_change_stream(&definition);
+        let spec = self.spec(definition, has_upserts, &source_columns);
+        spec.validate().map_err(ToolError::usage)?;
+
+        let mut configs = self.settings(&spec, source_setting)?;
+        let keys: KeyFormat = configs.get("kv.key").and_then(|it| it.parse().ok()).unwrap_or_default();
+        let seen = sample.preview(&spec, &keys, &self.client);
+        // The brokers do the same for each new schema, but a view of this view may be created before they have.
+        if let Ok(columns) = configs.get(columns::SETTING).map_or("", String::as_str).parse() {
+            let given = Declaration {
+                columns,
+                ..Declaration::default()
+            };
+            let settings = given.follow_source(&spec, &keys, &source_columns, &seen).settings();
+            configs.extend(
+                settings
+                    .into_iter()
+                    .filter(|it| !it.1.is_empty())
+                    .map(|(name, value)| (name.to_owned(), value)),
+            );
+        }
+        let brokers = cluster.nodes().await.len().max(1);
+        let replicas = source
+            .partitions
+            .first()
+            .map(|it| it.replicas.len().clamp(1, brokers) as i16);
+        // Each partition of a retracting view tracks all of the source's keys.
+        let max_partitions = if spec.retracts() { 1 } else { brokers };
+        let topic = NewTopic {
+            name: self.name.clone(),
+            partitions: self
+                .partitions
+                .or(Some(source.partitions.len().clamp(1, max_partitions) as i32)),
+            replication_factor: self.replication_factor.or(replicas),
+            configs: configs.into_iter().collect(),
+        };
+        Ok(Plan { topic, spec, requested })
+    }
+
+    fn spec(&self, definition: Definition, has_upserts: bool, source_columns: &Columns) -> Spec {
+        let mut spec = Spec {
+            is_upsert: self.upsert || has_upserts || definition.unwrap == Some(Envelope::Debezium),
+            columns: self.columns.clone(),
+            definition,
+        };
+        let (mut columns, fields) = (spec.declared_columns(source_columns).columns, spec.definition.fields());
+        columns.retain(|column| fields.iter().any(|field| field.names().first() == Some(&column.name)));
+        spec.columns = Some(Columns {
+            columns,
+            ..Columns::default()
+        })
+        .filter(|it| !it.is_empty());
+        spec
+    }
+
+    fn settings(
+        &self,
+        spec: &Spec,
+        source_setting: impl Fn(&'static str) -> Option<String>,
+    ) -> Result<BTreeMap<String, String>, ToolError> {
+        let definition = &spec.definition;
+        let keeps_keys = self.key.is_empty() && definition.unwrap.is_none() && !definition.is_aggregate();
         let inherited = [
             ("kv.key", source_setting("kv.key").filter(|_| keeps_keys)),
             ("max.message.bytes", source_setting("max.message.bytes")),
         ];
         let flags = [
-            (SETTING, Some(definition.to_json())),
+            (SETTING, Some(spec.to_json())),
+            (
+                columns::SETTING,
+                self.columns
+                    .as_ref()
+                    .filter(|_| !definition.is_aggregate())
+                    .map(Columns::to_string),
+            ),
             ("kv.value", Some(definition.value_format().to_owned())),
             ("kv.key", self.key_type.as_ref().map(KeyFormat::to_string)),
             (
@@ -191,26 +320,12 @@ impl CreateArgs {
         let defaults = DEFAULT_VIEW_SETTINGS.map(|(name, value)| (name, Some(value.to_owned())));
         let given = self.configs.iter().map(|it| (it.name.as_str(), Some(it.value.clone())));
         let all = defaults.into_iter().chain(inherited).chain(flags).chain(given);
-        let configs: std::collections::BTreeMap<_, _> =
-            all.filter_map(|(it, value)| Some((it.to_owned(), value?))).collect();
-        let brokers = cluster.nodes().await.len().max(1);
-        let replicas = source
-            .partitions
-            .first()
-            .map(|it| it.replicas.len().clamp(1, brokers) as i16);
-        let topic = NewTopic {
-            name: self.name.clone(),
-            partitions: self
-                .partitions
-                .or(Some(source.partitions.len().clamp(1, brokers) as i32)),
-            replication_factor: self.replication_factor.or(replicas),
-            configs: configs.into_iter().collect(),
-        };
-        Ok((topic, definition))
+        Ok(all.filter_map(|(it, value)| Some((it.to_owned(), value?))).collect())
     }
 
     fn definition(&self, source_id: &str, format: Option<&str>) -> Definition {
         Definition {
+            version: 2,
             format: match format {
                 Some("schema") => Format::Schema,
                 Some("bytes") => Format::Bytes,

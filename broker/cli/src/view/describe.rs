@@ -61,7 +61,11 @@ pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Re
 impl DescribeArgs {
     /// `query` is empty or begins with `?`.
     pub(super) async fn fetch(&self, query: &str) -> Result<ViewInfo, ToolError> {
-        let path = format!("/views/{}{query}", url_encode(&self.name));
+        self.fetch_view(&self.name, query).await
+    }
+
+    pub(super) async fn fetch_view(&self, name: &str, query: &str) -> Result<ViewInfo, ToolError> {
+        let path = format!("/views/{}{query}", url_encode(name));
         HttpClient::new(&self.cluster)?.get(&path).await?.json()
     }
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use client::admin::{ConfigChange, Resource};
 use weir_view::{RESUME_SETTING, SETTING, ViewState};
 
-use super::describe::DescribeArgs;
+use super::describe::{DescribeArgs, ViewInfo};
 use super::parse_duration_ms;
 use crate::cluster_args::{existing_topic, find_topic, topic_setting};
 use crate::confirm::confirm;
@@ -42,11 +42,29 @@ pub(super) struct DeleteArgs {
     view: DescribeArgs,
 }
 
-pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), ToolError> {
-    let (started, name) = (Instant::now(), &view.name);
+pub(super) async fn wait(args: &WaitArgs) -> Result<(), ToolError> {
+    let (started, view) = (Instant::now(), &args.view);
+    // If the source is a view too, it must catch up first. Names can form a cycle after a source was deleted.
+    let (mut sources, mut next) = (Vec::new(), view.fetch("").await?);
+    while !sources.contains(&next.source)
+        && let Ok(source) = view.fetch_view(&next.source, "").await
+    {
+        sources.push(std::mem::replace(&mut next, source).source);
+    }
+    for source in sources.iter().rev() {
+        await_caught_up(args, source, started).await?;
+    }
+    view.output.show(&await_caught_up(args, &view.name, started).await?)
+}
+
+async fn await_caught_up(
+    WaitArgs { max_wait, view }: &WaitArgs,
+    name: &str,
+    started: Instant,
+) -> Result<ViewInfo, ToolError> {
     let mut goal: Option<Vec<i64>> = None;
     loop {
-        let described = view.fetch("").await?;
+        let described = view.fetch_view(name, "").await?;
         let reason = described.reason.as_ref().map_or(String::new(), |it| format!(": {it}"));
         // Wait for the first end offsets seen, because a busy source always has newer records.
         goal = goal.or_else(|| described.source_ends.clone());
@@ -56,7 +74,7 @@ pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), T
         };
         let mut partitions = described.partitions.iter();
         if described.state == ViewState::Running && partitions.all(|it| has_reached(&it.source_offsets)) {
-            return view.output.show(&described);
+            return Ok(described);
         }
         let timed_out = max_wait.is_some_and(|ms| started.elapsed().as_millis() >= ms as u128);
         match described.state {

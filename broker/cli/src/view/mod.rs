@@ -3,6 +3,7 @@
 mod create;
 mod describe;
 mod manage;
+mod sample;
 
 use clap::{Args, Subcommand};
 

@@ -24,6 +24,7 @@ use model::json;
 use crate::decoder::SourceEvent;
 #[doc(hidden)]
 pub use columns::registered_columns;
+pub(crate) use envelope::split as split_envelope;
 pub(crate) use event::{DELETED_FIELD, Unwrapper};
 pub use unavailable::fill_unavailable;
 pub(crate) use unavailable::has_placeholder;

@@ -1,0 +1,125 @@
+//! Sources with schemas, and the sample that `weir view create` tries.
+
+use super::*;
+
+fn register(weir: &Weir, subject: &str, doc: &str, fields: &[(&str, &str)]) {
+    let fields = Value::from_iter(
+        fields
+            .iter()
+            .map(|(name, ty)| json!({"name": name, "type": ty, "default": 0})),
+    );
+    let schema = json!({"type": "record", "name": "P", "doc": doc, "fields": fields});
+    let body = json!({"schema": schema.to_string()}).to_string();
+    let mut registry = std::net::TcpStream::connect(&weir.admin).unwrap();
+    let head = format!(
+        "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
+    write!(
+        registry,
+        "POST /subjects/{subject}/versions HTTP/1.0\r\n{head}\r\n\r\n{body}"
+    )
+    .unwrap();
+    assert!(std::io::read_to_string(registry).unwrap().contains("\"id\":"));
+}
+
+/// Runs `weir view create`, and returns its stderr.
+fn create(weir: &Weir, line: &str) -> String {
+    let CliOutput { code, err, .. } = weir.cli(&Vec::from_iter(["view", "create"].into_iter().chain(line.split(' '))));
+    assert_eq!(code, Some(0), "{err}");
+    err
+}
+
+fn await_columns(weir: &Weir, view: &str, expected: &str) {
+    eventually(|| match run(weir, &format!("config get kv.columns --topic {view}")) {
+        columns if columns.trim() == expected => Ok(()),
+        columns => Err(columns),
+    });
+}
+
+#[test]
+fn registered_keys_and_values_are_decoded_even_if_their_schema_is_late() {
+    let weir = Weir::start();
+    run(&weir, "topic create t");
+    weir.ok(
+        &[
+            "view",
+            "create",
+            "v",
+            "--from=t",
+            "--format=schema",
+            "--columns=age smallint",
+        ],
+        "",
+    );
+    register(&weir, "t-value", "", &[("id", "int"), ("age", "int")]);
+    // Without a key subject, eight bytes are a binary number, although they match schema 2.
+    register(&weir, "other-key", "", &[("a", "int"), ("b", "int"), ("c", "int")]);
+    let number = "\0\0\0\0\x02\x02\x02\x02";
+    feed(&weir, "produce t -K =", &format!("{number}=\0\0\0\0\x01\x02\x02\n"));
+    assert_eq!(rows(&weir, "v"), json!({number: {"id": 1, "age": 1}}));
+    feed(&weir, "produce t -K = -Z", &format!("{number}=\n"));
+    assert_eq!(rows(&weir, "v"), json!({}));
+    register(&weir, "t-key", "", &[("id", "int")]);
+    feed(
+        &weir,
+        "produce t -K =",
+        "\0\0\0\0\x03\x0e=\0\0\0\0\x01\x0e\x54\nbo=\0garbage\n",
+    );
+    assert_eq!(rows(&weir, "v"), json!({"7": {"id": 7, "age": 42}}));
+    await_columns(&weir, "v", "id integer, age smallint, primary key (id)");
+
+    feed(&weir, "produce t -K =", "\0\0\0\0\x05\x0e=\0\0\0\0\x04\x0e\x56\x02\n");
+    assert_eq!(http(&weir, "GET /kv/v/7?fresh&timeout_ms=200", &[], "").status, 504);
+    register(
+        &weir,
+        "t-value",
+        "",
+        &[("id", "long"), ("age", "long"), ("pets", "int")],
+    );
+    register(&weir, "t-key", "documented", &[("id", "int")]);
+    assert_eq!(rows(&weir, "v"), json!({"7": {"id": 7, "age": 43, "pets": 1}}));
+    assert_eq!(wait(&weir, "v")["skipped"], 1);
+    await_columns(&weir, "v", "id bigint, age smallint, pets integer, primary key (id)");
+
+    assert!(create(&weir, "w --from t").contains("Detected --format schema"));
+    create(&weir, "w --from t --if-not-exists");
+    assert_eq!(rows(&weir, "w"), rows(&weir, "v"));
+}
+
+#[test]
+fn creation_tries_the_definition_on_a_sample() {
+    let weir = Weir::start();
+    run(&weir, "topic create t");
+    feed(
+        &weir,
+        "produce t -K =",
+        "{\"id\":7}={\"op\":\"c\",\"after\":{\"shop\":\"oslo\",\"cents\":5}}\n",
+    );
+    for (options, expected, warns) in [
+        (
+            "--group-by shop --sum cents",
+            r#"oslo  {"shop":"oslo","count":1,"sum_cents":5}"#,
+            false,
+        ),
+        ("--group-by after.shop", r#"{"after_shop":"oslo","count":1}"#, false),
+        (
+            "--unwrap debezium --group-by shpo",
+            "the field shpo; did you mean shop?",
+            true,
+        ),
+        (
+            "--unwrap debezium --sum shop",
+            "1 of 1 sampled records are invalid",
+            true,
+        ),
+        ("--where cents>5", "no sampled row meets --where", true),
+        ("--format json", "use --unwrap debezium", true),
+    ] {
+        let report = create(&weir, &format!("v --from t --dry-run {options}"));
+        assert!(
+            report.contains(expected) && report.contains("warning") == warns,
+            "{options}: {report}"
+        );
+    }
+}

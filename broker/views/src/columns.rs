@@ -1,0 +1,91 @@
+//! Keeps a view's `kv.columns` in step with its source. The source's leaders do this, because only they see its schemas.
+//!
+//! A pull updates the setting before it returns rows that need the update. If the controller is slow or unreachable, the
+//! rows go first. Concurrent updates by two leaders converge, because each checks the setting again after every change.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::admin::{ConfigChange, Resource};
+use model::columns::{Columns, SETTING};
+use node::metadata::image::{Image, ResourceType};
+use tables::Layout;
+use tokio::time::timeout;
+use weir_view::{DERIVED_COLUMNS_SETTING, Declaration};
+
+use super::{View, Views};
+
+const LOG_TARGET: &str = "broker::views::columns";
+
+/// How long a pull waits for an update.
+const MAX_PULL_DELAY: Duration = Duration::from_secs(2);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Locked while the setting is checked or updated.
+pub(super) type ColumnUpdates = Arc<tokio::sync::Mutex<LastCheck>>;
+
+#[derive(Default)]
+pub(super) struct LastCheck {
+    /// The metadata offset, and the columns seen in records, for which the setting needs no further update.
+    inputs: (i64, Columns),
+    failed_at: Option<Instant>,
+}
+
+impl Views {
+    pub(super) async fn update_columns(&self, view: &View) {
+        if view.mapper.definition().version >= 2 {
+            let _ = timeout(MAX_PULL_DELAY, self.check_columns(view)).await;
+        }
+    }
+
+    async fn check_columns(&self, view: &View) -> Option<()> {
+        let mut last = view.column_updates.clone().lock_owned().await;
+        let image = self.node.image();
+        let inputs = (image.offset(), view.mapper.seen_columns());
+        let has_just_failed = last.failed_at.is_some_and(|at| at.elapsed() < RETRY_INTERVAL);
+        if last.inputs == inputs || has_just_failed || self.node.is_metadata_stale() {
+            return None;
+        }
+        let Some(declaration) = changed_declaration(&image, view, &inputs.1) else {
+            last.inputs = inputs;
+            return None;
+        };
+        let changes = declaration
+            .settings()
+            .map(|(name, value)| ConfigChange::Set(name.to_owned(), value));
+        let (client, name) = (
+            self.context.registry.get()?.internal_client().clone(),
+            view.name.clone(),
+        );
+        let update = self.runtime.spawn(async move {
+            let alter = async {
+                let cluster = client.kafka("weir-views", UPDATE_TIMEOUT).await?;
+                cluster.alter_configs(&Resource::topic(&name), &changes, false).await
+            };
+            match alter.await {
+                Ok(()) => last.inputs = inputs,
+                Err(error) => {
+                    tracing::warn!(target: LOG_TARGET, view = %name, %error, "cannot update the view's kv.columns");
+                    last.failed_at = Some(Instant::now());
+                }
+            }
+        });
+        update.await.ok()
+    }
+}
+
+fn changed_declaration(image: &Image, view: &View, seen: &Columns) -> Option<Declaration> {
+    let (name, source) = (&image.topic_by_id(view.id)?.name, view.source(image).ok()?);
+    let columns = |topic: &str, setting: &str| -> Columns {
+        let text = image.overrides(ResourceType::Topic, topic).get(setting);
+        text.and_then(|text| text.parse().ok()).unwrap_or_default()
+    };
+    let current = Declaration {
+        columns: columns(name, SETTING),
+        derived: columns(name, DERIVED_COLUMNS_SETTING),
+    };
+    let keys = Layout::of(image, name).keys;
+    let updated = current.follow_source(view.mapper.spec(), &keys, &columns(&source.name, SETTING), seen);
+    (updated != current).then_some(updated)
+}
