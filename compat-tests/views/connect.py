@@ -26,7 +26,7 @@ class Worker:
                 "database.hostname": "127.0.0.1", "database.port": str(database.port), "database.dbname": "postgres",
                 "database.user": "ana", "database.password": PASSWORD,
             } | settings))
-        self._log = Path("connect.log")
+        self._log = Path("connect.log").resolve()
         self._process = process.start(java.kafka("org.apache.kafka.connect.cli.ConnectStandalone", *files), self._log)
         stack.callback(process.stop, self._process, 0)
         # A slot is active once its connector has finished the snapshot.

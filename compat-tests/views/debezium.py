@@ -12,7 +12,7 @@ from connect import Worker
 from harness import databases
 from harness.brokers import COMMON, Weir
 from servers import Postgres
-from tool import SECONDS, call, has, said, same, until
+from tool import SECONDS, call, has, same, until
 
 CONNECTORS = {
     # By default Debezium does not send TRUNCATE.
@@ -128,16 +128,14 @@ def flattened(pipeline: Pipeline) -> str:
 
 
 def truncate(pipeline: Pipeline) -> str:
-    """TRUNCATE stops the view, which then refuses reads instead of serving deleted rows."""
+    """TRUNCATE removes the earlier rows from a running view, and from one that is created later."""
     pipeline.create("drafts", "pg.public.drafts", "--partitions=2")
     pipeline.await_equal("drafts", "drafts")
-    pipeline.database.ask("truncate drafts")
-    until("the view stops", lambda: _describe("drafts")["state"] == "stopped", pause=0.2)
-    has(_describe("drafts")["reason"], "truncated")
-    # The view counts as stopped once one of its partitions has read the truncate.
-    until("the key's partition stops", lambda: _kv_get("drafts", "1").returncode != 0, pause=0.2)
-    has(said("kv", "get", "drafts", "1", status=1), "stopped")
-    return "the view stopped"
+    pipeline.database.ask("truncate drafts; insert into drafts values (2)")
+    pipeline.await_equal("drafts", "drafts")
+    pipeline.create("drafts-late", "pg.public.drafts")
+    same(tool.rows("drafts-late"), {"2": {"id": 2}})
+    return "only the later row remains"
 
 
 def _describe(view: str) -> Any:

@@ -1,4 +1,4 @@
-"""Checks of materialized views: `main.py WEIR FOLDER [TEXT...]`, with `harness`, `exports/tool.py` and `databases/servers.py` on the path.
+"""Checks of materialized views: `main.py WEIR FOLDER [TEXT...]`, with the module path that `harness/views.py` sets.
 
 With texts, only the checks whose name contains one of them run.
 """
@@ -13,6 +13,7 @@ from pathlib import Path
 import debezium
 import producers
 import tool
+import typed
 from harness.brokers import Weir
 from harness.suite import describe
 
@@ -26,6 +27,7 @@ def main() -> None:
     with ExitStack() as stack:
         # The checks of Debezium share one database and one Connect worker.
         pipeline = cache(lambda: debezium.Pipeline(stack))
+        typed_pipeline = cache(lambda: typed.Pipeline(stack))
         checks: dict[str, tool.Check] = {
             "views.producers": producers.on_one_broker,
             "views.producers_cluster": producers.on_three_brokers,
@@ -33,6 +35,9 @@ def main() -> None:
             "views.debezium_toast": lambda: debezium.toast(pipeline()),
             "views.debezium_flattened": lambda: debezium.flattened(pipeline()),
             "views.debezium_truncate": lambda: debezium.truncate(pipeline()),
+            "views.typed_json": lambda: typed.check(typed_pipeline(), "json"),
+            "views.typed_avro": lambda: typed.check(typed_pipeline(), "avro"),
+            "views.typed_flattened_avro": lambda: typed.check(typed_pipeline(), "flat"),
         }
         wanted = [name for name in checks if not texts or any(text in name for text in texts)]
         for name in wanted:
