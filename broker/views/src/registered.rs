@@ -74,7 +74,13 @@ impl<'a> SchemaReader<'a> {
     /// `bytes` is the key or the value of `record`. Errors omit the registry's message, because it can quote the record.
     pub(super) fn decode(&self, record: &SourceRecord<'_>, bytes: &[u8]) -> Result<Bytes, DecodeError> {
         let mut decoded = self.try_decode(record, bytes, false)?;
-        if decoded.is_err() && !self.has_refreshed.replace(true) {
+        let may_be_outdated = match decoded {
+            Err(ValueError::Unknown { .. }) => true,
+            // The key was taken for a number, but its subject may be new.
+            Err(ValueError::NotFramed) => schemas::framed(bytes).is_some_and(|(id, _)| PLAUSIBLE_IDS.contains(&id)),
+            _ => false,
+        };
+        if may_be_outdated && !self.has_refreshed.replace(true) {
             decoded = self.try_decode(record, bytes, true)?;
         }
         let should_wait = |id| {

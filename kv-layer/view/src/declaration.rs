@@ -4,7 +4,7 @@
 //! `weir.view.columns`.
 
 use model::KeyFormat;
-use model::columns::{Column, Columns, MAX_COLUMNS, SETTING};
+use model::columns::{Column, Columns, MAX_COLUMNS, SETTING, Scalar};
 
 use crate::definition::parse_fields;
 use crate::{Format, Mapper, Spec};
@@ -75,8 +75,12 @@ impl Declaration {
         if self.columns.is_empty() && !self.derived.is_empty() {
             return self.clone();
         }
-        // The definition's types never change, but the rows of a latest-value view change with the source.
-        let columns = spec.columns.clone().filter(|_| spec.definition.is_aggregate());
+        // The definition's types never change. They matter only to an aggregate, whose values still grow with the source's.
+        let mut columns = spec.columns.clone().filter(|_| spec.definition.is_aggregate());
+        for Column { name, ty, .. } in columns.iter_mut().flat_map(|it| &mut it.columns) {
+            let is_related = |it: Scalar| it.name() == ty.scalar.name() || (it.is_integer() && ty.scalar.is_integer());
+            *ty = ty.widen(source.type_of(name).filter(|it| is_related(it.scalar)).unwrap_or(*ty));
+        }
         let declared = Spec {
             columns,
             ..spec.clone()

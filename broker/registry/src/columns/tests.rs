@@ -1,6 +1,7 @@
 use schemas::registry::{SchemaCache, State};
 use serde_json::{Value, json};
 use weir_view::unwrap::{Event, Unwrap};
+use weir_view::{Definition, Envelope, Format, Sample, SourceRecord};
 
 use super::*;
 
@@ -144,4 +145,70 @@ fn json_schema_properties_become_columns() {
         "at timestamptz, born date, n bigint, parent jsonb"
     );
     assert_eq!(view_row(&state, &json!({"born": 1})), r#"{"born":"1970-01-02"}"#);
+}
+
+/// Debezium 3.8.0 wrote these for an insert, a delete and a TRUNCATE in PostgreSQL 15, with the connectors of
+/// `compat-tests/views/typed.py`. A line has a schema with its id, or a connector's key and value in hex.
+#[test]
+fn recorded_avro_events_become_typed_rows() {
+    let lines = |kind: &'static str| {
+        let all = include_str!("recorded.tsv").lines();
+        all.filter_map(move |line| line.strip_prefix(kind)?.trim_start().split_once('\t'))
+    };
+    let state = registry("AVRO", &Vec::from_iter(lines("schema").map(|(_, schema)| schema)));
+    let cache = SchemaCache::default();
+    let decode = |value: &[u8]| Ok(Values::new(&state, &cache, 0).envelope_of(value).unwrap().into());
+    let unhex = |hex: &str| -> Option<Vec<u8>> {
+        (0..hex.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok())
+            .collect()
+    };
+    let row = concat!(
+        r#"{"id":7,"wide":-123456789012345678901234567890.50000000000000000000,"free":0.001,"n":1,"code":"a","d":"2026-05-01","#,
+        r#""t":"09:30:00.250000","ts":"2026-05-01T09:30:00.123456","ts0":"2026-05-01T09:30:00.000","#,
+        r#""tz":"2026-05-01T07:30:00.000000Z","i":"P0Y1M-3DT0H0M-1.25S","j":{"a": 1.10},"ns":[1.50,null]"#
+    );
+    let columns = "id bigint, wide numeric(50,20), free numeric, n smallint, code varchar(5), d date, t time, ts timestamp, \
+                   ts0 timestamp(0), tz timestamptz, i interval, j jsonb, ns numeric(6,2)[], ";
+    for (connector, envelope) in [("avro", Envelope::Debezium), ("flat", Envelope::Connect)] {
+        let bytes = Vec::from_iter(lines(connector).map(|(key, value)| (unhex(key), unhex(value))));
+        let definition = Definition {
+            version: 2,
+            format: Format::Schema,
+            unwrap: Some(envelope),
+            ..Definition::new("t", "")
+        };
+        let spec = weir_view::Spec {
+            is_upsert: true,
+            ..definition.into()
+        };
+        let preview = |indexes: &[usize]| {
+            let records = indexes.iter().map(|it| &bytes[*it]).map(|(key, value)| SourceRecord {
+                offset: 0,
+                timestamp: 0,
+                key: key.as_deref(),
+                value: value.as_deref(),
+            });
+            let sample = Sample {
+                records: records.collect(),
+                decode: &decode,
+            };
+            assert_eq!(sample.envelope(Format::Schema), Some(envelope));
+            sample.preview(&spec, &model::KeyFormat::default(), 0).unwrap()
+        };
+        let inserted = preview(&[0]);
+        let (actual, seen) = (&inserted.rows[&b"7"[..]], &inserted.seen_columns);
+        assert!(actual.starts_with(row.as_bytes()), "{actual:?}");
+        assert!(seen.to_string().starts_with(columns) && seen.key == ["id"], "{seen}");
+        seen.check_row(actual).unwrap();
+        for removal in 1..bytes.len() {
+            let removed = preview(&[0, removal]);
+            assert_eq!(
+                (removed.rows.len(), removed.checkpoint.skipped),
+                (0, 0),
+                "{connector} {removal}"
+            );
+        }
+    }
 }

@@ -88,3 +88,27 @@ fn flattened_debezium_events_unwrap_only_as_connect_records() {
     let delete = recorded("flat delete").1;
     assert_eq!(Unwrap::Connect.value(delete.as_bytes()), Ok(Event::Delete));
 }
+
+#[test]
+fn the_columns_of_a_schema_fit_its_decoded_rows() {
+    let unwrapper = Unwrapper::new(Some(Unwrap::Debezium), 2);
+    for name in ["types", "infinity", "-infinity"] {
+        let Ok(SourceEvent::Row {
+            json,
+            columns,
+            position,
+            ..
+        }) = unwrapper.event(recorded(name).1.as_bytes())
+        else {
+            panic!("{name} is not a row");
+        };
+        columns.unwrap().check_row(&json).unwrap();
+        assert!(position.log.is_some() && position.time_ms.is_some());
+    }
+    assert_eq!(
+        unwrapper.columns().to_string(),
+        "id bigint, price numeric(30,10), free numeric, hundreds numeric, f double precision, d date, t time, t3 time(3), \
+         ts timestamp, ts3 timestamp(3), tz timestamptz, ttz timetz, i interval, j jsonb, jj jsonb, u uuid, b bytea, m numeric, \
+         ds date[], ns numeric[], tss timestamp[], h jsonb, e text, bits bytea, p jsonb, js jsonb[]"
+    );
+}
