@@ -1,8 +1,11 @@
 //! Declared columns: the types of a topic's top-level fields, and the fields of its key. Rows stay JSON; a declaration
 //! says how to read them.
 
+mod audit;
 mod column_type;
 mod datum;
+mod edit;
+mod suggest;
 mod time;
 
 #[cfg(test)]
@@ -12,9 +15,11 @@ use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
 
+pub use audit::Audit;
 pub use bigdecimal::{self, BigDecimal};
 pub use column_type::{ColumnType, Scalar};
 pub use datum::{Datum, parse_decimal};
+pub use suggest::Suggestion;
 
 use crate::condition::Lexer;
 use crate::{Error, FieldPath, KeyFields, Result, json};
