@@ -46,7 +46,8 @@ mod standalone;
 mod streams_groups;
 pub mod users;
 pub mod vendor;
-mod view;
+#[doc(hidden)]
+pub mod view;
 mod warnings;
 
 #[cfg(test)]

@@ -28,6 +28,13 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
     tables::check_view_change(settings, settings)
 }
 
+/// The source of a view whose log has state records. They hold source data that the view's rows do not show, so reading
+/// the log needs Read on the source too.
+pub fn source_in_view_log(image: &Image, topic: &str) -> Option<String> {
+    let spec = Spec::parse(image.overrides(ResourceType::Topic, topic).get(SETTING)?).ok()?;
+    spec.has_state_records().then_some(spec.definition.source)
+}
+
 fn require(holds: bool, problem: &str) -> Result<(), String> {
     holds.then_some(()).ok_or_else(|| problem.to_owned())
 }

@@ -49,7 +49,7 @@ pub(super) async fn wait(args: &WaitArgs) -> Result<(), ToolError> {
     while !sources.contains(&next.source)
         && let Ok(source) = view.fetch_view(&next.source, "").await
     {
-        sources.push(std::mem::replace(&mut next, source).source);
+        sources.push(std::mem::replace(&mut next, source).source.clone());
     }
     for source in sources.iter().rev() {
         await_caught_up(args, source, started).await?;

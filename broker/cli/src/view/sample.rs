@@ -47,8 +47,8 @@ impl SourceSample {
                 ));
                 Vec::new()
             });
-        let mut parts = records.iter().flat_map(|it| [&it.key, &it.value]).flatten();
-        let registry = match parts.any(|it| schemas::framed(it).is_some()) {
+        let parts = || records.iter().flat_map(|it| [&it.key, &it.value]).flatten();
+        let registry = match parts().any(|it| schemas::framed(it).is_some()) {
             true => with_timeout(iceberg::load_registry(cluster)).await,
             false => Ok(State::default()),
         };

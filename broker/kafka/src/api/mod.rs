@@ -90,8 +90,7 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 mod users;
-#[doc(hidden)]
-pub mod view_owner;
+mod view_owner;
 
 #[cfg(test)]
 mod coordinator_tests;

@@ -9,18 +9,11 @@ use node::metadata::image::{Image, ResourceType};
 use node::metadata::record::{MAX_STRING_LEN, Record};
 use tables::VIEW_OWNER_SETTINGS;
 use weir_network::connection::Request;
-use weir_view::{Definition, SETTING, Spec};
+use weir_view::{Definition, SETTING};
 
 use super::Context;
 use super::incremental_alter_configs::SET;
 use crate::controller::decide::{self, Decision, incremental_alter_configs};
-
-/// The source of a view whose log has state records. They hold source data that the view's rows do not show, so reading
-/// the log needs Read on the source too.
-pub fn source_in_view_log(image: &Image, topic: &str) -> Option<String> {
-    let spec = Spec::parse(image.overrides(ResourceType::Topic, topic).get(SETTING)?).ok()?;
-    spec.has_state_records().then_some(spec.definition.source)
-}
 
 /// Makes the client the owner of a new view, whatever the request says.
 pub(super) fn assign(request: &Request, topic: &mut CreatableTopic) {

@@ -19,8 +19,6 @@ mod tests;
 
 use std::borrow::Cow;
 
-use model::json;
-
 use crate::decoder::SourceEvent;
 #[doc(hidden)]
 pub use columns::registered_columns;

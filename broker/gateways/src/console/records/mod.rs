@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use client::admin::OffsetSpec;
 use serde_json::{Value, json};
-use weir_kafka::api::view_owner::source_in_view_log;
+use weir_config::view::source_in_view_log;
 use weir_network::authorization::{Operation, ResourceType};
 
 use super::error::ConsoleError;
@@ -148,7 +148,7 @@ async fn requested_partitions(request: &ConsoleRequest, params: &Params) -> Resu
         .await?
         .partitions
         .len();
-    let source = source_in_view_log(&request.console.context.node.image(), params.required_name()?);
+    let source = source_in_view_log(&request.console.context.node().image(), params.required_name()?);
     if let Some(source) = source {
         request.authorize(Operation::Read, ResourceType::Topic, &source)?;
     }

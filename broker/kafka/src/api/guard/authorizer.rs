@@ -74,7 +74,7 @@ impl Authorizer<'_> {
     pub(in crate::api) fn check_topic(self, name: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::Topic, name)?;
         let reads_log = self.is_enabled() && [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16].contains(&self.key);
-        let source = reads_log.then(|| crate::api::view_owner::source_in_view_log(&self.context.node.image(), name));
+        let source = reads_log.then(|| weir_config::view::source_in_view_log(&self.context.node.image(), name));
         source
             .flatten()
             .map_or(Ok(()), |source| self.check(ResourceType::Topic, &source))
