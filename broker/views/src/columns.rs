@@ -58,12 +58,14 @@ impl Views {
             self.context.registry.get()?.internal_client().clone(),
             view.name.clone(),
         );
-        let update = self.runtime.spawn(async move {
+        // The admin client's futures are not `Send`.
+        let runtime = self.runtime.clone();
+        let update = self.runtime.spawn_blocking(move || {
             let alter = async {
                 let cluster = client.kafka("weir-views", UPDATE_TIMEOUT).await?;
                 cluster.alter_configs(&Resource::topic(&name), &changes, false).await
             };
-            match alter.await {
+            match runtime.block_on(alter) {
                 Ok(()) => last.inputs = inputs,
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, view = %name, %error, "cannot update the view's kv.columns");
