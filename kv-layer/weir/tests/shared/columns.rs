@@ -31,7 +31,7 @@ pub(crate) async fn every_condition_compares_by_declared_type(db: Weir) {
     watch.begin().await.unwrap();
     bills.put(&bill(2, "100.2")).await.unwrap();
     assert!(matches!(watch.next().await, Some(Ok(Change::Put { row, .. })) if row.id == 2));
-    assert_eq!(bills.all().sum(|b| b.total).await, Ok(109.3));
+    assert_eq!(bills.all().min(|b| b.total).await, Ok(Some("9.1".into())));
 
     for (concurrent, conflicts) in [("1", false), ("1000", true)] {
         let transaction = db.begin();
