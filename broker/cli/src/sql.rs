@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::cluster_args::{ClusterArgs, block_on};
+use super::confirm::warn;
 use super::error::{ToolError, failed};
 use super::http_client::HttpClient;
 use super::output::{Cell, Format, OutputArgs, Page, Report};
@@ -44,6 +45,12 @@ struct QueryResponse<'a> {
     rows: Vec<Vec<&'a RawValue>>,
 }
 
+#[derive(Deserialize)]
+struct Warnings {
+    #[serde(default)]
+    warnings: Vec<String>,
+}
+
 #[derive(Serialize, Deserialize)]
 struct Column {
     name: String,
@@ -63,6 +70,9 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
 /// Runs a query and prints its result.
 pub(super) async fn run_query(http: &HttpClient, query: String, output: RowFormat) -> Result<(), ToolError> {
     let body = http.post("/sql", query).await?.body;
+    let Warnings { warnings } = serde_json::from_slice(&body).map_err(ToolError::undecodable)?;
+    // Warnings quote field names and keys, which any producer can choose.
+    warnings.iter().for_each(|it| warn(&it.replace(char::is_control, " ")));
 
     let decode = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(ToolError::undecodable);
     match output {

@@ -333,6 +333,16 @@ impl Topic {
         Ok(offsets.collect())
     }
 
+    /// A number that grows with every record, and includes all acknowledged writes.
+    #[doc(hidden)]
+    pub async fn version(&self) -> Result<u64> {
+        let tables = self.readable_tables().await?;
+        Ok(tables
+            .iter()
+            .map(|it| it.last_stable_position().offset)
+            .fold(0, u64::wrapping_add_signed))
+    }
+
     pub async fn key_format(&self) -> Result<KeyFormat> {
         let local = self.local_partitions(NeededPartitions::Keys(&[])).await?;
         Ok(local.map_or_else(|| self.spec.keys.clone(), |local| local.layout.keys.clone()))

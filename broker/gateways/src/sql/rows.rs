@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use model::{Find, KvRow};
 use sql::{Chunks, Fault, Record, Records, Result, SharedRows};
@@ -12,7 +13,11 @@ use weir_network::authentication::Caller;
 use super::source::unavailable;
 use crate::service::{Outcome, ReplyStream, TableService, unexpected_reply};
 
-enum ScanState {
+/// Keeps a forwarded request of the longest keys below the limit of a body.
+const KEYS_PER_REQUEST: usize = 128;
+
+pub(super) enum ScanState {
+    Keys(Vec<Bytes>),
     Request(Box<Find>),
     Stream(Box<ReplyStream>),
     Blocks(Box<ReplyStream>),
@@ -27,13 +32,13 @@ struct Scan {
     table: String,
 }
 
-pub(super) async fn read(service: Arc<TableService>, caller: Caller, table: String, find: Find) -> Result<Chunks> {
-    let layout = tables::Layout::of(&service.authorizer.node.image(), &table);
-    // A key that is invalid for the table cannot match any row.
-    if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) {
-        return Ok(stream::empty().boxed());
+pub(super) fn read(service: Arc<TableService>, caller: Caller, table: String, mut first: ScanState) -> Chunks {
+    if let ScanState::Keys(keys) = &mut first {
+        let layout = tables::Layout::of(&service.authorizer.node.image(), &table);
+        // A key that is invalid for the table cannot match any row.
+        keys.retain(|key| layout.keys.stored(key).is_ok());
     }
-    let start = (Scan { service, caller, table }, ScanState::Request(Box::new(find)));
+    let start = (Scan { service, caller, table }, first);
     let chunks = stream::try_unfold(start, async |(scan, next)| {
         let chunk = scan.advance(next).await.map_err(|error| match error.status {
             403 => Fault::Denied.because(error.field("message")),
@@ -41,7 +46,7 @@ pub(super) async fn read(service: Arc<TableService>, caller: Caller, table: Stri
         });
         Ok(chunk?.map(|(records, next)| (records, (scan, next))))
     });
-    Ok(chunks.boxed())
+    chunks.boxed()
 }
 
 impl Scan {
@@ -49,6 +54,10 @@ impl Scan {
         loop {
             let mut find = match next {
                 ScanState::End => return Ok(None),
+                ScanState::Keys(keys) if keys.is_empty() => return Ok(None),
+                ScanState::Keys(mut keys) => {
+                    return Ok(Some((self.read_first_keys(&mut keys).await?, ScanState::Keys(keys))));
+                }
                 ScanState::Stream(mut stream) => {
                     let records = stream.next(chunk_to_records).await?.transpose()?;
                     return Ok(records.map(|records| (records, ScanState::Stream(stream))));
@@ -62,13 +71,7 @@ impl Scan {
                 }
                 ScanState::Request(find) => find,
             };
-            let operation = match find.key.take() {
-                Some(key) => Operation::Get {
-                    keys: vec![key.into()],
-                    written: false,
-                },
-                None => Operation::Search(Arc::new(Search::of((*find).clone()))),
-            };
+            let operation = Operation::Search(Arc::new(Search::of((*find).clone())));
             let request = Request::Table(Table::named(&self.table), operation);
             match self.service.read(&self.caller, &request).await? {
                 Outcome::Stream(mut stream) => {
@@ -76,12 +79,6 @@ impl Scan {
                         true => ScanState::Blocks(stream),
                         false => ScanState::Stream(stream),
                     }
-                }
-                Outcome::Reply(Reply::Rows(rows, _)) => {
-                    return Ok(Some((
-                        rows.into_iter().flatten().map(|(row, _)| row_to_record(row)).collect(),
-                        ScanState::End,
-                    )));
                 }
                 Outcome::Reply(Reply::Page(page)) => {
                     find.limit = find.limit.map(|limit| limit.saturating_sub(page.rows.len()));
@@ -96,6 +93,22 @@ impl Scan {
                 }
                 _ => return Err(unexpected_reply()),
             }
+        }
+    }
+
+    /// Reads as many of `keys` as fit into one response, and removes them.
+    async fn read_first_keys(&self, keys: &mut Vec<Bytes>) -> Result<Records, ApiError> {
+        let operation = Operation::Get {
+            keys: keys.iter().take(KEYS_PER_REQUEST).cloned().collect(),
+            written: false,
+        };
+        let request = Request::Table(Table::named(&self.table), operation);
+        match self.service.read(&self.caller, &request).await?.into_reply()? {
+            Reply::Rows(rows, _) if (1..=keys.len()).contains(&rows.len()) => {
+                keys.drain(..rows.len());
+                Ok(rows.into_iter().flatten().map(|(row, _)| row_to_record(row)).collect())
+            }
+            _ => Err(unexpected_reply()),
         }
     }
 }

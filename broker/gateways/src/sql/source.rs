@@ -1,6 +1,6 @@
 //! The topics as the SQL engine sees them for one caller.
 //!
-//! Invariant: all data passes through [`CallerCatalog::read`], and only while the caller may read the topic.
+//! Invariant: all data passes through [`CallerCatalog::authorized`], and only while the caller may read the topic.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -8,12 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
+use model::columns::Columns;
 use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
 use sql::{At, Chunks, Error, Fault, Record, Records, Result, Source, Topic, Wanted};
+use table_api::{Operation, Reply, Request, Search, Table};
+use tables::Route;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Caller;
@@ -22,7 +26,7 @@ use weir_network::internal_client::InternalClient;
 use weir_network::quotas::ByteThrottle;
 use weir_registry::Registry;
 
-use super::rows;
+use super::rows::{self, ScanState};
 use super::schema_decoder::SchemaDecoder;
 use crate::TableAuthorizer;
 use crate::authorizer::Permission;
@@ -89,6 +93,26 @@ impl CallerCatalog {
             .kafka
             .get_or_try_init(|| self.catalog.client.kafka("weir-sql", LEADER_TIMEOUT));
         connected.await.cloned().map_err(unavailable)
+    }
+
+    /// Checks the ACLs again for each chunk.
+    fn authorized(&self, topic: &Topic, chunks: Chunks) -> Chunks {
+        let (service, caller, name) = (self.catalog.service.clone(), self.caller.clone(), topic.name.clone());
+        chunks
+            .map(move |chunk| may_read(&service.authorizer, &caller, &name, true).and(chunk))
+            .boxed()
+    }
+
+    fn read_rows(&self, table: &Topic, first: ScanState) -> Chunks {
+        self.authorized(
+            table,
+            rows::read(
+                self.catalog.service.clone(),
+                self.caller.clone(),
+                table.name.clone(),
+                first,
+            ),
+        )
     }
 
     async fn read_records(&self, topic: &str, offsets: Vec<(i32, Range<i64>)>) -> Result<Chunks> {
@@ -176,13 +200,50 @@ impl Source for CallerCatalog {
     }
 
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
-        let (service, caller, name) = (self.catalog.service.clone(), self.caller.clone(), topic.name.clone());
-        let records = match wanted {
-            Wanted::Rows(find) => rows::read(service.clone(), caller.clone(), name.clone(), *find).await?,
-            Wanted::Records(offsets) => self.read_records(&name, offsets).await?,
-        };
-        let allowed = records.map(move |chunk| may_read(&service.authorizer, &caller, &name, true).and(chunk));
-        Ok(allowed.boxed())
+        Ok(match wanted {
+            Wanted::Rows(find) => match find.key {
+                Some(key) => self.read_rows(topic, ScanState::Keys(vec![key.into()])),
+                None => self.read_rows(topic, ScanState::Request(find)),
+            },
+            Wanted::Records(offsets) => self.authorized(topic, self.read_records(&topic.name, offsets).await?),
+        })
+    }
+
+    async fn read_keys(&self, table: &Topic, keys: Vec<Bytes>) -> Result<Chunks> {
+        Ok(self.read_rows(table, ScanState::Keys(keys)))
+    }
+
+    fn declared_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {
+        tables::columns_of(&self.catalog.service.authorizer.node.image(), &topic.name)
+    }
+
+    async fn row_count(&self, table: &Topic) -> Option<u64> {
+        let request = Request::Table(
+            Table::named(&table.name),
+            Operation::Search(Arc::new(Search::count_all())),
+        );
+        match self
+            .catalog
+            .service
+            .read(&self.caller, &request)
+            .await
+            .ok()?
+            .into_reply()
+        {
+            Ok(Reply::Count(rows, _)) => Some(rows),
+            _ => None,
+        }
+    }
+
+    async fn version(&self, table: &Topic) -> Option<u64> {
+        let tables = &self.catalog.service.tables;
+        if tables.is_clustered() && tables.read_at(&table.name) != Route::Here {
+            return None;
+        }
+        tables::Topic::new(tables.clone(), &table.name, model::Values::Json, Vec::new())
+            .version()
+            .await
+            .ok()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Queries over topics in memory.
 
 mod catalogs;
+mod declared;
 mod limits;
 mod memory;
 mod protocol;

@@ -1,10 +1,12 @@
 //! An in-memory `Source`. Table lookups use the filtering and sorting of the `model` crate.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
+use model::columns::Columns;
 use model::{Filter, Find, Index, KeyFormat, Ranking};
 
 use sql::{At, Chunks, Fault, Record, Result, Source, Topic, Wanted};
@@ -13,11 +15,16 @@ use sql::{At, Chunks, Fault, Record, Result, Source, Topic, Wanted};
 pub(super) const SECRET: &str = "secret";
 pub(super) const BROKEN: &str = "broken";
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(super) struct Memory {
     topics: Vec<(Topic, Vec<Record>)>,
     /// The number of table rows returned to scans, excluding schema samples.
     pub(super) rows_read: Arc<AtomicUsize>,
+    /// The number of reads of tables: for samples, and for scans.
+    pub(super) requests: Arc<[AtomicUsize; 2]>,
+    declared: HashMap<u128, Arc<Columns>>,
+    registered: HashMap<u128, Arc<Columns>>,
+    version: u64,
 }
 
 impl Memory {
@@ -41,6 +48,31 @@ impl Memory {
         };
         self.topics.push((topic, records));
         self
+    }
+
+    /// Declares the columns of the topic that was added last.
+    pub(super) fn declare(mut self, columns: &str) -> Self {
+        self.declared
+            .insert(self.topics.last().unwrap().0.id, Arc::new(columns.parse().unwrap()));
+        self
+    }
+
+    /// Moves all declarations to the schema registry.
+    pub(super) fn in_registry(mut self) -> Self {
+        self.registered = std::mem::take(&mut self.declared);
+        self
+    }
+
+    /// The same topics, after a write to the first table.
+    pub(super) fn put(&self, key: &str, value: &str) -> Arc<Self> {
+        let (mut next, row) = (
+            self.clone(),
+            Record::row(key.to_owned().into(), value.to_owned().into()),
+        );
+        next.topics[0].1.retain(|it| it.key != row.key);
+        next.topics[0].1.push(row);
+        next.version += 1;
+        Arc::new(next)
     }
 
     fn records(&self, topic: &Topic) -> &[Record] {
@@ -114,11 +146,33 @@ impl Source for Memory {
         Ok((0..topic.partitions).map(of).collect())
     }
 
+    fn declared_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {
+        self.declared.get(&topic.id).cloned()
+    }
+
+    fn registered_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {
+        self.registered.get(&topic.id).cloned()
+    }
+
+    async fn row_count(&self, table: &Topic) -> Option<u64> {
+        Some(self.records(table).len() as u64)
+    }
+
+    async fn version(&self, _: &Topic) -> Option<u64> {
+        Some(self.version)
+    }
+
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
         assert!(topic.name != BROKEN && topic.name != SECRET, "{} is read", topic.name);
         let all = self.records(topic);
         let records = match &wanted {
-            Wanted::Rows(find) => find_rows(all, find),
+            Wanted::Rows(find) => {
+                self.requests[usize::from(find.scan)].fetch_add(1, Relaxed);
+                find_rows(
+                    all,
+                    &find.clone().typed(&self.declared_columns(topic).unwrap_or_default()),
+                )
+            }
             Wanted::Records(ranges) => {
                 let matches = |it: &&Record| {
                     ranges

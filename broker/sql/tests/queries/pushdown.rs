@@ -94,8 +94,11 @@ async fn index_scans_match_full_scans() {
     for (seed, mut random) in seeds() {
         // The first 1,000 rows fill the sample, so inference sees only the expected types.
         let mut values = vec![r#"{"n":1,"x":0.5,"b":true,"s":"m"}"#.to_owned()];
+        // An integer beyond 2^53 makes `x` numeric. Odd seeds spell it as a float.
+        let wide = ["9007199254740993", "9007199254740993.0"][seed as usize % 2];
+        values.push(format!(r#"{{"x":{wide}}}"#));
         values.resize(1_000, "{}".to_owned());
-        values.extend((0..60).map(|_| random_row(&mut random)));
+        values.extend((0..60).map(|_| random_row(&mut random).replace("9007199254740993", wide)));
         let odd = [
             r#"{"n":"3"}"#,
             r#"{"n":2.5}"#,
@@ -121,6 +124,91 @@ async fn index_scans_match_full_scans() {
         }
     }
     assert!(saved > 0, "no index was of use");
+}
+
+/// Types, and stored values of each. A value without its quotes is also a literal.
+#[rustfmt::skip]
+const TYPED_VALUES: [(&str, &str); 14] = [
+    ("integer", r#"-1|0|7|8|2147483647|"7""#),
+    ("numeric", r#"-0.5|0.1|0.10000000000000000001|1|1.00|1e1|9007199254740993|"NaN"|"0.1""#),
+    ("numeric(6,2)", r#"-9999.99|0|1.5|1.500|10|"1.5""#),
+    ("real", r#"0.1|0.10000000001|0.3|16777217|16777216|"-Infinity"|"NaN""#),
+    ("double precision", r#"-0.0|0|0.1|9007199254740993|9007199254740992|"-Infinity"|"NaN""#),
+    ("boolean", r#"true|false|false|true|"t"|0"#),
+    ("varchar(5)", r#"""|"a"|"7"|"7.0"|"true"|7|7.0|true"#),
+    ("char(3)", r#""a"|"a "|"a  "|"a b"|"7 "|7"#),
+    ("uuid", r#""a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"|"B0EEBC999C0B4EF8BB6D6BB9BD380A11"|"A0EEBC999C0B4EF8BB6D6BB9BD380A11""#),
+    ("date", r#""2026-03-01"|"2026-03-02"|"0044-03-15 BC"|"infinity"|"-infinity""#),
+    ("time", r#""00:00"|"09:30"|"9:30:00"|"24:00:00""#),
+    ("timestamptz", r#""2026-03-01T12:00:00Z"|"2026-03-01 13:00+01"|"2026-03-01T12:00:00.5Z"|"2026-03-01T08:00-05"|"-infinity""#),
+    ("timestamp(9)", r#""2026-03-01T12:00:00.0000001"|"2026-03-01T12:00:00.0000002"|"2026-03-01T12:00:00.000001"|"2026-03-01""#),
+    ("interval", r#""P1D"|"24:00:00"|"-1 days +02:00:00"|"1 mon"|"P30D""#),
+];
+
+#[tokio::test]
+async fn typed_lookups_match_filters_on_all_rows() {
+    let (engine, mut saved) = (Engine::new(LIMITS), 0);
+    for (seed, mut random) in seeds() {
+        for _ in 0..14 {
+            let [a, b] = [(); 2].map(|()| pick(&mut random, &TYPED_VALUES));
+            // The unusual spellings come last. Half of the tables lack them, so that probes do not always rule out the index.
+            let spellings = pick(&mut random, &[5, 9]);
+            let value =
+                |random: &mut StdRng, all: &'static str| pick(random, &Vec::from_iter(all.split('|').take(spellings)));
+            let values = (0..25).map(|at| match (at % 8, value(&mut random, a.1), value(&mut random, b.1)) {
+                (0, _, b) => format!(r#"{{"b":{b}}}"#),
+                (_, a, b) => format!(r#"{{"a":{a},"b":{b}}}"#),
+            });
+            let values: Vec<_> = values.collect();
+            let mut condition = "true".to_owned();
+            for (name, all) in [("a", a.1), ("b", b.1)]
+                .into_iter()
+                .take(pick(&mut random, &[0, 1, 1, 2]))
+            {
+                let [one, other] = [(); 2].map(|()| value(&mut random, all).trim_matches('"'));
+                condition += &match random.random_range(0..6) {
+                    0 => format!(" and {name} in ('{one}', '{other}')"),
+                    1 | 2 => format!(" and {name} = '{one}'"),
+                    3 => format!(" and '{one}' {} {name}", pick(&mut random, &COMPARISONS)),
+                    _ => format!(" and {name} {} '{one}'", pick(&mut random, &COMPARISONS)),
+                };
+            }
+            let key = pick(&mut random, &["", "", ", primary key (a)", ", primary key (b, a)"]);
+            let columns = format!("{}(a {}, b {}{key})", pick(&mut random, &["", "strict "]), a.0, b.0);
+            let source = Memory::default()
+                .table("t", pick(&mut random, &["a b", "a+b"]), &values)
+                .declare(&columns);
+            let source = Arc::new(if key.is_empty() && random.random_bool(0.3) {
+                source.in_registry()
+            } else {
+                source
+            });
+            let (order, limit) = (
+                pick(&mut random, &["a", "a desc nulls last", "b", "b desc"]),
+                pick(&mut random, &[2, 6, 30]),
+            );
+
+            let query = format!("select key, true from t where {condition} order by {order}, key desc limit {limit}");
+            let found = run(&engine, &source, &query).await.unwrap();
+            saved += usize::from(source.rows_read.load(Relaxed) < values.len());
+            let all = rows(
+                &engine,
+                &source,
+                &format!("select key, {condition} from t order by {order}, key desc"),
+            )
+            .await;
+            let expected = Vec::from_iter(all.as_array().unwrap().iter().filter(|row| row[1] == true).take(limit));
+            assert_eq!(
+                (&found["rows"], found.get("warnings")),
+                (&json!(expected), None),
+                "WEIR_SQL_SEED={seed}, {columns}: {query}"
+            );
+        }
+    }
+    assert!(
+        saved >= 4 * seeds().count(),
+        "an index was of use in only {saved} queries"
+    );
 }
 
 #[tokio::test]
