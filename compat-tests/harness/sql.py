@@ -123,6 +123,32 @@ def _odd_rows(broker: Broker, partitions: int = 2) -> str:
     return "a text, a list, an object and a boolean among numbers"
 
 
+def _declared(broker: Broker, partitions: int = 2) -> str:
+    """Declared columns in lookups and catalogs, with a row under another key than its own, and one that does not fit."""
+    columns = "shop varchar(9), id integer, total numeric(12,2) not null, at timestamptz, primary key (shop, id)"
+    settings = ("cleanup.policy=compact", "kv.enable=true", "kv.indexes=total at", f"kv.columns={columns}")
+    _weir(broker, "topic", "create", "orders", f"--partitions={partitions}", *(f"--config={it}" for it in settings))
+    rows = {f"7/{n}": {"shop": "7", "id": n, "total": n / 10, "at": f"2026-03-01T12:00:00+0{n}:00"} for n in range(9)}
+    rows["stray"] = rows.pop("7/8")
+    _weir(broker, "produce", "orders", "-K", "\t", given="".join(f"{key}\t{json.dumps(row)}\n" for key, row in rows.items()))
+    place, latest = _place(broker), "select key from orders order by at desc limit 2"
+    _same(_psql(place, "select total * 3 from orders where shop = '7' and id in (1, 8, 99) order by 1"), "0.30\n2.40\n")
+    _same(_psql(place, "select sum(id) from orders where total > 0.6"), "15\n")
+    _same(_psql(place, latest), "7/0\n7/1\n")
+    _weir(broker, "kv", "put", "orders", "odd", '{"at": "soon", "added": 1}')
+    _same(_psql(place, "select sum(added) from orders"), "1\n")
+    _same("key 'odd'" in json.loads(_weir(broker, "sql", "--output=json", latest))["warnings"][0], True)
+    _weir(broker, "kv", "put", "orders", "odd", '{"at": "infinity"}')
+    _same(_psql(place, latest), "odd\n7/0\n")
+    described = " ".join(_call(["psql", "-X", place, "-c", r"\d orders"]).split())
+    for part in ("total | numeric(12,2) | | not null", '"orders_pkey" PRIMARY KEY, btree (shop, id)'):
+        if part not in described:
+            raise AssertionError(f"{described} lacks {part}")
+    _library("declared", "postgresql+psycopg", broker)
+    _weir(broker, "topic", "delete", "orders", "--yes")
+    return "a composite key, decimals and timestamps"
+
+
 def _leaving(broker: Broker) -> str:
     """The broker has one place for queries. It is free again when a client has gone, and nonsense ends no more than its connection."""
     host, port = broker.bootstrap.rsplit(":", 1)
@@ -202,7 +228,7 @@ def _jdbc(name: str, broker: Broker) -> str:
 CHECKS: dict[str, Callable[[Broker], str]] = {
     "psql": _answers, "psql_catalogs": _catalogs, "command": _command,
     **{f"psycopg_{name}": partial(_psycopg, name) for name in ("types", "session", "grafana")},
-    "jdbc": partial(_jdbc, "queries"), "jdbc_metadata": partial(_jdbc, "metadata"), "odd_rows": _odd_rows,
+    "jdbc": partial(_jdbc, "queries"), "jdbc_metadata": partial(_jdbc, "metadata"), "odd_rows": _odd_rows, "declared": _declared,
 }
 # These ask the same of any cluster, so one broker is enough.
 CLIENTS: dict[str, Callable[[Broker], str]] = {
@@ -223,7 +249,7 @@ def _run_scattered(pass_: Run, mode: str) -> None:
     def everywhere(six: Scattered) -> str:
         return filled(lambda _: ", ".join(_answers(broker) for broker in six.brokers.values() if broker.process), six)
 
-    checks = CHECKS | {"odd_rows": partial(_odd_rows, partitions=scattered.PARTITIONS)}
+    checks = CHECKS | {name: partial(CHECKS[name], partitions=scattered.PARTITIONS) for name in ("odd_rows", "declared")}
     on_six = {name: partial(filled, check) for name, check in checks.items()}
     scattered.run_checks(pass_, "sql", mode, on_six | {"cluster": everywhere})
 

@@ -81,6 +81,16 @@ def alchemy(url: str) -> Checks:
     ]
 
 
+def declared(url: str) -> Checks:
+    """Reflection of a table with declared columns."""
+    orders = sa.Table("orders", sa.MetaData(), autoload_with=sa.create_engine(url))
+    return [
+        (lambda: [column.name for column in orders.primary_key], ["shop", "id"]),
+        (lambda: (str(orders.c.shop.type), str(orders.c.total.type)), ("VARCHAR(9)", "NUMERIC(12, 2)")),
+        (lambda: (orders.c.total.nullable, orders.c.at.nullable, orders.indexes), (False, True, set())),
+    ]
+
+
 def frames(url: str) -> Checks:
     """Whole tables and queries as data frames."""
     import pandas as pd
@@ -148,7 +158,7 @@ def pooled(url: str) -> Checks:
 def main(library: str, url: str) -> None:
     """Runs every check, and fails if any did."""
     warnings.simplefilter("error", sa.exc.SAWarning)
-    checks, failed = {"sqlalchemy": alchemy, "pandas": frames, "asyncpg": pooled}[library](url), 0
+    checks, failed = {"sqlalchemy": alchemy, "declared": declared, "pandas": frames, "asyncpg": pooled}[library](url), 0
     for number, (check, expected) in enumerate(checks):
         try:
             found = check()
