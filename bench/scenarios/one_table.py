@@ -1,4 +1,4 @@
-"""A broker on the loopback address with one large table, for `export.py` and `group_by.py`. Linux alone."""
+"""A broker on the loopback address with one large table. Linux only."""
 
 import os
 import random
@@ -12,6 +12,11 @@ from pathlib import Path
 
 RELEASE = Path(__file__).resolve().parents[2] / "target/release/weir"
 WORDS = "tea order late delivered please call the door before noon thanks gift wrap second floor left".split()
+
+
+def process_cpu(pid: int) -> float:
+    """The CPU seconds of a process so far. The clock's id is what clock_getcpuclockid(3) returns on Linux."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 @dataclass(frozen=True)
@@ -34,8 +39,7 @@ class Broker:
 
     def cpu(self) -> float:
         """Its seconds of CPU so far."""
-        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return process_cpu(self.pid)
 
     def run(self, *words: str, given: Path = Path(os.devnull)) -> Cost:
         """Runs a tool."""
