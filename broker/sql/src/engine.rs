@@ -3,15 +3,17 @@
 //! Invariant: a query stops when it times out or its handle is dropped, and a panic fails only that query. Until then
 //! it holds its concurrency permit, and owns all memory that grows with the data.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::GreedyMemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -20,6 +22,7 @@ use crate::cancellation::Cancellation;
 use crate::encode::RowFormat;
 use crate::execute::INITIAL_COPY_BATCH_ROWS;
 use crate::job::{Job, JobOutput, ResultHeader, Rows};
+use crate::lookup::LookupSlot;
 use crate::postgres::Sessions;
 use crate::read::SchemaCache;
 use crate::settings::Settings;
@@ -65,14 +68,16 @@ impl Engine {
         }
     }
 
-    /// Runs one query and returns `{"columns":[{"name","type"},…],"rows":[[…],…]}`.
+    /// Runs one query and returns `{"columns":[{"name","type"},…],"rows":[[…],…]}`, with `"warnings":[…]` if there are any.
     pub async fn json(&self, source: Arc<dyn Source>, text: &str) -> Result<Vec<u8>> {
         let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::split(text)?) else {
             return Err(Fault::Invalid
                 .because("send exactly one query; SET, BEGIN and sessions require the PostgreSQL protocol"));
         };
         source.admit().await?;
-        let mut running = self.start(source, Settings::default(), query, Some(RowFormat::Json))?;
+        let mut running = self
+            .start(source, Settings::default(), query, Some(RowFormat::Json), None)
+            .await?;
         let header = running.header().await?;
         let (mut chunks, mut bytes) = (Vec::new(), 0);
         while let Some(rows) = running.rows().await? {
@@ -94,23 +99,25 @@ impl Engine {
             // Skip the comma before the first row.
             response.extend_from_slice(rows.bytes.get(usize::from(index == 0)..).unwrap_or_default());
         }
-        response.extend_from_slice(b"]}\n");
+        response.push(b']');
+        if !header.warnings.is_empty() {
+            response.extend_from_slice(format!(",\"warnings\":{}", json!(header.warnings)).as_bytes());
+        }
+        response.extend_from_slice(b"}\n");
         Ok(response)
     }
 
-    /// Starts a query. If `row_format` is `None`, the query is only described.
-    pub(crate) fn start(
+    /// Starts a query. If `row_format` is `None`, the query is only described. A cheap lookup in `slot` runs to its end
+    /// on the caller's thread, unless it would have to queue.
+    pub(crate) async fn start(
         &self,
         source: Arc<dyn Source>,
         settings: Settings,
         query: Query,
         row_format: Option<RowFormat>,
+        slot: Option<LookupSlot>,
     ) -> Result<RunningQuery> {
-        let mut started = self.runtime.lock();
-        let (runtime, shared) = match &mut *started {
-            Some(started) => started,
-            None => started.insert(self.build_runtime()?),
-        };
+        let (runtime, shared) = self.started()?;
         let (timeout, limit) = match settings
             .statement_timeout()
             .filter(|requested| *requested < self.limits.time)
@@ -118,24 +125,45 @@ impl Engine {
             Some(requested) => (requested, "statement_timeout"),
             None => (self.limits.time, "weir.sql.timeout.ms"),
         };
-        let timeout_error = Fault::Late.because(format!(
-            "the query timed out after {} ms ({limit})",
-            timeout.as_millis()
-        ));
         let deadline = Instant::now() + timeout;
         // The header, one chunk and the end marker fit, so a small query releases its permit without waiting for the
         // client.
         let (sender, outputs) = mpsc::channel(3);
         let cancellation = Cancellation::default();
         let job = Job {
-            shared: shared.clone(),
+            shared,
             source,
-            settings,
+            settings: Arc::new(settings),
             query,
             format: row_format,
             cancellation: cancellation.clone(),
             copy_batch_rows: Arc::new(INITIAL_COPY_BATCH_ROWS.into()),
+            slot,
+            is_generic: false,
         };
+        let mut running = RunningQuery {
+            outputs,
+            tasks: Vec::new(),
+            deadline,
+            timeout: (timeout, limit),
+            cancellation: cancellation.clone(),
+        };
+        if job.has_cheap_lookup()
+            && let Ok(_permit) = job.shared.permits.try_acquire()
+        {
+            let result = timeout_at(deadline, AssertUnwindSafe(job.run_kept_lookup()).catch_unwind()).await;
+            let result = result.map_err(|_| running.timeout_error())?;
+            if let Some((header, rows)) = result.map_err(|_| internal_error())?? {
+                for output in [
+                    JobOutput::ResultHeader(header),
+                    JobOutput::Rows(rows),
+                    JobOutput::End(Ok(())),
+                ] {
+                    sender.try_send(output).map_err(|_| internal_error())?;
+                }
+                return Ok(running);
+            }
+        }
         let work = async move {
             let _permit = job.shared.permits.acquire().await;
             let result = job.run(&sender).await;
@@ -145,18 +173,21 @@ impl Engine {
             .spawn(async move { timeout_at(deadline, work).await })
             .abort_handle();
         // The timer runs on the caller's runtime, because all query threads may be busy.
-        let timed = cancellation.clone();
         let timer = tokio::spawn(async move {
             sleep_until(deadline).await;
-            timed.cancel();
+            cancellation.cancel();
         });
-        Ok(RunningQuery {
-            outputs,
-            tasks: [task, timer.abort_handle()],
-            deadline,
-            timeout_error,
-            cancellation,
-        })
+        running.tasks = vec![task, timer.abort_handle()];
+        Ok(running)
+    }
+
+    fn started(&self) -> Result<(Handle, Arc<EngineState>)> {
+        let mut started = self.runtime.lock();
+        let (runtime, shared) = match &mut *started {
+            Some(started) => started,
+            None => started.insert(self.build_runtime()?),
+        };
+        Ok((runtime.handle().clone(), shared.clone()))
     }
 
     fn build_runtime(&self) -> Result<(Runtime, Arc<EngineState>)> {
@@ -196,9 +227,10 @@ impl Drop for Engine {
 /// The handle of a running query. Dropping it cancels the query.
 pub(crate) struct RunningQuery {
     outputs: mpsc::Receiver<JobOutput>,
-    tasks: [AbortHandle; 2],
+    tasks: Vec<AbortHandle>,
     deadline: Instant,
-    timeout_error: Error,
+    /// The timeout, and the setting that it comes from.
+    timeout: (Duration, &'static str),
     cancellation: Cancellation,
 }
 
@@ -221,22 +253,35 @@ impl RunningQuery {
         }
     }
 
+    /// Stops the query, which releases its permit.
+    pub(crate) fn cancel(&self) {
+        self.cancellation.cancel();
+        self.tasks.iter().for_each(AbortHandle::abort);
+    }
+
+    fn timeout_error(&self) -> Error {
+        let (timeout, limit) = self.timeout;
+        Fault::Late.because(format!(
+            "the query timed out after {} ms ({limit})",
+            timeout.as_millis()
+        ))
+    }
+
     async fn next(&mut self) -> Result<JobOutput> {
         match timeout_at(self.deadline, self.outputs.recv()).await {
             Ok(Some(JobOutput::End(Err(error)))) if error.fault == Fault::Late || self.cancellation.is_requested() => {
-                Err(self.timeout_error.clone())
+                Err(self.timeout_error())
             }
             Ok(Some(output)) => Ok(output),
             Ok(None) if Instant::now() < self.deadline => Err(internal_error()),
-            Ok(None) | Err(_) => Err(self.timeout_error.clone()),
+            Ok(None) | Err(_) => Err(self.timeout_error()),
         }
     }
 }
 
 impl Drop for RunningQuery {
     fn drop(&mut self) {
-        self.cancellation.cancel();
-        self.tasks.iter().for_each(AbortHandle::abort);
+        self.cancel();
     }
 }
 

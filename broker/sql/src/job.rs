@@ -1,4 +1,4 @@
-//! Runs one query on the engine's threads.
+//! Runs one query on the engine's threads, or a kept lookup on any thread.
 //!
 //! The first rows are buffered. Until they are sent, the query can restart transparently with a wider column type,
 //! smaller batches or 64-bit literals.
@@ -20,7 +20,8 @@ use crate::cancellation::Cancellation;
 use crate::encode::{Encoder, RowFormat};
 use crate::engine::EngineState;
 use crate::execute::Runtime;
-use crate::plan::prepare;
+use crate::lookup::{Lookup, LookupSlot};
+use crate::plan::{new_runtime, prepare};
 use crate::settings::Settings;
 use crate::statement::{Query, QueryMode};
 use crate::{Error, Fault, Result, Source};
@@ -31,16 +32,21 @@ const CHUNK_BYTES: usize = 256 << 10;
 const MAX_ATTEMPTS: usize = 16;
 
 /// A query and the context that it runs in.
+#[derive(Clone)]
 pub(crate) struct Job {
     pub(crate) shared: Arc<EngineState>,
     pub(crate) source: Arc<dyn Source>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: Arc<Settings>,
     pub(crate) query: Query,
     /// If `None`, the query is only described: the job sends just the result header.
     pub(crate) format: Option<RowFormat>,
     pub(crate) cancellation: Cancellation,
     /// The batch size of operators that copy values. Wide rows lower it.
     pub(crate) copy_batch_rows: Arc<AtomicUsize>,
+    /// Where the session keeps the query between executions, if it turns out to be a lookup.
+    pub(crate) slot: Option<LookupSlot>,
+    /// Whether binding must leave parameters and constant expressions unevaluated, so that its result can be kept.
+    pub(crate) is_generic: bool,
 }
 
 /// The messages that a job sends, in this order.
@@ -51,12 +57,13 @@ pub(crate) enum JobOutput {
 }
 
 /// The columns of a result.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ResultHeader {
     pub(crate) names: Vec<String>,
     pub(crate) types: Vec<Type>,
     /// The types of the parameters.
     pub(crate) parameters: Vec<Type>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A chunk of encoded rows, which counts against the query memory budget.
@@ -73,6 +80,10 @@ impl Job {
             let header = ResultHeader::new(&prepare(self, Dialect::Postgres).await?.0, self.query.mode);
             return send(outputs, JobOutput::ResultHeader(header)).await;
         };
+        if let Some((header, rows)) = self.run_kept_lookup().await? {
+            send(outputs, JobOutput::ResultHeader(header)).await?;
+            return send(outputs, JobOutput::Rows(rows)).await;
+        }
         let (mut attempt, mut header_sent, mut dialect) = (1, false, Dialect::Postgres);
         loop {
             let batch_rows = self.copy_batch_rows.load(Ordering::Relaxed);
@@ -86,6 +97,62 @@ impl Job {
             }
             attempt += 1;
         }
+    }
+
+    /// Whether [`Self::run_kept_lookup`] may run on a connection's thread.
+    pub(crate) fn has_cheap_lookup(&self) -> bool {
+        let kept = self.slot.as_ref().and_then(|slot| slot.lock().clone());
+        kept.is_some_and(|lookup| lookup.is_cheap(&self.query.parameters))
+    }
+
+    /// Runs the lookup that an earlier execution has kept. It stays in its slot only if it answers the query.
+    pub(crate) async fn run_kept_lookup(&self) -> Result<Option<(ResultHeader, Rows)>> {
+        let (Some(slot), Some(format)) = (&self.slot, &self.format) else {
+            return Ok(None);
+        };
+        let Some(lookup) = slot.lock().take() else {
+            return Ok(None);
+        };
+        if !lookup.is_current().await? {
+            return Ok(None);
+        }
+        let (runtime, _) = new_runtime(self);
+        let batch = match lookup.run(&self.query.parameters, &runtime).await {
+            Ok(Some(batch)) => batch,
+            Err(error) if error.fault != Fault::Changed => return Err(error),
+            Ok(None) | Err(_) => return Ok(None),
+        };
+        let (header, mut rows) = (lookup.header.clone(), self.new_chunk());
+        let encoder = Encoder {
+            types: &header.types,
+            format,
+            session: &runtime.session,
+        };
+        (0..batch.num_rows()).try_for_each(|row| rows.push(&encoder, &batch, row))?;
+        *slot.lock() = Some(lookup);
+        Ok(Some((header, rows)))
+    }
+
+    /// Answers the query if it is a lookup, and keeps it for the next execution.
+    async fn run_lookup(&self, bound: &BoundQuery, runtime: &Arc<Runtime>) -> Result<Option<RecordBatch>> {
+        let Some(lookup) = Lookup::new(bound) else {
+            return Ok(None);
+        };
+        let batch = lookup.run(&[], runtime).await?;
+        // `has_column_privilege` needs what `prepare` loads.
+        if let (Some(_), Some(slot)) = (&batch, &self.slot)
+            && !self.query.has_word("has_column_privilege")
+        {
+            let job = Job {
+                is_generic: true,
+                ..self.clone()
+            };
+            let generic = Box::pin(prepare(&job, Dialect::Postgres)).await.ok();
+            *slot.lock() = generic
+                .and_then(|(generic, _)| Lookup::reusable(generic, bound))
+                .map(Arc::new);
+        }
+        Ok(batch)
     }
 
     async fn run_attempt(
@@ -107,8 +174,7 @@ impl Job {
         while let Some(batch) = batches.try_next().await? {
             for row in 0..batch.num_rows() {
                 self.cancellation.check()?;
-                encoder.write(&batch, row, &mut rows.bytes, &rows.memory)?;
-                rows.ends.push(rows.bytes.len());
+                rows.push(&encoder, &batch, row)?;
                 if rows.bytes.len() >= if *header_sent { CHUNK_BYTES } else { FIRST_CHUNK_BYTES } {
                     if !mem::replace(header_sent, true) {
                         send(outputs, JobOutput::ResultHeader(mem::take(&mut header))).await?;
@@ -128,6 +194,11 @@ impl Job {
         bound: &BoundQuery,
         runtime: &Arc<Runtime>,
     ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        if self.query.mode == QueryMode::Rows
+            && let Some(batch) = self.run_lookup(bound, runtime).await?
+        {
+            return Ok(stream::iter([Ok(batch)]).boxed());
+        }
         let plan = runtime.plan(&bound.relation).await?;
         let texts = match self.query.mode {
             QueryMode::Rows => return Ok(runtime.execute(plan)?.map_err(Error::from).boxed()),
@@ -166,8 +237,16 @@ impl Job {
     }
 }
 
+impl Rows {
+    fn push(&mut self, encoder: &Encoder<'_>, batch: &RecordBatch, row: usize) -> Result<()> {
+        encoder.write(batch, row, &mut self.bytes, &self.memory)?;
+        self.ends.push(self.bytes.len());
+        Ok(())
+    }
+}
+
 impl ResultHeader {
-    fn new(bound: &BoundQuery, mode: QueryMode) -> Self {
+    pub(crate) fn new(bound: &BoundQuery, mode: QueryMode) -> Self {
         let texts = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), Type::Text)).unzip();
         let (names, types) = match mode {
             QueryMode::Rows => (
@@ -181,6 +260,7 @@ impl ResultHeader {
             names,
             types,
             parameters: bound.parameter_types.clone(),
+            warnings: bound.warnings.clone(),
         }
     }
 }

@@ -6,6 +6,8 @@
 //! `statement` splits text into statements on the connection's thread. All else runs on the [`Engine`]'s threads: `parse` reads a query,
 //! `plan` opens its topics (`read`) and the `catalog`, `bind` gives it PostgreSQL's meaning as a `tree`, `execute` runs that with
 //! DataFusion, `pushdown` chooses what is read, and `encode` writes the rows, as JSON or for [`postgres`].
+//!
+//! A `lookup` of a few rows skips DataFusion. If it is prepared and cheap, it also stays on the connection's thread.
 
 #![forbid(unsafe_code)]
 
@@ -19,6 +21,7 @@ mod error;
 mod execute;
 mod job;
 mod json;
+mod lookup;
 mod parse;
 mod plan;
 pub mod postgres;

@@ -71,19 +71,11 @@ async fn prepare_in_dialect(
         .iter()
         .filter_map(|parameter| str::from_utf8(parameter.bytes.as_ref()?).ok());
     references.literals.extend(texts.map(str::to_owned));
-    let now = now();
-    let catalog = Catalog::new(job, now);
+    let (runtime, catalog) = new_runtime(job);
     // Load the columns now, because functions cannot wait for I/O.
     if job.query.has_word("has_column_privilege") {
         catalog.columns(&references.literals).await?;
     }
-    let session = Session {
-        zone: job.settings.zone(),
-        now: job.settings.transaction_start.unwrap_or(now),
-        max_value_bytes: job.shared.max_value_bytes,
-        objects: catalog.clone(),
-    };
-    let runtime = Runtime::new(session, job);
     open.untyped.clear();
     open.update_columns(&references);
     let mut first_error = None;
@@ -123,6 +115,19 @@ async fn prepare_in_dialect(
         }
         open.update_columns(&references);
     }
+}
+
+/// Returns the context of one execution, and the catalog that it sees.
+pub(crate) fn new_runtime(job: &Job) -> (Arc<Runtime>, Arc<Catalog>) {
+    let now = now();
+    let catalog = Catalog::new(job, now);
+    let session = Session {
+        zone: job.settings.zone(),
+        now: job.settings.transaction_start.unwrap_or(now),
+        max_value_bytes: job.shared.max_value_bytes,
+        objects: catalog.clone(),
+    };
+    (Runtime::new(session, job), catalog)
 }
 
 /// The current time as a `timestamptz`.

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
-use values::Type;
+use values::{Session, Type, Value};
 
 use crate::command::{Command, bare_setting_name};
 use crate::settings::canonical_name;
@@ -42,9 +42,10 @@ pub(crate) struct Query {
     /// The command tag, or `None` for `SELECT` with a row count.
     pub(crate) tag: Option<&'static str>,
     pub(crate) parameters: Arc<[Parameter]>,
+    token_bytes: usize,
 }
 
-/// A parameter as the client sent it. The binder decodes it.
+/// A parameter as the client sent it.
 #[derive(Debug, Clone)]
 pub(crate) struct Parameter {
     /// `Unknown` if the type is to be inferred from the parameter's use.
@@ -129,6 +130,7 @@ impl Query {
         let tokens: Arc<[_]> = simplify_tokens(tokens).into();
         check_set_config(&tokens)?;
         Ok(Query {
+            token_bytes: tokens.iter().map(|it| token_size(&it.token)).sum(),
             tokens,
             mode,
             tag,
@@ -158,7 +160,22 @@ impl Query {
 
     /// The approximate memory usage in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.tokens.iter().map(|it| token_size(&it.token)).sum::<usize>() + parameter_bytes(&self.parameters)
+        self.token_bytes + parameter_bytes(&self.parameters)
+    }
+}
+
+impl Parameter {
+    /// Decodes the value. It is never parsed as SQL.
+    pub(crate) fn decode(&self, of: Type, session: &Session) -> Result<Value> {
+        Ok(match &self.bytes {
+            None => Value::Null,
+            Some(bytes) if self.is_binary => values::from_binary(of, bytes, session)?,
+            Some(bytes) => {
+                let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+                let invalid = || Fault::Data.with_code("22021", "invalid byte sequence for encoding \"UTF8\"");
+                values::from_text(of, text.ok_or_else(invalid)?, session)?
+            }
+        })
     }
 }
 
@@ -268,7 +285,7 @@ fn parameter_index(token: &Token) -> Option<usize> {
     usize::from(name.strip_prefix('$')?.parse::<u16>().ok()?).checked_sub(1)
 }
 
-fn parameter_bytes(parameters: &[Parameter]) -> usize {
+pub(crate) fn parameter_bytes(parameters: &[Parameter]) -> usize {
     parameters
         .iter()
         .flat_map(|parameter| &parameter.bytes)

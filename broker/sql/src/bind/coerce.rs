@@ -3,8 +3,8 @@
 use values::{Type, Value};
 
 use super::{Binder, invalid};
+use crate::Result;
 use crate::tree::{Kind, Scalar};
-use crate::{Fault, Result};
 
 /// Maps `unknown` to `text`, the default type of an untyped literal.
 pub(super) fn text_if_unknown(of: Type) -> Type {
@@ -20,11 +20,17 @@ impl Binder<'_> {
                 self.parameter_types[*number] = to;
                 self.bind_parameter(*number)
             }
-            Kind::Parameter(number) => self.bind_parameter(*number).and_then(|typed| self.convert(typed, to)),
+            Kind::Parameter(number) if scalar.of == Type::Unknown => {
+                self.bind_parameter(*number).and_then(|typed| self.convert(typed, to))
+            }
             Kind::Constant(Value::Text(text))
                 if self.is_datafusion() && to == Type::Interval && text.contains("nanosecond") =>
             {
                 self.arrow_cast(scalar, to, false)
+            }
+            // The value of a literal such as 'today' can differ between executions.
+            Kind::Constant(_) if scalar.of == Type::Unknown && self.runtime.is_generic && to.category() != 'S' => {
+                Ok(Scalar::new(to, Kind::Cast(Vec::new()), [scalar]))
             }
             Kind::Constant(value) if scalar.of == Type::Unknown => {
                 let value = values::cast(value, Type::Unknown, to, &self.runtime.session)?;
@@ -86,19 +92,15 @@ impl Binder<'_> {
         }
     }
 
-    /// Decodes a parameter if the client or an earlier use has set its type. The value is never parsed as SQL.
+    /// Decodes a parameter if the client or an earlier use has set its type.
     pub(super) fn bind_parameter(&mut self, number: usize) -> Result<Scalar> {
         let missing = || invalid("42P02", format!("there is no parameter ${}", number + 1));
         let (parameter, session) = (self.parameters.get(number).ok_or_else(missing)?, &self.runtime.session);
-        let value = match (self.parameter_types[number], &parameter.bytes) {
-            (Type::Unknown, _) => return Ok(Scalar::new(Type::Unknown, Kind::Parameter(number), [])),
-            (_, None) => Value::Null,
-            (of, Some(bytes)) if parameter.is_binary => values::from_binary(of, bytes, session)?,
-            (of, Some(bytes)) => {
-                let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-                let invalid = || Fault::Data.with_code("22021", "invalid byte sequence for encoding \"UTF8\"");
-                values::from_text(of, text.ok_or_else(invalid)?, session)?
+        let value = match self.parameter_types[number] {
+            of if of == Type::Unknown || self.runtime.is_generic => {
+                return Ok(Scalar::new(of, Kind::Parameter(number), []));
             }
+            of => parameter.decode(of, session)?,
         };
         self.count_copied_nodes(value.size() / 1_024)?;
         Ok(Scalar::constant(self.parameter_types[number], value))

@@ -82,7 +82,6 @@ pub(crate) struct BoundQuery {
     pub(crate) names: Vec<String>,
     /// The type of each column with its modifiers and constraints, for `DESCRIBE`.
     pub(crate) type_names: Vec<String>,
-    #[allow(dead_code)]
     pub(crate) warnings: Vec<String>,
     pub(crate) parameter_types: Vec<Type>,
     /// Whether a constant expression overflowed a 32-bit integer during binding.
@@ -260,6 +259,7 @@ impl Binder<'_> {
             _ => scalar.operands.iter().all(|operand| operand.as_constant().is_some()),
         };
         if is_constant
+            && !self.runtime.is_generic
             && self.constant_bytes < MAX_CONSTANT_BYTES
             && !scalar.contains(|kind| kind.returns_set() || kind.is_aggregate() || kind.is_window())
             && !scalar.is_volatile()

@@ -87,7 +87,7 @@ struct PgClasses {
 
 impl Catalog {
     pub(crate) fn new(job: &Job, now: i64) -> Arc<Self> {
-        let mut settings = job.settings.clone();
+        let mut settings = Settings::clone(&job.settings);
         settings.user = job.source.user();
         Arc::new(Catalog {
             source: job.source.clone(),

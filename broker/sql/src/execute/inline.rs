@@ -1,4 +1,4 @@
-//! Interprets an [`InterpretedPlan`] subquery for one outer row.
+//! Interprets an [`InterpretedPlan`] for one outer row of a subquery, or for a lookup.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -21,14 +21,16 @@ type Sink<'a> = &'a mut dyn FnMut(&[Value]) -> Result<bool>;
 #[derive(Default)]
 pub(crate) struct MaterializedRows(OnceLock<(HashMap<Vec<u8>, Rows>, MemoryReservation)>);
 
-pub(super) struct Interpreter<'a> {
-    pub(super) runtime: &'a Arc<Runtime>,
-    pub(super) parameters: &'a OuterColumnValues,
+pub(crate) struct Interpreter<'a> {
+    pub(crate) runtime: &'a Arc<Runtime>,
+    pub(crate) parameters: &'a OuterColumnValues,
+    /// The rows of the plan's scan. Only a lookup has one.
+    pub(crate) scanned: &'a [Vec<Value>],
 }
 
 impl Interpreter<'_> {
     /// Passes the rows of `node` to `sink`. Returns `false` if the sink stopped early.
-    pub(super) fn run(&self, node: &InterpretedPlan, sink: Sink<'_>) -> Result<bool> {
+    pub(crate) fn run(&self, node: &InterpretedPlan, sink: Sink<'_>) -> Result<bool> {
         let scalars = &node.scalars[..];
         let op = match &node.step {
             PlanStep::Materialized(relation, rows) => return self.lookup_materialized_rows(node, relation, rows, sink),
@@ -39,6 +41,7 @@ impl Interpreter<'_> {
                 let width = node.columns.len();
                 try_all((0..*rows).map(|row| sink(&self.eval_scalars(&scalars[row * width..][..width], &[], &[])?)))
             }
+            (Op::Scan(_), _) => try_all(self.scanned.iter().map(|row| sink(row))),
             (Op::Union, inputs) => try_all(inputs.iter().map(|input| self.run(input, sink))),
             (Op::Project, [input]) => self.run(input, &mut |row| {
                 sink(&self.eval_scalars(scalars, &input.columns, row)?)

@@ -23,9 +23,9 @@ const MAX_COLUMN_LITERAL_BYTES: usize = 32;
 /// The optimizer inlines stacked projections into the filters above them, which can grow exponentially.
 const MAX_PROJECTION_INLINE_DEPTH: usize = 2;
 
-pub(super) struct Lowering<'a> {
-    pub(super) runtime: &'a Arc<Runtime>,
-    pub(super) parameters: OuterColumnValues,
+pub(crate) struct Lowering<'a> {
+    pub(crate) runtime: &'a Arc<Runtime>,
+    pub(crate) parameters: OuterColumnValues,
 }
 
 pub(super) fn column_name(id: ColumnId) -> String {
@@ -37,7 +37,7 @@ pub(super) fn column(id: ColumnId) -> Expr {
 }
 
 impl Lowering<'_> {
-    pub(super) fn lower_scalar(&self, scalar: &Scalar) -> Result<Expr> {
+    pub(crate) fn lower_scalar(&self, scalar: &Scalar) -> Result<Expr> {
         if let Some(native) = self.try_lower_natively(scalar)? {
             return Ok(native);
         }

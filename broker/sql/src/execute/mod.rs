@@ -22,9 +22,9 @@ mod window_guard;
 
 pub(crate) use generic_aggregates::{FIRST, LAST, MAX, MIN};
 pub(crate) use guard::INITIAL_COPY_BATCH_ROWS;
-pub(crate) use inline::MaterializedRows;
+pub(crate) use inline::{Interpreter, MaterializedRows};
 pub(crate) use library::DataFusionCall;
-pub(crate) use lower_scalar::operator;
-pub(crate) use program::Program;
+pub(crate) use lower_scalar::{Lowering, operator};
+pub(crate) use program::{OuterColumnValues, Program};
 pub(crate) use runtime::Runtime;
 pub(crate) use subquery::SubqueryResults;

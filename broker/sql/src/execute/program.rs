@@ -19,7 +19,7 @@ use crate::Result;
 use crate::tree::{ByAddress, ColumnId, Kind, Scalar};
 
 /// The values of outer columns during one run of a correlated subquery.
-pub(super) type OuterColumnValues = Arc<HashMap<ColumnId, Value>>;
+pub(crate) type OuterColumnValues = Arc<HashMap<ColumnId, Value>>;
 
 pub(crate) struct Program {
     pub(crate) scalar: Scalar,

@@ -1,7 +1,7 @@
 //! The execution context of one query.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
 use datafusion::arrow::array::{Array, ArrayRef};
@@ -31,7 +31,10 @@ const CANCELLATION_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) struct Runtime {
     pub(crate) session: Session,
-    state: SessionState,
+    /// See [`Job::is_generic`].
+    pub(crate) is_generic: bool,
+    /// Building it takes longer than a whole lookup, which does not need it.
+    state: LazyLock<SessionState, Box<dyn FnOnce() -> SessionState + Send>>,
     pub(crate) cancellation: Cancellation,
     pub(super) copy_batch_rows: Arc<AtomicUsize>,
     memory: MemoryReservation,
@@ -41,8 +44,21 @@ pub(crate) struct Runtime {
 
 impl Runtime {
     pub(crate) fn new(session: Session, job: &Job) -> Arc<Self> {
+        let owned = job.clone();
+        Arc::new(Runtime {
+            session,
+            is_generic: job.is_generic,
+            state: LazyLock::new(Box::new(move || Runtime::build_state(&owned))),
+            cancellation: job.cancellation.clone(),
+            copy_batch_rows: job.copy_batch_rows.clone(),
+            memory: MemoryConsumer::new("Values").register(&job.shared.environment.memory_pool),
+            live_arrays: Mutex::default(),
+            program_count: AtomicUsize::new(0),
+        })
+    }
+
+    fn build_state(job: &Job) -> SessionState {
         let (environment, cancellation) = (job.shared.environment.clone(), job.cancellation.clone());
-        let memory = MemoryConsumer::new("Values").register(&environment.memory_pool);
         let mut rules = PhysicalOptimizer::new().rules;
         // Remove two rules that inline projections, even pinned ones, into filters, which can take exponential time.
         let mut logical_rules = Optimizer::new().rules;
@@ -62,18 +78,10 @@ impl Runtime {
         let state = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(environment);
-        Arc::new(Runtime {
-            session,
-            state: state
-                .with_optimizer_rules(logical_rules)
-                .with_physical_optimizer_rules(rules)
-                .build(),
-            cancellation,
-            copy_batch_rows: job.copy_batch_rows.clone(),
-            memory,
-            live_arrays: Mutex::default(),
-            program_count: AtomicUsize::new(0),
-        })
+        state
+            .with_optimizer_rules(logical_rules)
+            .with_physical_optimizer_rules(rules)
+            .build()
     }
 
     /// Plans a relation that uses no outer columns.
@@ -92,7 +100,7 @@ impl Runtime {
         }
         .lower_relation(relation)?;
         // The analyzer is skipped: it would apply DataFusion's type coercions.
-        let plan = self.state.optimizer().optimize(plan, &self.state, |_, _| {})?;
+        let plan = self.state.optimizer().optimize(plan, &*self.state, |_, _| {})?;
         let plan = cancellable::wrap_joins(
             short_circuit_conditions(pushdown::push_down_top_n(plan)?)?,
             &self.cancellation,
@@ -100,9 +108,12 @@ impl Runtime {
         let physical = self
             .state
             .query_planner()
-            .create_physical_plan(&plan, &self.state)
+            .create_physical_plan(&plan, &*self.state)
             .await?;
-        Ok(guard::add_resource_guards(physical, self)?)
+        Ok(guard::add_resource_guards(
+            pushdown::push_down_join_keys(physical)?,
+            self,
+        )?)
     }
 
     pub(crate) fn execute(&self, physical: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream> {
@@ -114,7 +125,7 @@ impl Runtime {
         self.eval_with_parameters(scalar, &OuterColumnValues::default())
     }
 
-    pub(super) fn eval_with_parameters(
+    pub(crate) fn eval_with_parameters(
         self: &Arc<Self>,
         scalar: &Scalar,
         parameters: &OuterColumnValues,
@@ -177,7 +188,7 @@ impl Runtime {
 
     /// Returns a task context with this batch size, or with the default size if `None`.
     pub(super) fn task_context(&self, batch_rows: Option<usize>) -> Arc<TaskContext> {
-        let context = TaskContext::from(&self.state);
+        let context = TaskContext::from(&*self.state);
         Arc::new(match batch_rows {
             Some(rows) => context.with_session_config(self.state.config().clone().with_batch_size(rows)),
             None => context,

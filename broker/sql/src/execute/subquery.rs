@@ -106,6 +106,7 @@ impl Subquery {
                 _ = Interpreter {
                     runtime,
                     parameters: &parameters,
+                    scanned: &[],
                 }
                 .run(inline, &mut |row| add(row.to_vec()))?
             }

@@ -79,7 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         Ok(())
     }
 
-    fn warn(&mut self, code: &'static str, message: &str) {
+    pub(super) fn warn(&mut self, code: &'static str, message: &str) {
         if self.transaction.settings().get("client_min_messages") != Ok("error") {
             self.conn.warn(&Fault::Invalid.with_code(code, message));
         }

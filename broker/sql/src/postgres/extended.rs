@@ -1,6 +1,9 @@
 //! The extended query protocol: `Parse`, `Bind`, `Describe`, `Execute` and `Close`.
 //!
-//! Each execution is replanned with its parameter values, so it can use indexes and sees current ACLs and columns.
+//! Each execution is replanned with its parameter values, so it can use indexes and sees current ACLs and columns. A
+//! [lookup](crate::lookup) is only revalidated.
+
+use std::sync::Arc;
 
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
@@ -22,6 +25,7 @@ const MAX_PORTALS: usize = 64;
 const MAX_RETAINED_BYTES: usize = 16 << 20;
 
 pub(super) struct Prepared {
+    text: Arc<str>,
     /// `None` for an empty query string.
     statement: Option<Statement>,
     /// The type OID of each parameter, or 0 if unspecified.
@@ -32,6 +36,7 @@ pub(super) struct Prepared {
 }
 
 pub(super) struct Portal {
+    text: Arc<str>,
     statement: Option<Statement>,
     /// The name of the prepared statement that this portal was bound from.
     prepared: String,
@@ -68,6 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             self.prepared.values().map(|it| it.bytes),
         )?;
         let prepared = Prepared {
+            text: text.into(),
             statement,
             oids,
             described: None,
@@ -122,6 +128,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let bytes = name.len() + prepared.bytes + formats.len() + statement_bytes(statement.as_ref());
         check_limits("portals", MAX_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
         let portal = Portal {
+            text: prepared.text.clone(),
             statement,
             prepared: statement_name,
             formats,
@@ -193,7 +200,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let mut portal = self.portals.remove(name).ok_or_else(|| missing_portal(name))?;
         if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.result) {
             let format = RowFormat::Postgres(portal.formats.clone());
-            let result = self.start_query(query.clone(), Some(format)).await?;
+            let slot = self.lookups.slot(&portal.text, &query.parameters);
+            let result = self.start_query(query.clone(), Some(format), slot).await?;
             check_formats(&portal.formats, result.header.types.len(), "columns")?;
             portal.result = Some(result);
         }
@@ -213,7 +221,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             is_unbound: true,
         };
         let query = query.with_parameters(prepared.oids.iter().map(unbound).collect())?;
-        let header = self.start_query(query, None).await?.header;
+        let header = self.start_query(query, None, None).await?.header;
         let oids = self.prepared.get_mut(name).into_iter().flat_map(|it| &mut it.oids);
         for (index, oid) in oids.enumerate().filter(|(_, oid)| **oid == 0) {
             *oid = header.parameters.get(index).unwrap_or(&Type::Text).oid();

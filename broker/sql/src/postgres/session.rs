@@ -1,6 +1,7 @@
 //! A client's session: its messages, and the queries that it runs.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use super::wire::{Connection, Frame, replace_nul};
 use crate::encode::RowFormat;
 use crate::engine::RunningQuery;
 use crate::job::{ResultHeader, Rows};
+use crate::lookup::{LookupCache, LookupSlot};
 use crate::plan::now;
 use crate::settings::{Change, Settings};
 use crate::statement::{Query, Statement};
@@ -28,12 +30,13 @@ pub(super) struct Session<'e, S> {
     pub(super) conn: Connection<S>,
     pub(super) prepared: HashMap<String, Prepared>,
     pub(super) portals: HashMap<String, Portal>,
+    pub(super) lookups: LookupCache,
     engine: &'e Engine,
     source: Arc<dyn Source>,
     cancelled: watch::Receiver<()>,
     pub(super) transaction: Transaction,
     /// The settings as they were last reported to the client.
-    reported: Option<Settings>,
+    reported: Option<Arc<Settings>>,
 }
 
 /// A result whose rows are being sent to the client.
@@ -59,6 +62,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             conn: Connection::new(stream),
             prepared: HashMap::new(),
             portals: HashMap::new(),
+            lookups: LookupCache::default(),
             engine,
             source,
             cancelled,
@@ -140,17 +144,18 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             self.transaction.end(true);
         }
         let settings = self.transaction.settings();
-        for (name, value) in settings.reported_to_client() {
-            if self
-                .reported
-                .as_ref()
-                .is_none_or(|reported| reported.get(name) != Ok(value))
-            {
-                self.conn
-                    .write(ParameterStatus::new(name.to_owned(), replace_nul(value)));
+        let reported = self.reported.replace(settings.clone());
+        if !reported
+            .as_ref()
+            .is_some_and(|reported| Arc::ptr_eq(reported, settings))
+        {
+            for (name, value) in settings.reported_to_client() {
+                if reported.as_ref().is_none_or(|reported| reported.get(name) != Ok(value)) {
+                    self.conn
+                        .write(ParameterStatus::new(name.to_owned(), replace_nul(value)));
+                }
             }
         }
-        self.reported = Some(settings.clone());
         self.conn.write(ReadyForQuery::new(self.transaction.status()));
     }
 
@@ -162,7 +167,9 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         for statement in statements {
             match statement {
                 Statement::Query(query) => {
-                    let mut result = self.start_query(query, Some(RowFormat::Postgres(Vec::new()))).await?;
+                    let mut result = self
+                        .start_query(query, Some(RowFormat::Postgres(Vec::new())), None)
+                        .await?;
                     self.conn.write_row_description(&result.header, &[]);
                     self.send_rows(&mut result, usize::MAX).await?;
                 }
@@ -173,17 +180,27 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     }
 
     /// Starts a query, and waits until its columns are known.
-    pub(super) async fn start_query(&mut self, query: Query, format: Option<RowFormat>) -> Result<ResultCursor> {
-        let mut settings = self.transaction.settings().clone();
+    pub(super) async fn start_query(
+        &mut self,
+        query: Query,
+        format: Option<RowFormat>,
+        slot: Option<LookupSlot>,
+    ) -> Result<ResultCursor> {
+        let mut settings = Settings::clone(self.transaction.settings());
         settings.transaction_start = Some(self.transaction.start_statement(now())?);
         settings.deferred = Arc::default();
         let (tag, config_changes) = (query.tag, settings.deferred.clone());
         // Ignore cancel requests that arrived before this query.
         self.cancelled.mark_unchanged();
-        run_until_cancelled(&mut self.conn, &mut self.cancelled, self.source.admit()).await?;
-        let mut running = self.engine.start(self.source.clone(), settings, query, format)?;
+        let (engine, source) = (self.engine, self.source.clone());
+        let start = pin!(async move {
+            source.admit().await?;
+            let mut running = engine.start(source, settings, query, format, slot).await?;
+            Ok((running.header().await?, running))
+        });
+        let (header, running) = run_until_cancelled(&mut self.conn, &mut self.cancelled, start).await?;
         Ok(ResultCursor {
-            header: run_until_cancelled(&mut self.conn, &mut self.cancelled, running.header()).await?,
+            header,
             running,
             pending: None,
             has_ended: false,
@@ -195,6 +212,9 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     /// Sends up to `max_rows` rows, followed by `PortalSuspended` or `CommandComplete`.
     pub(super) async fn send_rows(&mut self, result: &mut ResultCursor, max_rows: usize) -> Result<()> {
         self.transaction.start_statement(now())?;
+        for warning in result.header.warnings.drain(..) {
+            self.warn("01000", &warning);
+        }
         let mut count = 0;
         while count < max_rows && !result.has_ended {
             let Some((rows, from)) = result.pending.take() else {
@@ -205,7 +225,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             };
             let to = rows.ends.len().min(from.saturating_add(max_rows - count));
             let [begin, end] = [from, to].map(|row| row.checked_sub(1).map_or(0, |before| rows.ends[before]));
-            self.conn.write_encoded(&rows.bytes[begin..end]).await?;
+            self.write_rows(&rows.bytes[begin..end], &result.running).await?;
             count += to - from;
             result.pending = (to < rows.ends.len()).then_some((rows, to));
         }
@@ -219,6 +239,23 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             .write_command_complete(result.tag.unwrap_or(&format!("SELECT {count}")));
         Ok(())
     }
+
+    async fn write_rows(&mut self, rows: &[u8], running: &RunningQuery) -> Result<()> {
+        let mut write = pin!(self.conn.write_encoded(rows));
+        tokio::select! {
+            biased;
+            written = &mut write => written,
+            // The client is not reading. Stop the query now, but finish the write, which may be inside a message.
+            Ok(()) = self.cancelled.changed() => {
+                running.cancel();
+                write.await.and(Err(cancel_error()))
+            }
+        }
+    }
+}
+
+fn cancel_error() -> Error {
+    Fault::Cancelled.because("canceling statement due to user request")
 }
 
 /// Awaits `work`, but fails if the client cancels the query or disconnects.
@@ -229,7 +266,7 @@ async fn run_until_cancelled<S: AsyncRead + AsyncWrite + Unpin, T>(
 ) -> Result<T> {
     tokio::select! {
         biased;
-        Ok(()) = cancelled.changed() => Err(Fault::Cancelled.because("canceling statement due to user request")),
+        Ok(()) = cancelled.changed() => Err(cancel_error()),
         done = work => done,
         error = conn.closed() => Err(error),
     }

@@ -17,22 +17,23 @@ pub(super) struct Transaction {
     status: Status,
     started: Option<i64>,
     /// The settings that `RESET` restores.
-    initial: Settings,
+    initial: Arc<Settings>,
     /// The settings that a rollback restores.
-    committed: Settings,
+    committed: Arc<Settings>,
     current: Arc<SettingsSnapshot>,
     savepoints: Vec<(String, Arc<SettingsSnapshot>)>,
 }
 
 #[derive(Clone)]
 struct SettingsSnapshot {
-    effective: Settings,
+    effective: Arc<Settings>,
     /// The settings that survive a commit, which exclude `SET LOCAL` changes.
-    session: Settings,
+    session: Arc<Settings>,
 }
 
 impl Transaction {
     pub(super) fn new(settings: Settings) -> Self {
+        let settings = Arc::new(settings);
         Transaction {
             status: Status::Idle,
             started: None,
@@ -47,7 +48,7 @@ impl Transaction {
         self.status
     }
 
-    pub(super) fn settings(&self) -> &Settings {
+    pub(super) fn settings(&self) -> &Arc<Settings> {
         &self.current.effective
     }
 
@@ -83,10 +84,10 @@ impl Transaction {
 
     pub(super) fn set(&mut self, change: &Change) -> Result<()> {
         let current = Arc::make_mut(&mut self.current);
-        current.effective.apply(change, &self.initial)?;
+        Arc::make_mut(&mut current.effective).apply(change, &self.initial)?;
         match change.is_local || change.name.eq_ignore_ascii_case("transaction_isolation") {
             true => Ok(()),
-            false => current.session.apply(change, &self.initial),
+            false => Arc::make_mut(&mut current.session).apply(change, &self.initial),
         }
     }
 
@@ -137,7 +138,7 @@ impl Transaction {
 }
 
 impl SettingsSnapshot {
-    fn new(settings: &Settings) -> Arc<Self> {
+    fn new(settings: &Arc<Settings>) -> Arc<Self> {
         Arc::new(SettingsSnapshot {
             effective: settings.clone(),
             session: settings.clone(),

@@ -3,10 +3,11 @@
 //! Invariant: every row that belongs in the result is read. Other rows may be read too, because the predicates are applied again.
 //!
 //! [`predicate`] extracts the predicates, [`index`] and [`log`] choose the access path for tables and for other topics,
-//! and [`top_n`] pushes down `ORDER BY ... LIMIT`.
+//! [`top_n`] pushes down `ORDER BY ... LIMIT`, and [`join_keys`] the keys of a join.
 
 mod field;
 mod index;
+mod join_keys;
 mod log;
 mod predicate;
 mod top_n;
@@ -23,6 +24,7 @@ use crate::read::{RecordPart, TopicTable};
 use predicate::{Comparison, Predicate};
 
 pub(crate) use index::{IndexScan, OrderedLimit};
+pub(crate) use join_keys::push_down_join_keys;
 pub(crate) use log::ScanBounds;
 pub(crate) use predicate::is_infallible;
 pub(crate) use top_n::{TopN, push_down_top_n};

@@ -13,7 +13,6 @@ use crate::{Chunks, Records, Result, Wanted};
 impl TopicTable {
     /// Reads a few rows by key or index on the calling task, without a plan. They may include rows that `filters` reject.
     /// Returns `None` if the filters allow no such lookup, or its result exceeds a limit.
-    #[allow(dead_code)]
     pub(crate) async fn fetch(
         &self,
         projection: &[usize],

@@ -18,4 +18,5 @@ pub(crate) use columns::{Column, FieldType, RecordPart, Use};
 pub(crate) use convert::{DEFAULT_SESSION, read_value};
 pub(crate) use inference::Kind;
 pub(crate) use relation::TopicTable;
+pub(crate) use scan::Scan;
 pub(crate) use schema::{Sampling, TopicSchema};

@@ -39,7 +39,6 @@ pub(crate) struct TopicTable {
 
 impl TopicTable {
     /// An estimate of the number of rows.
-    #[allow(dead_code)]
     pub(crate) fn row_count(&self) -> Option<usize> {
         let records = || {
             self.fields
@@ -73,7 +72,6 @@ impl TopicTable {
     }
 
     /// Whether a plan that reads this table can run again. Fails if the user may no longer read it.
-    #[allow(dead_code)]
     pub(crate) async fn is_current(&self) -> Result<bool> {
         let then = &*self.topic;
         self.source.may_read(&then.name, true)?;

@@ -51,13 +51,11 @@ impl Scan {
         }
     }
 
-    #[allow(dead_code)]
     pub(crate) fn table(&self) -> &TopicTable {
         &self.decoder.relation
     }
 
     /// A scan that may skip the rows that `extra` rejects.
-    #[allow(dead_code)]
     pub(crate) fn narrowed(&self, extra: &[Expr]) -> Scan {
         Scan::new(self.decoder.clone(), [&self.filters, extra].concat(), None)
     }

@@ -28,7 +28,7 @@ pub(crate) struct Scalar {
 pub(crate) enum Kind {
     Column(ColumnId),
     Constant(Value),
-    /// A parameter whose type is still unknown. Binding replaces it with a constant.
+    /// A parameter whose type is still unknown. Binding replaces it with a constant, unless it is generic.
     Parameter(usize),
     Function(Overload),
     Library(Arc<DataFusionCall>),

@@ -1,8 +1,10 @@
 //! Queries over topics in memory.
 
 mod catalogs;
+mod client;
 mod declared;
 mod limits;
+mod lookups;
 mod memory;
 mod protocol;
 mod pushdown;

@@ -6,7 +6,7 @@ use super::LIMITS;
 use super::memory::Memory;
 use sql::Engine;
 
-fn message(letter: u8, body: &[u8]) -> Vec<u8> {
+pub(super) fn message(letter: u8, body: &[u8]) -> Vec<u8> {
     [&[letter], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
 }
 

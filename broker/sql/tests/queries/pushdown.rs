@@ -13,13 +13,13 @@ use sql::{Engine, Record};
 
 const COMPARISONS: [&str; 6] = ["=", "<", "<=", ">", ">=", "<>"];
 
-fn seeds() -> impl Iterator<Item = (u64, StdRng)> {
+pub(super) fn seeds() -> impl Iterator<Item = (u64, StdRng)> {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
     let seeds = number("WEIR_SQL_SEED").map_or(0..number("WEIR_SQL_SEEDS").unwrap_or(12), |seed| seed..seed + 1);
     seeds.map(|seed| (seed, StdRng::seed_from_u64(seed)))
 }
 
-fn pick<T: Clone>(random: &mut StdRng, all: &[T]) -> T {
+pub(super) fn pick<T: Clone>(random: &mut StdRng, all: &[T]) -> T {
     all.choose(random).unwrap().clone()
 }
 
