@@ -4,6 +4,7 @@ mod append_cache;
 mod batch_cache;
 mod batches;
 mod blob;
+mod column_settings;
 mod declared_columns;
 mod expiry;
 mod hash_secret;

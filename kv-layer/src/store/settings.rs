@@ -6,6 +6,7 @@ use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::VALUE_FORMAT_SETTING;
+use super::column_settings::check_columns;
 use super::{KEY_FORMAT_SETTING, Layout};
 
 /// The setting that lists the indexes.
@@ -51,6 +52,7 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     if let Some(Err(error)) = overrides.get(KEY_FORMAT_SETTING).map(|keys| keys.parse::<KeyFormat>()) {
         return refuse(KEY_FORMAT_SETTING, error);
     }
+    check_columns(overrides).or_else(|error| refuse(model::columns::SETTING, error))?;
     let Some(text) = overrides.get(INDEXES_SETTING) else {
         return Ok(());
     };
