@@ -7,9 +7,10 @@ import { KEYS, MARKUP, ROW, range, shared } from './views.js'
 
 const VALUES = 'summary > :last-child'
 
-const assertText = async (page) => assert.equal(await page.locator('main :is(img, script, [onerror], a:not([href^="#/"]))').count(), 0)
+export const assertText = async (page) =>
+  assert.equal(await page.locator('main :is(img, script, [onerror], a:not([href^="#/"]))').count(), 0)
 
-async function register(broker, subject, version) {
+export async function register(broker, subject, version) {
   const response = await fetch(`${broker.origin}/subjects/${encodeURIComponent(subject)}/versions`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },

@@ -21,6 +21,9 @@ const QUESTIONS = {
   records: { name: 'secret' },
   record: { name: 'secret', partition: 0, offset: 0 },
   rows: { name: 'secret' },
+  columns: { name: 'secret' },
+  view: { name: 'secret' },
+  sql: { query: 'select * from secret' },
   subjects: {},
   subject: { name: 'secret-value' },
 }
@@ -155,7 +158,7 @@ export const checks = {
       Broker.start('rules', RULES),
       Broker.start('no-http', { 'weir.doors': 'kafka' }),
       Broker.start('off', { 'weir.console': 'off' }),
-      Broker.start('on', { ...RULES, 'weir.console': 'on' }),
+      Broker.start('on', { ...RULES, 'weir.console': 'on', 'weir.doors': 'kafka' }),
     ]
     await using(starting, async (logins, rules, noHttp, off, on) => {
       for (const broker of [logins, rules, noHttp]) await assertRefused(broker, 403)
@@ -165,6 +168,7 @@ export const checks = {
       })
       await assertRefused(off, 404)
       assert.deepEqual([(await get(off, '/')).status, (await get(off, '/livez')).status], [404, 200])
+      assert.match((await api(on, 'sql', QUESTIONS.sql)).json.message, /^SQL is disabled/)
       // Who has no login is User:ANONYMOUS to the rules.
       assert.equal((await api(on, 'topics', {}, { headers: { host: 'weir' } })).status, 200)
       assert.match((await api(on, 'records', { name: 'any' })).json.message, /^User:ANONYMOUS is not allowed to read/)
@@ -198,7 +202,8 @@ export const checks = {
 
       await assertRefused(broker, 401)
       await assertRefused(broker, 401, { auth: 'alice:wrong' }, ['topics'])
-      await assertRefused(broker, 403, alice, ['cluster', 'topic', 'group', 'records', 'record', 'rows', 'subject'])
+      await assertRefused(broker, 403, alice, ['cluster', 'topic', 'group', 'records', 'record', 'rows', 'columns', 'view', 'subject'])
+      assert.match((await api(broker, 'sql', QUESTIONS.sql, alice)).json.message, /does not exist|not allowed|built without SQL/)
       await assertRefused(broker, 403, scraper, ['topic', 'group', 'records', 'record', 'rows', 'subject'])
       assert.equal((await api(broker, 'rows', { name: 'secret', key: 'spy-1' }, alice)).status, 403)
       for (const subject of ['secret-value', 'open-value']) {

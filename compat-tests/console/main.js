@@ -8,6 +8,7 @@ import { Broker, DIRECTORY, run, until, using } from './brokers.js'
 import * as browser from './browser.js'
 import * as data from './data.js'
 import * as guards from './guards.js'
+import * as typed from './typed.js'
 import * as views from './views.js'
 
 /** Checks that run at a time; they mostly wait. */
@@ -84,7 +85,8 @@ async function scripts() {
   }
 }
 
-const all = Object.entries({ cluster, scripts, ...guards.checks, ...views.checks, ...data.checks }).map(([name, check]) => [`console.${name}`, check])
+const checks = { cluster, scripts, ...guards.checks, ...views.checks, ...data.checks, ...typed.checks }
+const all = Object.entries(checks).map(([name, check]) => [`console.${name}`, check])
 const left = all.filter(([name]) => chosen.length === 0 || chosen.some((text) => name.includes(text)))
 for (const [name] of left) console.log(`PLAN\t${name}`)
 

@@ -70,6 +70,12 @@ impl Engine {
 
     /// Runs one query and returns `{"columns":[{"name","type"},…],"rows":[[…],…]}`, with `"warnings":[…]` if there are any.
     pub async fn json(&self, source: Arc<dyn Source>, text: &str) -> Result<Vec<u8>> {
+        self.json_prefix(source, text, usize::MAX).await
+    }
+
+    /// Like [`Self::json`], but stops the query after its rows exceed `enough_bytes`.
+    #[doc(hidden)]
+    pub async fn json_prefix(&self, source: Arc<dyn Source>, text: &str, enough_bytes: usize) -> Result<Vec<u8>> {
         let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::split(text)?) else {
             return Err(Fault::Invalid
                 .because("send exactly one query; SET, BEGIN and sessions require the PostgreSQL protocol"));
@@ -80,7 +86,9 @@ impl Engine {
             .await?;
         let header = running.header().await?;
         let (mut chunks, mut bytes) = (Vec::new(), 0);
-        while let Some(rows) = running.rows().await? {
+        while bytes <= enough_bytes
+            && let Some(rows) = running.rows().await?
+        {
             bytes += rows.bytes.len();
             if bytes > MAX_JSON_BYTES {
                 return Err(Fault::TooLarge.because(format!(

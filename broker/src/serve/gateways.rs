@@ -48,14 +48,14 @@ impl Gateways<'_> {
         let _ = context.registry.set(registry.clone());
         let _ = context.tables.set(Arc::downgrade(tables));
         tables.set_value_check(registry.clone());
-        let admin_paths = self.admin_routes(&registry, &client);
         let sql = Arc::new(Sql::new(
             &config.doors,
             tables.clone(),
             authorizer.clone(),
             client.clone(),
-            registry,
+            registry.clone(),
         ));
+        let admin_paths = self.admin_routes(&registry, &client, &sql);
         if config.doors.postgres {
             server.open_postgres(Arc::new(Postgres(sql.clone())));
         }
@@ -80,7 +80,7 @@ impl Gateways<'_> {
         })
     }
 
-    fn admin_routes(&self, registry: &Arc<Registry>, client: &Arc<InternalClient>) -> Router {
+    fn admin_routes(&self, registry: &Arc<Registry>, client: &Arc<InternalClient>, sql: &Arc<Sql>) -> Router {
         // Access to these routes depends on the client listeners, which a controller-only node does not know.
         if self.config.is_controller_only() {
             return Router::new();
@@ -95,6 +95,9 @@ impl Gateways<'_> {
             self.http_guard(),
             self.admin,
         );
+        if self.config.doors.http || self.config.doors.postgres {
+            console.enable_sql(sql.clone());
+        }
         weir_registry::router(registry.clone(), self.http_guard(), is_open).merge(console.router())
     }
 

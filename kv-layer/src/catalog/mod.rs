@@ -121,6 +121,15 @@ impl Tables {
         let _ = self.value_check.set(check);
     }
 
+    /// The columns of the registered schemas of a plain topic, or of a table with `kv.value=schema`. May block.
+    #[doc(hidden)]
+    pub fn registry_columns(&self, topic: &str) -> Option<Arc<model::columns::Columns>> {
+        let may_have_schemas = !is_table(&self.node.image(), topic) || self.schema_codec(topic).is_some();
+        let registry = self.value_check.get().filter(|_| may_have_schemas)?;
+        registry.clone().know_all();
+        registry.clone().columns(topic)
+    }
+
     /// The codec of a topic with `kv.value=schema`.
     pub(crate) fn schema_codec(&self, topic: &str) -> Option<SchemaCodec> {
         uses_schema(self.node.image().overrides(ResourceType::Topic, topic)).then(|| SchemaCodec {

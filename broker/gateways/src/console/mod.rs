@@ -3,8 +3,8 @@
 //! Invariants: only the static [`pages`] are served until [`exposure`] allows data, and then only what the caller of a [`ConsoleRequest`]
 //! may see. Until then the console has no thread and no connection; afterwards it runs in its own [`WorkerPool`], so that it delays no probe.
 //!
-//! [`snapshot`] and [`lag`] collect the cluster's state for all callers. [`topics`], [`groups`], [`cluster`], [`records`], [`tables`] and
-//! [`subjects`] serve one caller. [`decode`] renders bytes as text, and [`envelope`] unwraps Connect and Debezium records.
+//! [`snapshot`] and [`lag`] collect the cluster's state for all callers. [`topics`], [`groups`], [`cluster`], [`records`], [`tables`],
+//! [`sql`](self::sql) and [`subjects`] serve one caller. [`decode`] renders bytes as text, and [`envelope`] unwraps Connect and Debezium records.
 
 mod cache;
 mod cluster;
@@ -20,13 +20,14 @@ mod params;
 mod records;
 mod request;
 mod snapshot;
+mod sql;
 mod subjects;
 mod tables;
 mod topics;
 mod worker_pool;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
@@ -47,6 +48,7 @@ use weir_registry::RegistryContext;
 use crate::TableAuthorizer;
 use crate::http::Guard;
 use crate::service::TableService;
+use crate::sql::Sql;
 use cache::Cached;
 use error::ConsoleError;
 use exposure::{Exposure, Mode};
@@ -70,6 +72,7 @@ pub struct Console {
     internal_client: Arc<InternalClient>,
     /// `None` if the broker has no tables.
     service: Option<TableService>,
+    sql: OnceLock<Arc<Sql>>,
     guard: Guard,
     exposure: Exposure,
     admin: SocketAddr,
@@ -119,6 +122,7 @@ impl Console {
         };
         Arc::new(Console {
             service: context.tables().map(service),
+            sql: OnceLock::new(),
             context,
             internal_client,
             guard,
@@ -130,6 +134,12 @@ impl Console {
             lags: Cached::default(),
             history: Mutex::default(),
         })
+    }
+
+    /// Enables the SQL page.
+    #[doc(hidden)]
+    pub fn enable_sql(&self, sql: Arc<Sql>) {
+        let _ = self.sql.set(sql);
     }
 
     /// The console's routes. Each request must carry its [`Caller`] as an extension or, on a listener without
@@ -178,7 +188,7 @@ impl Console {
             }
             (_, Ok(())) => {
                 let (endpoint, params) = (endpoint.to_owned(), Params::parse(request.uri.query()));
-                let reads_records = matches!(endpoint.as_str(), "records" | "record" | "rows");
+                let reads_records = matches!(endpoint.as_str(), "records" | "record" | "rows" | "sql");
                 let work = async move |console| {
                     let request = ConsoleRequest::begin(console, caller).await?;
                     let result = dispatch(&request, &endpoint, &params).await;
@@ -219,6 +229,9 @@ async fn dispatch(request: &ConsoleRequest, endpoint: &str, params: &Params) -> 
         "subjects" => subjects::list(request, params).await,
         "subject" => subjects::get(request, params).await,
         "rows" => tables::query_rows(request, params).await,
+        "columns" => tables::columns(request, params).await,
+        "sql" => sql::query(request, params).await,
+        "view" => tables::view(request, params).await,
         "views" => tables::views(request).await,
         _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "unknown console API path")),
     }

@@ -1,4 +1,4 @@
-//! The rows of a table, read through the table service.
+//! The rows and columns of a table and the state of views, read through the table service.
 
 use std::time::UNIX_EPOCH;
 
@@ -12,6 +12,7 @@ use super::decode::{MAX_DISPLAY_BYTES, render};
 use super::error::ConsoleError;
 use super::params::Params;
 use super::request::ConsoleRequest;
+use crate::service::TableService;
 
 /// The query parameters that the console supports. None of them writes or streams.
 const ALLOWED_QUERY_PARAMS: [&str; 8] = ["where", "order", "prefix", "after", "scan", "explain", "count", "stats"];
@@ -66,6 +67,26 @@ fn build_request(table: Table, params: &Params) -> model::Result<Request> {
         .filter_map(|name| Some((name.to_string(), params.text(name)?.to_owned())));
     let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS_PER_PAGE.to_string())));
     table.search(Search::parse(query.collect(), Vec::new())?)
+}
+
+/// The columns of a table or topic, and whether it is a view.
+pub(super) async fn columns(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let name = params.required_name()?;
+    request.authorize(Operation::Read, ResourceType::Topic, name)?;
+    let mut described = service(request)?.describe_columns(&request.caller, name).await?;
+    described["is_view"] = request.setting(name, tables::VIEW_SETTING).is_some().into();
+    Ok(described)
+}
+
+pub(super) async fn view(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let name = params.required_name()?;
+    request.authorize(Operation::Describe, ResourceType::Topic, name)?;
+    Ok(service(request)?.describe_view(&request.caller, name, None).await?)
+}
+
+fn service(request: &ConsoleRequest) -> Result<&TableService, ConsoleError> {
+    let service = request.console.service.as_ref();
+    service.ok_or_else(|| ConsoleError::not_found("this broker has no tables"))
 }
 
 /// The views that the caller may describe.

@@ -1,4 +1,5 @@
-//! The HTTP gateway: rows at `/kv/TABLE/KEY`, queries and batches at `/kv/TABLE`, transactions at `/kv`, and `/sql`, `/views` and `/cluster`.
+//! The HTTP gateway: rows at `/kv/TABLE/KEY`, queries and batches at `/kv/TABLE`, transactions at `/kv`, and `/sql`, `/views`,
+//! `/columns` and `/cluster`.
 //!
 //! [`login`] authenticates, [`request`] decodes, the [table service](crate::service) does the work, and [`response`] encodes.
 
@@ -217,7 +218,7 @@ impl Session {
                 let rows = self
                     .gateway
                     .sql
-                    .query_json(caller, query.trim_start_matches('\u{feff}'))
+                    .query_json(caller, query.trim_start_matches('\u{feff}'), usize::MAX)
                     .await?;
                 return Ok(response::json(client.response_body(rows.into())));
             }
@@ -243,10 +244,14 @@ impl Session {
                 };
                 return Ok(response::json(format!("{json}\n").into()));
             }
+            (Path::Columns(name), &Method::GET | &Method::HEAD) => {
+                let json = service.describe_columns(&caller, &name).await?;
+                return Ok(response::json(format!("{json}\n").into()));
+            }
             (Path::Row(..), _) => return Ok(response::wrong_method("GET, HEAD, PUT, PATCH, DELETE")),
             (Path::Table(_), _) => return Ok(response::wrong_method("GET, HEAD, POST")),
             (Path::Sql, _) => return Ok(response::wrong_method("POST")),
-            (Path::Cluster | Path::Remote | Path::NodeRemote | Path::Views(_), _) => {
+            (Path::Cluster | Path::Remote | Path::NodeRemote | Path::Views(_) | Path::Columns(_), _) => {
                 return Ok(response::wrong_method("GET"));
             }
             (Path::Tables, _) => {

@@ -26,6 +26,8 @@ pub(super) enum Path {
     Sql,
     /// `/views`, or `/views/VIEW`.
     Views(Option<String>),
+    /// `/columns/TOPIC`.
+    Columns(String),
     Unknown,
 }
 
@@ -44,6 +46,9 @@ impl Path {
             return Ok(Path::Views(Some(
                 percent_decode_str(name).decode_utf8_lossy().into_owned(),
             )));
+        }
+        if let Some(name) = path.strip_prefix("/columns/") {
+            return Ok(Path::Columns(percent_decode_str(name).decode_utf8_lossy().into_owned()));
         }
         let Some(rest) = path.strip_prefix("/kv/") else {
             return Ok(Path::Unknown);

@@ -7,6 +7,7 @@
 
 mod authorize;
 mod batch;
+mod columns;
 mod execute;
 mod forward;
 mod gather;

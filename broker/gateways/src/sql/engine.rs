@@ -45,10 +45,16 @@ impl Sql {
         Sql { engine, topics }
     }
 
-    /// Runs one query and returns its result as JSON.
-    pub(crate) async fn query_json(&self, caller: Caller, query: &str) -> Result<Vec<u8>, ApiError> {
+    /// Runs one query and returns its result as JSON. Stops early after the rows exceed `enough_bytes`.
+    pub(crate) async fn query_json(
+        &self,
+        caller: Caller,
+        query: &str,
+        enough_bytes: usize,
+    ) -> Result<Vec<u8>, ApiError> {
         let source = CallerCatalog::new(self.topics.clone(), caller, None);
-        self.engine.json(Arc::new(source), query).await.map_err(|error| {
+        let result = self.engine.json_prefix(Arc::new(source), query, enough_bytes).await;
+        result.map_err(|error| {
             let (status, code) = match error.fault {
                 Fault::NoTopic => (404, "not_found"),
                 Fault::Denied => (403, "forbidden"),

@@ -31,7 +31,7 @@ impl Sql {
         Sql
     }
 
-    pub(crate) async fn query_json(&self, _: Caller, _: &str) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn query_json(&self, _: Caller, _: &str, _: usize) -> Result<Vec<u8>, ApiError> {
         Err(ApiError::new(501, "not_built", NOT_BUILT))
     }
 

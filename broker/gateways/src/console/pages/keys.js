@@ -3,7 +3,7 @@
 import { byId } from './dom.js'
 
 /** @type {Record<string, string | undefined>} */
-const AFTER_G = { c: '#/cluster', t: '#/topics', g: '#/groups', b: '#/tables', v: '#/views', s: '#/schemas' }
+const AFTER_G = { c: '#/cluster', t: '#/topics', g: '#/groups', b: '#/tables', v: '#/views', s: '#/schemas', q: '#/sql' }
 
 /**
  * Moves the focus by so many rows, or to the first.
@@ -25,11 +25,11 @@ export function listen() {
     const { key, target } = event
     if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || help.open || !(target instanceof HTMLElement)) return
     const view = isAfterG && AFTER_G[key]
-    const isTyping = target.matches('input:not([type="checkbox"]), select')
+    const isTyping = target.matches('input:not([type="checkbox"]), select, textarea')
     const isOnRow = target.matches('[data-row]')
     isAfterG = key === 'g' && !isAfterG && !isTyping
     if (key === 'Escape' && isTyping) target.blur()
-    else if (key === 'ArrowDown' && (isOnRow || target.id === 'find')) move(1)
+    else if (key === 'ArrowDown' && (isOnRow || target.matches('input#find'))) move(1)
     else if (isTyping) return
     else if (view) location.hash = view
     else if (key === 'j') move(1)

@@ -8,6 +8,7 @@ import * as groups from './groups.js'
 import * as keys from './keys.js'
 import { empty, failure, said, state, title } from './parts.js'
 import * as schemas from './schemas.js'
+import * as sql from './sql.js'
 import * as table from './table.js'
 import * as topic from './topic.js'
 import * as topics from './topics.js'
@@ -31,6 +32,7 @@ function view(list, name, signal) {
   if (list === 'groups') return name ? groups.view(name, signal) : groups.list(signal)
   if (list === 'tables') return name ? table.view(name, signal) : topics.list(true, signal)
   if (list === 'views') return views.list(signal)
+  if (list === 'sql') return sql.view(signal)
   if (list === 'schemas') return name ? schemas.view(name, signal) : schemas.list(signal)
   return [title('Not found'), empty('This page does not exist', 'Choose one of the pages above.')]
 }

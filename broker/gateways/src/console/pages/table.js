@@ -1,15 +1,19 @@
-// One table: the rows that match a condition, a row by its key, and the skipped records.
+// One table: the rows that match a condition, a row by its key, the column types, and the skipped records.
 
 import { changed, go, here, to } from './address.js'
 import { Refusal, ask } from './api.js'
+import * as columns from './columns.js'
 import { fill, h } from './dom.js'
 import { bytes, counted, number, time } from './format.js'
 import { fields } from './json.js'
 import { empty, fact, failure, inCommand, said, title } from './parts.js'
 import * as records from './records.js'
+import { queryButton } from './sql.js'
 import { json, keyLine, line, whole } from './value.js'
+import * as views from './views.js'
 
 /** @typedef {{ key: import('./value.js').Shown, value: import('./value.js').Shown, revision: string, expires: number | null }} Row */
+/** @typedef {Map<string, string>} Types of the declared columns, by name */
 
 /** Fields that get a column; a row that is opened has all. */
 const MOST_COLUMNS = 24
@@ -21,7 +25,7 @@ const HINT =
 const SKIPPED =
   'Records in the log that are not rows, newest first. One stays listed until compaction removes it, even if its key was written again'
 
-const TABS = { '': 'Query', key: 'Row by key', skipped: 'Skipped records' }
+const TABS = { '': 'Query', key: 'Row by key', columns: 'Columns', skipped: 'Skipped records' }
 
 /** @param {string} name */
 function controls(name) {
@@ -54,12 +58,14 @@ function cell(text) {
 /**
  * The title of a field's column, which orders by it where a condition could name it.
  * @param {string} field
+ * @param {string | undefined} type
  */
-function head(field) {
+function head(field, type) {
   const { order } = here().words
   const sort = order === field ? 'ascending' : order === `${field} desc` && 'descending'
   const link = { id: `order-${field}`, href: changed({ order: order === field ? `${field} desc` : field, after: null }) }
-  return h('th', { scope: 'col', 'aria-sort': sort }, /^[a-z_]\w*$/i.test(field) ? h('a', link, field) : h('bdi', {}, field.slice(0, CELL)))
+  const label = /^[a-z_]\w*$/i.test(field) ? h('a', link, field) : h('bdi', {}, field.slice(0, CELL))
+  return h('th', { scope: 'col', 'aria-sort': sort }, label, columns.typeLabel(type))
 }
 
 /** @param {Row} row */
@@ -69,10 +75,13 @@ const details = ({ key, value, revision, expires }) => [
   whole('Value', value),
 ]
 
-/** @param {Row[]} rows */
-function grid(rows) {
+/**
+ * @param {Row[]} rows
+ * @param {Types} types
+ */
+function grid(rows, types) {
   const each = rows.map(({ value }) => (value.form === 'json' && !value.is_cut && /^\s*\{/.test(value.text) ? fields(value.text) : null))
-  const names = each.includes(null) ? [] : [...new Set(each.flatMap((it) => [...(it?.keys() ?? [])]))].slice(0, MOST_COLUMNS)
+  const names = each.includes(null) ? [] : [...new Set([types, ...each].flatMap((it) => [...(it?.keys() ?? [])]))].slice(0, MOST_COLUMNS)
   const draw = (/** @type {Row} */ row, /** @type {number} */ place) => {
     const { key, value } = row
     const toggle = () => {
@@ -87,7 +96,8 @@ function grid(rows) {
     const element = h('tr', {}, h('td', {}, button), cells)
     return element
   }
-  const heads = [h('th', { scope: 'col' }, 'Key'), ...(names.length ? names.map(head) : [h('th', { scope: 'col' }, 'Value')])]
+  const titles = names.length ? names.map((name) => head(name, types.get(name))) : [h('th', { scope: 'col' }, 'Value')]
+  const heads = [h('th', { scope: 'col' }, 'Key'), ...titles]
   return h(
     'div',
     { class: 'panel scroll' },
@@ -97,9 +107,10 @@ function grid(rows) {
 
 /**
  * @param {string} name
+ * @param {Promise<Types>} types
  * @param {AbortSignal} signal
  */
-async function result(name, signal) {
+async function result(name, types, signal) {
   const { where, order, after, scan } = here().words
   const begun = performance.now()
   const { rows, next } = await ask('rows', { name, where, order, after, scan }, signal)
@@ -124,7 +135,7 @@ async function result(name, signal) {
     h('a', { class: 'button', id: text.toLowerCase(), href: changed({ after }) }, text)
   const counter = (next || after) && h('button', { class: 'link', type: 'button', click: count }, 'Count all')
   return [
-    grid(rows),
+    grid(rows, await types),
     h(
       'div',
       { class: 'note' },
@@ -146,9 +157,10 @@ function refused(problem) {
 
 /**
  * @param {string} name
+ * @param {Promise<Types>} types
  * @param {AbortSignal} signal
  */
-function query(name, signal) {
+function query(name, types, signal) {
   const { where, order, scan, explain } = here().words
   const [plan, content] = [h('div'), h('div', {}, h('p', { class: 'note' }, 'Loading…'))]
   if (explain)
@@ -156,7 +168,7 @@ function query(name, signal) {
       (it) => fill(plan, h('pre', { class: 'panel plan' }, it.explain)),
       () => {},
     )
-  result(name, signal)
+  result(name, types, signal)
     .catch(refused)
     .then((it) => fill(content, it))
   return [controls(name), h('p', { class: 'note minor' }, h('span', {}, said(HINT))), plan, content]
@@ -197,7 +209,7 @@ function lookup(name, signal) {
 export function view(name, signal) {
   const [, , tab = ''] = here().path
   const [heading, summary] = [title(name, 'Tables'), h('div', { class: 'facts' })]
-  heading.append(h('a', { class: 'button', href: to(['topics', name]) }, 'View topic records'))
+  heading.append(queryButton(name), h('a', { class: 'button', href: to(['topics', name]) }, 'View topic records'))
   const describe = (/** @type {any} */ { rows, invalid, bytes: size, indexes }) =>
     fill(
       summary,
@@ -208,10 +220,21 @@ export function view(name, signal) {
     )
   // What goes wrong with these goes wrong with the rows, too, and is told there.
   ask('rows', { name, stats: true }, signal).then(describe, () => {})
+  const types = ask('columns', { name }, signal).then(
+    (table) => {
+      if (table.is_view) summary.after(views.summary(name, signal))
+      return new Map(table.columns.map((/** @type {any} */ it) => [it.name, it.type]))
+    },
+    () => new Map(),
+  )
   const tabs = Object.entries(TABS).map(([own, text]) =>
     h('a', { id: `tab-${own}`, href: to(own ? ['tables', name, own] : ['tables', name]), 'aria-current': own === tab && 'page' }, text),
   )
-  const skipped = () => [h('p', { class: 'note' }, said(SKIPPED)), records.view(name, signal, true)]
-  const content = tab === 'key' ? lookup(name, signal) : tab === 'skipped' ? skipped() : query(name, signal)
-  return [heading, summary, h('nav', { class: 'tabs', 'aria-label': 'Table views' }, tabs), ...content]
+  const content = () => {
+    if (tab === 'key') return lookup(name, signal)
+    if (tab === 'columns') return [columns.view(name, signal)]
+    if (tab === 'skipped') return [h('p', { class: 'note' }, said(SKIPPED)), records.view(name, signal, true)]
+    return query(name, types, signal)
+  }
+  return [heading, summary, h('nav', { class: 'tabs', 'aria-label': 'Table views' }, tabs), ...content()]
 }

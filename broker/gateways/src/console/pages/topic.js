@@ -1,15 +1,17 @@
-// One topic: its records, partitions, readers and settings.
+// One topic: its records, columns, partitions, readers and settings.
 
 import { here, to } from './address.js'
 import { ask, repeat } from './api.js'
+import * as columns from './columns.js'
 import { h, update } from './dom.js'
 import { UNKNOWN, bytes, duration, number } from './format.js'
 import * as groups from './groups.js'
 import { fact, live, paged, state, table, title } from './parts.js'
 import * as record from './record.js'
 import * as records from './records.js'
+import { queryButton } from './sql.js'
 
-const TABS = ['Records', 'Partitions', 'Groups', 'Settings']
+const TABS = ['Records', 'Columns', 'Partitions', 'Groups', 'Settings']
 
 /** @type {import('./parts.js').Column[]} */
 const SETTINGS = [
@@ -86,6 +88,7 @@ function facts({ partitions: all, is_tiered }) {
 export function view(name, signal) {
   const [, , tab = 'records', partition, offset] = here().path
   const [head, summary] = [title(name, 'Topics'), h('div', { class: 'facts' })]
+  head.append(queryButton(name))
   const asTable = head.appendChild(h('a', { class: 'button', href: to(['tables', name]), hidden: true }, 'Query as a table'))
   const describe = async () => {
     const topic = await ask('topic', { name }, signal)
@@ -106,6 +109,7 @@ export function view(name, signal) {
     repeat(describe, () => {}, signal)
     if (tab === 'groups')
       return live(h('div'), async () => groups.ofTopic(name, await ask('groups', { topic: name, page: here().words.page }, signal)), signal)
+    if (tab === 'columns') return columns.view(name, signal)
     if (tab === 'settings') return live(h('div'), settings, signal)
     return offset ? record.view(name, partition, offset, signal) : records.view(name, signal)
   }

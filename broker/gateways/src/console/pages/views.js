@@ -4,24 +4,28 @@ import { to } from './address.js'
 import { ask } from './api.js'
 import { h } from './dom.js'
 import { duration, number, sentence } from './format.js'
-import { empty, live, opens, paged, state, title } from './parts.js'
+import { empty, fact, live, opens, paged, state, title } from './parts.js'
 
 /** Any other state is a warning. @type {Record<string, 'good' | 'bad' | undefined>} */
 const TONES = { running: 'good', stopped: 'bad', unavailable: 'bad' }
 
+/** @param {any} view */
+const sourceLink = ({ source }) => source && h('a', { href: to(['topics', source]) }, h('bdi', {}, source))
+
+/** @param {any} view */
+const stateLabel = (view) => state(TONES[view.state] ?? 'warn', view.state.charAt(0).toUpperCase() + view.state.slice(1))
+
+/**
+ * The reason can quote a record, so nothing in it is shown as a command.
+ * @param {any} view
+ */
+const stateReason = ({ reason }) => reason && h('div', { class: 'reason dim' }, h('bdi', {}, sentence(reason)))
+
 /** @type {import('./parts.js').Column[]} */
 const COLUMNS = [
   { title: 'View', cell: (it) => opens(to(['tables', it.name]), it.name) },
-  { title: 'Source', class: 'minor', cell: (it) => it.source && h('a', { href: to(['topics', it.source]) }, h('bdi', {}, it.source)) },
-  {
-    title: 'State',
-    class: 'wrap narrow',
-    cell: (it) => [
-      state(TONES[it.state] ?? 'warn', it.state.charAt(0).toUpperCase() + it.state.slice(1)),
-      // It can quote a record, so nothing in it is shown as a command.
-      it.reason && h('div', { class: 'reason dim' }, h('bdi', {}, sentence(it.reason))),
-    ],
-  },
+  { title: 'Source', class: 'minor', cell: sourceLink },
+  { title: 'State', class: 'wrap narrow', cell: (it) => [stateLabel(it), stateReason(it)] },
   { title: 'Lag', class: 'right', cell: (it) => number(it.lag_offsets), hint: 'Source offsets that the view has not applied' },
   { title: 'Lag time', class: 'right minor', cell: (it) => duration(it.lag_seconds), hint: 'Time since the view was last caught up' },
   {
@@ -31,6 +35,26 @@ const COLUMNS = [
     hint: 'Source records that were not applied. `weir view describe` shows why.',
   },
 ]
+
+/**
+ * One view's source, state and lag, for its table page.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+export function summary(name, signal) {
+  const draw = async () => {
+    const view = await ask('view', { name }, signal)
+    const facts = [
+      fact('View of', sourceLink(view)),
+      fact('State', stateLabel(view)),
+      fact('Lag', number(view.lag_offsets)),
+      fact('Lag time', duration(view.lag_seconds)),
+      view.skipped > 0 && fact('Skipped source records', number(view.skipped)),
+    ]
+    return [h('div', { class: 'facts' }, facts), stateReason(view)]
+  }
+  return live(h('div', { id: 'view-state' }), draw, signal)
+}
 
 /** @param {AbortSignal} signal */
 export function list(signal) {
