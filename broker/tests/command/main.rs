@@ -41,6 +41,7 @@ mod shared;
 mod skipped_records;
 mod stalls;
 mod table_admin;
+mod table_columns;
 mod table_service;
 mod table_settings;
 mod tables;

@@ -15,7 +15,7 @@ use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
 use node::config::hint::of_value;
 use node::config::keeps_unit;
-pub(super) use set::{ChangeArgs, apply_changes};
+pub(super) use set::{ChangeArgs, alter_after_confirmation, apply_changes};
 
 /// Arguments of `weir config`.
 #[derive(Debug, Args)]

@@ -130,12 +130,7 @@ pub(crate) async fn apply_changes(
         return Err(ToolError::usage(message));
     }
     reject_unknown_unsets(cluster, resource, &changes).await?;
-    if changes.iter().any(|change| impact::is_risky(resource, change)) {
-        // Validate first: a rejected change needs no impact check.
-        alter(cluster, resource, &changes, true).await?;
-        confirm_impact(cluster, &client.cluster, resource, &mut changes, args).await?;
-    }
-    alter(cluster, resource, &changes, args.dry_run).await?;
+    alter_after_confirmation(cluster, &client.cluster, resource, &mut changes, args.dry_run, args.yes).await?;
     let change = |change: ConfigChange| {
         let (name, operation, value) = match change {
             ConfigChange::Set(name, value) => (name, "set", Some(value)),
@@ -177,15 +172,21 @@ async fn alter(
     Err(explain_config_error(cluster, resource, &given, problem).await)
 }
 
-/// Prints what the changes would delete or hide, and asks for confirmation. Adds the partitioner that a new table
-/// needs.
-async fn confirm_impact(
+/// Prints what the changes would delete or hide, asks for confirmation, and applies them. Adds the partitioner that a
+/// new table needs.
+pub(crate) async fn alter_after_confirmation(
     cluster: &Arc<Cluster>,
     cluster_args: &ClusterArgs,
     resource: &Resource,
     changes: &mut Vec<ConfigChange>,
-    args: &ChangeArgs,
+    dry_run: bool,
+    yes: bool,
 ) -> Result<(), ToolError> {
+    if !changes.iter().any(|change| impact::is_risky(resource, change)) {
+        return alter(cluster, resource, changes, dry_run).await;
+    }
+    // Validate first: a rejected change needs no impact check.
+    alter(cluster, resource, changes, true).await?;
     let impact = impact::assess(cluster, cluster_args, resource, changes).await;
     if let Some(partitioner) = impact.partitioner {
         changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
@@ -201,15 +202,16 @@ async fn confirm_impact(
         check_fnv1a_support(cluster, resource).await?;
     }
     impact.warnings.iter().for_each(|warning| warn(warning));
-    if !impact.blockers.is_empty() && !args.yes && (args.dry_run || !is_interactive()) {
+    if !impact.blockers.is_empty() && !yes && (dry_run || !is_interactive()) {
         bail!(
-            "{}\nnothing was changed; to accept the loss, add --yes",
+            "{}\nnothing was changed; to accept this, add --yes",
             impact.blockers.join("\n")
         );
     }
     impact.blockers.iter().for_each(|blocker| warn(blocker));
     let is_harmless = impact.warnings.is_empty() && impact.blockers.is_empty();
-    confirm_on_terminal(args.yes || args.dry_run || is_harmless, &format!("Change {resource}?"))
+    confirm_on_terminal(yes || dry_run || is_harmless, &format!("Change {resource}?"))?;
+    alter(cluster, resource, changes, dry_run).await
 }
 
 /// Fails unless every broker supports `kv.partitioner=fnv1a`, because an older one would silently use murmur2. Support

@@ -1,6 +1,7 @@
 //! `weir kv create`: `weir topic create` with the settings of a table.
 
 use clap::Args;
+use model::columns::{self, Columns};
 use model::{Index, KeyFormat};
 
 use super::indexes;
@@ -17,6 +18,12 @@ pub(super) struct CreateArgs {
     /// Table (topic) name
     #[arg(value_name = "TABLE")]
     table: String,
+    /// Column types, such as "id bigint primary key, total numeric(12,2)"; the primary key determines the default key type
+    #[arg(long)]
+    columns: Option<Columns>,
+    /// Reject writes that do not fit the columns
+    #[arg(long, requires = "columns")]
+    strict: bool,
     /// Key type: string, int, uuid, time, a composite such as string/int, integer or long (as Kafka's serializers write them), or
     /// bytes [default: bytes]
     #[arg(long, value_name = "TYPE")]
@@ -50,9 +57,20 @@ impl CreateArgs {
         let is_given = |name: &str| self.options.configs.iter().any(|it| it.name == name);
         let indexes = Some(Index::text(&self.indexes)).filter(|text| !text.is_empty());
         let ttl_ms = self.ttl.map(|seconds| (u128::from(seconds) * 1000).to_string());
+        let mut declared = self.columns.clone().unwrap_or_default();
+        declared.is_strict |= self.strict;
+        let key_type = self
+            .key_type
+            .clone()
+            .or(declared.default_key_format().filter(|_| !is_given("kv.key")));
         let flags = [
             ("`weir kv create`", "kv.enable", Some("true".to_owned())),
-            ("--key-type", "kv.key", self.key_type.as_ref().map(KeyFormat::to_string)),
+            ("--key-type", "kv.key", key_type.as_ref().map(KeyFormat::to_string)),
+            (
+                "--columns",
+                columns::SETTING,
+                (!declared.is_empty()).then(|| declared.to_string()),
+            ),
             ("--value-format", "kv.value", self.value_format.clone()),
             ("--index", indexes::INDEXES_SETTING, indexes),
             ("--ttl", "kv.ttl.ms", ttl_ms),

@@ -1,9 +1,11 @@
 //! `weir kv`. Row commands use HTTP on the brokers' client port; export and import use the Kafka protocol.
 
 mod add_index;
+mod columns;
 mod create;
 mod database;
 mod drop_index;
+pub(super) mod existing_rows;
 mod export;
 mod find;
 mod import;
@@ -58,6 +60,8 @@ enum KvCommand {
     Stats(stats::StatsArgs),
     /// List the records that a table skips because they are not valid rows, with the cause and the fix
     Skipped(skipped::SkippedArgs),
+    /// Show, suggest or change the column types of a table, view or topic
+    Columns(columns::ColumnsArgs),
     /// Add a secondary index to a table
     AddIndex(add_index::AddIndexArgs),
     /// Remove a secondary index from a table
@@ -93,6 +97,7 @@ pub(super) fn run(args: &KvArgs) -> Result<(), ToolError> {
             KvCommand::Watch(args) => watch::run(args).await,
             KvCommand::Stats(args) => stats::run(args).await,
             KvCommand::Skipped(args) => skipped::run(args).await,
+            KvCommand::Columns(args) => columns::run(args).await,
             KvCommand::AddIndex(args) => add_index::run(args).await,
             KvCommand::DropIndex(args) => drop_index::run(args).await,
             KvCommand::Export(args) => export::run(args).await,

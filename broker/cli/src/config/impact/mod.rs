@@ -2,6 +2,7 @@
 //!
 //! A failed check is a warning, never an error: the user may have permission to alter a topic but not to read it.
 
+mod columns;
 mod key_scan;
 mod retention;
 mod table;
@@ -22,12 +23,13 @@ use crate::remote::report::TIERING_SETTING;
 pub(crate) use retention::record_count;
 
 pub(super) const PARTITIONER: &str = "kv.partitioner";
-/// The topic settings that affect which records are deleted or hidden.
-const RISKY_SETTINGS: [&str; 11] = [
+/// The topic settings that affect which records are deleted or hidden, or how they are read.
+const RISKY_SETTINGS: [&str; 12] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
     "min.compaction.lag.ms",
+    model::columns::SETTING,
     "kv.enable",
     "kv.ttl.ms",
     "kv.key",
@@ -126,6 +128,7 @@ async fn assess_topic(
     }
     let may_choose_partitioner = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
     let of_table = table::assess(cluster, topic, &before, &after, may_choose_partitioner, impact).await;
+    columns::assess(cluster, args, &topic.name, &before, &after, impact).await;
     tiers::assess(cluster, args, topic, &before, &after, impact).await;
     retention::assess(cluster, args, topic, &before, &after, &mut impact.warnings).await?;
     of_table

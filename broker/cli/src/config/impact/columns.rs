@@ -1,0 +1,50 @@
+//! Existing rows that do not fit a changed `kv.columns`.
+
+use std::sync::Arc;
+
+use client::Cluster;
+use files::Settings;
+use model::columns::{Columns, SETTING};
+
+use super::Impact;
+use crate::cluster_args::ClusterArgs;
+use crate::kv::existing_rows::ExistingRows;
+
+/// Misfits need consent only under `strict`, where they can no longer be written back unchanged.
+pub(super) async fn assess(
+    cluster: &Arc<Cluster>,
+    args: &ClusterArgs,
+    topic: &str,
+    before: &Settings,
+    after: &Settings,
+    impact: &mut Impact,
+) {
+    let parse = |settings: &Settings| settings.get(SETTING)?.parse::<Columns>().ok();
+    let [before, after] = [before, after].map(|settings| parse(settings).unwrap_or_default());
+    if before == after {
+        return;
+    }
+    let misfits = async {
+        ExistingRows::of(cluster, args, topic)
+            .await?
+            .misfits(&before, &after)
+            .await
+    };
+    let (list, effect) = match after.is_strict {
+        true => (
+            &mut impact.blockers,
+            "these rows stay, but an update must also correct them",
+        ),
+        false => (
+            &mut impact.warnings,
+            "these rows stay; a value that does not fit is read as if it had no declared type",
+        ),
+    };
+    list.extend(match misfits.await {
+        Ok(misfits) => misfits.map(|text| format!("{text}\n  {effect}")),
+        Err(problem) => Some(format!(
+            "cannot check whether the rows of {topic} fit: {}",
+            problem.reason()
+        )),
+    });
+}

@@ -1,0 +1,113 @@
+//! `weir kv columns`, `weir kv create --columns`, and `GET /columns`.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Weir, captured, weir};
+use crate::tables::{http, start};
+
+/// Runs `weir kv columns t`, and checks its exit status and a phrase in its standard error. Without one, it must not warn.
+#[track_caller]
+fn check(broker: &Weir, options: &[&str], code: i32, phrase: &str) {
+    let said = broker.cli(&[&["kv", "columns", "t"], options].concat());
+    assert_eq!(said.code, Some(code), "{}", said.err);
+    assert!(
+        said.err.contains(phrase) && said.err.is_empty() == phrase.is_empty(),
+        "{}",
+        said.err
+    );
+}
+
+fn declaration(broker: &Weir) -> Value {
+    http(broker, "GET /columns/t", &[], "").json()["declaration"].take()
+}
+
+#[test]
+fn changes_are_checked_against_the_current_rows() {
+    let broker = start(&[]);
+    for (key, row) in [
+        ("1", r#"{"id":"overwritten"}"#),
+        ("1", r#"{"id":1,"at":"2026-03-01"}"#),
+        ("2", r#"{"id":3,"at":"soon"}"#),
+    ] {
+        assert_eq!(http(&broker, &format!("PUT /kv/t/{key}"), &[], row).status, 200);
+    }
+    let suggested = broker.ok(&["kv", "columns", "t", "--suggest"], "");
+    assert!(
+        suggested.contains("weir kv columns t --set 'id bigint, at text'"),
+        "{suggested}"
+    );
+    check(&broker, &["--strict"], 1, "needs a table with declared columns");
+    check(&broker, &["--set", "id bigint"], 0, "");
+    check(
+        &broker,
+        &["--set", "at date"],
+        0,
+        "at is not a valid date in 1 of 2 rows, such as key 2",
+    );
+    check(
+        &broker,
+        &["--primary-key", "id", "--dry-run"],
+        0,
+        "do not match the key in 1 of 2 rows",
+    );
+    check(&broker, &["--check"], 1, "not a valid date");
+    check(&broker, &["--strict"], 1, "nothing was changed");
+    check(&broker, &["--primary-key", "di"], 1, "not a declared column");
+    check(&broker, &["--set", "at dtae"], 2, "a type, such as");
+    let refused = broker.cli(&["config", "set", "kv.columns=strict (at uuid)", "--topic", "t"]);
+    assert!(
+        refused.err.contains("not a valid uuid in 2 of 2 rows"),
+        "{}",
+        refused.err
+    );
+    assert_eq!(declaration(&broker), "id bigint, at date");
+    check(&broker, &["--drop", "at", "--strict"], 0, "");
+    assert_eq!(declaration(&broker), "strict (id bigint)");
+    check(&broker, &["--clear"], 0, "");
+    assert_eq!(declaration(&broker), "");
+}
+
+#[test]
+fn a_plain_topic_has_columns_but_cannot_be_made_strict() {
+    let broker = start(&[]);
+    assert_eq!(http(&broker, "GET /columns/t", &[], "").status, 404);
+    broker.ok(&["topic", "create", "t"], "");
+    check(&broker, &["--set", "at date"], 0, "");
+    broker.ok(&["produce", "t"], "{\"n\":1}\n{\"n\":1.5}\n");
+    check(&broker, &["--set", "n integer"], 0, "such as record 0:1, with 1.5");
+    check(&broker, &["--strict"], 1, "needs a table");
+    assert_eq!(declaration(&broker), "at date, n integer");
+}
+
+#[test]
+fn a_restored_table_keeps_its_columns_and_locks_out_earlier_releases() {
+    let broker = start(&[]);
+    let list = "shop text, id bigint not null, primary key (shop, id)";
+    broker.ok(&["kv", "create", "t", "--columns", list, "--strict"], "");
+    assert_eq!(
+        broker.ok(&["config", "get", "kv.key", "--topic", "t"], ""),
+        "string/int\n"
+    );
+    let (backups, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    broker.ok(&["backup", backups.path().to_str().unwrap()], "");
+    let restored = captured(
+        weir()
+            .arg("restore")
+            .arg(backups.path())
+            .arg("--data-dir")
+            .arg(data.path())
+            .output()
+            .unwrap(),
+    );
+    assert_eq!(restored.code, Some(0), "{}", restored.err);
+    let meta = std::fs::read_to_string(data.path().join("weir.meta")).unwrap();
+    assert!(meta.starts_with("format=7\n"), "{meta}");
+
+    let copy = Weir::open(data, &[]);
+    let expected = json!({
+        "origin": "setting", "declaration": format!("strict ({list})"), "primary_key": ["shop", "id"], "strict": true,
+        "columns": [{"name": "shop", "type": "text", "not_null": false}, {"name": "id", "type": "bigint", "not_null": true}],
+    });
+    assert_eq!(copy.json(&["kv", "columns", "t"]), expected);
+    assert_eq!(http(&copy, "GET /columns/t", &[], "").json(), expected);
+}
