@@ -25,7 +25,7 @@ from .history import Kind
 # The commits of the releases from which one node after the other can be upgraded, the newest first.
 RELEASES = ["4b8d80b7", "7690576f", "ae8d843f"]
 # Releases with the feature levels of this build. An upgrade from them has nothing to finalize.
-SAME_LEVELS = {"4b8d80b7"}
+SAME_LEVELS: set[str] = set()
 # The release without `weir.version`. Its clusters store no quota before they are finalized.
 UNVERSIONED = "ae8d843f"
 NODES = (1, 2, 3)
@@ -150,6 +150,7 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
 
     finalizes = not options.same_levels
     quota = ("quota", "set", "producer_byte_rate=100MB", "--default-user")
+    columns = ("config", "set", "kv.columns=id bigint", "--topic", "made.0.1")
     cluster.start(NODES, earlier)
     cluster.does("topic", "create", "rolled", "--partitions", str(len(PARTITIONS)), "--replication-factor", "3")
     if unversioned:
@@ -174,11 +175,13 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
     if unversioned:
         refused(1, "weir cluster upgrade", *quota)
     if finalizes:
+        refused(1, "weir cluster upgrade", *columns)
         raised = cluster.does("cluster", "upgrade").strip().replace("\n", "; ")
         print(f"  {raised}", flush=True)
         if "weir.version was raised" not in raised:
             raise Failure("weir.version was raised before the cluster was finalized")
         cluster.does(*quota)
+        cluster.does(*columns)
         cluster.await_progress()
         cluster.stop(3)
         cluster.refuses(3, earlier, "newer release of Weir")
