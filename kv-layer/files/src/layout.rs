@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use model::columns::{self, Columns};
 use model::{KeyFormat, KeyPartitioner, Values};
 
 use crate::{Error, Result, json};
@@ -31,6 +32,9 @@ pub struct Layout {
     /// Maps a key to its partition.
     pub partitioner: KeyPartitioner,
     partitions: i32,
+    columns: Columns,
+    /// A batch must also fit in a segment.
+    pub(crate) segment_bytes: usize,
 }
 
 impl Layout {
@@ -54,7 +58,24 @@ impl Layout {
             most_bytes: parse_setting(settings, "max.message.bytes")?.unwrap_or(DEFAULT_MAX_BYTES),
             partitioner: parse_setting(settings, "kv.partitioner")?.unwrap_or_default(),
             partitions,
+            columns: declared_columns(settings),
+            segment_bytes: match parse_setting(settings, "internal.segment.bytes")? {
+                Some(bytes) => bytes,
+                None => parse_setting(settings, "segment.bytes")?.unwrap_or(usize::MAX),
+            },
         })
+    }
+
+    /// The `kv.columns` setting.
+    #[doc(hidden)]
+    pub fn columns(&self) -> &Columns {
+        &self.columns
+    }
+
+    /// The size of the largest batch that the topic accepts.
+    #[doc(hidden)]
+    pub fn max_batch_bytes(&self) -> usize {
+        self.most_bytes.min(self.segment_bytes)
     }
 
     /// Returns the partition for a key in its stored encoding.
@@ -99,6 +120,12 @@ pub fn has_schemas(settings: &Settings) -> bool {
     settings
         .get(VALUE_SETTING)
         .is_some_and(|values| values.trim() == "schema")
+}
+
+/// A declaration that cannot be parsed, such as one of a later release, counts as none.
+pub(crate) fn declared_columns(settings: &Settings) -> Columns {
+    let columns = settings.get(columns::SETTING).and_then(|it| it.parse().ok());
+    columns.unwrap_or_default()
 }
 
 /// A fast path for typical `kv.key=int` keys that avoids [`KeyFormat::fits`].

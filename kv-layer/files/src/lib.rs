@@ -27,6 +27,8 @@ mod json;
 mod json_lines;
 mod layout;
 mod parquet;
+#[doc(hidden)]
+pub mod parquet_types;
 pub mod parquet_writer;
 mod records;
 mod scratch;
@@ -51,6 +53,8 @@ pub use format::Format;
 pub use import::{
     Destination, FileImport, ImportOptions, Importer, Read, copy_stream, read, read_with_types, untyped_columns,
 };
+#[doc(hidden)]
+pub use import::{Fallback, KeySpellings, SourceColumn};
 pub use layout::{Layout, Settings, has_schemas};
 pub use records::{RecordSpool, TopicRecord};
 pub use spool::{Row, Rows, Spool};

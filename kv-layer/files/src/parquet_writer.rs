@@ -177,6 +177,10 @@ impl ColumnBuffer {
                 writer.write_batch(&ints, definitions, repetitions)
             }
             ColumnWriter::Int64ColumnWriter(writer) => writer.write_batch(&self.ints, definitions, repetitions),
+            ColumnWriter::FloatColumnWriter(writer) => {
+                let floats: Vec<_> = self.floats.iter().map(|float| *float as f32).collect();
+                writer.write_batch(&floats, definitions, repetitions)
+            }
             ColumnWriter::DoubleColumnWriter(writer) => writer.write_batch(&self.floats, definitions, repetitions),
             ColumnWriter::ByteArrayColumnWriter(writer) => {
                 scratch.extend(arrays);

@@ -5,9 +5,12 @@
 use std::io::Write;
 use std::path::Path;
 
+use model::columns::Columns;
+
 use crate::columns::{self, HEADERS, KEY, KEY_BASE64, OFFSET, PARTITION, TIMESTAMP, TOMBSTONE, VALUE, VALUE_BASE64};
 use crate::json::{self, ObjectBuilder, push_text};
-use crate::{Format, Result, Row, Spool, csv, json_lines, parquet};
+use crate::layout::declared_columns;
+use crate::{Format, Result, Row, Settings, Spool, csv, json_lines, parquet};
 
 /// A sample row that defines the names and types of the first columns of every CSV and Parquet topic export, even an
 /// empty one.
@@ -33,6 +36,7 @@ pub struct RecordSpool {
     spool: Spool,
     object: ObjectBuilder,
     count: u64,
+    columns: Columns,
 }
 
 impl RecordSpool {
@@ -42,7 +46,15 @@ impl RecordSpool {
             spool: Spool::new(folder, 0)?,
             object: ObjectBuilder::default(),
             count: 0,
+            columns: Columns::default(),
         })
+    }
+
+    /// Gives a Parquet file the types that the topic's settings declare.
+    #[doc(hidden)]
+    pub fn declare(&mut self, settings: &Settings) {
+        self.columns = declared_columns(settings);
+        self.columns.columns.retain(|it| !is_own(&it.name));
     }
 
     pub fn push(&mut self, record: TopicRecord<'_>) -> Result<()> {
@@ -73,7 +85,7 @@ impl RecordSpool {
         match format {
             Format::JsonLines => json_lines::write_records(&mut rows, out),
             Format::Csv => csv::write_records(&mut rows, out),
-            Format::Parquet => parquet::write_records(&mut rows, out),
+            Format::Parquet => parquet::write_records(&mut rows, &self.columns, out),
         }?;
         match self.count - rows.count() {
             0 => Ok(self.count),
@@ -82,13 +94,14 @@ impl RecordSpool {
     }
 }
 
+fn is_own(name: &str) -> bool {
+    columns::is_own(name) || [PARTITION, OFFSET, TIMESTAMP, HEADERS, TOMBSTONE].contains(&name)
+}
+
 /// The fields of a JSON object become columns. Any other value is kept whole, and so is an object with a field whose name is reserved.
 fn push_value(object: &mut ObjectBuilder, value: &[u8]) {
-    let is_reserved = |name: json::Text<'_>| {
-        let is_own =
-            |name: &str| columns::is_own(name) || [PARTITION, OFFSET, TIMESTAMP, HEADERS, TOMBSTONE].contains(&name);
-        name.may_start_with_underscore() && name.to_str().is_some_and(|name| is_own(&name))
-    };
+    let is_reserved =
+        |name: json::Text<'_>| name.may_start_with_underscore() && name.to_str().is_some_and(|name| is_own(&name));
     let mut has_reserved = false;
     let is_object =
         json::is_utf_8(value) && json::each_field(value, |name, _| has_reserved |= is_reserved(name)).is_some();

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use crate::Result;
 use crate::dedup::{Deduplicator, RowSet};
+use crate::import::KeyPart;
 use crate::scratch::{Block, Scratch};
 
 /// Buffered records are spilled to disk at this size, which fits in the CPU cache.
@@ -40,6 +41,8 @@ pub struct Spool {
     now_ms: i64,
     keeps_deletions: bool,
     missing: u64,
+    /// The fields that an import has built the keys from.
+    pub(crate) key_parts: Vec<KeyPart>,
 }
 
 /// The latest row of each key in a finished [`Spool`].
@@ -50,6 +53,7 @@ pub struct Rows {
     live: RowSet,
     /// See [`Spool::set_missing`].
     pub(crate) missing: u64,
+    pub(crate) key_parts: Vec<KeyPart>,
 }
 
 impl Spool {
@@ -63,6 +67,7 @@ impl Spool {
             now_ms: now_ms.max(0),
             keeps_deletions: false,
             missing: 0,
+            key_parts: Vec::new(),
         })
     }
 
@@ -117,6 +122,7 @@ impl Spool {
             blocks: self.blocks,
             live: self.latest.finish()?,
             missing: self.missing,
+            key_parts: self.key_parts,
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use encoding_rs::WINDOWS_1252;
+use model::columns::{Datum, Scalar, parse_decimal};
 
 use crate::json::{self, Number};
 
@@ -18,6 +19,8 @@ pub(super) enum Kind {
     Bool,
     /// A JSON object or array.
     Nested,
+    /// A declared type that all cells fit.
+    Declared(Scalar),
 }
 
 /// A bit set of the cell formats seen in a column so far.
@@ -79,6 +82,16 @@ impl TypeGuess {
     /// Whether any cell has looked like a number.
     pub(super) fn has_numbers(&self) -> bool {
         self.0 & (INTEGER | DECIMAL_POINT | DECIMAL_COMMA | COMMA_OR_THOUSANDS) != 0
+    }
+}
+
+/// Writes a cell of a declared type as JSON, including forms that JSON lacks: `007`, `.5`, `t`, `NaN`.
+pub(super) fn push_declared(scalar: Scalar, cell: &str, out: &mut Vec<u8>) {
+    match (scalar.read_text(cell), parse_decimal(cell)) {
+        (Some(Datum::Bool(bool)), _) => out.extend_from_slice(bool.to_string().as_bytes()),
+        _ if json::is_value(cell.as_bytes()) => out.extend_from_slice(cell.as_bytes()),
+        (_, Some(number)) => out.extend_from_slice(number.to_plain_string().as_bytes()),
+        _ => json::push_text(cell, out),
     }
 }
 

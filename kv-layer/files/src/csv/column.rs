@@ -1,5 +1,7 @@
 //! Decides the type of a column from its cells and from the type that the table already has in that field.
 
+use model::columns::{ColumnType, Scalar};
+
 use super::cell::{Kind, TypeGuess, has_bare_exponent, is_formatted_amount, may_have_thousands_point};
 use super::decimal::{Decimal, has_decimal_comma};
 use crate::error::quoted;
@@ -31,6 +33,9 @@ pub(super) struct ColumnProfile {
     bare_exponent: ExampleCell,
     /// Whether a number such as `0.5` or `1e-5` shows that the column holds numbers, not product codes.
     has_float: bool,
+    declared: Option<ColumnType>,
+    /// Whether a cell is not a value of the declared type as it is written.
+    has_misfit: bool,
 }
 
 /// CSV conventions that apply to the whole file.
@@ -62,6 +67,13 @@ impl Dialect {
 }
 
 impl ColumnProfile {
+    pub(super) fn new(declared: Option<ColumnType>) -> Self {
+        ColumnProfile {
+            declared,
+            ..ColumnProfile::default()
+        }
+    }
+
     pub(super) fn observe(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
         let declared = decimal.and_then(|decimal| decimal.to_json(cell.trim_ascii()));
         let (mut alone, trimmed) = (
@@ -71,6 +83,8 @@ impl ColumnProfile {
         let Some(mut is_number) = alone.observe(trimmed) else {
             return;
         };
+        let is_misfit = |ty: ColumnType| ty.is_array || ty.scalar.read_text(cell.trim_ascii()).is_none();
+        self.has_misfit = self.has_misfit || self.declared.is_some_and(is_misfit);
         // A number that contradicts the declared decimal separator is text, such as `1.5` with `--decimal comma`.
         if decimal.is_some() && declared.is_none() && alone.has_numbers() {
             (alone, is_number) = (TypeGuess::text(), false);
@@ -108,6 +122,24 @@ impl ColumnProfile {
         in_table: Option<FieldType>,
         notes: &mut Vec<String>,
     ) -> Result<Kind> {
+        let may_separate_thousands = dialect.decimal.is_some() || dialect.has_decimal_commas;
+        let in_table = match (self.declared.filter(|ty| !ty.is_array).map(|ty| ty.scalar), in_table) {
+            (None, _) => in_table,
+            (Some(scalar @ (Scalar::Boolean | Scalar::Json | Scalar::Jsonb)), _) if !self.has_misfit => {
+                return Ok(Kind::Declared(scalar));
+            }
+            (Some(Scalar::Boolean), _) => in_table.or(Some(FieldType::Bool)),
+            (Some(Scalar::Json | Scalar::Jsonb), _) => in_table,
+            (Some(scalar), _) if scalar.is_number() => {
+                match self.has_misfit || self.not_number.is_none() || may_separate_thousands {
+                    true => in_table.or(Some(FieldType::Number)),
+                    false => return Ok(Kind::Declared(scalar)),
+                }
+            }
+            // The table's rows have times as numbers, and so have the cells.
+            (Some(_), Some(FieldType::Number)) if self.has_misfit && self.not_number.is_none() => in_table,
+            (Some(_), _) => return Ok(Kind::Text),
+        };
         let name = quoted(name);
         let (kind, reason) = self.infer_type(dialect, in_table == Some(FieldType::Number));
         let mismatch = match (in_table, kind) {

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use bytes::Bytes;
+use model::columns::{ColumnType, Columns};
 
 use super::TEXT_SUFFIX;
 use super::cell::{decode_text, unescape_formula};
@@ -44,6 +45,8 @@ pub(super) struct Column {
     pub(super) name: String,
     /// Whether the column is declared as text, which disables type inference.
     pub(super) is_text: bool,
+    /// The type that the table declares. It is not set in an export, whose cells show their types.
+    pub(super) declared: Option<ColumnType>,
 }
 
 impl Header {
@@ -63,12 +66,15 @@ impl Header {
 
     /// The names of the columns whose type is not declared.
     pub(crate) fn untyped_columns(self) -> Vec<String> {
-        let untyped = self.columns.into_iter().filter(|column| !column.is_text);
+        let untyped = self
+            .columns
+            .into_iter()
+            .filter(|column| !column.is_text && column.declared.is_none());
         untyped.map(|column| column.name).filter(|name| !is_own(name)).collect()
     }
 
     fn find(prefix: &[u8], import: &FileImport) -> Result<Option<Self>> {
-        let options = &import.options;
+        let (options, table) = (&import.options, import.declared()?);
         let declared = match prefix {
             // Excel's separator declaration.
             [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => Some(*separator),
@@ -91,10 +97,14 @@ impl Header {
         }
         if import.generates_keys && !heads.is_empty() {
             let at = Header::choose_first_line_header(&heads)?;
-            return heads.swap_remove(at).check(&options.texts).map(Some);
+            return heads.swap_remove(at).check(&options.texts, &table).map(Some);
         }
+        let keys = match options.keys.is_empty() && !heads.iter().any(|head| head.is_export) {
+            true => &table.key,
+            false => &options.keys,
+        };
         let found = heads.iter().enumerate();
-        let found = found.filter_map(|(at, head)| Some((at, head, head.key_indexes(&options.keys)?)));
+        let found = found.filter_map(|(at, head)| Some((at, head, head.key_indexes(keys)?)));
         let found = found.min_by_key(|(_, head, indexes)| {
             let is_first = head.is_export && indexes[0] == 0;
             (head.line, !is_first, Reverse(head.columns.len()))
@@ -102,15 +112,15 @@ impl Header {
         let Some((at, _, indexes)) = found else {
             let likely = heads.iter().min_by_key(|head| (Reverse(head.columns.len()), head.line));
             return match likely {
-                Some(head) => Err(head.missing_key_error(&options.keys)),
+                Some(head) => Err(head.missing_key_error(keys)),
                 None if prefix.contains(&b'"') => Err(At::Line(1).error("a quote is not closed")),
                 None => Ok(None),
             };
         };
         let mut head = heads.swap_remove(at);
-        let keys = indexes.iter().take(options.keys.len());
+        let keys = indexes.iter().take(keys.len());
         head.keys = keys.map(|index| head.columns[*index].name.clone()).collect();
-        head.check(&options.texts).map(Some)
+        head.check(&options.texts, &table).map(Some)
     }
 
     /// Picks the first line as header, using the separator that gives the most consistent cell count. Returns its index
@@ -159,6 +169,7 @@ impl Header {
             let name = cell.strip_suffix(TEXT_SUFFIX);
             Column {
                 is_text: name.is_some(),
+                declared: None,
                 name: match name.unwrap_or(cell) {
                     "" => format!("column_{}", index + 1),
                     name => name.to_owned(),
@@ -194,7 +205,7 @@ impl Header {
         exactly.or_else(|| names().position(|known| known.eq_ignore_ascii_case(name)))
     }
 
-    fn check(mut self, texts: &[String]) -> Result<Self> {
+    fn check(mut self, texts: &[String], table: &Columns) -> Result<Self> {
         let mut names = HashSet::new();
         if let Some(duplicate) = self.columns.iter().find(|column| !names.insert(&column.name)) {
             let name = quoted(&duplicate.name);
@@ -210,6 +221,9 @@ impl Header {
             };
             let index = self.column_index(name).ok_or_else(missing)?;
             self.columns[index].is_text = true;
+        }
+        for column in self.columns.iter_mut().filter(|_| !self.is_export) {
+            column.declared = table.type_of(&column.name);
         }
         Ok(self)
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::cell::{Kind, decode_text, unescape_formula};
+use super::cell::{Kind, decode_text, push_declared, unescape_formula};
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
@@ -45,7 +45,7 @@ impl<'f> CsvReader<'f> {
         if import.generates_keys {
             notes.push(format!("the header on {}", head.describe_columns()));
         }
-        let mut profile = vec![ColumnProfile::default(); head.columns.len()];
+        let mut profile: Vec<_> = head.columns.iter().map(|it| ColumnProfile::new(it.declared)).collect();
         let (mut in_utf_8, mut in_other) = (None, None);
         let mut note_encoding = |at: At, cell: &[u8]| match str::from_utf8(cell) {
             Ok(text) if text.is_ascii() => {}
@@ -111,6 +111,7 @@ impl<'f> CsvReader<'f> {
                         let declared = self.decimal.and_then(|decimal| decimal.to_json(&cell));
                         out.extend_from_slice(declared.as_deref().unwrap_or(&cell).as_bytes());
                     }
+                    Kind::Declared(scalar) => push_declared(*scalar, &cell, out),
                     Kind::Nested => out.extend_from_slice(cell.as_bytes()),
                     Kind::CommaNumber => out.extend(cell.bytes().map(|byte| if byte == b',' { b'.' } else { byte })),
                     Kind::Bool => out.extend(cell.bytes().map(|byte| byte.to_ascii_lowercase())),

@@ -3,9 +3,10 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
 
-use super::{FileImport, Importer, Read, hive, run_with_parquet_stack};
+use super::{FileImport, Importer, Read, SourceColumn, hive, run_with_parquet_stack};
 use crate::error::listed;
 use crate::json::ObjectBuilder;
+use crate::layout::declared_columns;
 use crate::{Error, FieldTypes, Format, Result, parquet};
 
 impl FileImport {
@@ -23,7 +24,7 @@ impl FileImport {
             bail!("a folder is read as Parquet files: omit --format, --separator, --decimal and --encoding");
         }
         let partitions = hive::partition_fields(paths, &options.texts, &in_table)?;
-        let mut importer = Importer::new(options)?;
+        let mut importer = Importer::declaring(options, self.columns.as_ref())?;
         importer.in_table = in_table;
         let (mut notes, mut noted, mut in_both) = (Vec::new(), HashSet::new(), BTreeSet::new());
         for (number, (path, mut fields)) in paths.iter().zip(partitions).enumerate() {
@@ -68,6 +69,14 @@ pub(super) fn read_rows(
 ) -> Result<()> {
     (importer.read.origin, importer.read.missing) = (file.origin()?, file.skipped_key_count()?);
     let limit = importer.options.page_limit(importer.read.origin.as_ref())?;
+    match (&importer.read.origin, file.columns()?) {
+        (Some(origin), _) => importer.declaration.add_exported(declared_columns(&origin.settings)),
+        (None, Some(columns)) => {
+            let columns = columns.into_iter().chain(fields.iter().filter_map(hive::column_of));
+            importer.add_source(columns.map(SourceColumn::from).collect());
+        }
+        (None, None) => {}
+    }
     let mut extended = ObjectBuilder::default();
     let notes = file.read(limit, |at, object| {
         if fields.is_empty() {

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use model::columns::{Column, Scalar};
 use percent_encoding::percent_decode_str;
 
 use crate::error::quoted;
@@ -54,6 +55,17 @@ pub(super) fn partition_fields(paths: &[String], texts: &[String], in_table: &Fi
         (name.clone(), json)
     };
     Ok(partitions.iter().map(|it| it.iter().map(field).collect()).collect())
+}
+
+/// The column of a partition field, unless its value is `null`.
+pub(super) fn column_of((name, json): &(String, Vec<u8>)) -> Option<Column> {
+    let scalar = match json.first()? {
+        b'n' => return None,
+        b'"' => Scalar::Text,
+        b't' | b'f' => Scalar::Boolean,
+        _ => Scalar::BigInt,
+    };
+    Some(Column::new(name, scalar))
 }
 
 fn parse_partition_path(path: &str) -> Result<Partition, String> {

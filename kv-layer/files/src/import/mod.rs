@@ -1,9 +1,11 @@
 //! Imports a file as rows. Each format produces JSON objects with one field per column, from which [`row_builder`]
 //! extracts the key and value.
 
+mod declaration;
 mod folder;
 mod generated_keys;
 mod hive;
+mod key_spellings;
 mod row_builder;
 mod settings;
 mod stream;
@@ -12,12 +14,17 @@ use std::fs::File;
 use std::io::{Read as _, Seek};
 use std::path::PathBuf;
 
+use declaration::Declaration;
+pub use declaration::{Fallback, SourceColumn};
 use generated_keys::GeneratedKeys;
+pub(crate) use key_spellings::KeyPart;
+pub use key_spellings::KeySpellings;
+use model::columns::Columns;
 use row_builder::RowBuilder;
 pub use stream::copy_stream;
 
 use crate::csv::{CsvReader, Header};
-use crate::layout::KEY_SETTING;
+use crate::layout::{KEY_SETTING, declared_columns};
 use crate::split::RecordLimit;
 use crate::text_file::TextFile;
 use crate::{
@@ -65,6 +72,9 @@ pub struct FileImport {
     pub charset: Option<Charset>,
     /// Keys are derived from the file's content and the row's number. [`ImportOptions::keys`] must be empty.
     pub generates_keys: bool,
+    /// See [`Importer::declaring`].
+    #[doc(hidden)]
+    pub columns: Option<Columns>,
 }
 
 /// The table that rows are imported into.
@@ -126,6 +136,7 @@ impl FileImport {
             decimal: None,
             charset: None,
             generates_keys: false,
+            columns: None,
         }
     }
 
@@ -152,8 +163,13 @@ impl FileImport {
         Ok(header.map_or_else(Vec::new, Header::untyped_columns))
     }
 
+    /// The columns that the table has, or that the user has given for a new one.
+    pub(crate) fn declared(&self) -> Result<Columns> {
+        Ok(Declaration::new(&self.options.destination, self.columns.as_ref())?.columns)
+    }
+
     fn read_as(&self, format: Format, file: File, in_table: FieldTypes) -> Result<Read> {
-        let mut importer = Importer::new(&self.options)?;
+        let mut importer = Importer::declaring(&self.options, self.columns.as_ref())?;
         importer.generated = self.generated_keys(&file, "")?;
         if format == Format::Parquet {
             importer.in_table = in_table;
@@ -166,7 +182,7 @@ impl FileImport {
             importer.in_table = in_table;
             json_lines::read(&text, |at, object| importer.take(at, object))?;
         } else if let Some(csv) = CsvReader::infer_types(&text, self, &in_table, &mut importer.read.notes)? {
-            importer.keys = csv.keys().to_vec();
+            (importer.keys, importer.is_csv) = (csv.keys().to_vec(), true);
             csv.read(|at, object| importer.take(at, object))?;
         }
         Ok(importer.finish())
@@ -204,12 +220,23 @@ pub struct Importer<'r> {
     builder: Option<RowBuilder>,
     /// The existing table's field types. A mismatch produces a warning.
     in_table: FieldTypes,
+    declaration: Declaration,
+    is_csv: bool,
     read: Read,
 }
 
 impl<'r> Importer<'r> {
     pub fn new(options: &'r ImportOptions) -> Result<Self> {
+        Importer::declaring(options, None)
+    }
+
+    /// With `given`, [`Read::settings`] declares the source's columns, or extends the table's declaration with them.
+    /// `given` has the user's columns and strictness, and may be empty.
+    #[doc(hidden)]
+    pub fn declaring(options: &'r ImportOptions, given: Option<&Columns>) -> Result<Self> {
         Ok(Importer {
+            declaration: Declaration::new(&options.destination, given)?,
+            is_csv: false,
             options,
             keys: options.keys.clone(),
             generated: None,
@@ -227,11 +254,29 @@ impl<'r> Importer<'r> {
         })
     }
 
+    /// Call before the rows that have these columns.
+    #[doc(hidden)]
+    pub fn add_source(&mut self, columns: Vec<SourceColumn>) {
+        self.declaration.add_source(columns);
+    }
+
     /// Call after the last row.
     pub fn finish(mut self) -> Read {
-        if self.builder.is_none() {
-            self.read.settings = self.settings(false);
+        match &self.builder {
+            Some(builder) => {
+                // One source writes each time in one way.
+                let has_uniform_times =
+                    self.declaration.has_source && matches!(self.options.destination, Destination::New(_));
+                self.read.spool.key_parts =
+                    builder.key_parts(&self.declaration.columns, self.is_csv, has_uniform_times);
+            }
+            None => {
+                self.read.settings = self.settings(false);
+                // Without rows, a conflicting key does no harm.
+                _ = self.declare_key();
+            }
         }
+        self.declaration.sync(&mut self.read.settings);
         self.read
     }
 
@@ -240,17 +285,19 @@ impl<'r> Importer<'r> {
         let builder = match &mut self.builder {
             Some(builder) => builder,
             None => {
-                let is_bytes = self.keys.is_empty() && self.generated.is_none() && row_builder::is_bytes_row(object);
-                self.read.settings = self.settings(is_bytes);
-                let layout = Layout::of(&self.read.settings, 1)?;
-                settings::check_value_format(&layout, self.read.origin.as_ref(), is_bytes)?;
-                self.builder.insert(RowBuilder::new(layout, self.keys.clone()))
+                let builder = self.start(object)?;
+                self.builder.insert(builder)
             }
         };
         let (read, generated) = (&mut self.read, self.generated.as_mut().map(GeneratedKeys::next_key));
         let row = builder
             .build_row(object, generated)
             .map_err(|problem| at.error(problem))?;
+        let warning = self
+            .declaration
+            .observe(row.key, row.value)
+            .map_err(|problem| at.error(problem))?;
+        read.notes.extend(warning.map(|warning| format!("{at}: {warning}")));
         if !self.in_table.is_empty() {
             let conflicts = self.in_table.take_conflicts(row.value).into_iter();
             read.notes
@@ -261,6 +308,28 @@ impl<'r> Importer<'r> {
             false => read.ended += 1,
         }
         Ok(())
+    }
+
+    fn start(&mut self, first_row: &[u8]) -> Result<RowBuilder> {
+        let lacks_keys = self.keys.is_empty() && self.generated.is_none();
+        let is_bytes = lacks_keys && row_builder::is_bytes_row(first_row);
+        if lacks_keys && !row_builder::has_key_column(first_row) {
+            self.keys.clone_from(&self.declaration.columns.key);
+        }
+        self.declare_key()?;
+        self.read.settings = self.settings(is_bytes);
+        self.declaration.sync(&mut self.read.settings);
+        let (layout, origin) = (Layout::of(&self.read.settings, 1)?, self.read.origin.as_ref());
+        settings::check_value_format(&layout, origin, is_bytes)?;
+        let exported = origin.map(|it| declared_columns(&it.settings)).unwrap_or_default();
+        Ok(RowBuilder::new(layout, self.keys.clone(), exported))
+    }
+
+    fn declare_key(&mut self) -> Result<()> {
+        match self.keys.is_empty() && self.generated.is_none() {
+            true => Ok(()),
+            false => self.declaration.set_key(&self.keys),
+        }
     }
 
     fn settings(&self, is_bytes: bool) -> Settings {

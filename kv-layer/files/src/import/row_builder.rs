@@ -4,9 +4,11 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use model::columns::{Columns, Scalar};
 use model::{KEY_LIMIT, Values};
 use serde_json::Value;
 
+use super::KeyPart;
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::error::{listed, quoted};
 use crate::json::{self, Number, ObjectBuilder, Text};
@@ -22,6 +24,11 @@ pub(super) struct RowBuilder {
     layout: Layout,
     /// The key columns. They also remain in the value.
     keys: Vec<String>,
+    /// For each key column, whether `kv.key` makes it an integer, and whether any row has had a string in it.
+    are_integers: Vec<bool>,
+    have_strings: Vec<bool>,
+    /// The declaration of the table that the file was exported from.
+    exported: Columns,
     key: Vec<u8>,
     object: ObjectBuilder,
     bytes: Vec<u8>,
@@ -41,15 +48,44 @@ pub(super) fn is_bytes_row(object: &[u8]) -> bool {
     names.iter().all(|name| columns::is_own(name)) && names.iter().any(|name| name == VALUE || name == VALUE_BASE64)
 }
 
+/// Whether the object has the key column of an export.
+pub(super) fn has_key_column(object: &[u8]) -> bool {
+    let mut found = false;
+    json::each_field(object, |name, _| {
+        found |= matches!(name.to_str().as_deref(), Some(KEY | KEY_BASE64))
+    });
+    found
+}
+
 impl RowBuilder {
-    pub(super) fn new(layout: Layout, keys: Vec<String>) -> Self {
+    pub(super) fn new(layout: Layout, keys: Vec<String>, exported: Columns) -> Self {
+        let format = layout.keys.to_string();
+        let is_integer = |at| matches!(format.split('/').nth(at), Some("int" | "integer" | "long"));
         RowBuilder {
+            are_integers: (0..keys.len()).map(is_integer).collect(),
+            have_strings: vec![false; keys.len()],
+            exported,
             layout,
             keys,
             key: Vec::new(),
             object: ObjectBuilder::default(),
             bytes: Vec::new(),
         }
+    }
+
+    /// How the fields of the keys so far can be spelled.
+    pub(super) fn key_parts(&self, declared: &Columns, is_csv: bool, has_uniform_times: bool) -> Vec<KeyPart> {
+        let part = |(at, name): (usize, &String)| match declared.type_of(name).map(|ty| ty.scalar) {
+            _ if self.are_integers[at] => KeyPart::Verbatim,
+            Some(scalar) if scalar.is_number() || scalar == Scalar::Uuid => KeyPart::Declared(scalar),
+            Some(time @ (Scalar::Time(_) | Scalar::Timestamp(_) | Scalar::TimestampTz(_))) if !has_uniform_times => {
+                KeyPart::Declared(time)
+            }
+            None if !self.have_strings[at] && is_csv => KeyPart::WholeNumber,
+            None if !self.have_strings[at] => KeyPart::Number,
+            _ => KeyPart::Verbatim,
+        };
+        self.keys.iter().enumerate().map(part).collect()
     }
 
     /// Builds the row. An error describes the problem and how to fix it.
@@ -81,7 +117,7 @@ impl RowBuilder {
         let value: &[u8] = match self.layout.values {
             Values::Json => {
                 self.object.clear();
-                parts.write_merged_fields(&mut self.object)?;
+                parts.write_merged_fields(&self.exported, &mut self.object)?;
                 self.object.close()
             }
             Values::Bytes => {
@@ -96,6 +132,12 @@ impl RowBuilder {
         if size > limit {
             return Err(format!(
                 "the record is {size} bytes, but the table's max.message.bytes is {limit}: raise it (for a new table, with --config)"
+            ));
+        }
+        if size > self.layout.segment_bytes {
+            let limit = self.layout.segment_bytes;
+            return Err(format!(
+                "the record is {size} bytes, but the table's segments have {limit}: raise segment.bytes"
             ));
         }
         debug_assert!(self.layout.is_value(value), "the table would reject a validated row");
@@ -123,11 +165,12 @@ impl RowBuilder {
     }
 
     /// Builds the key from the key columns. A composite key is encoded as in the typed Rust API.
-    fn build_key(&self, parts: &SplitFields<'_>) -> Result<Vec<u8>, String> {
+    fn build_key(&mut self, parts: &SplitFields<'_>) -> Result<Vec<u8>, String> {
         let mut fields = Vec::new();
-        for key in &self.keys {
-            let field = find_field(&parts.fields, key).and_then(scalar_text);
-            let field = field.filter(|field| !field.is_empty()).ok_or_else(|| {
+        for (at, key) in self.keys.iter().enumerate() {
+            let json = find_field(&parts.fields, key);
+            self.have_strings[at] |= json.is_some_and(|json| json.starts_with(b"\""));
+            let field = json.and_then(scalar_text).filter(|field| !field.is_empty()).ok_or_else(|| {
                 let (key, names) = (quoted(key), parts.describe_fields());
                 format!(
                     "key column {key} has no string or number: add one, or remove the row; the row has {names}. Name a nested \
@@ -135,6 +178,9 @@ impl RowBuilder {
                 )
             })?;
             fields.push(match self.keys.len() {
+                _ if self.are_integers[at] && !field.contains('/') => {
+                    KeyPart::WholeNumber.canonical(&field).into_owned()
+                }
                 1 => field.into_owned(),
                 _ => field.replace('%', "%25").replace('/', "%2F"),
             });
@@ -182,7 +228,7 @@ impl<'a> SplitFields<'a> {
 
     /// Writes the value's fields. A field in `_rest` overrides its column, unless the column was edited after the
     /// export.
-    fn write_merged_fields(&self, out: &mut ObjectBuilder) -> Result<(), String> {
+    fn write_merged_fields(&self, exported: &Columns, out: &mut ObjectBuilder) -> Result<(), String> {
         let Some(rest) = self.get(REST) else {
             self.fields.iter().for_each(|(name, value)| out.push(*name, value));
             return Ok(());
@@ -203,8 +249,16 @@ impl<'a> SplitFields<'a> {
             .collect();
         for (name, value) in &self.fields {
             let index = name.to_str().and_then(|name| indexes.get(&*name).copied());
+            let is_equal_as_declared = |exact: &[u8]| {
+                let ty = exported.type_of(&name.to_str()?)?;
+                Some(ty.read(str::from_utf8(value).ok()?)? == ty.read(str::from_utf8(exact).ok()?)?)
+            };
             match index.and_then(|index| others[index].take()) {
-                Some((_, exact)) if matches_exported_value(value, exact) => out.push(*name, exact),
+                Some((_, exact))
+                    if is_equal_as_declared(exact) == Some(true) || matches_exported_value(value, exact) =>
+                {
+                    out.push(*name, exact)
+                }
                 _ => out.push(*name, value),
             }
         }

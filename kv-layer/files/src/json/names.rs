@@ -50,7 +50,7 @@ impl FieldNameTable {
 
     fn look_up<'a>(&self, scanner: &mut Scanner<'a>, is_outermost: bool) -> Option<FieldName<'a>> {
         let name = scanner.name(is_outermost)?;
-        let number = name.to_str().and_then(|name| self.numbers.get(&*name).copied());
+        let number = name.to_str().and_then(|name| self.number(&name));
         Some(number.map_or(FieldName::Other(name), FieldName::Known))
     }
 
@@ -83,6 +83,10 @@ impl FieldNameTable {
         for name in self.names.drain(count..) {
             self.numbers.remove(&name.text);
         }
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Option<usize> {
+        self.numbers.get(name).copied()
     }
 
     pub(crate) fn get(&self, number: usize) -> &str {

@@ -3,12 +3,13 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
+use model::columns::{Column, ColumnType, Scalar};
 use parquet::basic::{ConvertedType, LogicalType, Repetition};
-use parquet::schema::types::{Type, TypePtr};
+use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 
 use super::JsonFormatHints;
 use super::column_reader::{ColumnCursor, RawValue};
-use super::logical_type::ValueType;
+use super::logical_type::{ValueType, trim_fraction};
 use crate::columns::{EXPIRES, KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
 use crate::json::push_text;
@@ -29,8 +30,8 @@ pub(super) struct Node {
 
 #[derive(Debug)]
 enum NodeKind {
-    /// The column's type and name.
-    Leaf(ValueType, String),
+    /// The column's type and name, and its entry in [`JsonFormatHints::digits`].
+    Leaf(ValueType, String, Option<u8>),
     Struct(Vec<Field>),
     /// The element, and the repetition level of all elements but the first. The list is empty if the definition level
     /// equals the node's own.
@@ -111,7 +112,8 @@ impl Planner<'_> {
                     }
                     value_type => value_type,
                 };
-                NodeKind::Leaf(value_type, name())
+                let digits = self.path.first().and_then(|name| self.hints.digits.get(name));
+                NodeKind::Leaf(value_type, name(), digits.copied())
             }
             Type::GroupType { fields, .. } if fields.is_empty() => return Err(unsupported("has no fields")),
             Type::GroupType { fields, .. } => match (&fields[..], info.converted_type()) {
@@ -152,7 +154,7 @@ impl Planner<'_> {
         self.path.push(field.name().to_owned());
         let (node, omit_if_null) = (self.plan_field(field, levels)?, self.hints.absent.contains(&self.path));
         self.path.pop();
-        let is_binary = matches!(node.form, NodeKind::Leaf(ValueType::Binary, _)) && self.path.is_empty();
+        let is_binary = matches!(node.form, NodeKind::Leaf(ValueType::Binary, ..)) && self.path.is_empty();
         let mut name = Vec::new();
         match field.name() {
             KEY if is_binary => push_text(KEY_BASE64, &mut name),
@@ -192,6 +194,27 @@ impl Node {
         planner.plan_value(schema, Levels::default())
     }
 
+    /// The columns to declare for the rows of this root node.
+    pub(super) fn declared_columns(&self, schema: &SchemaDescriptor) -> Vec<Column> {
+        let NodeKind::Struct(fields) = &self.form else {
+            return Vec::new();
+        };
+        let column = |(Field { node, .. }, field): (&Field, &TypePtr)| {
+            let is_array = match &node.form {
+                NodeKind::Leaf(..) => false,
+                NodeKind::List(element, _) if matches!(element.form, NodeKind::Leaf(..)) => true,
+                _ => return Some(Column::new(field.name(), Scalar::Jsonb)),
+            };
+            let scalar = ValueType::scalar_of(schema.columns().get(node.columns.start)?.self_type())?;
+            Some(Column::new(field.name(), ColumnType { scalar, is_array }))
+        };
+        fields
+            .iter()
+            .zip(schema.root_schema().get_fields())
+            .filter_map(column)
+            .collect()
+    }
+
     /// Writes the node's next value as JSON.
     pub(super) fn write(
         &self,
@@ -209,12 +232,14 @@ impl Node {
             return Ok(());
         }
         match &self.form {
-            NodeKind::Leaf(value_type, name) => {
+            NodeKind::Leaf(value_type, name, min_digits) => {
                 let value = leaves[self.columns.start].next_value()?;
                 if let RawValue::Bytes(bytes) = value {
                     check(out.len() + bytes.len())?;
                 }
+                let start = out.len();
                 let written = value_type.write(value, out);
+                trim_fraction(out, start, *min_digits);
                 written.map_err(|what| format!("the value in column {name} {what}"))
             }
             NodeKind::Struct(fields) => {

@@ -1,7 +1,8 @@
 //! Infers the narrowest types that fit all rows. A field without a common type gets a JSON column.
 
+use super::declared::DeclaredLeaf;
 use crate::columns;
-use crate::json::{self, FieldName, FieldNameTable, Number, Scanner, Text};
+use crate::json::{self, FieldName, FieldNameTable, Number, Scanner};
 
 /// Objects and lists nested more deeply are stored as JSON.
 const MAX_DEPTH: usize = 8;
@@ -26,6 +27,8 @@ pub(super) enum Kind {
     List(Box<InferredType>),
     Object(Box<Fields>),
     Json,
+    /// Set after inference.
+    Declared(DeclaredLeaf),
 }
 
 /// The kinds and magnitudes of the numbers seen in a field.
@@ -75,6 +78,15 @@ pub(super) struct InferenceFindings {
 }
 
 impl InferredSchema {
+    /// The number of a top-level field, which is added if no row has it. `None` if it cannot have a column.
+    pub(super) fn field_number(&mut self, name: &str) -> Option<usize> {
+        let name = Some(name).filter(|name| !columns::is_own(name))?;
+        self.root
+            .names
+            .number(name)
+            .or_else(|| self.root.add(name, true, &mut self.findings))
+    }
+
     /// Widens the types to fit a row. Returns `None` if the row is invalid, in which case the types may be partly
     /// updated.
     pub(super) fn observe(&mut self, row: &[u8]) -> Option<()> {
@@ -94,7 +106,7 @@ impl Fields {
         while has_more {
             let number = match self.names.read(scanner, likely, is_row)? {
                 FieldName::Known(number) => Some(number),
-                FieldName::Other(name) => self.add(name, is_row, findings),
+                FieldName::Other(name) => name.to_str().and_then(|name| self.add(&name, is_row, findings)),
             };
             match number {
                 Some(number) => {
@@ -117,16 +129,15 @@ impl Fields {
         Some(fits)
     }
 
-    fn add(&mut self, name: Text<'_>, is_row: bool, findings: &mut InferenceFindings) -> Option<usize> {
-        let name = name.to_str().filter(|name| columns::is_valid_name(name))?;
+    fn add(&mut self, name: &str, is_row: bool, findings: &mut InferenceFindings) -> Option<usize> {
         let is_allowed = match is_row {
-            true => findings.allows_reserved || !columns::is_own(&name),
+            true => findings.allows_reserved || !columns::is_own(name),
             false => self.fields.len() < MAX_STRUCT_FIELDS,
         };
-        (is_allowed && findings.fields < columns::MAX_FIELD_COLUMNS).then(|| {
+        (is_allowed && columns::is_valid_name(name) && findings.fields < columns::MAX_FIELD_COLUMNS).then(|| {
             findings.fields += 1;
             self.fields.push(Field::default());
-            self.names.add(&name)
+            self.names.add(name)
         })
     }
 }

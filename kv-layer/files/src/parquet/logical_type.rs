@@ -1,7 +1,10 @@
 //! The logical types of Parquet columns, and their conversion to JSON.
 
+use std::ops::Range;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use model::columns::Scalar;
 use model::json::EXACT;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
@@ -88,6 +91,37 @@ impl ValueType {
         }
     }
 
+    /// The type to declare for the JSON of a column. A column of the null type has none.
+    pub(super) fn scalar_of(column: &Type) -> Option<Scalar> {
+        use ConvertedType as Old;
+        let (info, digits) = (column.get_basic_info(), |per_second: i128| {
+            Some(per_second.ilog10() as u8)
+        });
+        Some(
+            match (ValueType::of(column), info.converted_type(), column.get_physical_type()) {
+                _ if matches!(info.logical_type_ref(), Some(LogicalType::Unknown)) => return None,
+                (ValueType::Decimal { scale }, ..) => {
+                    Scalar::Numeric(Some((column.get_precision().try_into().ok()?, scale as u32)))
+                }
+                (ValueType::Date, ..) => Scalar::Date,
+                (ValueType::Time { per_second }, ..) => Scalar::Time(digits(per_second)),
+                (ValueType::Timestamp { per_second, is_utc }, ..) if is_utc => Scalar::TimestampTz(digits(per_second)),
+                (ValueType::Timestamp { per_second, .. }, ..) => Scalar::Timestamp(digits(per_second)),
+                (ValueType::Uuid, ..) => Scalar::Uuid,
+                (ValueType::Text, ..) => Scalar::Text,
+                (ValueType::Json | ValueType::Interval, ..) => Scalar::Jsonb,
+                (ValueType::Binary, ..) => Scalar::Bytea,
+                (ValueType::Float16, ..) | (.., Physical::FLOAT) => Scalar::Real,
+                (.., Physical::DOUBLE) => Scalar::Double,
+                (.., Physical::BOOLEAN) => Scalar::Boolean,
+                (_, Old::INT_8 | Old::UINT_8 | Old::INT_16, _) => Scalar::SmallInt,
+                (_, Old::UINT_64, _) => Scalar::Numeric(Some((20, 0))),
+                (_, Old::UINT_32, _) | (.., Physical::INT64) => Scalar::BigInt,
+                _ => Scalar::Integer,
+            },
+        )
+    }
+
     /// Writes a value as JSON. The error describes why the value is invalid.
     pub(super) fn write(self, value: RawValue<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
         let mut put = |text: String| out.extend_from_slice(text.as_bytes());
@@ -157,6 +191,28 @@ impl ValueType {
             _ => format!("\"{}\"", BASE64_STANDARD.encode(bytes)),
         })
     }
+}
+
+/// The digits after the point in the JSON of a number or time.
+pub(super) fn fraction_of(json: &[u8]) -> Option<Range<usize>> {
+    let start = json.iter().position(|byte| *byte == b'.')? + 1;
+    Some(start..start + json[start..].iter().take_while(|it| it.is_ascii_digit()).count())
+}
+
+/// Removes or adds trailing zeros, so that the number or time at `start` has as few digits as `min_digits` allows.
+pub(super) fn trim_fraction(out: &mut Vec<u8>, start: usize, min_digits: Option<u8>) {
+    let Some(min_digits) = min_digits else { return };
+    let Some(fraction) = fraction_of(&out[start..]) else {
+        return;
+    };
+    let (first, end) = (start + fraction.start, start + fraction.end);
+    let kept = out[first..end]
+        .iter()
+        .rposition(|it| *it != b'0')
+        .map_or(0, |at| at + 1);
+    let zeros = usize::from(min_digits).saturating_sub(kept);
+    let from = if kept + zeros == 0 { first - 1 } else { first + kept };
+    out.splice(from..end, std::iter::repeat_n(b'0', zeros));
 }
 
 /// JSON has only finite numbers, so infinities become strings. NaN becomes `null`, because pandas uses it for missing

@@ -1,6 +1,7 @@
 //! Parquet export and import: typed columns, with structs and lists.
 //!
-//! Export: [`infer`] finds the types that fit all rows, and [`shred`] splits rows into columns for [`crate::parquet_writer`].
+//! Export: [`infer`] finds the types that fit all rows, [`declared`] overrides them, and [`shred`] splits rows into
+//! columns for [`crate::parquet_writer`].
 //! Import: [`assemble`] rebuilds rows from values that [`column_reader`] reads and [`logical_type`] converts to JSON.
 //! [`checksum`] and [`pages`] reject corrupt files, and [`budget`] oversized pages.
 
@@ -8,6 +9,7 @@ mod assemble;
 mod budget;
 mod checksum;
 mod column_reader;
+mod declared;
 mod infer;
 mod logical_type;
 mod pages;
@@ -15,7 +17,7 @@ mod read;
 mod shred;
 mod write;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,4 +38,7 @@ struct JsonFormatHints {
     absent: BTreeSet<Vec<String>>,
     /// Float columns whose integral values are written without `.0`.
     whole: BTreeSet<Vec<String>>,
+    /// Top-level numbers and times that have no trailing zeros beyond this many fractional digits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    digits: BTreeMap<String, u8>,
 }

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use model::columns::Column;
 use parquet::basic::Compression;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::assemble::Node;
 use super::budget::{CheckedFile, PageMemoryLimit, varint};
 use super::column_reader::ColumnCursor;
-use super::{FORMAT_HINTS_KEY, ORIGIN_KEY, SKIPPED_ROWS_KEY, checksum};
+use super::{FORMAT_HINTS_KEY, JsonFormatHints, ORIGIN_KEY, SKIPPED_ROWS_KEY, checksum};
 use crate::error::listed;
 use crate::split::RecordLimit;
 use crate::{At, Error, Origin, Result};
@@ -54,6 +55,16 @@ impl Reader {
     /// The number of keys that the export skipped.
     pub(crate) fn skipped_key_count(&self) -> Result<u64> {
         Ok(self.metadata_entry(SKIPPED_ROWS_KEY)?.unwrap_or(0))
+    }
+
+    /// The file's columns. `None` for a Weir export, whose types may only be inferred.
+    pub(crate) fn columns(&self) -> Result<Option<Vec<Column>>> {
+        if self.metadata_entry::<JsonFormatHints>(FORMAT_HINTS_KEY)?.is_some() {
+            return Ok(None);
+        }
+        let schema = self.0.metadata().file_metadata().schema_descr();
+        let root = Node::plan_root(schema.root_schema(), &JsonFormatHints::default())?;
+        Ok(Some(root.declared_columns(schema)))
     }
 
     /// Whether the schema has a top-level column with this name.

@@ -9,8 +9,10 @@ use parquet::errors::Result;
 use parquet::schema::types::TypePtr;
 
 use super::JsonFormatHints;
+use super::declared::DeclaredLeaf;
 use super::infer::{Fields, InferredType, Kind};
 use crate::json::{self, FieldName, FieldNameTable, ObjectBuilder, Scanner};
+use crate::parquet_types::{self, Encoded};
 use crate::parquet_writer::{ColumnBuffer, ColumnType, list_node, struct_node};
 
 /// Maps an object's fields to columns.
@@ -37,6 +39,7 @@ struct Node {
 #[derive(Debug)]
 enum NodeKind {
     Leaf(ColumnType),
+    Declared(DeclaredLeaf),
     /// The element, and the repetition level of all elements but the first.
     List(Box<Node>, i16),
     Struct(StructShredder),
@@ -47,8 +50,8 @@ enum NodeKind {
 pub(super) struct RowGroup {
     pub(super) columns: Vec<ColumnBuffer>,
     pub(super) hints: JsonFormatHints,
-    /// Whether a `null` would not round-trip: in any row during planning, and in the current field during shredding.
-    pub(super) loses_null: bool,
+    /// Whether a value would not round-trip: in any row during planning, and in the current field during shredding.
+    pub(super) needs_rest: bool,
     /// Number of null entries in all columns.
     pub(super) nulls: usize,
     pub(super) rest: ObjectBuilder,
@@ -73,7 +76,7 @@ impl StructShredder {
             let keeps_null = field.objects == shape.objects;
             if !keeps_null {
                 group.hints.absent.insert(nesting.path.clone());
-                group.loses_null |= field.shape.has_nulls;
+                group.needs_rest |= field.shape.has_nulls;
             }
             let (node, of_node) = Node::plan(&field.shape, name, keeps_null, nesting, group)?;
             fields.push(node);
@@ -105,7 +108,7 @@ impl StructShredder {
                     let begin = scanner.clone();
                     self.fields[number].shred(scanner, repetition, group)?;
                     (self.last[number], likely, count) = (self.objects, number + 1, count + 1);
-                    if is_row && std::mem::take(&mut group.loses_null) {
+                    if is_row && std::mem::take(&mut group.needs_rest) {
                         let value = scanner.since(&begin).trim_ascii();
                         group.rest.begin_field(self.names.get(number)).extend_from_slice(value);
                     }
@@ -151,6 +154,12 @@ impl Node {
                 let (fields, schema) = StructShredder::plan(fields, &nesting, group)?;
                 (NodeKind::Struct(fields), struct_node(name, None, schema)?)
             }
+            Kind::Declared(leaf) => {
+                group.columns.push(ColumnBuffer::new(nesting.repetition > 0));
+                group.hints.digits.extend(nesting.path.pop().zip(leaf.min_digits));
+                group.needs_rest |= !leaf.is_verbatim;
+                (NodeKind::Declared(*leaf), parquet_types::node(leaf.scalar, name, None)?)
+            }
             kind => {
                 let leaf = match kind {
                     Kind::Unknown | Kind::Text => ColumnType::String,
@@ -158,7 +167,7 @@ impl Node {
                     Kind::Number(numbers) if numbers.has_fractions => ColumnType::Double,
                     Kind::Number(numbers) if numbers.exceeds_int => ColumnType::Decimal,
                     Kind::Number(_) => ColumnType::Int64,
-                    Kind::Json | Kind::Object(_) | Kind::List(_) => ColumnType::Json,
+                    _ => ColumnType::Json,
                 };
                 group.columns.push(ColumnBuffer::new(nesting.repetition > 0));
                 if matches!(kind, Kind::Number(numbers) if numbers.has_fractions && numbers.has_integers) {
@@ -179,7 +188,7 @@ impl Node {
     #[inline]
     fn shred(&mut self, scanner: &mut Scanner<'_>, repetition: i16, group: &mut RowGroup) -> Option<()> {
         if scanner.peek()? == b'n' {
-            group.loses_null |= !self.keeps_null;
+            group.needs_rest |= !self.keeps_null;
             self.push_null(self.null_level, repetition, group);
             return scanner.word(b"null");
         }
@@ -194,6 +203,17 @@ impl Node {
                     ColumnType::Decimal => column.push_bytes(&scanner.number()?.decimal()?.to_be_bytes()),
                     // Must be JSON, the only other type that `plan` assigns.
                     _ => column.push_bytes(scanner.value()?),
+                }
+            }
+            NodeKind::Declared(leaf) => {
+                let json = str::from_utf8(scanner.value()?).ok()?;
+                let value = parquet_types::encode(leaf.scalar, json)?;
+                group.needs_rest |= !leaf.is_verbatim && !leaf.reads_back(&value, json, &mut group.scratch);
+                let column = group.columns[self.columns.start].level(self.null_level + 1, repetition);
+                match value {
+                    Encoded::Int(int) => column.ints.push(int),
+                    Encoded::Float(float) => column.floats.push(float),
+                    Encoded::Bytes(bytes) => column.push_bytes(&bytes),
                 }
             }
             NodeKind::Struct(fields) => fields.shred(scanner, false, repetition, group)?,

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use model::Values;
+use model::columns::Columns;
 use parquet::basic::Compression;
 use parquet::file::metadata::KeyValue;
 use parquet::file::writer::SerializedFileWriter;
@@ -12,7 +13,7 @@ use serde::Serialize;
 use super::checksum::{CREATED_BY, ChecksumWriter};
 use super::infer::InferredSchema;
 use super::shred::{Nesting, RowGroup, StructShredder, dedup_fields};
-use super::{FORMAT_HINTS_KEY, ORIGIN_KEY, SKIPPED_ROWS_KEY};
+use super::{FORMAT_HINTS_KEY, ORIGIN_KEY, SKIPPED_ROWS_KEY, declared};
 use crate::columns::{EXPIRES, KEY, REST, TIMESTAMP, VALUE};
 use crate::json::{Number, ObjectBuilder, Scanner, is_utf_8};
 use crate::parquet_writer::{self, ColumnBuffer, ColumnType, ROW_GROUP_BYTES};
@@ -26,7 +27,10 @@ const LEVEL_BYTES: usize = 4;
 
 pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl Write + Send) -> Result<()> {
     let keys = rows.count();
-    let profile = RowProfile::of(rows, layout)?;
+    let mut profile = RowProfile::of(rows, layout)?;
+    if layout.values == Values::Json {
+        declared::apply(layout.columns(), &mut profile.schema, rows)?;
+    }
     let key = match layout.has_integer_keys() && !profile.has_non_int_keys {
         true => ColumnType::Int64,
         false => bytes_type(profile.has_binary_keys),
@@ -40,11 +44,12 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
 }
 
 /// Writes the rows of a [`crate::RecordSpool`], which have all columns as fields.
-pub(crate) fn write_records(rows: &mut Rows, out: impl Write + Send) -> Result<()> {
+pub(crate) fn write_records(rows: &mut Rows, columns: &Columns, out: impl Write + Send) -> Result<()> {
     let mut profile = RowProfile::default();
     profile.schema.findings.allows_reserved = true;
     profile.schema.observe(LEADING_COLUMNS);
     rows.each(|row| profile.schema.observe(row.value).ok_or_else(type_mismatch_error))?;
+    declared::apply(columns, &mut profile.schema, rows)?;
     let (table, mut schema) = RowGroupWriter::plan(&profile, None, Values::Json)?;
     // The timestamp column was inferred as an integer, which has the same physical type.
     if let Some(column) = schema.iter_mut().find(|column| column.name() == TIMESTAMP) {
@@ -167,7 +172,7 @@ impl RowGroupWriter {
                 Some(fields)
             }
         };
-        let has_rest = std::mem::take(&mut group.loses_null) || profile.schema.findings.has_unmapped;
+        let has_rest = std::mem::take(&mut group.needs_rest) || profile.schema.findings.has_unmapped;
         let end = profile
             .has_expiry
             .then(|| add_column(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));

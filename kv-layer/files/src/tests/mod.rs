@@ -1,6 +1,7 @@
 //! Round-trip tests, and imports of files from other programs. A failing property test prints its input and seed.
 
 mod csv;
+mod declared;
 mod field_types;
 mod json;
 mod limits;
