@@ -114,7 +114,34 @@ pub(crate) struct Table {
     primary: Vec<usize>,
 }
 
+impl Column {
+    /// A column that is not created yet.
+    pub(crate) fn planned(name: &str, kind: Kind, declared: String) -> Self {
+        Column {
+            name: name.to_owned(),
+            base: declared.to_ascii_lowercase(),
+            declared,
+            kind,
+            default: None,
+            is_required: false,
+            is_immutable: false,
+            is_computed: false,
+        }
+    }
+}
+
 impl Table {
+    /// A table that is not created yet, with only its key columns.
+    pub(crate) fn of_key(dialect: Dialect, columns: Vec<Column>) -> Self {
+        Table {
+            dialect,
+            sql: String::new(),
+            primary: (0..columns.len()).collect(),
+            columns,
+            has_conflict_clause: false,
+        }
+    }
+
     /// Returns `None` if the table does not exist.
     pub(crate) async fn describe(session: &mut Session, target: &TableAddress) -> Result<Option<Self>> {
         let (dialect, name) = (session.dialect, name_param(target));

@@ -53,6 +53,14 @@ impl Kind {
         matches!(self, Kind::Integer | Kind::Decimal { .. } | Kind::Float | Kind::Float32)
     }
 
+    /// Whether an export creates key columns of this kind.
+    pub(crate) fn suits_key(self) -> bool {
+        !matches!(
+            self,
+            Kind::Bool | Kind::Float | Kind::Float32 | Kind::Json | Kind::Any | Kind::Other
+        )
+    }
+
     /// Describes the accepted values for an error message.
     pub(crate) fn describe_accepted_values(self) -> &'static str {
         match self {
@@ -129,7 +137,7 @@ fn mysql_kind(name: &str, sizes: &[u32]) -> Kind {
     }
 }
 
-fn decimal_kind(sizes: &[u32]) -> Kind {
+pub(crate) fn decimal_kind(sizes: &[u32]) -> Kind {
     let (whole, scale) = match *sizes {
         [precision, scale] => (precision.saturating_sub(scale), scale),
         // PostgreSQL's limits for an unconstrained NUMERIC.

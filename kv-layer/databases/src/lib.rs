@@ -17,6 +17,7 @@ macro_rules! bail {
 mod address;
 mod catalog;
 mod column_type;
+mod declared;
 mod dialect;
 mod error;
 mod export;

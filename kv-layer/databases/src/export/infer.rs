@@ -1,14 +1,16 @@
-//! Infers column types from field values. No I/O.
+//! Chooses column types: the declared ones if all values fit them, otherwise inferred ones. No I/O.
 
 use std::collections::{HashMap, HashSet};
 
-use files::{Field, columns};
+use files::{Field, columns, quoted};
+use model::columns::{ColumnType, Columns};
 
 use crate::catalog::Column;
 use crate::column_type::Kind;
+use crate::declared::target_type;
 use crate::dialect::Dialect;
 use crate::value::number::{self, NormalizedDecimal};
-use crate::value::{Loss, decode_json_string, mysql_json_loss, time};
+use crate::value::{CellConversion, Loss, decode_json_string, mysql_json_loss, respell, time, to_cell};
 
 /// The type for JSON with numbers that MySQL's JSON type would round. The catalog finds it by its comment.
 pub(super) const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
@@ -33,47 +35,89 @@ pub(super) struct NumberProfile {
 /// The fields that get new columns, in order of first appearance.
 pub(super) struct NewColumns {
     dialect: Dialect,
+    declared: Columns,
     /// How many columns may be added.
     capacity: usize,
-    pub(super) fields: Vec<(String, InferredType)>,
+    pub(super) fields: Vec<NewColumn>,
     by_name: HashMap<String, usize>,
     folded_names: HashSet<String>,
-    /// Indexes of the fields that need [`MYSQL_EXACT_JSON`] instead of JSON.
-    long_numbers: HashSet<usize>,
+}
+
+pub(super) struct NewColumn {
+    name: String,
+    pub(super) inferred: InferredType,
+    /// The declared type with its kind and SQL in this database, while all values fit.
+    pub(super) declared: Option<(ColumnType, Kind, String)>,
+    /// The first value that did not fit, quoted.
+    misfit: Option<String>,
+    /// Whether it needs [`MYSQL_EXACT_JSON`] instead of JSON.
+    has_long_numbers: bool,
 }
 
 impl NewColumns {
     /// `existing` lists the columns that the table already has.
-    pub(super) fn new(dialect: Dialect, existing: &[Column]) -> Self {
+    pub(super) fn new(dialect: Dialect, existing: &[Column], declared: &Columns) -> Self {
         let taken = existing.iter().filter(|it| !columns::is_own(&it.name)).count();
         NewColumns {
             dialect,
+            declared: declared.clone(),
             capacity: dialect.max_columns().saturating_sub(taken),
             fields: Vec::new(),
             by_name: HashMap::new(),
             folded_names: existing.iter().filter_map(|it| dialect.folded_name(&it.name)).collect(),
-            long_numbers: HashSet::new(),
         }
+    }
+
+    /// Adds the declared columns that are missing, except those whose type depends on their values.
+    pub(super) fn add_declared(&mut self) {
+        for column in self.declared.columns.clone() {
+            if target_type(column.ty, self.dialect).is_some() {
+                self.add(&column.name);
+            }
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&NewColumn> {
+        self.by_name.get(name).map(|at| &self.fields[*at])
     }
 
     /// The name and the type of each new column.
     pub(super) fn columns(&self) -> impl Iterator<Item = (&str, String)> {
-        self.fields.iter().enumerate().map(|(at, (name, inferred))| {
-            let declared = match self.dialect.type_of(inferred.kind()) {
-                json if json == "JSON" && self.long_numbers.contains(&at) => MYSQL_EXACT_JSON.to_owned(),
-                other => other,
+        self.fields.iter().map(|field| {
+            let sql = match &field.declared {
+                Some((.., sql)) => sql.clone(),
+                None => self.dialect.type_of(field.inferred.kind()),
             };
-            (name.as_str(), declared)
+            let is_rounded = sql == "JSON" && field.has_long_numbers;
+            (
+                field.name.as_str(),
+                if is_rounded { MYSQL_EXACT_JSON.to_owned() } else { sql },
+            )
+        })
+    }
+
+    /// A note for each column that does not get its declared type.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.fields.iter().filter_map(|field| {
+            let (name, value) = (quoted(&field.name), field.misfit.as_ref()?);
+            Some(format!(
+                "the type of column {name} was inferred, because its declared type cannot store {value}"
+            ))
         })
     }
 
     pub(super) fn observe(&mut self, field: &Field<'_>) {
         let Some(name) = field.name() else { return };
         if let Some(at) = self.by_name.get(&*name).copied().or_else(|| self.add(&name)) {
-            let inferred = &mut self.fields[at].1;
-            *inferred = inferred.merge(InferredType::of(field.value));
-            if self.dialect == Dialect::MySql && mysql_json_loss(field.value) != Loss::None {
-                self.long_numbers.insert(at);
+            let (column, dialect, json) = (&mut self.fields[at], self.dialect, field.value);
+            column.inferred = column.inferred.merge(InferredType::of(json));
+            column.has_long_numbers |= dialect == Dialect::MySql && mysql_json_loss(json) != Loss::None;
+            if let Some((ty, kind, _)) = column.declared {
+                let is_stored = |json: &str| to_cell(json, kind, dialect) != CellConversion::No;
+                let is_stored = is_stored(json) || respell(json, ty, kind, dialect).is_some_and(|it| is_stored(&it));
+                if !is_stored || ty.read(json).is_none() {
+                    (column.declared, column.misfit) = (None, Some(quoted(json)));
+                }
             }
         }
     }
@@ -84,7 +128,14 @@ impl NewColumns {
         let identity = self.dialect.folded_name(name).filter(|it| !columns::is_own(it))?;
         self.folded_names.insert(identity).then_some(())?;
         self.by_name.insert(name.to_owned(), at);
-        self.fields.push((name.to_owned(), InferredType::Unknown));
+        let in_database = |ty| target_type(ty, self.dialect).map(|(kind, sql)| (ty, kind, sql));
+        self.fields.push(NewColumn {
+            name: name.to_owned(),
+            inferred: InferredType::Unknown,
+            declared: self.declared.type_of(name).and_then(in_database),
+            misfit: None,
+            has_long_numbers: false,
+        });
         Some(at)
     }
 }

@@ -49,7 +49,7 @@ pub enum Extent {
 pub struct WriteOptions {
     /// The layout of the source table.
     pub layout: Layout,
-    /// The key columns. If empty, the primary key is used, or `_key` in a new table.
+    /// The key columns. If empty, the primary key is used; in a new table, the declared one or `_key`.
     pub keys: Vec<String>,
     /// Whether to upsert, replace everything, or apply changes.
     pub extent: Extent,
@@ -110,10 +110,14 @@ impl Sink {
         let (mut needs, mut notes) = (None, BTreeSet::new());
         let (plan, creation) = match Table::describe(session, target).await? {
             Some(table) => {
-                let plan = Plan::new(table, &options)?;
+                let (plan, declared) = (Plan::new(table, &options)?, options.layout.columns().clone());
                 let checked = run_blocking(move || {
                     let plan = plan.validate_rows(&mut rows)?;
-                    Ok((evolve::RequiredSchemaChanges::of(&plan, &mut rows)?, plan, rows))
+                    Ok((
+                        evolve::RequiredSchemaChanges::of(&plan, &declared, &mut rows)?,
+                        plan,
+                        rows,
+                    ))
                 });
                 let plan;
                 (needs, plan, rows) = checked.await?;
@@ -124,8 +128,9 @@ impl Sink {
                 let (target, options) = (target.clone(), options.clone());
                 let surveyed =
                     run_blocking(move || Ok((create_table::build_sql(&mut rows, &target, &options)?, rows))).await?;
-                rows = surveyed.1;
-                (None, Some(surveyed.0))
+                let creation;
+                ((creation, notes), rows) = surveyed;
+                (None, Some(creation))
             }
         };
         session.reconnect_if_idle(&target.address, Access::Write).await?;

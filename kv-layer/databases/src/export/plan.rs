@@ -5,13 +5,16 @@ use std::hash::{BuildHasher, RandomState};
 
 use files::columns::{self, EXPIRES, KEY, REST, VALUE};
 use files::{Field, Row, Rows, quoted};
+use model::columns::{ColumnType, Scalar, parse_decimal};
 use model::{KeyFormat, Values};
 
 use super::WriteOptions;
 use crate::catalog::Table;
 use crate::column_type::Kind;
 use crate::value::number::{self, NormalizedDecimal};
-use crate::value::{Cell, CellConversion, Loss, conversion_loss, decode_json_string, encode_json_string, to_cell};
+use crate::value::{
+    Cell, CellConversion, Loss, conversion_loss, decode_json_string, encode_json_string, respell, to_cell,
+};
 use crate::{Error, Result};
 
 /// Maximum number of field warnings per write.
@@ -23,6 +26,12 @@ pub(super) struct Plan {
     pub(super) key: Vec<usize>,
     /// Whether the export writes each column. A column for which no row has had a field is left untouched.
     pub(super) written: Vec<bool>,
+    /// For each column, the type that `kv.columns` gives its field.
+    pub(super) declared: Vec<Option<ColumnType>>,
+    /// The types of those columns, if an export has created the table.
+    pub(super) actual: Vec<Option<ColumnType>>,
+    /// Whether the user has not chosen the key columns, so that a field which contradicts the key goes to `_rest`.
+    has_declared_key: bool,
     /// Splits a composite key into its columns.
     key_format: KeyFormat,
     /// Column index by field name.
@@ -57,7 +66,22 @@ impl Plan {
                 by_name.insert(column.name.clone(), at);
             }
         }
+        let (fields, is_own) = (options.layout.columns(), table.is_created_by_export());
+        let declared: Vec<_> = table
+            .columns
+            .iter()
+            .map(|it| fields.type_of(&it.name).filter(|_| !columns::is_own(&it.name)))
+            .collect();
+        let actual = table
+            .columns
+            .iter()
+            .zip(&declared)
+            .map(|(it, ty)| ty.filter(|_| is_own).and_then(|_| it.column_type(table.dialect)));
+        let key_names = key.iter().map(|at| &table.columns[*at].name);
         Ok(Plan {
+            actual: actual.collect(),
+            declared,
+            has_declared_key: is_own && options.keys.is_empty() && key_names.eq(&fields.key),
             table,
             key,
             written,
@@ -255,11 +279,21 @@ impl Plan {
             if cells[at].is_some() {
                 note(&name, "has the same column as another field, and overwrites it");
             }
-            if !matches!(fit, CellConversion::Exact(_)) {
+            let is_exact = matches!(fit, CellConversion::Exact(_));
+            if !is_exact {
                 rest.push(*field);
             }
             cells[at] = match (fit.cell(), self.key.iter().position(|it| *it == at)) {
-                (cell, Some(part)) if !matches_key(field.value, cell.as_ref(), &key[part]) => {
+                (cell, Some(part)) if matches_key(field.value, cell.as_ref(), &key[part]) => cell,
+                (cell, Some(_)) if self.has_declared_key => {
+                    note(
+                        &name,
+                        "has values that differ from the row's key; they are stored in _rest",
+                    );
+                    rest.extend(is_exact.then_some(*field));
+                    cell
+                }
+                (_, Some(_)) => {
                     let (name, value) = (quoted(&*name), quoted(field.value));
                     return Err(format!(
                         "field {name} contains {value}, which differs from the row's key: choose other columns with --key"
@@ -306,7 +340,14 @@ impl Plan {
 
     pub(super) fn convert_with_loss(&self, json: &str, at: usize) -> (CellConversion, Loss) {
         let (column, dialect) = (&self.table.columns[at], self.table.dialect);
-        let fit = to_cell(json, column.kind, dialect);
+        let respelled = self.declared[at].and_then(|ty| respell(json, ty, column.kind, dialect));
+        let json = respelled.as_deref().unwrap_or(json);
+        let fit = match to_cell(json, column.kind, dialect) {
+            // Keys are converted before their columns are widened.
+            _ if !self.key.contains(&at) && self.exceeds_column(json, at) => CellConversion::No,
+            CellConversion::Exact(cell) if respelled.is_some() => CellConversion::Near(cell),
+            fit => fit,
+        };
         let loss = match &fit {
             CellConversion::Exact(cell) | CellConversion::Near(cell) => conversion_loss(json, cell, column, dialect),
             CellConversion::No => Loss::None,
@@ -316,6 +357,21 @@ impl Plan {
             (CellConversion::Exact(cell), Loss::Precision) => (CellConversion::Near(cell), loss),
             unchanged => unchanged,
         }
+    }
+
+    /// Whether the database would reject a value for a reason that the column's [`Kind`] does not show.
+    pub(super) fn exceeds_column(&self, json: &str, at: usize) -> bool {
+        use Scalar::{Char, Integer, Interval, Opaque, SmallInt, Time, Varchar};
+        let is_limited = |ty: &ColumnType| {
+            ty.is_array
+                || matches!(
+                    ty.scalar,
+                    SmallInt | Integer | Varchar(_) | Char(_) | Time(_) | Interval | Opaque(_)
+                )
+        };
+        self.actual[at]
+            .filter(is_limited)
+            .is_some_and(|ty| ty.read(json).is_none())
     }
 
     fn type_mismatch_message(&self, value: &[u8], at: usize) -> String {
@@ -340,5 +396,6 @@ fn matches_key(json: &str, cell: Option<&Cell>, of_key: &Cell) -> bool {
             .and_then(|text| number::parse_int(&text))
             .map(Cell::Int)
     };
-    json == "null" || cell == Some(of_key) || as_number().as_ref() == Some(of_key)
+    let is_equal_number = || parse_decimal(json).is_some_and(|it| Some(it) == parse_decimal(of_key.text()));
+    json == "null" || cell == Some(of_key) || as_number().as_ref() == Some(of_key) || is_equal_number()
 }

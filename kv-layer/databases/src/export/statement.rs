@@ -4,7 +4,6 @@
 //! SQLite get one parameter per value.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use files::Rows;
 
@@ -13,7 +12,7 @@ use super::{Extent, WriteResult};
 use crate::catalog::Column;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::value::{Cell, encode_json_string};
+use crate::value::{Cell, encode_json_string, postgres_hex};
 
 /// A batch is sent when it reaches any of these limits. SQLite allows at most 32,766 parameters.
 const MAX_BYTES: usize = 1 << 20;
@@ -307,14 +306,7 @@ fn json_literal(cell: &Cell, kind: Kind) -> String {
         Cell::Float(float) => format!("{float:e}"),
         Cell::Text(json) if kind == Kind::Other => json.clone(),
         Cell::Text(text) => encode_json_string(text),
-        Cell::Bytes(bytes) => {
-            let mut hex = String::from("\\x");
-            for byte in bytes {
-                // Writing to a `String` cannot fail.
-                let _ = write!(hex, "{byte:02x}");
-            }
-            encode_json_string(&hex)
-        }
+        Cell::Bytes(bytes) => encode_json_string(&postgres_hex(bytes)),
     }
 }
 

@@ -7,7 +7,8 @@ mod watermarks;
 
 use files::columns::{EXPIRES, KEY, VALUE};
 use files::split::RecordLimit;
-use files::{At, Destination, ImportOptions, Importer, Read, quoted};
+use files::{At, Destination, Fallback, ImportOptions, Importer, Read, SourceColumn, quoted};
+use model::columns::Columns;
 
 use crate::catalog::Table;
 use crate::column_type::Kind;
@@ -22,6 +23,10 @@ pub use watermarks::{PollRange, Watermark, Watermarks};
 pub struct Source {
     session: Session,
     origin: TableAddress,
+    /// See [`Importer::declaring`].
+    given: Option<Columns>,
+    /// The table at the previous read.
+    previous: Option<Table>,
 }
 
 impl Source {
@@ -29,7 +34,18 @@ impl Source {
     pub async fn open(origin: &TableAddress) -> Result<Self> {
         let session = Session::open(&origin.address, Access::Read).await?;
         let origin = origin.clone();
-        Ok(Source { session, origin })
+        Ok(Source {
+            session,
+            origin,
+            given: None,
+            previous: None,
+        })
+    }
+
+    /// Makes reads declare the table's columns; see [`Importer::declaring`].
+    #[doc(hidden)]
+    pub fn declaring(self, given: Option<Columns>) -> Self {
+        Source { given, ..self }
     }
 
     /// Reads and validates all rows from one consistent snapshot.
@@ -65,6 +81,33 @@ impl Source {
         table.ok_or_else(|| Error::Wrong(advice.to_owned()))
     }
 
+    fn source_columns(&self, table: &Table, reads_all: bool, options: &ImportOptions) -> Result<Vec<SourceColumn>> {
+        let is_strict = self.given.as_ref().is_some_and(|given| given.is_strict);
+        // The types of such a table may only be inferred.
+        if table.is_created_by_export() && table.find_column(KEY).is_some() && !is_strict {
+            return Ok(Vec::new());
+        }
+        let (Destination::Existing(settings) | Destination::New(settings)) = &options.destination;
+        let layout = files::Layout::of(settings, 1)?;
+        // A column that was left undeclared may have its misfits in rows that this read skips.
+        let is_checked = |it: &SourceColumn| {
+            let is_new = self
+                .previous
+                .as_ref()
+                .is_some_and(|table| table.find_column(&it.column.name).is_none());
+            reads_all
+                || is_new
+                || it.fallback != Some(Fallback::Undeclare)
+                || layout.columns().get(&it.column.name).is_some()
+        };
+        Ok(table
+            .columns
+            .iter()
+            .filter_map(|it| it.to_source(table.dialect))
+            .filter(is_checked)
+            .collect())
+    }
+
     async fn select(
         &mut self,
         table: &Table,
@@ -76,7 +119,9 @@ impl Source {
         fill_options(&mut options, table, &key);
         let limit = record_limit(&options);
         let sql = format!("{} {filter}", query::select_all(table, &key, limit.bytes()));
-        let (mut importer, mut number) = (Importer::new(&options)?, 0);
+        let (mut importer, mut number) = (Importer::declaring(&options, self.given.as_ref())?, 0);
+        importer.add_source(self.source_columns(table, filter.is_empty(), &options)?);
+        self.previous = Some(table.clone());
         let are_bytes: Vec<_> = table.columns.iter().map(|it| it.kind == Kind::Bytes).collect();
         let mut visit = |mut row: Vec<Cell>| {
             number += 1;

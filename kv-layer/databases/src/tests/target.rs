@@ -13,6 +13,8 @@ pub(super) struct Target {
     address: TableAddress,
     session: Session,
     sink: Option<Sink>,
+    /// The exported table's `kv.columns`.
+    pub(super) columns: &'static str,
 }
 
 impl Target {
@@ -30,6 +32,7 @@ impl Target {
             address,
             session,
             sink: None,
+            columns: "",
         }
     }
 
@@ -49,7 +52,7 @@ impl Target {
             None => (Spool::new(self.folder.path(), 0), Extent::Rows),
         };
         let writing = WriteOptions {
-            layout: Layout::of(&Settings::new(), 1).unwrap(),
+            layout: Layout::of(&Settings::from([("kv.columns".into(), self.columns.into())]), 1).unwrap(),
             keys: Vec::new(),
             extent,
             before,

@@ -2,11 +2,15 @@
 
 mod loss;
 pub(crate) mod number;
+mod respell;
 pub(crate) mod time;
 mod to_cell;
 mod to_json;
 
+use std::fmt::Write;
+
 pub(crate) use loss::{Loss, conversion_loss, mysql_json_loss};
+pub(crate) use respell::respell;
 pub(crate) use to_cell::{CellConversion, to_cell};
 pub(crate) use to_json::to_json;
 
@@ -52,6 +56,16 @@ impl From<&str> for Cell {
     fn from(text: &str) -> Self {
         Cell::Text(text.to_owned())
     }
+}
+
+/// The text of a `bytea`.
+pub(crate) fn postgres_hex(bytes: &[u8]) -> String {
+    let mut hex = String::from("\\x");
+    for byte in bytes {
+        // Writing to a `String` cannot fail.
+        let _ = write!(hex, "{byte:02x}");
+    }
+    hex
 }
 
 /// Encodes `text` as a JSON string.

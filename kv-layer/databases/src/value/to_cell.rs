@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
+use model::columns::Scalar;
 use model::json::EXACT;
 use serde_json::Value;
 
@@ -115,7 +116,15 @@ fn convert_number(text: &str, kind: Kind) -> CellConversion {
 fn is_special_literal(text: &str, kind: Kind, dialect: Dialect) -> bool {
     let is_time = matches!(kind, Kind::Date | Kind::TimestampTz(_) | Kind::Timestamp(_));
     match dialect {
-        Dialect::Postgres if is_time => matches!(text, "infinity" | "-infinity"),
+        Dialect::Postgres if is_time => {
+            let is_far = text.ends_with(" BC") || text.bytes().take_while(u8::is_ascii_digit).count() > 4;
+            let scalar = if kind == Kind::Date {
+                Scalar::Date
+            } else {
+                Scalar::Timestamp(None)
+            };
+            matches!(text, "infinity" | "-infinity") || (is_far && scalar.read_text(text).is_some())
+        }
         Dialect::Postgres => {
             kind.is_number() && kind != Kind::Integer && matches!(text, "NaN" | "Infinity" | "-Infinity")
         }

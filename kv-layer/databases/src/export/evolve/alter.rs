@@ -67,7 +67,8 @@ async fn widen_sqlite(
     let mut definition: String = rows.iter().flatten().map(Cell::text).collect();
     for Widening { at, declared, .. } in widenings {
         let (column, name) = (&table.columns[*at], table.quoted_column(*at));
-        let old = format!(", {name} {}", column.declared);
+        let before = if *at == 0 { "(" } else { ", " };
+        let old = format!("{before}{name} {}", column.declared);
         let is_whole = |(start, _): &(usize, &str)| definition[start + old.len()..].starts_with([',', ')']);
         let starts: Vec<_> = definition.match_indices(&old).filter(is_whole).map(|it| it.0).collect();
         let [start] = starts[..] else {
@@ -76,7 +77,7 @@ async fn widen_sqlite(
                 quoted(&column.name)
             );
         };
-        definition.replace_range(start..start + old.len(), &format!(", {name} {declared}"));
+        definition.replace_range(start..start + old.len(), &format!("{before}{name} {declared}"));
     }
     let version = session.query("PRAGMA schema_version", &[]).await?;
     let version = 1 + version.iter().flatten().map(Cell::as_int).sum::<i64>();

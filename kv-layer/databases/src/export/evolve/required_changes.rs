@@ -1,12 +1,15 @@
 //! Decides which columns to add or widen, and to which types. Does no I/O except reading the spooled rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 
 use files::{Field, Rows, quoted};
+use model::columns::Columns;
 
 use crate::Result;
 use crate::catalog::Column;
 use crate::column_type::{Kind, MAX_FRACTIONAL_SECOND_DIGITS};
+use crate::declared::target_type;
 use crate::dialect::Dialect;
 use crate::export::infer::{InferredType, MYSQL_EXACT_JSON, NewColumns};
 use crate::export::plan::Plan;
@@ -20,6 +23,8 @@ pub(in crate::export) struct RequiredSchemaChanges {
     types: Vec<InferredType>,
     /// For each column that is too narrow, the first value that does not fit, quoted.
     too_narrow: BTreeMap<usize, String>,
+    /// Those of them that the declared type would not make wide enough.
+    beyond_declared: BTreeSet<usize>,
     /// Whether `_rest` has values that belong in an existing column.
     pub(super) promotes: bool,
 }
@@ -35,18 +40,23 @@ pub(super) struct Widening {
 
 impl RequiredSchemaChanges {
     /// Returns `None` unless an export created the table.
-    pub(in crate::export) fn of(plan: &Plan, rows: &mut Rows) -> Result<Option<Self>> {
+    pub(in crate::export) fn of(plan: &Plan, declared: &Columns, rows: &mut Rows) -> Result<Option<Self>> {
         let columns = &plan.table.columns;
-        let is_plain = |at: &usize| matches!(columns[*at].kind, Kind::Integer | Kind::Text | Kind::Bytes);
+        let is_plain = |at: &usize| match columns[*at].kind {
+            Kind::Integer | Kind::Text | Kind::Bytes => true,
+            kind => kind.suits_key() && plan.actual[*at].is_some(),
+        };
         if !plan.table.is_created_by_export() || !plan.has_json_values() || !plan.key.iter().all(is_plain) {
             return Ok(None);
         }
         let mut needs = RequiredSchemaChanges {
-            new: NewColumns::new(plan.table.dialect, columns),
+            new: NewColumns::new(plan.table.dialect, columns, declared),
             types: vec![InferredType::Unknown; columns.len()],
             too_narrow: BTreeMap::new(),
+            beyond_declared: BTreeSet::new(),
             promotes: false,
         };
+        needs.new.add_declared();
         rows.each(|row| {
             Field::all(row.value)
                 .iter()
@@ -65,14 +75,27 @@ impl RequiredSchemaChanges {
             return self.new.observe(field);
         };
         let column = &plan.table.columns[at];
-        if !is_auto_typed_column(plan, at)
-            || column.kind == Kind::Text
-            || (column.kind == Kind::Json && column.declared != "json")
-        {
+        let is_key = plan.key.contains(&at);
+        let may_widen = match column.kind {
+            _ if is_key => plan.exceeds_column(field.value, at),
+            Kind::Text if !plan.exceeds_column(field.value, at) => false,
+            Kind::Json if column.declared != "json" => false,
+            _ => is_auto_typed_column(plan, at),
+        };
+        if !may_widen {
             return;
         }
         let (fit, loss) = plan.convert_with_loss(field.value, at);
-        if is_too_narrow(column, field.value, &fit, loss) {
+        if is_key || is_too_narrow(column, field.value, &fit, loss) {
+            let fits_declared = plan.declared[at].is_some_and(|ty| ty.read(field.value).is_some());
+            if !fits_declared || wider_declared_type(plan, at).is_none() {
+                let is_as_declared = fits_declared && plan.actual[at] == plan.declared[at] && fit != CellConversion::No;
+                let has_no_wider = is_key || matches!(column.kind, Kind::Bytes | Kind::Uuid | Kind::Other);
+                if has_no_wider || (is_as_declared && column.kind != Kind::Json) {
+                    return;
+                }
+                self.beyond_declared.insert(at);
+            }
             self.too_narrow
                 .entry(at)
                 .or_insert_with(|| quoted(field.value).to_string());
@@ -109,13 +132,14 @@ impl RequiredSchemaChanges {
         let dialect = plan.table.dialect;
         let widening = |at: &usize| {
             let old = plan.table.columns[*at].kind;
-            let kind = wider_kind(old, self.types[*at], dialect);
-            let declared = match (kind, dialect) {
-                // MySQL cannot cast a number to JSON in ALTER TABLE, and its JSON rounds.
-                (Kind::Json, Dialect::MySql) => MYSQL_EXACT_JSON.to_owned(),
-                _ => dialect.type_of(kind),
-            };
-            let reformats = !kind.is_number() && old != Kind::Json;
+            let as_declared = wider_declared_type(plan, *at).filter(|_| !self.beyond_declared.contains(at));
+            let (kind, declared) =
+                as_declared.unwrap_or_else(|| match (wider_kind(old, self.types[*at], dialect), dialect) {
+                    // MySQL cannot cast a number to JSON in ALTER TABLE, and its JSON rounds.
+                    (Kind::Json, Dialect::MySql) => (Kind::Json, MYSQL_EXACT_JSON.to_owned()),
+                    (kind, _) => (kind, dialect.type_of(kind)),
+                });
+            let reformats = !kind.is_number() && old != Kind::Json && old != kind;
             Widening {
                 at: *at,
                 kind,
@@ -166,6 +190,7 @@ pub(super) fn is_auto_typed_column(plan: &Plan, at: usize) -> bool {
         ],
     };
     let is_created = match (column.kind, dialect) {
+        _ if plan.actual[at].is_some() && dialect != Dialect::Sqlite => true,
         (Kind::TimestampTz(_) | Kind::Timestamp(_), Dialect::Postgres) => declared.starts_with("timestamp("),
         (Kind::TimestampTz(_) | Kind::Timestamp(_), _) => declared.starts_with("datetime"),
         (Kind::Decimal { .. }, Dialect::MySql) => declared.starts_with("decimal(65,"),
@@ -174,11 +199,21 @@ pub(super) fn is_auto_typed_column(plan: &Plan, at: usize) -> bool {
     is_created && !column.is_computed && !plan.key.contains(&at)
 }
 
+/// A type that holds the values of both the column and its declaration, if that is a wider one of the same sort.
+fn wider_declared_type(plan: &Plan, at: usize) -> Option<(Kind, String)> {
+    let (actual, old, dialect) = (plan.actual[at]?, plan.table.columns[at].kind, plan.table.dialect);
+    let wider = target_type(actual.widen(plan.declared[at]?), dialect)?;
+    let is_same_sort = discriminant(&wider.0) == discriminant(&old)
+        || (wider.0.is_number() && old.is_number() && !plan.key.contains(&at));
+    (is_same_sort && target_type(actual, dialect).as_ref() != Some(&wider)).then_some(wider)
+}
+
 /// Whether a wider type would keep a value that this column rejects or changes.
 fn is_too_narrow(column: &Column, json: &str, fit: &CellConversion, loss: Loss) -> bool {
     let is_changed = *fit == CellConversion::No || loss != Loss::None;
     match column.kind {
         Kind::Json => loss != Loss::None,
+        Kind::Text | Kind::Other => *fit == CellConversion::No,
         // No timestamp type has more fractional digits. The user is warned, and `_rest` keeps the exact value.
         Kind::TimestampTz(MAX_FRACTIONAL_SECOND_DIGITS) | Kind::Timestamp(MAX_FRACTIONAL_SECOND_DIGITS) => {
             *fit == CellConversion::No
@@ -190,6 +225,9 @@ fn is_too_narrow(column: &Column, json: &str, fit: &CellConversion, loss: Loss) 
 /// Returns a type that holds both the column's existing values and the new ones. Numbers become exact decimals if the
 /// database supports them.
 fn wider_kind(old: Kind, needed: InferredType, dialect: Dialect) -> Kind {
+    if old == Kind::Text {
+        return Kind::Text;
+    }
     let InferredType::Numbers(numbers) = needed else {
         return match InferredType::Other(old).merge(needed).kind() {
             kind if kind == old || old.is_number() => Kind::Json,

@@ -10,7 +10,7 @@ use crate::Result;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::export::plan::Plan;
-use crate::export::statement::{RowBatch, joined};
+use crate::export::statement::{RowBatch, joined, placeholder};
 use crate::export::update::{UpdateMode, update};
 use crate::import::select_expr;
 use crate::session::Session;
@@ -164,9 +164,16 @@ async fn rewrite_rows(
             .map(|at| format!("{}.{}", table.sql, table.quoted_column(*at))),
         ", ",
     );
-    let params = table
-        .dialect
-        .rewrite_placeholders(&vec!["?"; plan.key.len()].join(", "));
+    let params = plan
+        .key
+        .iter()
+        .zip(1..)
+        .map(|(at, number)| match (table.dialect, &table.columns[*at]) {
+            (Dialect::Postgres, column) if column.kind == Kind::Text => format!("${number}"),
+            (Dialect::Postgres, column) => format!("${number}::{}", column.declared),
+            _ => placeholder(plan, *at),
+        });
+    let params = joined(params, ", ");
     let filter = joined(
         any_of
             .iter()
