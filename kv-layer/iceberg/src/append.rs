@@ -6,9 +6,10 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use client::admin::{OffsetSpec, Topic};
+use client::admin::{OffsetSpec, Resource, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
-use client::{ClientError, Cluster};
+use client::{ClientError, Cluster, ErrorCode};
+use model::columns::{self, Columns};
 use objects::Location;
 
 use crate::checkpoint::Checkpoint;
@@ -19,6 +20,7 @@ use crate::{Catalog, Error, Result};
 
 /// Maximum consecutive commit conflicts with writers that do not advance the checkpoint.
 const MAX_CONFLICTS: usize = 20;
+const TOPIC_AUTHORIZATION_FAILED: ErrorCode = ErrorCode(29);
 
 /// How a table is written.
 #[derive(Debug, Clone)]
@@ -186,6 +188,7 @@ impl Appender {
         let mut schema = table.schema()?;
         let known = schema.last_id;
         schema.add_declared_columns(&self.options.columns)?;
+        schema.apply_declaration(&self.declaration().await?);
         schema.infer(rows.iter().filter_map(Row::json_fields));
         let file = rows::write(&schema, &rows)?;
         drop(rows);
@@ -209,6 +212,19 @@ impl Appender {
             table.clean_up().await?;
         }
         Ok(is_newest)
+    }
+
+    /// The topic's declared columns. An export does not need the permission to read them.
+    async fn declaration(&self) -> Result<Columns> {
+        if self.options.values == Values::Bytes {
+            return Ok(Columns::default());
+        }
+        let entries = match self.cluster.configs(&Resource::topic(&self.topic), false).await {
+            Err(problem) if problem.code() == Some(TOPIC_AUTHORIZATION_FAILED) => Vec::new(),
+            entries => entries?,
+        };
+        let entry = entries.into_iter().find(|entry| entry.name == columns::SETTING);
+        Ok(entry.and_then(|entry| entry.value?.parse().ok()).unwrap_or_default())
     }
 
     /// Points the version hint and the catalog at the current version.

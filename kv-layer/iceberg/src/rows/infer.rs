@@ -10,7 +10,7 @@ use super::schema::{Kind, Schema, Struct};
 use crate::Result;
 
 /// Limits on inferred columns: in the whole table, and in one nested struct.
-const MAX_COLUMNS: usize = 1000;
+pub(super) const MAX_COLUMNS: usize = 1000;
 const MAX_STRUCT_FIELDS: usize = 200;
 /// Maximum nesting of structs and lists.
 pub(super) const MAX_DEPTH: usize = 7;
@@ -183,12 +183,12 @@ fn widen_to_fit(kind: &Kind, value: &str) -> Option<Kind> {
     wider_type(kind).filter(|kind| kind.accepts(value))
 }
 
-fn is_valid_name(field: &str) -> bool {
+pub(super) fn is_valid_name(field: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&field.len())
 }
 
 /// Names a column after its field, using only letters, digits and `_`, because readers would parse a dot as a path.
-fn add_column(fields: &mut Struct, field: &str, id: i32, kind: Kind) {
+pub(super) fn add_column(fields: &mut Struct, field: &str, id: i32, kind: Kind) {
     let mut base = field.replace(|letter: char| !letter.is_alphanumeric(), "_");
     if !fields.columns_for(field).is_empty() {
         base = format!("{base}_{}", kind.name());

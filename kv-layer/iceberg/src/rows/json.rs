@@ -35,8 +35,11 @@ pub(super) fn is_exact(value: &str, float: f64) -> bool {
 
 /// Whether a time has digits beyond microseconds.
 pub(super) fn has_nanoseconds(value: &str) -> bool {
-    let time = parse_string(value).and_then(|text| text.parse::<jiff::Timestamp>().ok());
-    time.is_some_and(|time| time.subsec_nanosecond() % 1000 != 0)
+    let fraction = value.split_once(['.', ',']).unwrap_or_default().1.bytes();
+    fraction
+        .take_while(u8::is_ascii_digit)
+        .skip(6)
+        .any(|digit| digit != b'0')
 }
 
 /// Parses a timestamp string with a time zone, or epoch milliseconds, into microseconds since 1970.

@@ -4,6 +4,7 @@
 //! Invariant: every record's raw key and value are stored unchanged, however its fields are mapped. A field that no
 //! column can represent is stored in `_rest`.
 
+mod declared;
 mod infer;
 mod json;
 mod schema;

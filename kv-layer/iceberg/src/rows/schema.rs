@@ -4,6 +4,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use files::parquet_types;
+use model::columns::Scalar;
 use serde_json::{Map, Value, json};
 
 use super::json;
@@ -47,6 +49,8 @@ pub(super) enum Kind {
     Json,
     Binary,
     Time,
+    /// A type from the topic's declaration, which also says how values are read.
+    Declared(Scalar),
     Struct(Struct),
     /// The element's field id and type.
     List(i32, Box<Kind>),
@@ -214,12 +218,14 @@ impl Kind {
         match self {
             Kind::Boolean => "boolean",
             Kind::Int => "int",
-            Kind::Long => "long",
+            Kind::Long | Kind::Declared(Scalar::BigInt) => "long",
             Kind::Double => "double",
             Kind::Text => "string",
             Kind::Json => "json",
-            Kind::Binary => "binary",
+            Kind::Binary | Kind::Declared(Scalar::Bytea) => "binary",
             Kind::Time => "timestamptz",
+            Kind::Declared(Scalar::Numeric(_)) => "decimal",
+            Kind::Declared(scalar) => scalar.name(),
             Kind::Struct(_) => "struct",
             Kind::List(..) => "list",
             Kind::Unsupported(_) => "another",
@@ -240,8 +246,11 @@ impl Kind {
         known.unwrap_or_else(|| Kind::Unsupported(kind.clone()))
     }
 
-    fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         match self {
+            Kind::Declared(Scalar::Numeric(Some((precision, scale)))) => {
+                json!(format!("decimal({precision}, {scale})"))
+            }
             Kind::Struct(fields) => json!({"type": "struct", "fields": fields.to_json()}),
             Kind::List(id, element) => {
                 json!({"type": "list", "element-id": id, "element-required": false, "element": element.to_json()})
@@ -271,6 +280,7 @@ impl Kind {
             Kind::Double => json::parse_double(value).is_some(),
             Kind::Text => json::parse_string(value).is_some(),
             Kind::Json => true,
+            Kind::Declared(scalar) => parquet_types::encode(*scalar, value).is_some(),
             Kind::Time => json::parse_timestamp_micros(value).is_some(),
             Kind::Struct(_) => value.starts_with('{'),
             Kind::List(_, element) => {

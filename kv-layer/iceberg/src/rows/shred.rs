@@ -1,5 +1,8 @@
 //! Shreds rows into Parquet columns.
 
+use files::parquet_types::{self, Encoded};
+use model::columns::Scalar;
+
 use super::Row;
 use super::infer::MAX_DEPTH;
 use super::json::{self, Members};
@@ -109,6 +112,19 @@ impl Shredder {
             Kind::Time => {
                 self.push_optional_int(id, level, json::parse_timestamp_micros(value));
                 return !json::has_nanoseconds(value);
+            }
+            Kind::Declared(scalar) => {
+                match parquet_types::encode(*scalar, value) {
+                    Some(Encoded::Int(int)) => self.push_optional_int(id, level, Some(int)),
+                    Some(Encoded::Bytes(bytes)) => self.push_optional_bytes(id, level, Some(&bytes)),
+                    other => unreachable!("a declared column has accepted {other:?}"),
+                }
+                if let Scalar::Timestamp(digits) | Scalar::TimestampTz(digits) = scalar {
+                    let ticks_per_micro = 10_i64.pow(digits.unwrap_or(0).saturating_sub(6).into());
+                    return value
+                        .parse::<i64>()
+                        .map_or_else(|_| !json::has_nanoseconds(value), |it| it % ticks_per_micro == 0);
+                }
             }
             Kind::Double => match json::parse_double(value) {
                 Some(float) => {

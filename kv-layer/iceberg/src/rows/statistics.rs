@@ -1,6 +1,7 @@
 //! Buffers a column's values, and computes its statistics for the manifest.
 
 use files::parquet_writer::ColumnBuffer;
+use model::columns::Scalar;
 
 use super::schema::Kind;
 
@@ -93,9 +94,11 @@ impl LeafColumn {
         let float = |float: f64, zero: f64| Some(if float == 0.0 { zero } else { float }.to_le_bytes().to_vec());
         let bytes = self.bounds.bytes.as_ref();
         let bounds = match kind {
-            Kind::Boolean => ints(1),
-            Kind::Int => ints(4),
-            Kind::Long | Kind::Time => ints(8),
+            Kind::Boolean | Kind::Declared(Scalar::Boolean) => ints(1),
+            Kind::Int | Kind::Declared(Scalar::Date) => ints(4),
+            Kind::Long
+            | Kind::Time
+            | Kind::Declared(Scalar::BigInt | Scalar::Timestamp(_) | Scalar::TimestampTz(_)) => ints(8),
             Kind::Double => self
                 .bounds
                 .floats

@@ -135,3 +135,38 @@ fn rounded_number_is_kept_exactly_in_rest_column() {
     assert!(json::has_nanoseconds("\"2026-01-31T09:00:00.000000001Z\""));
     assert!(!json::has_nanoseconds("\"2026-01-31T09:00:00.000001Z\""));
 }
+
+#[test]
+fn declared_columns_persist_across_commits_and_keep_misfits() {
+    let mut schema = Schema::from_json(&Schema::builtin(), Schema::LAST_BUILTIN_ID).unwrap();
+    schema.infer(rows(&[r#"{"old":1.5}"#]).iter().filter_map(Row::json_fields));
+    let rows = rows(&[
+        r#"{"old":2.5,"n":99999999999999.99,"at":1000000001,"days":["2026-03-01",null]}"#,
+        r#"{"n":"n/a","at":"1970-01-01 00:00:01"}"#,
+    ]);
+    for precision in [16, 20] {
+        let declared = format!("old numeric, n numeric({precision},2), at timestamp(9), days date[]");
+        schema.apply_declaration(&declared.parse().unwrap());
+        schema.infer(rows.iter().filter_map(Row::json_fields));
+        let expected = [
+            "old double",
+            "n decimal",
+            "at timestamp",
+            "days list",
+            "n_string string",
+        ];
+        assert_eq!(schema.columns_added_since(Schema::LAST_BUILTIN_ID), expected);
+        let file = write(&schema, &rows).unwrap();
+        assert_eq!(column(&file, "old"), ["2.5", "null"]);
+        assert_eq!(column(&file, "n"), ["99999999999999.99", "null"]);
+        assert_eq!(column(&file, "n_string"), ["null", "\"n/a\""]);
+        assert_eq!(column(&file, "days"), ["[2026-03-01, null]", "null"]);
+        assert!(
+            column(&file, "at")
+                .iter()
+                .all(|it| it.starts_with("1970-01-01 00:00:01"))
+        );
+        assert_eq!(column(&file, "_rest"), [r#""{"at":1000000001}""#, "null"]);
+        schema = Schema::from_json(&schema.to_json(), schema.last_id).unwrap();
+    }
+}

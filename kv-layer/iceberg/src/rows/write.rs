@@ -83,6 +83,7 @@ fn parquet_type(id: i32, name: &str, kind: &Kind) -> Result<TypePtr> {
         Kind::Text | Kind::Json => ColumnType::String,
         Kind::Binary | Kind::Unsupported(_) => ColumnType::Binary,
         Kind::Time => ColumnType::TimestampMicros,
+        Kind::Declared(scalar) => return files::parquet_types::node(*scalar, name, Some(id)),
         Kind::Struct(fields) => return struct_node(name, Some(id), parquet_fields(fields)?),
         Kind::List(element_id, element) => {
             return list_node(name, Some(id), parquet_type(*element_id, "element", element)?);
