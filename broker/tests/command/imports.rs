@@ -92,3 +92,12 @@ fn an_import_that_does_not_fit_in_memory_fails() {
     assert!(problem.contains(advice), "{problem}");
     assert_eq!(weir.ok(&["kv", "get", "t", "7"], ""), "{\"id\":7,\"n\":1}\n");
 }
+
+#[test]
+fn batches_fit_in_tiny_segments() {
+    let weir = Weir::start();
+    let args = ["t", "-", "--key", "id", "-c", "internal.segment.bytes=4096"];
+    assert_contains(&import(&weir, &args, csv(0..300), 0), "imported 300 rows");
+    let long = format!("id,text\n1,{}\n", "x".repeat(4096));
+    assert_contains(&import(&weir, &args, long, 1), "nothing was written");
+}

@@ -164,7 +164,7 @@ impl TableCopy {
             topic_id: log.topic.log_id(),
             taken_ms: reached.taken_ms,
             offsets: reached.offsets,
-            settings: log.settings.clone(),
+            settings: log.current_settings().await?,
         };
         Ok(TableCopy { spool, origin })
     }

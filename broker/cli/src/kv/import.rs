@@ -7,12 +7,14 @@ use files::{
     Charset, Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, has_schemas,
 };
 use model::Values;
+use model::columns::{self, Columns};
 
 use super::transfer::folder::Folder;
+use super::transfer::key_matcher::KeyMatcher;
 use super::transfer::log::Log;
 use super::transfer::{
-    self, FormatName, STDIO_NAME, field_types, memory, now_ms, plural, run_blocking, schema_rows, source, table_writer,
-    with_hint,
+    self, FormatName, STDIO_NAME, declaration, field_types, memory, now_ms, plural, run_blocking, schema_rows, source,
+    table_writer, with_hint,
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
@@ -28,12 +30,18 @@ pub(super) struct ImportArgs {
     /// sqlite:FILE
     #[arg(value_hint = ValueHint::AnyPath)]
     file: String,
-    /// Comma-separated key columns; customer.id is a nested field [default: _key, as in an export; otherwise the primary key in a database]
+    /// Comma-separated key columns; customer.id is a nested field [default: _key, as in an export; otherwise the primary key]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     key: Vec<String>,
     /// Generate keys from a hash of the file and the row number; importing the same file again overwrites its rows
     #[arg(long, conflicts_with = "key")]
     generate_key: bool,
+    /// Column types of a new table, such as "id bigint primary key, total numeric(12,2)" [default: those of a database or Parquet file]
+    #[arg(long, value_name = "COLUMNS")]
+    columns: Option<Columns>,
+    /// Make a new table reject rows that do not fit its columns; let the source extend the columns of a strict table
+    #[arg(long)]
+    strict: bool,
     /// Character encoding of CSV or JSON, such as windows-1252, shift_jis or utf-16 [default: UTF-8, or by byte-order mark]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Charset>,
@@ -73,6 +81,8 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let name = &args.table.table;
     let csv_only = args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
     let file_only = csv_only || args.format.is_some() || args.encoding.is_some() || args.generate_key;
+    let columns = args.given_columns()?;
+    let needs_columns = columns.as_ref() != Some(&Columns::default());
     if let Some(db_table) = args.database.database_table(name, &args.file, file_only)? {
         let import = database::import::Import {
             cluster: &args.cluster,
@@ -80,6 +90,8 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             db_table: &db_table,
             partitions: args.partitions.unwrap_or(1),
             dry_run: args.dry_run,
+            columns,
+            needs_columns,
             options: &|existing| args.import_options(existing),
         };
         return args.database.run(&import).await;
@@ -91,6 +103,8 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let existing = Log::find(&cluster, name).await?;
     let mut import = FileImport::new(args.import_options(existing.as_ref())?);
     (import.decimal, import.charset, import.generates_keys) = (args.decimal, args.encoding, args.generate_key);
+    let is_strict = columns.as_ref().is_some_and(|it| it.is_strict);
+    import.columns = columns;
     let label = if location.is_some() {
         args.file.as_str()
     } else {
@@ -123,6 +137,9 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     };
     let read = read.map_err(read_error)?;
     let rows = read.spool.finish().map_err(read_error)?;
+    let mut rows = KeyMatcher::default()
+        .respell(rows, &args.cluster, existing.as_ref())
+        .await?;
     let replaced = (read.count > rows.count()).then(|| {
         format!(
             "skipped {} with a duplicate key; the last row wins",
@@ -144,17 +161,23 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             .unwrap_or(1),
     };
     memory::check_rows_fit(&cluster, rows.count(), partitions as usize).await?;
+    let broker_encodes = has_schemas(&wanted) && !has_schemas(&read.settings);
+    if broker_encodes {
+        rows = schema_rows::check_rows(&cluster, name, rows).await?;
+    }
     if args.dry_run {
         eprintln!("would import {} into {name}", plural(rows.count(), "row"));
         return Ok(());
     }
-    let broker_encodes = has_schemas(&wanted) && !has_schemas(&read.settings);
     let topic = match existing {
-        Some(log) => log.topic,
+        Some(log) => {
+            declaration::extend(&log, &read.settings, is_strict).await?;
+            log.topic
+        }
         None => {
             let mut settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
             settings.extend(wanted);
-            let created = table_writer::create(&cluster, name, &settings, partitions).await;
+            let created = declaration::create(&cluster, name, settings, partitions, needs_columns).await;
             created.map_err(|problem| with_hint(problem, "no row was written"))?
         }
     };
@@ -173,6 +196,18 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
 }
 
 impl ImportArgs {
+    /// The columns that override the source's. `None` if `--config` gives the whole declaration.
+    fn given_columns(&self) -> Result<Option<Columns>, ToolError> {
+        let mut given = self.columns.clone().unwrap_or_default();
+        given.is_strict |= self.strict;
+        match self.config.iter().any(|(name, _)| name == columns::SETTING) {
+            true if given != Columns::default() => Err(ToolError::usage(
+                "--columns and --strict set kv.columns: omit --config kv.columns",
+            )),
+            is_set => Ok((!is_set).then_some(given)),
+        }
+    }
+
     /// Returns the table's field types. An import does not require read permission, so a failed scan is only a warning.
     async fn field_types(&self, log: &Log, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
         if Layout::of(&log.settings, 1)?.values == Values::Bytes && !has_schemas(&log.settings) {
@@ -208,7 +243,10 @@ impl ImportArgs {
         let by_extension = Format::of_name(&self.file).filter(|format| *format == Format::Csv);
         Ok(ImportOptions {
             format: self.format.map(Format::from).or(by_extension),
-            keys: self.key.clone(),
+            keys: match &self.columns {
+                Some(given) if self.key.is_empty() && !self.generate_key => given.key.clone(),
+                _ => self.key.clone(),
+            },
             texts: self.text.clone(),
             separator: self.separator,
             destination,

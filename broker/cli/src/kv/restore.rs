@@ -12,7 +12,7 @@ use objects::Location;
 
 use super::snapshot;
 use super::transfer::log::{self, Log};
-use super::transfer::{self, memory, now_ms, plural, run_blocking, source, table_writer, with_hint};
+use super::transfer::{self, declaration, memory, now_ms, plural, run_blocking, source, table_writer, with_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::{ToolError, bail, failed};
@@ -102,7 +102,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         Some(log) => log.topic,
         None => {
             let settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
-            table_writer::create(&cluster, name, &settings, origin.partitions()).await?
+            declaration::create(&cluster, name, settings, origin.partitions(), false).await?
         }
     };
     let written = memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await;

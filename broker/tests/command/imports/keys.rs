@@ -60,3 +60,18 @@ fn generated_keys_repeat_for_the_same_file_only() {
     assert_contains(&problem, "kv.key=string");
     import(&weir, &["t", "-", "--generate-key", "--key", "item"], first, 2);
 }
+
+#[test]
+fn an_equal_number_replaces_the_row_under_its_stored_key() {
+    let weir = Weir::start();
+    import(&weir, &["t", "-", "--key", "id"], r#"{"id":1}{"id":2.0}"#, 0);
+    import(&weir, &["t", "-", "--key", "id"], r#"{"id":1.0}"#, 0);
+    import(&weir, &["t", "-", "--key", "id"], r#"{"id":2}"#, 0);
+    assert_eq!(
+        rows(&weir, "t"),
+        [r#"{"_key":"1","id":1.0}"#, r#"{"_key":"2.0","id":2}"#]
+    );
+
+    import(&weir, &["u", "-", "--key", "id", "-c", "kv.key=int"], "id\n1\n1.0\n", 0);
+    assert_eq!(rows(&weir, "u"), [r#"{"_key":"1","id":1.0}"#]);
+}

@@ -146,7 +146,7 @@ impl Follower<'_> {
             topic_id: log_id,
             taken_ms: reached.taken_ms,
             offsets: reached.offsets,
-            settings: log.settings.clone(),
+            settings: log.current_settings().await?,
         };
         let options = self
             .args

@@ -7,6 +7,7 @@ use client::Cluster;
 use client::admin::Topic;
 use databases::{Source, TableAddress};
 use files::{Destination, ImportOptions, Rows, Settings, has_schemas};
+use model::columns::Columns;
 
 use super::poll::Poller;
 use super::retry::{self, AttemptError};
@@ -14,8 +15,9 @@ use super::{DatabaseTableArgs, HELP_HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::HttpClient;
+use crate::kv::transfer::key_matcher::KeyMatcher;
 use crate::kv::transfer::log::Log;
-use crate::kv::transfer::{memory, plural, schema_rows, table_writer, with_hint};
+use crate::kv::transfer::{declaration, memory, plural, schema_rows, with_hint};
 use crate::output::print_stderr;
 use crate::time::parse_seconds;
 
@@ -50,6 +52,10 @@ pub(in crate::kv) struct Import<'i> {
     /// The partition count, if the table has to be created.
     pub(in crate::kv) partitions: i32,
     pub(in crate::kv) dry_run: bool,
+    /// See [`Source::declaring`].
+    pub(in crate::kv) columns: Option<Columns>,
+    /// Whether the user has asked for a declaration.
+    pub(in crate::kv) needs_columns: bool,
     pub(in crate::kv) options: &'i OptionsFn<'i>,
 }
 
@@ -91,16 +97,21 @@ impl Import<'_> {
         let existing = Log::find(&cluster, name).await?;
         let options = (self.options)(existing.as_ref())?;
         let wanted = table_settings(&options).clone();
-        let read = Source::open(self.db_table).await?.read(options).await?;
-        let rows = read.spool.finish()?;
+        let read = self.open_source().await?.read(options).await?;
+        let mut rows = KeyMatcher::default()
+            .respell(read.spool.finish()?, self.cluster, existing.as_ref())
+            .await?;
+        if has_schemas(&wanted) {
+            rows = schema_rows::check_rows(&cluster, name, rows).await?;
+        }
         self.warn_duplicates(read.count, &rows);
         if self.dry_run {
             print_stderr(format_args!("would import {} into {name}", plural(rows.count(), "row")));
             return Ok(());
         }
         // Rows for a table with schemas were read as JSON, so the broker must encode them.
-        let mut settings = read.settings;
-        settings.extend(wanted);
+        let mut settings = wanted;
+        settings.extend(read.settings);
         let topic = self.ensure_topic(&cluster, existing.as_ref(), &settings).await?;
         let written = match has_schemas(&settings) {
             true => schema_rows::write_rows(&HttpClient::new(self.cluster)?, name, rows).await,
@@ -112,6 +123,10 @@ impl Import<'_> {
         Ok(())
     }
 
+    pub(super) async fn open_source(&self) -> databases::Result<Source> {
+        Ok(Source::open(self.db_table).await?.declaring(self.columns.clone()))
+    }
+
     pub(super) async fn ensure_topic(
         &self,
         cluster: &Cluster,
@@ -119,8 +134,21 @@ impl Import<'_> {
         settings: &Settings,
     ) -> Result<Topic, ToolError> {
         match existing {
-            Some(log) => Ok(log.topic.clone()),
-            None => table_writer::create(cluster, self.name, settings, self.partitions).await,
+            Some(log) => {
+                let is_strict = self.columns.as_ref().is_some_and(|it| it.is_strict);
+                declaration::extend(log, settings, is_strict).await?;
+                Ok(log.topic.clone())
+            }
+            None => {
+                declaration::create(
+                    cluster,
+                    self.name,
+                    settings.clone(),
+                    self.partitions,
+                    self.needs_columns,
+                )
+                .await
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::export::read_rows;
 use super::import::{Import, table_settings};
 use super::retry::{AttemptError, Retryable};
+use crate::kv::transfer::key_matcher::KeyMatcher;
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::{memory, plural, run_blocking};
 use crate::output::print_stderr;
@@ -32,12 +33,13 @@ pub(super) struct Poller<'p> {
     topic_id: Option<String>,
     /// The last count of rows that exist only in Weir.
     missing: u64,
+    keys: KeyMatcher,
 }
 
 impl Retryable for Poller<'_> {
     async fn attempt(&mut self, progressed: &mut bool) -> Result<Infallible, AttemptError> {
         let (cluster, db_table) = (self.import.cluster.connect().await?, self.import.db_table);
-        let mut source = Source::open(db_table).await?;
+        let mut source = self.import.open_source().await?;
         loop {
             let written = self.poll(&cluster, &mut source).await?;
             if !std::mem::replace(progressed, true) {
@@ -65,6 +67,7 @@ impl<'p> Poller<'p> {
             last_rows: None,
             topic_id: None,
             missing: 0,
+            keys: KeyMatcher::default(),
         }
     }
 
@@ -88,7 +91,8 @@ impl<'p> Poller<'p> {
             )));
         }
         let (mark, read) = source.poll(self.column, &range, options).await?;
-        let (seen, mut rows) = (self.started.elapsed(), read.spool.finish()?);
+        let (seen, rows) = (self.started.elapsed(), read.spool.finish()?);
+        let mut rows = self.keys.respell(rows, import.cluster, existing.as_ref()).await?;
         let old = match (self.last_rows.take(), &existing) {
             (Some(last), _) if range != PollRange::All => last,
             (_, Some(log)) if rows.count() > 0 => read_rows(log, import.cluster).await?.0,

@@ -13,7 +13,7 @@ use storage::record_batch::Record;
 
 use super::skipped::SkippedKeys;
 use super::{now_ms, plural};
-use crate::cluster_args::{find_topic, setting_in};
+use crate::cluster_args::{find_topic, setting_in, topic_setting};
 use crate::error::{ToolError, failed};
 use crate::partitions::{offset_queries, partitions_of};
 use crate::progress::Progress;
@@ -100,6 +100,19 @@ impl Log {
             delete_retention_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
             skipped: Mutex::default(),
         }))
+    }
+
+    /// The settings, with the columns that are declared now.
+    pub(in crate::kv) async fn current_settings(&self) -> Result<Settings, ToolError> {
+        let (mut settings, name) = (self.settings.clone(), model::columns::SETTING);
+        match topic_setting(&self.cluster, &self.topic.name, name)
+            .await?
+            .filter(|it| !it.is_empty())
+        {
+            Some(columns) => settings.insert(name.to_owned(), columns),
+            None => settings.remove(name),
+        };
+        Ok(settings)
     }
 
     /// Returns the log id (topic id and leader epochs) to store with the offsets that are read next. The inner `Err`

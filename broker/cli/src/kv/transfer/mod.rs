@@ -3,8 +3,10 @@
 //! Transfers use the Kafka protocol: offsets identify the point in time that was read, and the broker sends the log
 //! without decoding it.
 
+pub(super) mod declaration;
 pub(super) mod field_types;
 pub(super) mod folder;
+pub(super) mod key_matcher;
 pub(super) mod log;
 pub(super) mod memory;
 mod redis_order;

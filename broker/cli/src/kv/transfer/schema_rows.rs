@@ -1,17 +1,20 @@
 //! Transfers the rows of a table with `kv.value=schema` as JSON. Uses HTTP, because only the broker has the schemas.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use client::Cluster;
 use files::{Row, Rows, Spool};
+use schemas::registry::{SchemaCache, Values};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{plural, run_blocking, with_hint};
-use crate::error::ToolError;
+use crate::error::{ToolError, failed};
 use crate::http_client::{HttpClient, table_path, table_query};
 
 /// A request is sent when it reaches either limit.
@@ -37,6 +40,15 @@ struct WriteResponse {
 
 /// Scans all rows into `spool`. This is not a point-in-time snapshot.
 pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
+    scan(http, table, |row| spool.put(row).map(|_| true)).await
+}
+
+/// Scans rows until `visit` returns false.
+pub(super) async fn scan(
+    http: &HttpClient,
+    table: &str,
+    mut visit: impl FnMut(Row<'_>) -> files::Result<bool>,
+) -> Result<(), ToolError> {
     let mut lines = http.stream(&table_query(table, "all&scan")).await?;
     while let Some(text) = lines.next_line().await? {
         let Ok(line) = serde_json::from_str::<ScannedRow<'_>>(&text) else {
@@ -45,13 +57,40 @@ pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spoo
         };
         let key = line.key_bytes.map(|bytes| BASE64_STANDARD.decode(bytes)).transpose();
         let key = key.map_err(ToolError::undecodable)?;
-        spool.put(Row {
+        let row = Row {
             key: key.as_deref().unwrap_or(line.key.as_bytes()),
             value: line.value.get().as_bytes(),
             expires: line.expires,
-        })?;
+        };
+        if !visit(row)? {
+            break;
+        }
     }
     Ok(())
+}
+
+/// Fails if the broker would reject any row for its schema. Only warns if the schemas cannot be read.
+pub(in crate::kv) async fn check_rows(cluster: &Arc<Cluster>, table: &str, mut rows: Rows) -> Result<Rows, ToolError> {
+    let registry = match iceberg::load_registry(cluster).await {
+        Ok(registry) => registry,
+        Err(problem) => {
+            eprintln!(
+                "weir: cannot read the schema of {table}: {problem}\n  a row that does not match it leaves a partial import"
+            );
+            return Ok(rows);
+        }
+    };
+    let (subject, cache) = (format!("{table}-value"), SchemaCache::default());
+    let check = move |row: Row<'_>| {
+        let encoded = Values::new(&registry, &cache, row.value.len()).value_of(&subject, row.value, None);
+        encoded
+            .map(drop)
+            .map_err(|problem| files::Error::File(format!("row {}: {problem}", files::quoted(row.key))))
+    };
+    let checked = run_blocking(move || rows.each(check).map(|()| rows)).await;
+    checked.map_err(|problem| {
+        failed!("{problem}\n  nothing was written: change the row, or register a schema that it matches")
+    })
 }
 
 /// Writes the rows and returns their count. An error includes how many were written.

@@ -93,7 +93,7 @@ pub(in crate::kv) async fn write_rows(
         level: None,
         batch_bytes: BATCH_BYTES
             .min(max_batch_bytes)
-            .min(layout.most_bytes.saturating_sub(HEADER_BYTES)),
+            .min(layout.max_batch_bytes().saturating_sub(HEADER_BYTES)),
         linger: LINGER,
         idempotent: true,
         place: partition_of,

@@ -35,6 +35,7 @@ pub(in crate::kv) async fn run(
     let ends = log.offsets(OffsetSpec::Latest).await?;
 
     let mut spool = RecordSpool::new(&target.spool_dir())?;
+    spool.declare(&log.settings);
     let gaps = spool_records(log, &starts, &ends, &mut spool).await?;
     let (records, bytes) = target.write_with(move |out| spool.write(format, out)).await?;
     let (records, size, offsets) = (

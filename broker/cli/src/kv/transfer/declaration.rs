@@ -1,0 +1,77 @@
+//! Creates an import's table with its declared columns, or extends those of an existing one.
+//!
+//! Invariant: a declaration that the user has not asked for never makes an import fail.
+
+use std::sync::Once;
+
+use client::admin::{ConfigChange, Resource, Topic};
+use client::{ClientError, Cluster};
+use files::Settings;
+use model::columns::SETTING;
+
+use super::log::Log;
+use super::{table_writer, with_hint};
+use crate::error::{ToolError, bail};
+
+/// The limit of any setting's value.
+const MAX_SETTING_BYTES: usize = i16::MAX as usize;
+
+/// Creates a table. Unless `is_required`, it has no declaration if the cluster refuses one.
+pub(in crate::kv) async fn create(
+    cluster: &Cluster,
+    name: &str,
+    mut settings: Settings,
+    partitions: i32,
+    is_required: bool,
+) -> Result<Topic, ToolError> {
+    let problem = match settings.get(SETTING) {
+        None if is_required => {
+            bail!("the source has no column types: give them with --columns, for a table of JSON rows")
+        }
+        Some(columns) if columns.len() > MAX_SETTING_BYTES => too_long(),
+        columns => match table_writer::create(cluster, name, &settings, partitions).await {
+            Err(ToolError::Failed(problem)) if columns.is_some() && problem.contains(SETTING) => problem,
+            created => return created,
+        },
+    };
+    if is_required {
+        bail!("{problem}");
+    }
+    eprintln!("weir: {name} is created without column types: {problem}");
+    settings.remove(SETTING);
+    table_writer::create(cluster, name, &settings, partitions).await
+}
+
+/// Stores the declaration in `settings`, if the import has changed it.
+pub(in crate::kv) async fn extend(log: &Log, settings: &Settings, is_required: bool) -> Result<(), ToolError> {
+    let name = &log.topic.name;
+    let Some(columns) = settings.get(SETTING).filter(|it| log.settings.get(SETTING) != Some(it)) else {
+        return Ok(());
+    };
+    let change = [ConfigChange::Set(SETTING.to_owned(), columns.clone())];
+    let problem = match columns.len() {
+        ..=MAX_SETTING_BYTES => match log.cluster.alter_configs(&Resource::topic(name), &change, false).await {
+            Err(refusal @ ClientError::Refused { .. }) => refusal.to_string(),
+            altered => {
+                altered.map_err(|problem| with_hint(problem.into(), "no row was written"))?;
+                eprintln!("weir: the columns of {name} are now: {columns}");
+                return Ok(());
+            }
+        },
+        _ => too_long(),
+    };
+    let problem = format!("cannot extend the column types of {name}: {problem}");
+    if is_required {
+        bail!("{problem}\n  no row was written");
+    }
+    // An import that polls warns only once.
+    static WARN_ONCE: Once = Once::new();
+    WARN_ONCE.call_once(|| {
+        eprintln!("weir: {problem}\n  the rows are imported; change the types with `weir kv columns {name}`")
+    });
+    Ok(())
+}
+
+fn too_long() -> String {
+    format!("{SETTING} would exceed {MAX_SETTING_BYTES} bytes")
+}
