@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 import changing
+import declared
 import following
 import guards
 import once
@@ -23,10 +24,11 @@ from servers import PASSWORD, Database, MariaDb, Postgres, Sqlite
 
 OF_EACH = [once.there_and_back, once.their_types, once.their_table, following.exactly_once, following.later_rows, following.polling,
            guards.other_tables, guards.colliding_keys, guards.changed_values, guards.large_rows,
-           changing.moving_values, changing.random_writes, changing.required_columns, changing.widening, changing.earlier_release]
+           changing.moving_values, changing.random_writes, changing.required_columns, changing.widening, changing.earlier_release,
+           declared.evolving_columns, declared.unreliable_types]
 OF_SERVERS = [guards.hidden_rows, guards.certificates, changing.refused_widening]
 OF_POSTGRES = [pooled.session_pool, pooled.transaction_pool]
-CHECK_FILES = ("once", "following", "guards", "changing", "pooled")
+CHECK_FILES = ("once", "following", "guards", "changing", "pooled", "declared")
 
 
 def tell(*words: object) -> None:

@@ -163,9 +163,10 @@ def other_tables(broker: Broker) -> str:
                            (["restore", as_json, "t-empty", "--snapshot-only"], "weir kv import"),
                            (["export", *there, "--follow"], "omit --follow"),
                            (["import", *there, "--follow", "--changed=n"], "omit --follow")]:
-        ran = subprocess.run([str(Weir.binary), "kv", *arguments, "-b", broker.bootstrap], input='{"_key":"c","n":"x"}', capture_output=True,
+        ran = subprocess.run([str(Weir.binary), "kv", *arguments, "-b", broker.bootstrap], input='{"_key":"b","n":5}{"_key":"c","n":"x"}', capture_output=True,
                              text=True, timeout=SECONDS)
         assert ran.returncode and why in ran.stderr, ran.stderr
+    assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 4}, "the rejected import has written a row"
     backups, restored = str(broker.directory / "backups"), broker.directory / "restored"
     weir(broker, "backup", backups)
     subprocess.run([str(Weir.binary), "restore", backups, f"--data-dir={restored}", "--topic=t-json"], capture_output=True, timeout=SECONDS,
