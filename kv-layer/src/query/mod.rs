@@ -3,9 +3,10 @@
 //! A [`Find`] describes the query, and [`plan`] chooses an index, key order or a full scan. [`filter`] evaluates the condition,
 //! [`top_n`] keeps the first rows of an order, and [`index_order`] reads only those. [`aggregate`] computes aggregates and samples.
 //! [`full_text`] searches text indexes, and [`ranked`] returns the best matches. [`diagnosis`] explains why a condition cannot match.
-//! [`gather`] has what a query needs whose partitions are on several nodes.
+//! [`gather`] has what a query needs whose partitions are on several nodes. [`cached`] reads a few rows without blocking.
 
 mod aggregate;
+mod cached;
 mod diagnosis;
 mod filter;
 mod full_text;

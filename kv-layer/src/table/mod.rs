@@ -60,6 +60,7 @@ pub(crate) use kafka_transactions::expired::MAX_CLOCK_SKEW_MS;
 pub(crate) use leadership::NO_EPOCH;
 pub(crate) use leadership::replica_removed_error;
 pub(crate) use multi_get::PinnedRow;
+pub(crate) use page_cache::ReadBudget;
 pub(crate) use participant::{Participant, PreparedPart, Term, TxnId};
 pub(crate) use point_in_time::{HistoryCache, TableAsOf};
 pub use scan::Scan;

@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Table;
+use crate::store::KeyHash;
 
 /// One cached result covers `1 << REGION_BITS` bytes of a file.
 const REGION_BITS: u32 = 16;
@@ -13,13 +14,45 @@ const REGION_BITS: u32 = 16;
 const CACHE_TTL_MS: u64 = 8_192;
 /// The cache is direct-mapped. After a collision the kernel is asked again.
 const CACHE_SLOTS: usize = 1 << 14;
+/// Limits on one read on such a thread.
+const MAX_ROWS: usize = 128;
+const MAX_BYTES: usize = 128 << 10;
+const MAX_UNAPPLIED_RECORDS: i64 = 64;
 
 static RESIDENT_REGIONS: [AtomicU64; CACHE_SLOTS] = [const { AtomicU64::new(0) }; CACHE_SLOTS];
 
+/// The rows and bytes of one read so far.
+#[derive(Default)]
+pub(crate) struct ReadBudget {
+    rows: usize,
+    bytes: usize,
+}
+
+impl ReadBudget {
+    /// Counts a row. Returns whether it is in memory and within the limits.
+    pub(crate) fn admits(&mut self, table: &Table, hash: KeyHash) -> bool {
+        let length = table.keydir.find(hash).and_then(|location| match location.bytes {
+            Some(bytes) => Some(bytes.len),
+            None => Some(table.cached_batch(location.offset)?.record(location.offset)?.len()),
+        });
+        self.rows += 1;
+        self.bytes += length.unwrap_or(0);
+        self.rows <= MAX_ROWS && self.bytes <= MAX_BYTES && table.is_row_cached(hash)
+    }
+}
+
 impl Table {
+    /// Whether a read has at most a few records to apply first, and needs no schema for them.
+    pub(crate) fn is_nearly_applied(&self) -> bool {
+        !self.layout.by_schema && self.reader.high_watermark().offset - self.applied_offset() <= MAX_UNAPPLIED_RECORDS
+    }
+
     /// Whether this key can be looked up without blocking on the disk.
     pub(crate) fn is_cached(&self, key: &[u8]) -> bool {
-        let hash = self.keydir.hash(key);
+        self.is_row_cached(self.keydir.hash(key))
+    }
+
+    fn is_row_cached(&self, hash: KeyHash) -> bool {
         let Some(location) = self.keydir.find(hash) else {
             return true;
         };

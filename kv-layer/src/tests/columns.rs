@@ -115,6 +115,13 @@ impl Broker {
         find.order = Order::parse("at").unwrap();
         let explained = self.run(self.topic.explain(&find, false));
         assert!(explained.contains(plan), "{explained}");
+        if let Some(rows) = self.run(self.topic.cached_matches(&find)) {
+            let mut keys = Vec::from_iter(rows.iter().map(|row| str::from_utf8(&row.key).unwrap()));
+            let mut expected = expected.to_vec();
+            keys.sort_unstable();
+            expected.sort_unstable();
+            assert_eq!(keys, expected, "cached: {explained}");
+        }
         loop {
             assert_eq!(
                 self.run(self.topic.count(&find, shape())),
@@ -202,4 +209,38 @@ fn run(seed: u64, _: bool) -> u64 {
 fn queries_match_the_oracle_under_any_declaration_and_index() {
     let (seeds, matches) = run_seeds(6, run);
     assert!(matches > 40 * seeds);
+}
+
+#[test]
+fn only_small_reads_of_a_built_index_are_cached() {
+    let broker = Broker::start(&SimulatedDisk::new(0));
+    for (id, bytes) in [(1, 10), (2, 200_000)] {
+        let row = format!(r#"{{"id":{id},"text":"{}"}}"#, "x".repeat(bytes));
+        broker.run(
+            broker
+                .topic
+                .put(id.to_string().as_bytes(), row.into(), model::Precondition::None),
+        );
+    }
+    broker.set("kv.columns", "id bigint primary key");
+    let find = |condition: &str| Find::all(condition.parse().unwrap());
+    let cached = |condition| {
+        broker
+            .run(broker.topic.cached_matches(&find(condition)))
+            .map(|rows| rows.len())
+    };
+    broker.run(
+        broker
+            .topic
+            .count(&find("id = 1"), AsStored::new(Values::Json, KeyFields::default())),
+    );
+    assert_eq!(
+        ["id = 1", "id = 2", "id = 3", "id > 0"].map(cached),
+        [Some(1), None, Some(0), None]
+    );
+    assert_eq!(
+        ["1", "2"].map(|key| broker.topic.are_cached(&[key.into()])),
+        [true, false]
+    );
+    assert!(!broker.topic.are_cached(&vec!["1".into(); 129]));
 }

@@ -551,7 +551,7 @@ impl Topic {
             .ok()
     }
 
-    fn cached_partitions(&self, needed: NeededPartitions<'_>) -> Option<Arc<LocalPartitions>> {
+    pub(crate) fn cached_partitions(&self, needed: NeededPartitions<'_>) -> Option<Arc<LocalPartitions>> {
         let found = self.cached.lock().clone();
         found.filter(|local| local.can_serve(needed))
     }

@@ -56,7 +56,10 @@ impl TableService {
                 }
                 context.wait_for_memory().await?;
                 let read = |max_bytes| row::get_many(topic.clone(), keys.clone(), *written, max_bytes);
-                self.read_by_key(context, keys.len(), read).await?
+                match self.is_for_sql() && !written && topic.are_cached(keys) {
+                    true => read(table_api::PAGE_BYTES).await?,
+                    false => self.read_by_key(context, keys.len(), read).await?,
+                }
             }
             Operation::WriteRow(write) => {
                 match write.change {

@@ -158,6 +158,11 @@ impl TableService {
         Ok(self.call(context, request).await?.0)
     }
 
+    /// SQL reads a few cached rows on its own thread, and accepts a page in place of a stream.
+    fn is_for_sql(&self) -> bool {
+        self.slots.is_none()
+    }
+
     async fn with_timeout<T, E: Into<ApiError>>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T> {
         let limit = self.slots.as_ref().map_or(Duration::MAX, |_| REQUEST_TIMEOUT);
         match tokio::time::timeout(limit, work).await {

@@ -112,7 +112,21 @@ impl TableService {
         part: Option<SubRequestOptions>,
     ) -> Result<Outcome> {
         // Waiting for a table to open needs no thread.
-        self.with_timeout(topic.exists()).await?;
+        let exists = self.with_timeout(topic.exists()).await?;
+        if exists
+            && self.is_for_sql()
+            && part.is_none()
+            && search.output == Output::All
+            && let Some(rows) = topic.cached_matches(&search.find).await?
+        {
+            return Ok(Outcome::Reply(Reply::Page(table_api::Page {
+                rows,
+                values: topic.values(),
+                next: None,
+                seen: None,
+                warning: None,
+            })));
+        }
         // The holder of a slot must not wait for anything that a client controls.
         context.wait_for_memory().await?;
         let slot = match &self.slots {

@@ -9,7 +9,7 @@ use model::{Lookup, Result};
 use super::{catch_all_range, list_rows_range};
 use crate::store::{IndexKind, KeyHash, Row};
 use crate::table::multi_get::LOOKUP_BATCH;
-use crate::table::{Scan, Table};
+use crate::table::{ReadBudget, Scan, Table};
 
 /// Returns each candidate row of an index lookup once, concurrently with writes. The caller must filter them.
 ///
@@ -57,6 +57,42 @@ impl Table {
         self.search_ranges(index, ranges.into(), backwards).await
     }
 
+    /// Like [`Table::search`] with [`Search::with_keys`], if the index and the rows are in memory and within `budget`. It also
+    /// returns `None` after an error, which an ordinary search then reports.
+    pub(crate) fn search_cached(
+        &self,
+        index: &model::Index,
+        lookup: &Lookup,
+        keys: &[Vec<u8>],
+        budget: &mut ReadBudget,
+    ) -> Option<Vec<Row>> {
+        self.is_nearly_applied().then(|| self.apply_committed())?.ok()?;
+        let (kind, start, mut found) = (IndexKind::for_index_fields(index), self.applied_offset(), Vec::new());
+        let mut add = |hash| match found.contains(&hash) {
+            true => Some(()),
+            false => budget.admits(self, hash).then(|| found.push(hash)),
+        };
+        self.own_hashes(keys).try_for_each(&mut add)?;
+        for range in std::iter::once(catch_all_range()).chain(lookup.ranges.iter().cloned()) {
+            let mut rest = Some(range);
+            let entries = self.read_index_entries(&kind, &mut rest, false).ok();
+            entries
+                .filter(|_| rest.is_none())?
+                .into_iter()
+                .try_for_each(|(hash, _)| add(hash))?;
+        }
+        self.keys_written_since(start).ok()?.into_iter().try_for_each(add)?;
+        let rows = found.into_iter().filter_map(|hash| self.latest_row(hash).transpose());
+        rows.collect::<Result<_>>().ok()
+    }
+
+    /// The hashes of those displayed keys that belong to this partition.
+    fn own_hashes(&self, keys: &[Vec<u8>]) -> impl Iterator<Item = KeyHash> {
+        let stored = keys.iter().filter_map(|key| self.layout.keys.stored(key).ok());
+        let own = stored.filter(|key| self.layout.partition(key) == self.partition_index());
+        own.map(|key| self.keydir.hash(&key))
+    }
+
     async fn search_ranges(
         self: &Arc<Self>,
         kind: &model::Index,
@@ -96,10 +132,7 @@ impl Table {
 impl Search {
     /// Also returns the rows with these displayed keys. Call it before the first row is read.
     pub(crate) fn with_keys(mut self, keys: &[Vec<u8>]) -> Self {
-        let (table, layout) = (&self.table, &self.table.layout);
-        let stored = keys.iter().filter_map(|key| layout.keys.stored(key).ok());
-        let own = stored.filter(|key| layout.partition(key) == table.partition_index());
-        self.found = Vec::from_iter(own.map(|key| (table.keydir.hash(&key), i64::MAX))).into_iter();
+        self.found = Vec::from_iter(self.table.own_hashes(keys).map(|hash| (hash, i64::MAX))).into_iter();
         self
     }
 
