@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::cancellation::Cancellation;
 use crate::encode::RowFormat;
-use crate::execute::INITIAL_COPY_BATCH_ROWS;
+use crate::execute::{INITIAL_COPY_BATCH_ROWS, SpillSpace};
 use crate::job::{Job, JobOutput, ResultHeader, Rows};
 use crate::lookup::LookupSlot;
 use crate::postgres::Sessions;
@@ -48,12 +48,14 @@ pub struct Limits {
 /// Runs queries. Its threads start with the first query.
 pub struct Engine {
     limits: Limits,
+    spill_space: Option<Arc<SpillSpace>>,
     runtime: Mutex<Option<(Runtime, Arc<EngineState>)>>,
     pub(crate) sessions: Sessions,
 }
 
 pub(crate) struct EngineState {
     pub(crate) environment: Arc<RuntimeEnv>,
+    pub(crate) spill_space: Option<Arc<SpillSpace>>,
     pub(crate) schemas: Arc<SchemaCache>,
     pub(crate) max_value_bytes: usize,
     permits: Semaphore,
@@ -63,9 +65,17 @@ impl Engine {
     pub fn new(limits: Limits) -> Self {
         Engine {
             limits,
+            spill_space: None,
             runtime: Mutex::default(),
             sessions: Sessions::default(),
         }
+    }
+
+    /// Lets queries that exceed the memory budget spill to disk. Must be called before the first query.
+    #[doc(hidden)]
+    pub fn with_spill_space(mut self, space: SpillSpace) -> Self {
+        self.spill_space = Some(Arc::new(space));
+        self
     }
 
     /// Runs one query and returns `{"columns":[{"name","type"},…],"rows":[[…],…]}`, with `"warnings":[…]` if there are any.
@@ -144,6 +154,7 @@ impl Engine {
             settings: Arc::new(settings),
             query,
             format: row_format,
+            spill_space: Default::default(),
             cancellation: cancellation.clone(),
             copy_batch_rows: Arc::new(INITIAL_COPY_BATCH_ROWS.into()),
             slot,
@@ -199,7 +210,7 @@ impl Engine {
     }
 
     fn build_runtime(&self) -> Result<(Runtime, Arc<EngineState>)> {
-        // Spilling is disabled: spill files would be outside the data directory, and unencrypted.
+        // DataFusion's own spill files would be unencrypted. A query that spills gets another environment.
         let environment = RuntimeEnvBuilder::new()
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
             .with_memory_pool(Arc::new(GreedyMemoryPool::new(self.limits.memory_bytes)))
@@ -216,6 +227,7 @@ impl Engine {
             runtime.map_err(|error| Fault::Unavailable.because(format!("cannot start the query threads: {error}")))?;
         let shared = EngineState {
             environment,
+            spill_space: self.spill_space.clone(),
             schemas: Arc::default(),
             max_value_bytes: self.limits.memory_bytes / 8,
             permits: Semaphore::new(self.limits.queries),

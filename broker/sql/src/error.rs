@@ -114,6 +114,10 @@ impl From<DataFusionError> for Error {
                 Some(own) => return own.clone(),
                 None => Fault::Data,
             },
+            DataFusionError::IoError(inner) => match inner.get_ref().and_then(|it| it.downcast_ref::<Error>()) {
+                Some(own) => return own.clone(),
+                None => Fault::Unavailable,
+            },
             DataFusionError::ResourcesExhausted(_) => {
                 return Fault::Memory
                     .because("out of query memory (weir.sql.memory.bytes); select fewer rows, groups or columns");

@@ -1,11 +1,11 @@
 //! Runs one query on the engine's threads, or a kept lookup on any thread.
 //!
 //! The first rows are buffered. Until they are sent, the query can restart transparently with a wider column type,
-//! smaller batches or 64-bit literals.
+//! smaller batches, spilling or 64-bit literals.
 
 use std::mem;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -19,7 +19,7 @@ use crate::bind::{BoundQuery, Dialect, is_int4_overflow};
 use crate::cancellation::Cancellation;
 use crate::encode::{Encoder, RowFormat};
 use crate::engine::EngineState;
-use crate::execute::Runtime;
+use crate::execute::{Runtime, SpillSpace};
 use crate::lookup::{Lookup, LookupSlot};
 use crate::plan::{new_runtime, prepare};
 use crate::settings::Settings;
@@ -40,6 +40,8 @@ pub(crate) struct Job {
     pub(crate) query: Query,
     /// If `None`, the query is only described: the job sends just the result header.
     pub(crate) format: Option<RowFormat>,
+    /// Set when the query restarts to spill.
+    pub(crate) spill_space: OnceLock<Arc<SpillSpace>>,
     pub(crate) cancellation: Cancellation,
     /// The batch size of operators that copy values. Wide rows lower it.
     pub(crate) copy_batch_rows: Arc<AtomicUsize>,
@@ -92,6 +94,7 @@ impl Job {
                 Err(error) if error.fault == Fault::Changed => {}
                 Err(error)
                     if error.fault == Fault::Memory && self.copy_batch_rows.load(Ordering::Relaxed) < batch_rows => {}
+                Err(error) if error.fault == Fault::Memory && self.start_spilling() => {}
                 Err(error) if is_int4_overflow(&error) && dialect == Dialect::Postgres => dialect = Dialect::DataFusion,
                 result => return result,
             }
@@ -226,6 +229,11 @@ impl Job {
             .into_iter()
             .map(|texts| ("text", Arc::new(StringArray::from(texts)) as ArrayRef));
         Ok(stream::iter([Ok(RecordBatch::try_from_iter(columns)?)]).boxed())
+    }
+
+    /// Returns false if spilling is disabled or has been tried.
+    fn start_spilling(&self) -> bool {
+        (self.shared.spill_space.clone()).is_some_and(|space| self.spill_space.set(space).is_ok())
     }
 
     fn new_chunk(&self) -> Rows {

@@ -48,13 +48,15 @@ impl Gateways<'_> {
         let _ = context.registry.set(registry.clone());
         let _ = context.tables.set(Arc::downgrade(tables));
         tables.set_value_check(registry.clone());
-        let sql = Arc::new(Sql::new(
+        let sql = Sql::new(
             &config.doors,
             tables.clone(),
             authorizer.clone(),
             client.clone(),
             registry.clone(),
-        ));
+        );
+        let spill_bytes = config.settings().long("weir.sql.spill.bytes").unsigned_abs();
+        let sql = Arc::new(sql.with_spilling(&context.node, spill_bytes));
         let admin_paths = self.admin_routes(&registry, &client, &sql);
         if config.doors.postgres {
             server.open_postgres(Arc::new(Postgres(sql.clone())));

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql::{Engine, Fault, Limits};
+use node::Node;
+use sql::{Engine, Fault, Limits, SpillSpace};
 use table_api::ApiError;
 use tables::Tables;
 use weir_config::DoorsConfig;
@@ -16,6 +17,9 @@ use weir_registry::Registry;
 use super::source::{CallerCatalog, Catalog};
 use crate::TableAuthorizer;
 use crate::service::TableService;
+
+/// Queries never spill into the last gibibyte of the disk.
+const SPILL_RESERVE_BYTES: u64 = 1 << 30;
 
 /// The SQL engine, and the catalog that it queries.
 pub struct Sql {
@@ -43,6 +47,21 @@ impl Sql {
             registry,
         };
         Sql { engine, topics }
+    }
+
+    /// Lets queries spill up to `max_bytes` to the node's data directory.
+    #[doc(hidden)]
+    pub fn with_spilling(mut self, node: &Node, max_bytes: u64) -> Self {
+        if max_bytes > 0 {
+            let space = SpillSpace::new(
+                node.disk().clone(),
+                node.data_dir().to_owned(),
+                max_bytes,
+                SPILL_RESERVE_BYTES,
+            );
+            self.engine = self.engine.with_spill_space(space);
+        }
+        self
     }
 
     /// Runs one query and returns its result as JSON. Stops early after the rows exceed `enough_bytes`.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use node::Node;
 use table_api::ApiError;
 use tables::Tables;
 use weir_config::DoorsConfig;
@@ -29,6 +30,11 @@ impl Sql {
         _: Arc<Registry>,
     ) -> Self {
         Sql
+    }
+
+    #[doc(hidden)]
+    pub fn with_spilling(self, _: &Node, _: u64) -> Self {
+        self
     }
 
     pub(crate) async fn query_json(&self, _: Caller, _: &str, _: usize) -> Result<Vec<u8>, ApiError> {

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 use datafusion::scalar::ScalarValue;
 use values::{Aggregate, Call, Type, Value};
 
+use super::typed_aggregates::{self, TypedAccumulator};
 use super::{Runtime, arrays};
 use crate::Result;
 use crate::tree::{AggregateCall, ByAddress, Scalar, SortDirection};
@@ -178,6 +179,11 @@ impl Group {
 }
 
 impl ByAddress<RowwiseAgg> {
+    fn typed_accumulator(&self) -> Option<Box<dyn TypedAccumulator>> {
+        let of = self.types.first().filter(|_| !self.needs_sort())?;
+        typed_aggregates::find(self.aggregate.name, *of, self.returns, &self.runtime.cancellation)
+    }
+
     fn new_accumulator(&self, is_sliding: bool) -> Box<dyn Accumulator> {
         Box::new(SingleGroupAccumulator {
             call: self.clone(),
@@ -205,6 +211,9 @@ impl AggregateUDFImpl for ByAddress<RowwiseAgg> {
     }
 
     fn accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
+        if let Some(typed) = self.typed_accumulator() {
+            return Ok(typed);
+        }
         Ok(self.new_accumulator(false))
     }
 
@@ -217,6 +226,9 @@ impl AggregateUDFImpl for ByAddress<RowwiseAgg> {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn GroupsAccumulator>> {
+        if let Some(typed) = self.typed_accumulator() {
+            return Ok(typed);
+        }
         Ok(Box::new(MultiGroupAccumulator {
             call: self.clone(),
             groups: Vec::new(),
@@ -225,8 +237,8 @@ impl AggregateUDFImpl for ByAddress<RowwiseAgg> {
     }
 }
 
-/// DataFusion asks for partial states only to spill them.
-fn cannot_spill<T>() -> Planned<T> {
+/// DataFusion asks for partial states only to spill them. A query that spills sorts its rows instead.
+pub(super) fn cannot_spill<T>() -> Planned<T> {
     Err(DataFusionError::ResourcesExhausted(
         "aggregate states are not spilled".to_owned(),
     ))

@@ -1,4 +1,6 @@
 //! Converts between SQL values and Arrow arrays. Five Arrow types store all SQL types.
+//!
+//! A `numeric` is bytes: its scale and its unscaled value in 8 or 16 little-endian bytes, or else [`NUMERIC_AS_TEXT`] and its text.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -16,11 +18,13 @@ use values::{Interval, Numeric, Type, Value};
 
 use crate::Result;
 
+const NUMERIC_AS_TEXT: u8 = u8::MAX;
+
 pub(crate) fn storage_type(of: Type) -> DataType {
     match of {
         Type::Bool => DataType::Boolean,
         Type::Float4 | Type::Float8 => DataType::Float64,
-        Type::Bytea | Type::Interval | Type::Record | Type::Array(_) => DataType::Binary,
+        Type::Bytea | Type::Numeric | Type::Interval | Type::Record | Type::Array(_) => DataType::Binary,
         Type::Int2 | Type::Int4 | Type::Int8 | Type::Date | Type::Time | Type::Timestamp | Type::TimestampTz => {
             DataType::Int64
         }
@@ -37,11 +41,42 @@ pub(crate) fn get(array: &dyn Array, of: Type, row: usize) -> Result<Value> {
         DataType::Boolean => array.as_boolean().value(row).into(),
         DataType::Int64 => array.as_primitive::<Int64Type>().value(row).into(),
         DataType::Float64 => array.as_primitive::<Float64Type>().value(row).into(),
-        DataType::Utf8 if of == Type::Numeric => Numeric::parse(array.as_string::<i32>().value(row))?.into(),
         DataType::Utf8 => array.as_string::<i32>().value(row).into(),
+        _ if of == Type::Numeric => unpack_numeric(array.as_binary::<i32>().value(row)).into(),
         _ if of == Type::Bytea => array.as_binary::<i32>().value(row).to_vec().into(),
         _ => decode(&mut array.as_binary::<i32>().value(row))?,
     })
+}
+
+#[inline]
+pub(super) fn unpack_numeric(bytes: &[u8]) -> Numeric {
+    match bytes[1..].try_into() {
+        Ok(unscaled) if bytes[0] != NUMERIC_AS_TEXT => {
+            Numeric::new(i64::from_le_bytes(unscaled).into(), bytes[0].into())
+        }
+        _ => unpack_long_numeric(bytes[0], &bytes[1..]),
+    }
+}
+
+fn unpack_long_numeric(scale: u8, mut rest: &[u8]) -> Numeric {
+    match scale {
+        NUMERIC_AS_TEXT => Numeric::parse(&String::from_utf8_lossy(rest)).expect("the text of a `numeric`"),
+        _ => Numeric::new(rest.get_i128_le(), scale.into()),
+    }
+}
+
+#[inline]
+fn pack_numeric(number: &Numeric, builder: &mut BinaryBuilder) {
+    let Some((unscaled, scale)) = number.as_decimal().filter(|(_, scale)| *scale < NUMERIC_AS_TEXT.into()) else {
+        return builder.append_value([&[NUMERIC_AS_TEXT], number.to_string().as_bytes()].concat());
+    };
+    let mut bytes = [scale as u8; 17];
+    bytes[1..].copy_from_slice(&unscaled.to_le_bytes());
+    builder.append_value(if i64::try_from(unscaled).is_ok() {
+        &bytes[..9]
+    } else {
+        &bytes[..]
+    });
 }
 
 /// Builds an array of one type.
@@ -61,6 +96,7 @@ impl Builder {
             DataType::Int64 => Builder::Int(Int64Builder::with_capacity(rows)),
             DataType::Float64 => Builder::Float(Float64Builder::with_capacity(rows)),
             DataType::Utf8 => Builder::Text(StringBuilder::with_capacity(rows, 0)),
+            _ if of == Type::Numeric => Builder::Bytes(BinaryBuilder::with_capacity(rows, 9 * rows)),
             _ if of == Type::Bytea => Builder::Bytes(BinaryBuilder::with_capacity(rows, 0)),
             _ => Builder::Encoded(BinaryBuilder::with_capacity(rows, 0)),
         }
@@ -74,7 +110,7 @@ impl Builder {
             // Arrow sorts a NaN with a sign bit first.
             (Builder::Float(builder), Value::Float(number)) if number.is_nan() => builder.append_value(f64::NAN),
             (Builder::Float(builder), _) => builder.append_option(present.map(Value::float)),
-            (Builder::Text(builder), Value::Numeric(number)) => builder.append_value(number.to_string()),
+            (Builder::Bytes(builder), Value::Numeric(number)) => pack_numeric(number, builder),
             (Builder::Text(builder), _) => builder.append_option(present.map(Value::text)),
             (Builder::Bytes(builder), _) => builder.append_option(present.map(Value::bytes)),
             (Builder::Encoded(builder), _) => builder.append_option(present.map(|value| {
@@ -87,7 +123,10 @@ impl Builder {
 
     /// Appends the `numeric` `unscaled / 10^scale`.
     pub(crate) fn push_decimal(&mut self, unscaled: i128, scale: u32) {
-        self.push(&Numeric::new(unscaled, scale).into());
+        let Builder::Bytes(builder) = self else {
+            unreachable!("`numeric` is stored as bytes")
+        };
+        pack_numeric(&Numeric::new(unscaled, scale), builder);
     }
 
     /// Appends a `character(length)`.

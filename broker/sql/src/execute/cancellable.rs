@@ -57,7 +57,7 @@ pub(super) fn wrap_joins(plan: LogicalPlan, cancellation: &Cancellation) -> Plan
     let checked = plan.transform_down(|plan| match plan {
         LogicalPlan::Join(mut join) => {
             // Always check semi and anti joins: they visit all pairs with equal keys without returning them.
-            let is_semi = matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti);
+            let is_semi = join.join_type != JoinType::Inner && !join.join_type.is_outer();
             let filter = join.filter.take().or(is_semi.then(|| lit(true)));
             join.filter = filter.map(|filter| function.call(vec![filter]));
             Ok(Transformed::yes(LogicalPlan::Join(join)))

@@ -20,6 +20,11 @@ pub(crate) static LAST: Aggregate = Aggregate::new("last_value", ANY_ELEMENT_ARG
 })
 .strict_in(0);
 
+/// The first of the equal values that form a group, such as 1.0 and 1.00.
+pub(super) static GROUP_KEY: Aggregate = Aggregate::new("group_key", ANY_ELEMENT_ARGS, Type::AnyElement, || {
+    keep_one_accumulator(|_| false)
+});
+
 pub(super) static COUNT: Aggregate = Aggregate::new("count", ANY_ELEMENT_ARGS, Type::Int8, || Box::new(Count(0)));
 
 struct Count(i64);

@@ -189,7 +189,7 @@ fn split(batch: RecordBatch, max_rows: usize) -> impl Iterator<Item = Planned<Re
 }
 
 /// The size of a column in bytes, counting only its own slice of shared buffers.
-fn size(column: &ArrayRef) -> usize {
+pub(super) fn size(column: &ArrayRef) -> usize {
     let own = column.to_data().get_slice_memory_size();
     own.unwrap_or_else(|_| column.get_array_memory_size())
 }

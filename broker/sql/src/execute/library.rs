@@ -187,6 +187,10 @@ impl DataFusionCall {
                     })
                     .into());
             }
+            _ if scalar.of == Type::Numeric => {
+                let text = arrays::get(&result.cast_to(&DataType::Utf8, None)?.into_array(1)?, Type::Text, 0)?;
+                return Ok(values::cast(&text, Type::Text, Type::Numeric, session)?);
+            }
             _ => result,
         };
         arrays::get(
@@ -259,7 +263,7 @@ fn to_datafusion(of: Type, value: &Value, zone: &Arc<str>) -> Result<ScalarValue
     let present = Some(value).filter(|value| !value.is_null());
     Ok(match of {
         Type::Unknown if value.is_null() => ScalarValue::Null,
-        Type::Numeric => arrays::literal(of, value)?.cast_to(&DataType::Float64)?,
+        Type::Numeric => ScalarValue::Utf8(present.map(|it| it.numeric().to_string())).cast_to(&DataType::Float64)?,
         Type::Date => arrays::literal(of, value)?.cast_to(&DataType::Date32)?,
         Type::Time => ScalarValue::Time64Microsecond(present.map(Value::int)),
         Type::Timestamp => ScalarValue::TimestampMicrosecond(present.map(Value::int), None),

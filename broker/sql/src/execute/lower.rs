@@ -16,8 +16,9 @@ use datafusion::logical_expr::{
 use values::{Type, Value};
 
 use super::aggregate::RowwiseAgg;
+use super::generic_aggregates::GROUP_KEY;
 use super::lower_scalar::{Lowering, column, column_name};
-use super::{FIRST, arrays, window_guard};
+use super::{arrays, window_guard};
 use crate::Result;
 use crate::tree::{AggregateCall, AggregateImpl, Column, Kind, Op, Relation, Scalar, SortDirection, compares_natively};
 
@@ -115,7 +116,7 @@ impl Lowering<'_> {
         let (mut operands, mut keys, mut calls) = (ProjectedOperands::default(), Vec::new(), Vec::new());
         for (scalar, output) in scalars.iter().zip(columns) {
             let first = AggregateCall {
-                reducer: AggregateImpl::Rowwise(&FIRST),
+                reducer: AggregateImpl::Rowwise(&GROUP_KEY),
                 is_distinct: false,
                 order: Vec::new(),
             };

@@ -12,7 +12,7 @@ use values::{Type, Value};
 use super::program::{OuterColumnValues, Program};
 use super::{Runtime, arrays};
 use crate::Result;
-use crate::tree::{ColumnId, Comparison, Kind, Op, Relation, Scalar, compares_natively};
+use crate::tree::{ColumnId, Comparison, Kind, Op, Relation, Scalar, compares_natively, is_noop_cast};
 
 /// A longer `IN` list is not pushed down.
 const MAX_IN_LIST: usize = 10_000;
@@ -161,14 +161,6 @@ fn projection_depth(relation: &Relation) -> usize {
     usize::from(computes) + relation.inputs.iter().map(projection_depth).max().unwrap_or(0)
 }
 
-fn is_noop_cast(from: Type, to: Type) -> bool {
-    use Type::{Float4, Float8, Int2, Int4, Int8, Name, Text, Varchar};
-    matches!(
-        (from, to),
-        (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) | (Name | Varchar, Text)
-    ) || (from.is_oid() && (to.is_oid() || to == Int8))
-}
-
 pub(crate) fn operator(comparison: Comparison) -> Operator {
     match comparison {
         Comparison::Equal => Operator::Eq,
@@ -180,8 +172,8 @@ pub(crate) fn operator(comparison: Comparison) -> Operator {
     }
 }
 
-/// In an optimized plan, runs each program only for rows that passed the earlier conditions, as in `b <> 0 AND a / b > 1`.
-/// DataFusion evaluates both sides of `AND` for all rows.
+/// In an optimized plan, runs each program that can fail only for rows that passed the earlier conditions, as in
+/// `b <> 0 AND a / b > 1`. DataFusion evaluates both sides of `AND` for all rows.
 pub(super) fn short_circuit_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
     let guarded = plan.transform_up(|plan| match plan {
         LogicalPlan::Filter(filter) => Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(

@@ -1,23 +1,27 @@
 //! Runs a bound query.
 //!
 //! DataFusion scans, filters, joins, groups and sorts: [`lower`] builds its plan. It evaluates only comparisons of types that it
-//! orders as PostgreSQL does. Every other expression is a [`program`], which [`evaluate`] interprets row by row, so that `AND` and
-//! `CASE` skip what PostgreSQL skips.
+//! orders as PostgreSQL does. Every other expression is a [`program`], which [`batch`] computes with [`kernels`] where
+//! they exist. [`evaluate`] interprets the rest row by row, and defines the results and errors of both.
 
 mod aggregate;
 pub(crate) mod arrays;
+mod batch;
 mod cancellable;
 mod evaluate;
 mod generic_aggregates;
 mod guard;
 mod in_order;
 mod inline;
+mod kernels;
 mod library;
 mod lower;
 mod lower_scalar;
 mod program;
 mod runtime;
+mod spill;
 mod subquery;
+mod typed_aggregates;
 mod window_guard;
 
 pub(crate) use generic_aggregates::{FIRST, LAST, MAX, MIN};
@@ -27,4 +31,5 @@ pub(crate) use library::DataFusionCall;
 pub(crate) use lower_scalar::{Lowering, operator};
 pub(crate) use program::{OuterColumnValues, Program};
 pub(crate) use runtime::Runtime;
+pub use spill::SpillSpace;
 pub(crate) use subquery::SubqueryResults;

@@ -1,4 +1,4 @@
-//! Wraps an interpreted expression as a DataFusion scalar UDF of the columns that it uses.
+//! Wraps an expression as a DataFusion scalar UDF of the columns that it uses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use datafusion::error::Result as Planned;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
-use values::{Type, Value};
+use values::Value;
 
-use super::evaluate::Evaluator;
-use super::{Runtime, arrays};
+use super::batch::Batch;
+use super::{Runtime, arrays, guard};
 use crate::Result;
 use crate::tree::{ByAddress, ColumnId, Kind, Scalar};
 
@@ -69,18 +69,12 @@ impl Program {
         ScalarUDF::from(ByAddress(Arc::new(program))).call(arguments)
     }
 
-    /// The highest number among the programs in an expression.
+    /// The highest number among the programs in an expression that can fail.
     pub(super) fn max_sequence_number(expression: &Expr) -> Option<usize> {
         let mut last = None;
         _ = expression.apply(|part| {
-            if let Expr::ScalarFunction(call) = part {
-                last = last.max(
-                    call.func
-                        .inner()
-                        .downcast_ref::<ByAddress<Program>>()
-                        .map(|program| program.number),
-                );
-            }
+            let fallible = Program::called_by(part).filter(|program| !program.scalar.cannot_fail());
+            last = last.max(fallible.map(|program| program.number));
             Ok(TreeNodeRecursion::Continue)
         });
         last
@@ -101,14 +95,24 @@ impl Program {
 
     fn run(&self, arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         let memory = self.runtime.reservation();
+        let batch = Batch {
+            runtime: &self.runtime,
+            parameters: &self.parameters,
+            columns: &self.columns,
+            arrays: arguments,
+            rows,
+        };
+        if let Some(results) = batch.try_kernels(&self.scalar) {
+            if matches!(results.data_type(), DataType::Utf8 | DataType::Binary) {
+                memory.try_grow(guard::size(&results))?;
+                self.runtime.attach_reservation(&results, memory);
+            }
+            return Ok(results);
+        }
         let is_set = self.scalar.kind == Kind::Zip;
         let (mut results, mut lengths) = (arrays::Builder::new(self.scalar.of, rows), Vec::new());
         for row in 0..rows {
-            let column = |id: ColumnId, of: Type| match self.columns.binary_search(&id) {
-                Ok(at) => arrays::get(&arguments[at], of, row.min(arguments[at].len() - 1)),
-                Err(_) => Ok(self.parameters[&id].clone()),
-            };
-            match Evaluator::new(&self.runtime, &column).evaluate(&self.scalar)? {
+            match batch.interpret_row(&self.scalar, row)? {
                 Value::Array(set) if is_set => {
                     lengths.push(set.len());
                     set.iter().for_each(|row| results.push(row));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
+use datafusion::optimizer::eliminate_cross_join::EliminateCrossJoin;
 use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -20,7 +21,8 @@ use super::cancellable::{self, Cancellable};
 use super::evaluate::Evaluator;
 use super::lower_scalar::{Lowering, short_circuit_conditions};
 use super::program::OuterColumnValues;
-use super::{arrays, guard, in_order};
+use super::spill::plan::SpillRule;
+use super::{arrays, guard, in_order, spill};
 use crate::cancellation::Cancellation;
 use crate::job::Job;
 use crate::tree::{ColumnId, Relation, Scalar};
@@ -58,13 +60,22 @@ impl Runtime {
     }
 
     fn build_state(job: &Job) -> SessionState {
-        let (environment, cancellation) = (job.shared.environment.clone(), job.cancellation.clone());
+        let (mut environment, cancellation) = (job.shared.environment.clone(), job.cancellation.clone());
         let mut rules = PhysicalOptimizer::new().rules;
         // Remove two rules that inline projections, even pinned ones, into filters, which can take exponential time.
         let mut logical_rules = Optimizer::new().rules;
         logical_rules.retain(|rule| rule.name() != EliminateOuterJoin::new().name());
         rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
         rules.insert(0, Arc::new(in_order::PreserveOrderRule));
+        // This rule would undo the order that `Relation::optimized` chose.
+        logical_rules.retain(|rule| rule.name() != EliminateCrossJoin::new().name());
+        // Use one DataFusion partition, which keeps a topic's record order. Scans still decode on all threads.
+        let mut config = SessionConfig::new().with_target_partitions(1);
+        if let Some(space) = job.spill_space.get() {
+            (config, environment) = spill::configure(config, &environment, space);
+            rules.insert(1, Arc::new(SpillRule::MergeJoins));
+            rules.push(Arc::new(SpillRule::SortGroups));
+        }
         let logical_rules = logical_rules
             .into_iter()
             .map(|rule| Arc::new(Cancellable(rule, cancellation.clone())) as _)
@@ -73,8 +84,6 @@ impl Runtime {
             .into_iter()
             .flat_map(|rule| [rule, Arc::new(cancellation.clone())])
             .collect();
-        // Use one DataFusion partition, which keeps a topic's record order. Scans still decode on all threads.
-        let config = SessionConfig::new().with_target_partitions(1);
         let state = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(environment);
@@ -98,7 +107,7 @@ impl Runtime {
             runtime: self,
             parameters,
         }
-        .lower_relation(relation)?;
+        .lower_relation(&relation.optimized())?;
         // The analyzer is skipped: it would apply DataFusion's type coercions.
         let plan = self.state.optimizer().optimize(plan, &*self.state, |_, _| {})?;
         let plan = cancellable::wrap_joins(

@@ -32,6 +32,11 @@ pub(crate) struct SubqueryResults {
 }
 
 impl Subquery {
+    /// Whether the subquery is uncorrelated, and has already run.
+    pub(super) fn has_constant_result(&self) -> bool {
+        self.parameters.is_empty() && self.results.default.get().is_some()
+    }
+
     pub(super) fn result(&self, operands: &[Value], runtime: &Arc<Runtime>) -> Result<Cow<'_, Value>> {
         let (operands, keys) = operands.split_at(self.parameters.len());
         let by_key = match self

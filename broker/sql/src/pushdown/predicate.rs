@@ -79,7 +79,7 @@ pub(crate) fn is_infallible(filter: &Expr) -> bool {
         Expr::Column(_) | Expr::Literal(..) | Expr::InList(_) | Expr::Like(_) => false,
         Expr::Not(_) | Expr::IsNull(_) | Expr::IsNotNull(_) => false,
         Expr::BinaryExpr(it) => it.op.negate().is_none() && !it.op.is_logic_operator(),
-        _ => true,
+        _ => Program::called_by(part).is_none_or(|program| !program.scalar.cannot_fail()),
     };
     !filter.exists(|part| Ok(can_fail(part))).unwrap_or(true)
 }

@@ -93,7 +93,8 @@ fn column_index(expression: &Expr, plan: &LogicalPlan) -> Option<usize> {
         Expr::Column(column) => plan.schema().maybe_index_of_column(column),
         Expr::ScalarFunction(call) => {
             let key = &Program::called_by(expression)?.scalar;
-            let is_plain = key.kind == Kind::SortKey && matches!(key.operands[0].kind, Kind::Column(_));
+            let value = key.operands.first().filter(|it| matches!(it.kind, Kind::Column(_)))?;
+            let is_plain = key.kind == Kind::SortKey || *key == value.clone().into_sort_key();
             column_index(call.args.first().filter(|_| is_plain)?, plan)
         }
         _ => None,

@@ -3,6 +3,7 @@
 //! Ids are unique within a query. A subquery is correlated if it uses an id that it does not produce.
 
 mod inline;
+mod optimize;
 mod relation;
 mod scalar;
 mod subquery;
@@ -11,6 +12,6 @@ pub(crate) use inline::{InterpretedPlan, PlanStep};
 pub(crate) use relation::{Column, Op, Relation};
 pub(crate) use scalar::{
     AggregateCall, AggregateImpl, ByAddress, Cache, ColumnId, Comparison, Kind, Overload, Scalar, SortDirection,
-    SubqueryRowSet, WindowCall, compares_natively,
+    SubqueryRowSet, WindowCall, compares_natively, is_noop_cast,
 };
 pub(crate) use subquery::{Decorrelated, Mode, Subquery};

@@ -114,6 +114,7 @@ impl Relation {
     pub(crate) fn join(self, right: Relation, kind: JoinType, on: Scalar) -> Self {
         let columns = match kind {
             JoinType::LeftSemi | JoinType::LeftAnti => self.columns.clone(),
+            JoinType::RightSemi | JoinType::RightAnti => right.columns.clone(),
             _ => [&self.columns[..], &right.columns].concat(),
         };
         Relation::new(Op::Join(kind), [self, right], vec![on], columns)

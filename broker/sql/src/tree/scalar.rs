@@ -149,6 +149,15 @@ pub(crate) fn compares_natively(of: Type) -> bool {
     values::is_canonical(of) || matches!(of, Type::Float4 | Type::Float8)
 }
 
+/// Whether a cast leaves the stored value unchanged.
+pub(crate) fn is_noop_cast(from: Type, to: Type) -> bool {
+    use Type::{Float4, Float8, Int2, Int4, Int8, Name, Text, Varchar};
+    matches!(
+        (from, to),
+        (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) | (Name | Varchar, Text)
+    ) || (from.is_oid() && (to.is_oid() || to == Int8))
+}
+
 impl Scalar {
     pub(crate) fn new(of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Self {
         let operands = operands.into();
@@ -201,6 +210,7 @@ impl Scalar {
     pub(crate) fn into_sort_key(self) -> Self {
         match compares_natively(self.of) {
             true => self,
+            false if self.of == Type::Bpchar => Scalar::new(Type::Text, Kind::Cast(Vec::new()), [self]),
             false => Scalar::new(Type::Bytea, Kind::SortKey, [self]),
         }
     }
@@ -233,6 +243,31 @@ impl Scalar {
 
     pub(crate) fn has_columns(&self) -> bool {
         self.contains(|kind| matches!(kind, Kind::Column(_)))
+    }
+
+    /// For `[NOT] LIKE` with a constant pattern without escapes, returns the pattern and whether it is negated.
+    pub(crate) fn as_plain_like(&self) -> Option<(&str, bool)> {
+        match (&self.kind, self.operands.get(1)?.as_constant()?) {
+            (Kind::Function(call), Value::Text(pattern)) if matches!(call.function.name, "~~" | "!~~") => {
+                (!pattern.contains('\\')).then_some((pattern, call.function.name == "!~~"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the expression is cheap, stable and defined for all values, so that it may be evaluated for any row.
+    pub(crate) fn cannot_fail(&self) -> bool {
+        let is_total = match (&self.kind, &self.operands[..]) {
+            (Kind::Column(_) | Kind::Constant(_) | Kind::Compare(_) | Kind::NotDistinct | Kind::In(_), _) => true,
+            (Kind::And | Kind::Or | Kind::Not | Kind::IsNull { .. } | Kind::Case | Kind::Coalesce, _) => true,
+            (Kind::Cast(modifiers), [value]) if modifiers.is_empty() => {
+                is_noop_cast(value.of, self.of)
+                    || (value.of, self.of) == (Type::Bpchar, Type::Text)
+                    || (value.of.is_integer() && matches!(self.of, Type::Numeric | Type::Float8))
+            }
+            _ => self.as_plain_like().is_some(),
+        };
+        is_total && self.operands.iter().all(Scalar::cannot_fail)
     }
 
     pub(crate) fn is_volatile(&self) -> bool {

@@ -3,6 +3,8 @@
 mod catalogs;
 mod client;
 mod declared;
+mod joins;
+mod kernels;
 mod limits;
 mod lookups;
 mod memory;
@@ -10,6 +12,7 @@ mod protocol;
 mod pushdown;
 mod released;
 mod results;
+mod spill;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,8 +14,12 @@ use sql::{Engine, Record};
 const COMPARISONS: [&str; 6] = ["=", "<", "<=", ">", ">=", "<>"];
 
 pub(super) fn seeds() -> impl Iterator<Item = (u64, StdRng)> {
+    first_seeds(12)
+}
+
+pub(super) fn first_seeds(count: u64) -> impl Iterator<Item = (u64, StdRng)> {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    let seeds = number("WEIR_SQL_SEED").map_or(0..number("WEIR_SQL_SEEDS").unwrap_or(12), |seed| seed..seed + 1);
+    let seeds = number("WEIR_SQL_SEED").map_or(0..number("WEIR_SQL_SEEDS").unwrap_or(count), |seed| seed..seed + 1);
     seeds.map(|seed| (seed, StdRng::seed_from_u64(seed)))
 }
 

@@ -84,6 +84,20 @@ impl Numeric {
         }
     }
 
+    /// Adds to a running total. The limits are not checked; see [`Numeric::check_overflow`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn accumulate(&mut self, other: &Self) {
+        if let (Repr::Small(total, scale), Repr::Small(next, next_scale)) = (&mut self.0, &other.0)
+            && scale == next_scale
+            && let Some(sum) = total.checked_add(*next)
+        {
+            *total = sum;
+        } else {
+            *self = self.sum(other);
+        }
+    }
+
     pub(super) fn abs(&self) -> Self {
         if self.sign() < 0 { self.negate() } else { self.clone() }
     }

@@ -113,7 +113,20 @@ impl Numeric {
         }
     }
 
-    pub(crate) fn size(&self) -> usize {
+    /// The arguments of [`Numeric::new`], if it can create this value.
+    #[doc(hidden)]
+    #[inline]
+    pub fn as_decimal(&self) -> Option<(i128, u32)> {
+        match self.0 {
+            Repr::Small(unscaled, scale) => Some((unscaled, scale)),
+            _ => None,
+        }
+    }
+
+    /// Heap memory usage in bytes.
+    #[doc(hidden)]
+    #[inline]
+    pub fn size(&self) -> usize {
         match &self.0 {
             Repr::Big(unscaled, _) => size_of::<BigInt>() + unscaled.bits() as usize / 8,
             _ => 0,
@@ -136,7 +149,9 @@ impl Numeric {
     }
 
     /// Fails if it has too many digits before the decimal point.
-    pub(super) fn check_overflow(self) -> Result<Self> {
+    #[doc(hidden)]
+    #[inline]
+    pub fn check_overflow(self) -> Result<Self> {
         match &self.0 {
             Repr::Big(unscaled, _) if unscaled.bits() > 3 * MAX_DIGITS as u64 && self.exponent() >= MAX_DIGITS => {
                 Err(overflow())
@@ -187,6 +202,7 @@ impl Numeric {
     }
 
     /// Both values as integers at the larger scale, if they fit.
+    #[inline]
     pub(super) fn align_scales_i128(&self, other: &Self) -> Option<(i128, i128, u32)> {
         let (&Repr::Small(left, one), &Repr::Small(right, two)) = (&self.0, &other.0) else {
             return None;

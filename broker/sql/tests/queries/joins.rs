@@ -1,0 +1,92 @@
+//! The order of joins, and the placement of their conditions.
+
+use std::sync::Arc;
+
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use serde_json::json;
+
+use super::pushdown::first_seeds;
+use super::{LIMITS, Memory, rows};
+use sql::Engine;
+
+/// A condition on the first `tables` tables.
+fn condition(rng: &mut StdRng, tables: usize, has_subqueries: bool) -> String {
+    let mut column = |table| format!("t{table}.{}", ["x", "y"].choose(rng).unwrap());
+    let (last, others): (_, Vec<_>) = (column(tables - 1), (0..tables - 1).map(column).collect());
+    let other = others.choose(rng).unwrap();
+    match rng.random_range(0..if has_subqueries { 9 } else { 6 }) {
+        0 | 1 => format!("{last} = {other}"),
+        2 => format!("{last}::numeric = {other}"),
+        3 => format!("({last} = {other} and t0.x < 2 or {last} = {other} and t1.y > 0)"),
+        4 => format!("({last} is null and {other} < 2 or {last} > 0 and {other} > 0 or {other} = 0)"),
+        5 => format!("coalesce({other}, 0) <> 1"),
+        6 => format!("{other} in (select x from t3 s where y > 0)"),
+        7 => format!("exists (select from t3 s where s.x = {other} and s.y <> {last})"),
+        _ => format!("not exists (select from t3 s where s.x = {other} and s.y = 1)"),
+    }
+}
+
+#[tokio::test]
+async fn reordering_does_not_change_results() {
+    let engine = Engine::new(LIMITS);
+    for (seed, mut rng) in first_seeds(16) {
+        let source = Arc::new((0..4).fold(Memory::default(), |source, table| {
+            let count = rng.random_range(0..9);
+            let mut value = || rng.random_bool(0.9).then(|| rng.random_range(0..3));
+            let values = (0..count).map(|_| json!({"x": value(), "y": value()}));
+            source.table(&format!("t{table}"), "", values.chain([json!({"x": 1, "y": 1})]))
+        }));
+        let mut query = "select t0.x, t1.y, t2.key, t3.x from t0".to_owned();
+        for table in 1..4 {
+            let kind = ["", "", "", "left", "right", "full"].choose(&mut rng).unwrap();
+            query += &format!(" {kind} join t{table} on [{}]", condition(&mut rng, table + 1, false));
+        }
+        let [first, second] = [3, 4].map(|tables| condition(&mut rng, tables, true));
+        query += &format!(" where [{first} and {second}] order by 1, 2, 3, 4");
+        // A volatile condition is neither moved nor split.
+        let as_written = query.replace('[', "(").replace(']', " or random() < 0)");
+        assert_eq!(
+            rows(&engine, &source, &query.replace(['[', ']'], "")).await,
+            rows(&engine, &source, &as_written).await,
+            "seed {seed}: {query}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_smaller_side_is_hashed() {
+    let tables = [("large", 900), ("medium", 90), ("small", 9)].into_iter();
+    let source = Arc::new(tables.fold(Memory::default(), |source, (name, rows)| {
+        source.table(name, "", (0..rows).map(|n| json!({"x": n, "y": n})))
+    }));
+    let engine = Engine::new(LIMITS);
+    for (from, expected) in [
+        (
+            "large l, small s, medium m where l.x = m.x and m.y = s.y",
+            "small medium large",
+        ),
+        (
+            "large l, small s where l.x = s.x and s.y = 1 or l.x = s.x and l.y > 2",
+            "small large",
+        ),
+        ("large l left join small s using (x)", "small large"),
+        ("large l left join small s using (x) where l.key = 'k1'", "large small"),
+        (
+            "large l join medium m using (x) where m.y in (select y from small)",
+            "small medium large",
+        ),
+    ] {
+        let plan = rows(&engine, &source, &format!("explain select count(*) from {from}"))
+            .await
+            .to_string();
+        let scans: Vec<_> = plan
+            .split("Read ")
+            .skip(1)
+            .filter_map(|it| it.split(' ').next())
+            .collect();
+        assert_eq!(scans.join(" "), expected, "{from}: {plan}");
+        assert_eq!(plan.matches("HashJoinExec").count(), scans.len() - 1, "{from}: {plan}");
+    }
+}
