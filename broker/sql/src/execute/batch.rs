@@ -45,6 +45,13 @@ impl Batch<'_> {
         self.apply_kernel(scalar, &BooleanBuffer::new_set(self.rows)).ok()?
     }
 
+    pub(super) fn prefetch_subqueries(&self, scalar: &Scalar) -> Result<()> {
+        match &scalar.kind {
+            Kind::Subquery(subquery) => subquery.prefetch(&scalar.operands, self),
+            _ => scalar.operands.iter().try_for_each(|it| self.prefetch_subqueries(it)),
+        }
+    }
+
     pub(super) fn interpret_row(&self, scalar: &Scalar, row: usize) -> Result<Value> {
         let column = |id: ColumnId, of: Type| match self.columns.binary_search(&id) {
             Ok(at) => arrays::get(&self.arrays[at], of, row.min(self.arrays[at].len() - 1)),

@@ -18,7 +18,7 @@ use values::{Type, Value};
 use super::aggregate::RowwiseAgg;
 use super::generic_aggregates::GROUP_KEY;
 use super::lower_scalar::{Lowering, column, column_name};
-use super::{arrays, window_guard};
+use super::{Program, arrays, window_guard};
 use crate::Result;
 use crate::tree::{AggregateCall, AggregateImpl, Column, Kind, Op, Relation, Scalar, SortDirection, compares_natively};
 
@@ -44,6 +44,20 @@ impl Lowering<'_> {
                     ))
                 });
                 input(0)?.project(computed.collect::<Result<Vec<_>>>()?)?
+            }
+            // DataFusion would copy the subquery to the inputs of the join, but it moves no filter through a pinned program.
+            Op::Filter
+                if scalars[0]
+                    .clone()
+                    .conjuncts()
+                    .first()
+                    .is_some_and(Scalar::has_correlated_subquery)
+                    && matches!(relation.inputs[0].op, Op::Join(kind) if !kind.is_outer()) =>
+            {
+                let kept = columns.iter().map(|it| column(it.id));
+                let passes = Program::wrap_in_udf(&scalars[0], true, &self.parameters, self.runtime).alias("passes");
+                let tested = input(0)?.project(kept.clone().chain([passes]))?;
+                tested.filter(ident("passes"))?.project(kept)?
             }
             Op::Filter => input(0)?.filter(self.lower_condition(&scalars[0])?.unwrap_or(lit(true)))?,
             Op::Join(kind) => match (input(0)?, input(1)?.build()?, self.lower_condition(&scalars[0])?) {

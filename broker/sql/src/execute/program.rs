@@ -109,6 +109,7 @@ impl Program {
             }
             return Ok(results);
         }
+        batch.prefetch_subqueries(&self.scalar)?;
         let is_set = self.scalar.kind == Kind::Zip;
         let (mut results, mut lengths) = (arrays::Builder::new(self.scalar.of, rows), Vec::new());
         for row in 0..rows {

@@ -1,22 +1,25 @@
 //! Runs subqueries, and caches their results.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use datafusion::execution::memory_pool::MemoryReservation;
 use parking_lot::Mutex;
 use values::Value;
 
+use super::batch::Batch;
 use super::inline::Interpreter;
 use super::{Runtime, arrays};
-use crate::tree::{Decorrelated, InterpretedPlan, Mode, Subquery};
+use crate::tree::{Decorrelated, InterpretedPlan, Kind, Mode, Relation, Scalar, Subquery};
 use crate::{Error, Fault, Result};
 
 /// Limits the results that one subquery caches by parameter values.
 const MAX_CACHED_BYTES: usize = 4 << 20;
 /// The overhead of a hash table entry, excluding its key and rows.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
+/// After this many runs for some keys, a decorrelated subquery runs for all keys.
+const MAX_PARTIAL_RUNS: usize = 16;
 
 type RowsByKey = HashMap<Vec<u8>, Vec<Value>>;
 
@@ -25,13 +28,117 @@ pub(crate) struct SubqueryResults {
     /// The result of an uncorrelated subquery, or the result for a key that matches no rows.
     default: OnceLock<(Value, MemoryReservation)>,
     by_key: OnceLock<(RowsByKey, MemoryReservation)>,
+    partial_runs: Mutex<Vec<PartialRun>>,
+    partial_runs_ended: OnceLock<()>,
     keyed_failed: OnceLock<()>,
     inline_failed: OnceLock<()>,
     /// Cached results by encoded parameter values, and their total size in bytes.
     by_parameters: Mutex<(HashMap<Vec<u8>, Value>, usize)>,
 }
 
+/// The rows of a decorrelated subquery for some values of one key.
+struct PartialRun {
+    /// The key's position.
+    key: usize,
+    /// The sort keys of the values, in ascending order.
+    values: Vec<Vec<u8>>,
+    rows: RowsByKey,
+    _memory: MemoryReservation,
+}
+
+impl PartialRun {
+    fn covers(&self, value: &Vec<u8>) -> bool {
+        self.values.binary_search(value).is_ok()
+    }
+}
+
 impl Subquery {
+    /// Runs a decorrelated subquery for just the keys of a batch, if an index serves them and the query has needed few so far.
+    pub(super) fn prefetch(&self, operands: &[Scalar], batch: &Batch<'_>) -> Result<()> {
+        let ended = &self.results.partial_runs_ended;
+        let Some(keyed) = self.keyed.as_ref().filter(|_| ended.get().is_none()) else {
+            return Ok(());
+        };
+        match self.run_partially(keyed, &operands[self.parameters.len()..], batch) {
+            Ok(false) => _ = ended.set(()),
+            Err(error) if !fall_back_on_error(&error, ended) => return Err(error),
+            Ok(true) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns false if the subquery should run for all keys instead.
+    fn run_partially(&self, keyed: &Decorrelated, keys: &[Scalar], batch: &Batch<'_>) -> Result<bool> {
+        let Some((at, max_values)) = keyed.indexed_key().filter(|(at, _)| keys[*at].cannot_fail()) else {
+            return Ok(false);
+        };
+        let (column, runs) = (keyed.keys[at], self.results.partial_runs.lock());
+        let (mut wanted, memory) = (BTreeMap::new(), batch.runtime.reservation());
+        let known: usize = runs.iter().map(|run| run.values.len()).sum();
+        for row in 0..batch.rows {
+            let value = batch.interpret_row(&keys[at], row)?;
+            let key = values::key(column.of, &value);
+            if wanted.contains_key(&key) || runs.iter().any(|run| run.covers(&key)) {
+                continue;
+            } else if known + wanted.len() >= max_values || runs.len() >= MAX_PARTIAL_RUNS {
+                return Ok(false);
+            }
+            memory.try_grow(key.len() + value.size())?;
+            wanted.insert(key, value);
+        }
+        drop(runs);
+        if !wanted.is_empty() {
+            let (values, mut list): (_, Vec<_>) = wanted.into_iter().unzip();
+            list.retain(|value| !value.is_null());
+            let condition = match list.is_empty() {
+                true => Scalar::boolean(false),
+                false => {
+                    let list = Scalar::constant(column.of.array().expect("an indexed type has arrays"), list);
+                    Scalar::predicate(Kind::In(None), [column.to_scalar(), list])
+                }
+            };
+            let (rows, row_memory) =
+                self.run_decorrelated(keyed, &keyed.relation.clone().filter(condition), batch.runtime)?;
+            memory.grow(row_memory.free());
+            self.results.partial_runs.lock().push(PartialRun {
+                key: at,
+                values,
+                rows,
+                _memory: memory,
+            });
+        }
+        Ok(true)
+    }
+
+    /// The rows of the decorrelated form for these keys, or `None` if that form is not usable.
+    fn rows_for_keys(&self, keys: &[Value], runtime: &Arc<Runtime>) -> Result<Option<Vec<Value>>> {
+        let SubqueryResults {
+            by_key,
+            keyed_failed,
+            partial_runs,
+            ..
+        } = &self.results;
+        let Some(keyed) = self.keyed.as_ref().filter(|_| keyed_failed.get().is_none()) else {
+            return Ok(None);
+        };
+        let key = values::row_key(keyed.keys.iter().map(|column| column.of), keys);
+        let find = |rows: &RowsByKey| Some(rows.get(&key).cloned().unwrap_or_default());
+        let covers = |run: &&PartialRun| run.covers(&values::key(keyed.keys[run.key].of, &keys[run.key]));
+        if by_key.get().is_none()
+            && let Some(run) = partial_runs.lock().iter().find(covers)
+        {
+            return Ok(find(&run.rows));
+        }
+        let run_for_all = || {
+            partial_runs.lock().clear();
+            self.run_decorrelated(keyed, &keyed.relation, runtime)
+        };
+        match get_or_try_init(by_key, run_for_all) {
+            Err(error) if fall_back_on_error(&error, keyed_failed) => Ok(None),
+            result => Ok(find(&result?.0)),
+        }
+    }
+
     /// Whether the subquery is uncorrelated, and has already run.
     pub(super) fn has_constant_result(&self) -> bool {
         self.parameters.is_empty() && self.results.default.get().is_some()
@@ -39,24 +146,11 @@ impl Subquery {
 
     pub(super) fn result(&self, operands: &[Value], runtime: &Arc<Runtime>) -> Result<Cow<'_, Value>> {
         let (operands, keys) = operands.split_at(self.parameters.len());
-        let by_key = match self
-            .keyed
-            .as_ref()
-            .filter(|_| self.results.keyed_failed.get().is_none())
-        {
-            Some(keyed) => match get_or_try_init(&self.results.by_key, || self.run_decorrelated(keyed, runtime)) {
-                Err(error) if fall_back_on_error(&error, &self.results.keyed_failed) => None,
-                result => Some((keyed, &result?.0)),
-            },
-            None => None,
+        let has_no_rows = match self.rows_for_keys(keys, runtime)? {
+            Some(rows) if !rows.is_empty() => return self.rows_to_result(rows).map(Cow::Owned),
+            rows => rows.is_some(),
         };
-        if let Some((keyed, by_key)) = by_key {
-            let key = values::row_key(keyed.keys.iter().map(|column| column.of), keys);
-            if let Some(rows) = by_key.get(&key) {
-                return self.rows_to_result(rows.clone()).map(Cow::Owned);
-            }
-        }
-        if by_key.is_some() || operands.is_empty() {
+        if has_no_rows || operands.is_empty() {
             let nulls = vec![Value::Null; operands.len()];
             return Ok(Cow::Borrowed(
                 &get_or_try_init(&self.results.default, || self.run(&nulls, None, runtime))?.0,
@@ -120,7 +214,12 @@ impl Subquery {
         Ok((self.rows_to_result(rows)?, memory))
     }
 
-    fn run_decorrelated(&self, keyed: &Decorrelated, runtime: &Arc<Runtime>) -> Result<(RowsByKey, MemoryReservation)> {
+    fn run_decorrelated(
+        &self,
+        keyed: &Decorrelated,
+        relation: &Relation,
+        runtime: &Arc<Runtime>,
+    ) -> Result<(RowsByKey, MemoryReservation)> {
         let (mut groups, memory) = (HashMap::<_, Vec<_>>::new(), runtime.reservation());
         let width = self.relation.columns.len();
         assert_eq!(
@@ -128,7 +227,7 @@ impl Subquery {
             keyed.keys,
             "the keys follow the subquery's columns"
         );
-        runtime.for_each_row(&keyed.relation, Arc::default(), |mut row| {
+        runtime.for_each_row(relation, Arc::default(), |mut row| {
             let values = row.split_off(width);
             if values.iter().any(Value::is_null) {
                 return Ok(true);

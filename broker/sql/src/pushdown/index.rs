@@ -7,10 +7,13 @@ use model::{Condition, FieldPath, Find, Index, Order, Test, Value};
 use super::TopN;
 use super::field::{IndexField, Translation};
 use super::predicate::Predicate;
-use crate::read::{RecordPart, TopicTable};
+use crate::read::TopicTable;
+use crate::tree::compares_natively;
 
 /// The table engine reads at most this many keys for one condition.
 const MAX_KEYS: usize = 10_000;
+/// Reading the rows with one value from an index is assumed to cost as much as scanning this many.
+const ROWS_PER_VALUE: usize = 64;
 
 /// A query against an index.
 #[derive(Debug)]
@@ -130,20 +133,14 @@ fn value_count(translation: &Translation) -> Option<usize> {
 }
 
 impl TopicTable {
-    /// Whether the key or an index finds the rows that have given values in these columns.
-    #[allow(dead_code)]
-    pub(crate) fn has_lookup(&self, columns: &[usize]) -> bool {
-        let columns = || columns.iter().map(|at| &self.columns[*at]);
-        let is_given = |path: &FieldPath| columns().any(|it| IndexField::new(self, it, path).is_some());
-        let key = self.fields.declared.as_ref().map_or(&[][..], |it| &it.key);
-        self.topic.is_table
-            && (columns().any(|it| it.part == RecordPart::Key)
-                || (!key.is_empty() && key.iter().all(|name| is_given(&FieldPath::named(name))))
-                || self
-                    .topic
-                    .indexes
-                    .iter()
-                    .any(|it| !it.is_text() && is_given(&it.fields()[0])))
+    /// For how many values of a column the key or an index is expected to be faster than a scan. `None` if neither applies.
+    pub(crate) fn max_lookups(&self, column: usize) -> Option<usize> {
+        let leads = |index: &Index| {
+            !index.is_text() && IndexField::new(self, &self.columns[column], &index.fields()[0]).is_some()
+        };
+        let has_lookup = self.unique_keys().any(|key| key == [column]) || self.topic.indexes.iter().any(leads);
+        let is_usable = self.topic.is_table && has_lookup && compares_natively(self.columns[column].sql_type());
+        is_usable.then_some(MAX_KEYS.min(self.row_count()? / ROWS_PER_VALUE))
     }
 }
 

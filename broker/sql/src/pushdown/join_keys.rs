@@ -1,4 +1,4 @@
-//! Lets a hash join on a table's key or primary key read only the rows whose keys its build side has, if those are few.
+//! Lets a hash join on a table's key, primary key or index read only the rows whose keys its build side has, if those are few.
 //!
 //! A hash join consumes its build side before it polls its probe side, so the keys are complete when the scan starts.
 //! DataFusion's dynamic filters do the same, but need its physical filter pushdown, which can take exponential time.
@@ -107,13 +107,19 @@ impl JoinKeys {
             let (build, _) = pairs.iter().find(|(_, (_, name))| *name == column.name)?;
             Some((*build, column.name.clone()))
         };
+        let by_key = table
+            .unique_keys()
+            .find_map(|key| key.into_iter().map(joined).collect());
+        let (columns, max_keys) = match by_key {
+            Some(columns) => (
+                columns,
+                MAX_KEYS.min(table.row_count().unwrap_or(usize::MAX) / ROWS_PER_LOOKUP),
+            ),
+            None => (0..table.columns.len()).find_map(|at| Some((vec![joined(at)?], table.max_lookups(at)?)))?,
+        };
         Some(JoinKeys {
-            columns: table
-                .unique_keys()
-                .find_map(|key| key.into_iter().map(joined).collect())?,
-            max_keys: table
-                .row_count()
-                .map_or(MAX_KEYS, |rows| MAX_KEYS.min(rows / ROWS_PER_LOOKUP)),
+            columns,
+            max_keys,
             filters: Mutex::default(),
         })
     }

@@ -270,6 +270,10 @@ impl Scalar {
         is_total && self.operands.iter().all(Scalar::cannot_fail)
     }
 
+    pub(crate) fn has_correlated_subquery(&self) -> bool {
+        self.contains(|kind| matches!(kind, Kind::Subquery(subquery) if !subquery.parameters.is_empty()))
+    }
+
     pub(crate) fn is_volatile(&self) -> bool {
         self.contains(|kind| match kind {
             Kind::Function(call) => call.function.is_volatile,

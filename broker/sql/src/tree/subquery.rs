@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use values::{Type, Value};
 
-use super::{ByAddress, Column, ColumnId, Comparison, InterpretedPlan, Kind, Op, Relation, Scalar};
+use super::{ByAddress, Column, ColumnId, Comparison, InterpretedPlan, Kind, Op, Relation, Scalar, is_noop_cast};
 use crate::execute::SubqueryResults;
+use crate::read::TopicTable;
 
 pub(crate) struct Subquery {
     pub(crate) mode: Mode,
@@ -87,6 +88,28 @@ impl Subquery {
             results: SubqueryResults::default(),
         };
         Scalar::new(of, Kind::Subquery(ByAddress(Arc::new(subquery))), operands)
+    }
+}
+
+impl Decorrelated {
+    /// The position of a key by which the subquery can look up its rows, and for how many values that is worthwhile.
+    pub(crate) fn indexed_key(&self) -> Option<(usize, usize)> {
+        let mut keys = self.keys.iter().enumerate();
+        keys.find_map(|(at, key)| Some((at, max_lookups(&self.relation, &key.to_scalar())?)))
+    }
+}
+
+/// Traces a column to the relation's only table, through the operators that a filter on it is pushed through.
+fn max_lookups(relation: &Relation, key: &Scalar) -> Option<usize> {
+    if key.kind == Kind::Cast(Vec::new()) && is_noop_cast(key.operands[0].of, key.of) {
+        return max_lookups(relation, &key.operands[0]);
+    }
+    let at = relation.columns.iter().position(|it| key.kind == Kind::Column(it.id))?;
+    match &relation.op {
+        Op::Scan(table) => table.downcast_ref::<TopicTable>()?.max_lookups(at),
+        Op::Project | Op::Aggregate => max_lookups(&relation.inputs[0], &relation.scalars[at]),
+        Op::Filter | Op::Sort(_) => max_lookups(&relation.inputs[0], key),
+        _ => None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The order of joins, and the placement of their conditions.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -88,5 +89,45 @@ async fn the_smaller_side_is_hashed() {
             .collect();
         assert_eq!(scans.join(" "), expected, "{from}: {plan}");
         assert_eq!(plan.matches("HashJoinExec").count(), scans.len() - 1, "{from}: {plan}");
+    }
+}
+
+#[tokio::test]
+async fn joins_and_subqueries_look_up_few_values_in_an_index() {
+    let values = || (0..640).map(|n| json!({"x": n / 2, "y": n}));
+    // The first batch has few values, the second adds some, and the third too many.
+    let outer =
+        (0..640).map(|n| json!({"n": n, "r": (n % 7 > 0).then(|| [n % 3 - 1, n % 5, n - 600][n as usize / 300])}));
+    let source = Memory::default()
+        .table("indexed", "x", values())
+        .table("plain", "", values());
+    let (engine, source) = (Engine::new(LIMITS), Arc::new(source.table("o", "", outer)));
+    for (query, is_narrowed) in [
+        ("select sum(n * y) from o join @ on x = r where n < 600", true),
+        (
+            "select sum(n * (select count(*) + 1 from @ where x = r)) from o where n < 600",
+            true,
+        ),
+        (
+            "select sum(n * (select y from @ where y % 2 = n % 2 and x = r)) from o where n < 600",
+            true,
+        ),
+        (
+            "select sum(n * (select y from @ where x = r order by y desc limit 1)) from o",
+            false,
+        ),
+        (
+            "select sum(n * y) from o join @ t on x = r where n < 9 and y > (select avg(y) from @ where x = r)",
+            true,
+        ),
+    ] {
+        let expected = rows(&engine, &source, &query.replace('@', "plain")).await;
+        source.rows_read.store(0, Relaxed);
+        assert_eq!(
+            rows(&engine, &source, &query.replace('@', "indexed")).await,
+            expected,
+            "{query}"
+        );
+        assert_eq!(source.rows_read.load(Relaxed) < 700, is_narrowed, "{query}");
     }
 }

@@ -3,21 +3,23 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use storage::disk::{Disk, RealDisk};
 
-use super::{LIMITS, Memory, rows, run};
+use super::{LIMITS, Memory};
 use sql::{Engine, Fault, Limits, SpillSpace};
 
 const SMALL: Limits = Limits {
-    memory_bytes: 4 << 20,
+    memory_bytes: 2_400_000,
     ..LIMITS
 };
-const SORT: &str = "select n, right(s, 5) from (select n, s from t order by s desc, n offset 11995) q";
+const SORT: &str = "select n, right(s, 5) from (select n, s from t order by s desc, n offset 5995) q";
 
-fn source() -> Arc<Memory> {
-    let row = |n: i64| json!({"n": n, "s": format!("{}{}", "plaintext ".repeat(40), n * 7_919 % 9_001)});
-    Arc::new(Memory::default().table("t", "", (0..12_000).map(row)))
+/// Runs a query over a table `t` of about 2.5 MB.
+async fn run(engine: &Engine, query: &str) -> sql::Result<Value> {
+    let source = Arc::new(Memory::default().table("numbers", "", 0..6_000));
+    let table = "select value::int n, repeat('plaintext ', 40) || (value::int * 7919 % 5003)::text s from numbers";
+    Ok(super::run(engine, &source, &format!("with t as ({table}) {query}")).await?["rows"].take())
 }
 
 fn engine(disk: impl Disk, dir: &Path, max_bytes: u64, reserve_bytes: u64) -> Engine {
@@ -31,9 +33,9 @@ fn engine(disk: impl Disk, dir: &Path, max_bytes: u64, reserve_bytes: u64) -> En
 
 #[tokio::test]
 async fn sorts_groups_and_joins_spill_without_changing_results() {
-    let (dir, source) = (tempfile::tempdir().unwrap(), source());
+    let dir = tempfile::tempdir().unwrap();
     // The space suffices only if each query returns its share.
-    let spilling = engine(RealDisk::new(8), dir.path(), 20 << 20, 0);
+    let spilling = engine(RealDisk::new(8), dir.path(), 12 << 20, 0);
     for query in [
         SORT,
         "select count(*), sum(c * m) from (select count(*) c, max(n) m from t group by s) q",
@@ -41,21 +43,21 @@ async fn sorts_groups_and_joins_spill_without_changing_results() {
         "select count(*), sum(a.n - b.n) from t a left join t b on a.s = b.s and a.n < b.n",
         "select sum(n) from t a where not exists (select from t b where a.s = b.s and a.n < b.n)",
     ] {
-        let refused = run(&Engine::new(SMALL), &source, query).await;
+        let refused = run(&Engine::new(SMALL), query).await;
         assert_eq!(refused.unwrap_err().fault, Fault::Memory, "{query}");
-        let expected = rows(&Engine::new(LIMITS), &source, query).await;
-        assert_eq!(rows(&spilling, &source, query).await, expected, "{query}");
+        let expected = run(&Engine::new(LIMITS), query).await.unwrap();
+        assert_eq!(run(&spilling, query).await.unwrap(), expected, "{query}");
     }
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
 #[tokio::test]
 async fn spilling_respects_its_limit_and_the_disk_reserve() {
-    let (dir, source) = (tempfile::tempdir().unwrap(), source());
+    let dir = tempfile::tempdir().unwrap();
     for (max_bytes, reserve_bytes, reason) in [(1 << 20, 0, "weir.sql.spill.bytes"), (1 << 30, u64::MAX, "free space")]
     {
         let engine = engine(RealDisk::new(8), dir.path(), max_bytes, reserve_bytes);
-        let error = run(&engine, &source, SORT).await.unwrap_err();
+        let error = run(&engine, SORT).await.unwrap_err();
         assert!(
             error.fault == Fault::Memory && error.message.contains(reason),
             "{error}"
@@ -69,7 +71,7 @@ async fn the_file_has_no_name_and_is_encrypted_if_the_disk_is() {
     use std::{fs, time::Duration};
     use storage::disk::encrypted::{EncryptedDisk, Entropy, Keyring};
 
-    let (source, entropy) = (source(), Entropy::of_the_system());
+    let entropy = Entropy::of_the_system();
     let encrypted = EncryptedDisk::new(Arc::new(RealDisk::new(8)), Keyring::new(&entropy).unwrap(), entropy);
     for is_encrypted in [false, true] {
         let dir = tempfile::tempdir().unwrap();
@@ -92,10 +94,10 @@ async fn the_file_has_no_name_and_is_encrypted_if_the_disk_is() {
         let endless = "select (select max(g) from generate_series(1, 9000000000000000000) g) + n from (select n from t order by s) q";
         let bytes = tokio::select! {
             bytes = spilled => bytes,
-            result = run(&engine, &source, endless) => panic!("{result:?}"),
+            result = run(&engine, endless) => panic!("{result:?}"),
         };
         assert_eq!(bytes[..100_000].windows(9).any(|it| it == b"plaintext"), !is_encrypted);
         assert_eq!(path.read_dir().unwrap().count(), 0);
-        assert_eq!(rows(&engine, &source, SORT).await[4][1], json!("ext 0"));
+        assert_eq!(run(&engine, SORT).await.unwrap()[4][1], json!("ext 0"));
     }
 }

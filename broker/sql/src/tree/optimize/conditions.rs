@@ -31,6 +31,13 @@ pub(super) fn can_move_to(relation: &Relation, condition: &Scalar) -> bool {
     condition.cannot_fail() && condition.has_columns() && condition.columns().iter().all(|id| relation.has_column(*id))
 }
 
+/// Removes the conditions that should see as few rows as possible: the first correlated subquery, and what it may guard.
+pub(super) fn take_expensive(conditions: &mut Vec<Scalar>) -> Vec<Scalar> {
+    let first = conditions.iter().position(Scalar::has_correlated_subquery);
+    let first = first.unwrap_or(conditions.len());
+    conditions.extract_if(first.., |it| !it.cannot_fail()).collect()
+}
+
 /// Rewrites `(a AND b) OR (a AND c)` as `a` and `b OR c`.
 fn factor_or(condition: Scalar) -> Vec<Scalar> {
     if condition.kind != Kind::Or {

@@ -50,15 +50,21 @@ impl JoinGraph {
                     .iter()
                     .filter_map(|it| conditions::implied_for(&input, it)),
             );
-            graph.add_part(at, Plan::new(input, filters));
+            let expensive = conditions::take_expensive(&mut filters);
+            graph.add_part(at, Plan::new(input, filters), expensive);
         }
         graph.share_domains();
         while let Some((left, right)) = graph.next_pair() {
             let moved = graph.owners.values_mut().filter(|owner| **owner == right);
             moved.for_each(|owner| *owner = left);
             let [one, other] = [left, right].map(|at| graph.parts.remove(&at).expect("a pair consists of parts"));
-            let on = graph.take_conditions(left);
-            graph.add_part(left, one.join(other, JoinType::Inner, on));
+            let mut on = graph.take_conditions(left);
+            let is_key = |it: &Scalar| it.cannot_fail() && one.estimate.join_key(&other.estimate, it).is_some();
+            let expensive = match on.iter().any(is_key) {
+                true => conditions::take_expensive(&mut on),
+                false => Vec::new(),
+            };
+            graph.add_part(left, one.join(other, JoinType::Inner, on), expensive);
         }
         let (_, plan) = graph.parts.pop_first().expect("a join has inputs");
         (graph.semi_joins.into_iter()).fold(plan.filter(graph.conditions), |plan, join| join.apply(plan))
@@ -90,8 +96,8 @@ impl JoinGraph {
         self.conditions.extract_if(.., is_ready).collect()
     }
 
-    /// Also applies the semi joins with a smaller relation. The others wait for joins to remove rows.
-    fn add_part(&mut self, at: usize, plan: Plan) {
+    /// Also applies the semi joins with a smaller relation, and then `filters`. Other semi joins wait for joins to remove rows.
+    fn add_part(&mut self, at: usize, plan: Plan, filters: Vec<Scalar>) {
         let (rows, is_informed) = (plan.estimate.rows, plan.estimate.is_informed);
         let is_ready = |join: &mut SemiJoin| {
             is_informed
@@ -100,7 +106,8 @@ impl JoinGraph {
                 && parts_used(&self.owners, &join.on) == [at]
         };
         let ready = self.semi_joins.extract_if(.., is_ready);
-        self.parts.insert(at, ready.fold(plan, |plan, join| join.apply(plan)));
+        let plan = ready.fold(plan, |plan, join| join.apply(plan));
+        self.parts.insert(at, plan.filter(filters));
     }
 
     /// Gives columns that must be equal the smallest of their domains. This reveals joins of two foreign keys, which multiply rows.
