@@ -7,7 +7,7 @@ use super::*;
 fn follow(declaration: &Declaration, options: &str, source: &str, seen: &str) -> Declaration {
     let spec = Spec::parse(&format!(r#"{{"version":2,"source":"t"{options}}}"#)).unwrap();
     let [source, seen] = [source, seen].map(|text| text.parse().unwrap());
-    declaration.follow_source(&spec, &"string".parse().unwrap(), &source, &seen)
+    declaration.follow_source(&spec, &"int".parse().unwrap(), &source, &seen)
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_changed_declaration_replaces_a_type_and_a_removed_one_stays_removed() {
     assert_eq!(follow(&second, "", "at date, n int", ""), second);
 }
 
-/// Two leaders see different schemas and sometimes overwrite each other's update, while a user edits the columns.
+/// Two leaders see different schemas and update the setting in turn, while a user edits the columns.
 #[test]
 fn leaders_converge_and_keep_what_users_declare() {
     let types = [
