@@ -85,8 +85,10 @@ impl<'a> DerivedRows<'a> {
         self.claimed.sort_unstable();
         self.claimed.dedup();
         for key in &self.claimed {
-            let row = ranks.extreme(key, 0, true, &self.ranks).map(&claimant).transpose()?;
-            emit(key, row.as_deref(), None);
+            let winner = ranks.extreme(key, 0, true, &self.ranks);
+            if winner != ranks.extreme(key, 0, true, &RankChanges::new()) {
+                emit(key, winner.map(&claimant).transpose()?.as_deref(), None);
+            }
         }
         for (key, (totals, fields)) in std::mem::take(&mut self.groups) {
             if totals.count == 0 {

@@ -14,7 +14,7 @@ use crate::entry::{Entry, Member, Origin, decode_claim, encode_claim};
 use crate::mapper::Contribution;
 use crate::stamp::Stamp;
 use crate::state::state_key;
-use crate::unwrap::fill_unavailable;
+use crate::unwrap::{fill_unavailable, has_placeholder};
 use crate::varint::{get_bytes, put_bytes};
 use crate::{Change, ChangeKind, Checkpoint, FormatError, Paused, ViewRecord};
 
@@ -66,7 +66,8 @@ impl<'a> Upserts<'a> {
         let (origin, mut row) = split_origin(partition, change)?;
         let types = mapper.types.get(get_bytes(&mut row)?)?;
         let (mut json, mut unfilled) = (Cow::Borrowed(row), 0);
-        if change.kind == ChangeKind::PutPartial {
+        // An aggregate may not use the field that was omitted.
+        if change.kind == ChangeKind::PutPartial && str::from_utf8(row).is_ok_and(has_placeholder) {
             let filled = fill_unavailable(row, self.row(change.key)?.as_deref());
             (json, unfilled) = (filled.0.into(), filled.1);
         }
