@@ -78,6 +78,12 @@ impl PackedMap {
         let mut rest = Entries(&page[start..]);
         let old = rest.next().filter(|(other, _)| *other == key).map(|it| it.1.to_vec());
         let end = old.as_ref().map_or(start, |_| page.len() - rest.0.len());
+        // Ascending keys leave the lower page as it is after a split, so it is kept fuller.
+        let lower_bytes = if start == page.len() {
+            PAGE_BYTES * 4 / 5
+        } else {
+            PAGE_BYTES / 2
+        };
         page.reserve_exact(allocation_size(page.len() + entry.len() - (end - start)).saturating_sub(page.len()));
         page.splice(start..end, entry);
         if page.is_empty() {
@@ -86,7 +92,7 @@ impl PackedMap {
             return old;
         }
         let upper = match page.len() > PAGE_BYTES {
-            true => page.split_off(position(page, |at, _| at >= PAGE_BYTES / 2)),
+            true => page.split_off(position(page, |at, _| at >= lower_bytes)),
             false => Vec::new(),
         };
         page.shrink_to(allocation_size(page.len()));

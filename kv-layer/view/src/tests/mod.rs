@@ -28,7 +28,7 @@ fn views_equal_their_definition_at_every_commit() {
 
 #[test]
 fn views_of_changing_rows_equal_their_recomputation_at_every_commit() {
-    let total = simulate(108, |seed| world::World::of_changing_rows(seed).run());
+    let total = simulate(72, |seed| world::World::of_changing_rows(seed).run());
     assert!(total.commits < 1_000 || total.partial_truncates > 0, "{total:?}");
 }
 

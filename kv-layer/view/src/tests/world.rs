@@ -327,6 +327,10 @@ impl World {
             let mut expected = shape.rows(sources, checkpoint);
             expected.retain(|key, _| is_here(key));
             require_equal(&rows.collect(), &expected)?;
+            let is_stored_twice = |key: &bytes::Bytes| view.rows.contains_key(&crate::state::state_key(key)[..]);
+            require(!view.rows.keys().any(is_stored_twice), || {
+                "a row is shown and still has a state record".to_owned()
+            })?;
             let counts = |key| match shape {
                 Shape::BySourceKey => is_here(&format!("k{key}")),
                 _ => index == 0,
