@@ -17,7 +17,7 @@ use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
 use sql::{At, Chunks, Error, Fault, Record, Records, Result, Source, Topic, Wanted};
 use table_api::{Operation, Reply, Request, Search, Table};
-use tables::Route;
+use tables::{Route, Schemas};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Caller;
@@ -215,6 +215,13 @@ impl Source for CallerCatalog {
 
     fn declared_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {
         tables::columns_of(&self.catalog.service.authorizer.node.image(), &topic.name)
+    }
+
+    fn registered_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {
+        let image = self.catalog.service.authorizer.node.image();
+        let may_have_schemas =
+            !topic.is_table || (!topic.has_json_rows && tables::Layout::of(&image, &topic.name).by_schema);
+        may_have_schemas.then(|| self.catalog.registry.clone().columns(&topic.name))?
     }
 
     async fn row_count(&self, table: &Topic) -> Option<u64> {
