@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result as Planned;
@@ -16,6 +17,7 @@ use datafusion::physical_expr::{
 };
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
@@ -32,25 +34,20 @@ impl PhysicalOptimizerRule for PreserveOrderRule {
     fn optimize(&self, plan: PlanRef, _: &ConfigOptions) -> Planned<PlanRef> {
         let kept = plan.transform_up(|node| {
             let (inputs, order) = match node.downcast_ref::<SortExec>() {
-                Some(sort) if sort.fetch().is_none() => (vec![node.clone()], Some(sort.expr().clone().into())),
+                Some(sort) if sort.fetch().is_none() => {
+                    // DataFusion would move the sort below a join, to its larger side.
+                    let sorted = node.clone().map_children(|input| {
+                        Ok(match input.exists(|it| Ok(it.is::<HashJoinExec>()))? {
+                            true => Transformed::yes(in_order(input.schema(), vec![input], None)),
+                            false => Transformed::no(input),
+                        })
+                    })?;
+                    (vec![sorted.data], Some(sort.expr().clone().into()))
+                }
                 None if node.is::<UnionExec>() => (node.children().into_iter().cloned().collect(), None),
                 _ => return Ok(Transformed::no(node)),
             };
-            let (columns, partitioning) = (
-                EquivalenceProperties::new(node.schema()),
-                Partitioning::UnknownPartitioning(1),
-            );
-            let properties = Arc::new(PlanProperties::new(
-                columns,
-                partitioning,
-                EmissionType::Incremental,
-                Boundedness::Bounded,
-            ));
-            Ok(Transformed::yes(Arc::new(PreserveOrderExec {
-                inputs,
-                order,
-                properties,
-            }) as PlanRef))
+            Ok(Transformed::yes(in_order(node.schema(), inputs, order)))
         });
         Ok(kept?.data)
     }
@@ -62,6 +59,20 @@ impl PhysicalOptimizerRule for PreserveOrderRule {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+fn in_order(schema: SchemaRef, inputs: Vec<PlanRef>, order: Option<OrderingRequirements>) -> PlanRef {
+    let properties = Arc::new(PlanProperties::new(
+        EquivalenceProperties::new(schema),
+        Partitioning::UnknownPartitioning(1),
+        EmissionType::Incremental,
+        Boundedness::Bounded,
+    ));
+    Arc::new(PreserveOrderExec {
+        inputs,
+        order,
+        properties,
+    })
 }
 
 #[derive(Debug, Clone)]

@@ -72,6 +72,14 @@ impl Lowering<'_> {
 
     pub(super) fn lower_condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
         let parts = condition.clone().conjuncts();
+        // A subquery runs with NULL parameters to get its result for no rows, which must not scan its table.
+        let is_null = |side: &Scalar| side.has_columns() && self.try_eval_constant(side) == Some(Value::Null);
+        if parts
+            .iter()
+            .any(|it| matches!(it.kind, Kind::Compare(_)) && it.operands.iter().any(is_null))
+        {
+            return Ok(Some(lit(false)));
+        }
         Ok(conjunction(
             parts
                 .iter()

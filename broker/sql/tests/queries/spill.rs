@@ -17,8 +17,8 @@ const SORT: &str = "select n, right(s, 5) from (select n, s from t order by s de
 
 /// Runs a query over a table `t` of about 2.5 MB.
 async fn run(engine: &Engine, query: &str) -> sql::Result<Value> {
-    let source = Arc::new(Memory::default().table("numbers", "", 0..6_000));
-    let table = "select value::int n, repeat('plaintext ', 40) || (value::int * 7919 % 5003)::text s from numbers";
+    let source = Arc::new(Memory::default().table("numbers", "", (0..6_000).map(|n| json!({"n": n}))));
+    let table = "select n, repeat('plaintext ', 40) || (n * 7919 % 5003)::text s from numbers";
     Ok(super::run(engine, &source, &format!("with t as ({table}) {query}")).await?["rows"].take())
 }
 
