@@ -23,6 +23,8 @@ PRIMARY_KEYS = {"region": "r_regionkey", "nation": "n_nationkey", "supplier": "s
                 "lineitem": "l_orderkey, l_linenumber"}
 # Without it, PostgreSQL scans lineitem once per part in queries 17 and 20, and those minutes would dominate its total.
 INDEX = "create index on lineitem (l_partkey, l_suppkey)"
+# The same access paths for Weir, whose primary keys do not serve a prefix.
+WEIR_INDEXES = ["l_partkey+l_suppkey", "l_orderkey"]
 
 Rows = list[tuple[Any, ...]]
 
@@ -81,6 +83,8 @@ def main() -> None:
         load(duck, theirs, Path(folder, "table.csv"))
         for table in PRIMARY_KEYS:
             server.copy_to(broker, table)
+        for index in WEIR_INDEXES:
+            broker.run("kv", "add-index", "lineitem", index)
         queries, costs = dict(ask(duck, "from tpch_queries()")), []
         print(f"| CPU ms, scale {options.scale} | PostgreSQL | Weir | DuckDB | Weir ÷ PostgreSQL |\n|---|---:|---:|---:|---:|")
         with connect(url(broker.address)) as ours:
