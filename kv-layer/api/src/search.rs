@@ -69,6 +69,8 @@ impl Search {
                 "count" if is_set()? => output = Output::Count,
                 "stats" if is_set()? => output = Output::Stats,
                 "all" | "count" | "stats" => {}
+                "columns" if is_set()? && params.len() == 1 => {}
+                "columns" => return Err(invalid("true and the only parameter")),
                 "explain" => explain = is_set()?,
                 "seen" => seen = is_set()?,
                 "select" if select.is_some() => return Err(repeated()),
@@ -197,6 +199,12 @@ impl Search {
         Search::parse(params, self.find.prefix.clone())
     }
 
+    /// Whether the query asks for the table's declared columns instead of rows.
+    #[doc(hidden)]
+    pub fn is_for_columns(&self) -> bool {
+        matches!(&self.params[..], [(name, _)] if name == "columns")
+    }
+
     /// Counts all rows.
     pub fn count_all() -> Self {
         Search::parse(vec![("count".to_owned(), String::new())], Vec::new()).expect("the parameter is valid")
@@ -235,7 +243,7 @@ fn summary_columns<'s>(summary: &'s mut Summary, name: &str) -> Result<&'s mut V
         None if name == "group" || name == "distinct" => Ok(&mut summary.group),
         None => Err(Error::invalid(format!(
             "unknown parameter '{name}'; a query accepts where, arg, order, prefix, key, limit, after, scan, all, count, select, \
-             group, distinct, sum, avg, min, max, skip_invalid, sample, explain, seen and stats"
+             group, distinct, sum, avg, min, max, skip_invalid, sample, explain, seen, stats and columns"
         ))),
     }
 }

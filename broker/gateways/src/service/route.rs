@@ -25,6 +25,11 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 impl TableService {
     pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
+        if let Request::Table(table, Operation::Search(search)) = request
+            && search.is_for_columns()
+        {
+            return Ok((Outcome::Reply(self.declared_columns(&table.name)?), None));
+        }
         if !self.is_clustered {
             return self.execute(context, request, &LazyHttpRequest::default()).await;
         }

@@ -26,10 +26,13 @@ struct ExplainResponse {
     explain: String,
 }
 
-#[derive(Deserialize, Default)]
-struct StatsResponse {
-    #[serde(default)]
+#[derive(Deserialize)]
+struct ColumnsResponse {
     columns: String,
+}
+
+#[derive(Deserialize)]
+struct StatsResponse {
     indexes: Vec<String>,
 }
 
@@ -178,20 +181,20 @@ impl Table {
     }
 
     pub(crate) async fn known_indexes(&self) -> Result<Vec<Index>> {
-        Index::list(&self.stats().await?.indexes.join(" "))
+        let query = query_params(&Find::all(model::Condition::All), &[("stats", json!(true))])?;
+        match self.search(query).await? {
+            Some(text) => Index::list(&parse::<StatsResponse>(&text)?.indexes.join(" ")),
+            None => Ok(Vec::new()),
+        }
     }
 
     pub(crate) async fn known_columns(&self) -> Result<Arc<Columns>> {
-        // Statistics have no other read mode.
-        let newest = self.clone().with_read_mode(model::Reading::Newest);
-        newest.stats().await?.columns.parse().map(Arc::new)
-    }
-
-    async fn stats(&self) -> Result<StatsResponse> {
-        let query = query_params(&Find::all(model::Condition::All), &[("stats", json!(true))])?;
-        self.search(query)
-            .await?
-            .map_or(Ok(StatsResponse::default()), |text| parse(&text))
+        match self.search(Map::from_iter([("columns".to_owned(), json!(true))])).await {
+            Ok(Some(text)) => parse::<ColumnsResponse>(&text)?.columns.parse().map(Arc::new),
+            // A broker that does not know the parameter has no declarations.
+            Ok(None) | Err(Error::Invalid { .. }) => Ok(Arc::default()),
+            Err(error) => Err(error),
+        }
     }
 
     /// `is_page` selects the plan that returns sorted rows.
