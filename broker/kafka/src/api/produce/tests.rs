@@ -154,7 +154,7 @@ async fn only_a_strict_table_rejects_rows_that_do_not_fit_its_columns() {
             ("cleanup.policy", "compact"),
             ("kv.enable", "true"),
             ("kv.key", "integer"),
-            ("kv.columns", &columns),
+            ("kv.columns", columns.as_str()),
         ];
         node.create_topic(topic, 1, &settings).await;
         for (value, code) in [
