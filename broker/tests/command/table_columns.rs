@@ -68,6 +68,18 @@ fn changes_are_checked_against_the_current_rows() {
 }
 
 #[test]
+fn a_snapshot_restores_rows_that_predate_a_strict_declaration() {
+    let (broker, snapshots) = (start(&[]), tempfile::tempdir().unwrap());
+    let place = snapshots.path().to_str().unwrap();
+    broker.ok(&["kv", "put", "old", "1", r#"{"at":"soon"}"#], "");
+    broker.ok(&["kv", "columns", "old", "--set", "at date", "--strict", "--yes"], "");
+    broker.ok(&["kv", "snapshot", "old", place], "");
+    broker.ok(&["kv", "restore", place, "t", "--of", "old"], "");
+    assert_eq!(http(&broker, "GET /kv/t/1", &[], "").json(), json!({"at": "soon"}));
+    assert_eq!(declaration(&broker), "strict (at date)");
+}
+
+#[test]
 fn a_plain_topic_has_columns_but_cannot_be_made_strict() {
     let broker = start(&[]);
     assert_eq!(http(&broker, "GET /columns/t", &[], "").status, 404);

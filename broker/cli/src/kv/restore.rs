@@ -8,6 +8,7 @@ use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::OffsetSpec;
 use files::{Destination, FileImport, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
+use model::columns::{Columns, SETTING};
 use objects::Location;
 
 use super::snapshot;
@@ -98,19 +99,30 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         added.map_err(|problem| with_hint(problem, "nothing was written; --snapshot-only restores without the log"))?;
     }
     let rows = read.spool.finish()?;
+    // A new table becomes strict only after it has its rows, which may predate the declaration.
+    let declared = read.settings.get(SETTING).and_then(|it| it.parse::<Columns>().ok());
+    let lenient = declared
+        .filter(|it| it.is_strict)
+        .map(|it| Columns { is_strict: false, ..it });
     let topic = match existing {
         Some(log) => log.topic,
         None => {
-            let settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
+            let mut settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
+            settings.extend(lenient.iter().map(|it| (SETTING.to_owned(), it.to_string())));
             declaration::create(&cluster, name, settings, origin.partitions(), false).await?
         }
     };
-    let written = memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await;
+    let written = memory::write_rows(&args.cluster, cluster.clone(), &topic, &read.settings, rows).await;
     let hint = format!("{name} is incomplete: delete it with `weir topic delete {name}` and restore it again");
     eprintln!(
         "restored {} as {name}",
         plural(written.map_err(|problem| with_hint(problem, hint))?, "row")
     );
+    if lenient.is_some()
+        && let Some(log) = Log::find(&cluster, name).await?
+    {
+        declaration::extend(&log, &read.settings, false).await?;
+    }
     match transfer::incomplete_warning(&location, read.missing) {
         Some(problem) if !args.allow_skipped => Err(failed!(
             "{problem}\n  {name} is usable as it is; --allow-skipped turns this error into a warning"

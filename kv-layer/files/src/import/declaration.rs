@@ -131,7 +131,11 @@ impl Declaration {
     /// Writes the declaration to the table's settings, or takes it from them if it cannot change.
     pub(super) fn sync(&mut self, settings: &mut Settings) {
         if self.given.is_none() {
-            self.columns = declared_columns(settings);
+            // Strictness that comes from a snapshot does not apply to its own rows, which may be older.
+            self.columns = Columns {
+                is_strict: self.columns.is_strict,
+                ..declared_columns(settings)
+            };
             return;
         }
         if self.columns.key.iter().any(|name| self.columns.get(name).is_none()) {
