@@ -16,7 +16,7 @@ const NUMBER_TYPES = /^(smallint|integer|bigint|real|double precision|numeric)[^
 /** @param {string} topic */
 export function queryButton(topic) {
   const query = `select * from "${topic.replaceAll('"', '""')}" limit 100`
-  return h('a', { class: 'button', href: to(['sql'], { query }) }, 'Open in SQL')
+  return h('a', { class: 'button minor', href: to(['sql'], { query }) }, 'Open in SQL')
 }
 
 /**
