@@ -173,7 +173,7 @@ impl Report for ColumnsReport {
         Table::of(columns)
             .column("column", |it| Cell::plain(&it.name))
             .column("type", |it| Cell::plain(it.ty))
-            .column("nullable", |it| Cell::plain(if it.is_required { "no" } else { "yes" }))
+            .column("constraint", |it| Cell::or_dash(it.is_required.then_some("not null")))
             .draw(page);
         if !key.is_empty() {
             page.line(Cell::plain(format!("primary key ({})", key.join(", "))));
