@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::TableAlias;
 use super::from::{FromItem, aliased_scope};
 use super::scope::NamedColumn;
 use super::{Binder, TableName};
-use crate::read::{TopicTable, Use};
+use crate::read::{RecordPart, TopicTable, Use};
 use crate::tree::{Column, ColumnId, Kind, Op, Relation, Scalar};
 use crate::{Result, catalog};
 
@@ -66,7 +66,11 @@ impl<'a> Binder<'a> {
     /// If `scalar` is a column of a topic, reports its warning for this use.
     pub(super) fn note_use(&mut self, scalar: &Scalar, usage: Use) {
         let Some(origin) = self.origin(scalar) else { return };
-        match &origin.table.columns[origin.index].warning {
+        let column = &origin.table.columns[origin.index];
+        // Only a sample shows whether a built-in column hides a field. Lookups by `key` do not pay for that warning.
+        self.trace.needs_all_fields |=
+            usage == Use::Named && !matches!(column.part, RecordPart::Field(..) | RecordPart::Key);
+        match &column.warning {
             Some((on, text)) if *on == usage || *on == Use::Selected => _ = self.warnings.insert(text),
             _ => {}
         }

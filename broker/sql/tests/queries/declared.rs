@@ -207,7 +207,9 @@ async fn an_equality_on_a_declared_column_is_one_read_of_the_matching_rows() {
 async fn warnings_name_the_command_that_declares_a_column() {
     let (engine, source) = (
         Engine::new(LIMITS),
-        orders().put("k2", r#"{"$it's":"2026-03-01 10:00"}"#),
+        orders()
+            .declare("id integer")
+            .put("k2", r#"{"$it's":"2026-03-01 10:00"}"#),
     );
     for (query, expected) in [
         ("select max(value) from t", Some("\"value bigint\"")),
