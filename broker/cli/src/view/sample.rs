@@ -84,11 +84,12 @@ impl SourceSample {
                 unwrap: Some(envelope),
                 ..definition.clone()
             };
-            let [before, after] = [&*definition, &unwrapped].map(|it| sample.missing_fields(it).len());
-            if definition.unwrap.is_none() && (after < before || (is_registered && after == before)) {
+            let [before, after] = [&*definition, &unwrapped].map(|it| sample.missing_fields(it));
+            let reads_envelope = after.keys().any(|field| !before.contains_key(field));
+            if !reads_envelope && definition.unwrap.is_none() && (is_registered || after.len() < before.len()) {
                 *definition = unwrapped;
                 client.note(&format!("Detected --unwrap {name}"));
-            } else if after <= before {
+            } else if !reads_envelope {
                 warn(&format!(
                     "the source has {what}: to get its rows and apply its deletes, use --unwrap {name}"
                 ));
