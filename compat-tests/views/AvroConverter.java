@@ -18,7 +18,6 @@ import org.apache.kafka.connect.storage.Converter;
 
 /** Writes structs with Apicurio's Avro mapping, in Confluent's wire format. Confluent's converter is not on Maven Central. */
 public class AvroConverter implements Converter {
-    private final AvroData data = new AvroData(100);
     private final Map<String, Integer> ids = new HashMap<>();
     private String url;
 
@@ -32,7 +31,8 @@ public class AvroConverter implements Converter {
         if (value == null) {
             return null;
         }
-        var record = (GenericRecord) data.fromConnectData(schema, value);
+        // A reused AvroData fails on the first record after a column is added.
+        var record = (GenericRecord) new AvroData(100).fromConnectData(schema, value);
         var bytes = new ByteArrayOutputStream();
         try (var out = new DataOutputStream(bytes)) {
             out.writeByte(0);

@@ -4,6 +4,7 @@ import os
 import re
 from contextlib import ExitStack, chdir
 from dataclasses import replace
+from decimal import Decimal
 from pathlib import Path
 
 import psycopg
@@ -37,16 +38,18 @@ class Pipeline:
         with chdir("typed"):
             broker = stack.enter_context(Weir(Path("broker").resolve(), COMMON))
             database = Postgres(stack, databases.UNPACKED, "wal_level=logical")
-            database.ask("create publication dbz_publication for all tables")
+            database.ask("""create database typed template template0 locale 'C.UTF-8';
+                            \\connect typed
+                            create publication dbz_publication for all tables""")
             [admin] = re.findall(r"admin=(\S+)", broker.ready.read_text())
             avro = {f"{part}.converter{name}": value for part in ("key", "value")
                     for name, value in {"": "weir.compat.AvroConverter", ".registry": f"http://{admin}"}.items()}
-            connectors = {name: EXACT | settings | {"table.include.list": f"public.{name}_.*(?<!_back)"}
+            connectors = {name: EXACT | settings | {"database.dbname": "typed", "table.include.list": f"public.{name}_.*(?<!_back)"}
                           for name, settings in {"json": {}, "avro": avro, "flat": avro | FLATTEN}.items()}
             self.worker = Worker(stack, broker.bootstrap, database, connectors)
         weir, postgres = (stack.enter_context(psycopg.connect(host="127.0.0.1", port=port, user="ana", password=PASSWORD,
                                                               dbname=name, autocommit=True, client_encoding="UTF8"))
-                          for port, name in ((broker.bootstrap.rsplit(":", 1)[1], "weir"), (database.port, "postgres")))
+                          for port, name in ((broker.bootstrap.rsplit(":", 1)[1], "weir"), (database.port, "typed")))
         self.servers = Servers(tool.BINARY, broker.bootstrap, weir, postgres)
 
     def change(self, table: Table, statements: str) -> None:
@@ -61,7 +64,7 @@ def check(pipeline: Pipeline, connector: str) -> str:
     os.environ["WEIR_BOOTSTRAP"] = pipeline.servers.bootstrap
     # Debezium cannot send NaN as a decimal, or all of PostgreSQL's years.
     tables = [orders(), *(random_table(seed, edges=False, odd_names=NAMES) for seed in SEEDS)]
-    tables = [replace(table, name=f"{connector}_{table.name}") for table in tables]
+    tables = [replace(table, name=f"{connector}_{table.name}", rows=_without_trailing_zeros(table)) for table in tables]
     servers, found, count = pipeline.servers, [], 0
     for seed, table in enumerate(tables):
         topic = f"{connector}.public.{table.name}"
@@ -82,6 +85,12 @@ def check(pipeline: Pipeline, connector: str) -> str:
     Path(f"typed/{connector}-differences.txt").write_text("\n".join(found))
     same(found, [])
     return f"{count} queries and the exports of {len(tables)} tables agree"
+
+
+def _without_trailing_zeros(table: Table) -> list[dict[str, object]]:
+    """Debezium drops them from a `numeric` without a scale."""
+    names = [name for name, it in table.columns.items() if it.sql == "numeric"]
+    return [row | {name: f"{Decimal(str(row[name])).normalize():f}" for name in names if row[name]} for row in table.rows]
 
 
 def _evolve(pipeline: Pipeline, connector: str, table: Table) -> list[str]:
