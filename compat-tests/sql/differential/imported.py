@@ -59,7 +59,7 @@ def check_table(servers: Servers, table: Table, seed: int, per_column: int | Non
     statements = queries(table, seed, per_column)
     if seed % 2 == 0 and all(it.family != "opaque" for it in table.columns.values()):
         statements.append(f"select * from {table.name}")
-    yield from differences(servers.weir, servers.postgres, statements, ["UTC", "Europe/Oslo"][seed % 2])
+    yield from differences(servers.weir, servers.postgres, statements, ["UTC", "America/New_York"][seed % 2])
 
     indexes = [quoted(name) for name, it in table.columns.items() if it.family not in ("json", "array", "opaque")][:MAX_INDEXES]
     servers.run("topic", "alter", table.name, "--set", f"kv.indexes={','.join(indexes)}")
