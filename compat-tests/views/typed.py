@@ -80,7 +80,10 @@ def check(pipeline: Pipeline, connector: str) -> str:
         found += differences(servers.weir, servers.postgres, statements)
         count += len(statements)
         if connector == "flat":
+            # Flattening adds this field. It becomes the last column on both sides.
             servers.postgres.execute(f"alter table {table.name} add __deleted text")
+            others = tool.setting(table.name, "kv.columns").replace(" __deleted text,", "")
+            call("config", "set", f"kv.columns={others}, __deleted text", "--topic", table.name)
         found += servers.export_differences(table.name, list(table.columns))
     Path(f"typed/{connector}-differences.txt").write_text("\n".join(found))
     same(found, [])
