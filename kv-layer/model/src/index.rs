@@ -261,10 +261,11 @@ impl Index {
             let of_field = || {
                 tests
                     .iter()
-                    .filter(|(tested, _)| *tested == field)
-                    .map(|(_, test)| &**test)
+                    .filter(|(tested, ..)| *tested == field)
+                    .map(|(_, test, rounded)| (&**test, rounded))
             };
-            let value = of_field().find_map(|test| match test {
+            let value = of_field().find_map(|(test, rounded)| match test {
+                _ if rounded.is_some() => None,
                 Test::Eq(value) | Test::Has(value) => Some(Found::from(value)),
                 Test::IsNull => Some(Found::Null),
                 _ => None,
@@ -275,11 +276,12 @@ impl Index {
                 continue;
             }
             // Different elements of a list can pass different tests, so their ranges must not be intersected.
-            let usable = if field.has_lists() { 1 } else { usize::MAX };
+            let is_list = field.has_lists() || of_field().any(|(test, _)| matches!(test, Test::Has(_)));
+            let usable = if is_list { 1 } else { usize::MAX };
             let ranges = of_field()
-                .filter(|test| is_indexable(test))
+                .filter(|(test, _)| is_indexable(test))
                 .take(usable)
-                .map(encode::ranges);
+                .map(|(test, rounded)| rounded.clone().unwrap_or_else(|| encode::ranges(test)));
             let Some(ranges) = ranges.reduce(|one, other| intersect(&one, &other)) else {
                 break;
             };
@@ -341,13 +343,22 @@ fn cross_product(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u
     Some(all)
 }
 
+/// A field, a test on its keys, and the test's [`FieldPath::rounded_ranges`].
+type KeyTest<'c> = (&'c FieldPath, Cow<'c, Test>, Option<Vec<Range<Vec<u8>>>>);
+
 /// The tests that every matching row must pass, as they apply to index entries.
-pub(crate) fn key_tests(condition: &Condition) -> Vec<(&FieldPath, Cow<'_, Test>)> {
+pub(crate) fn key_tests(condition: &Condition) -> Vec<KeyTest<'_>> {
     let mut tests = Vec::new();
     collect_conjuncts(condition, &mut tests);
     let tests = tests.into_iter();
     tests
-        .map(|(field, test)| (field, field.test_on_keys(test).map_or(Cow::Borrowed(test), Cow::Owned)))
+        .map(|(field, test)| {
+            (
+                field,
+                field.test_on_keys(test).map_or(Cow::Borrowed(test), Cow::Owned),
+                field.rounded_ranges(test),
+            )
+        })
         .collect()
 }
 

@@ -5,7 +5,7 @@
 use std::fmt::{self, Write};
 
 use super::{Condition, ExtendedTest, FieldPath, Test, Value};
-use crate::typed::LongLiterals;
+use crate::typed::ExactLiterals;
 
 /// Precedence levels. A condition is parenthesized if its level is lower than its context requires.
 const OR_PRECEDENCE: u8 = 0;
@@ -17,7 +17,7 @@ impl fmt::Display for Condition {
         let mut writer = Writer {
             text: f,
             arguments: None,
-            literals: LongLiterals::default(),
+            literals: ExactLiterals::default(),
             operands: 0,
         };
         writer.write_condition(self, OR_PRECEDENCE)
@@ -32,7 +32,7 @@ impl Condition {
         let mut writer = Writer {
             text: &mut text,
             arguments: Some(&mut arguments),
-            literals: LongLiterals::default(),
+            literals: ExactLiterals::default(),
             operands: 0,
         };
         // Writing to a String cannot fail.
@@ -45,8 +45,8 @@ struct Writer<'w> {
     text: &'w mut dyn Write,
     /// Collects the values as arguments. If `None`, they are written inline.
     arguments: Option<&'w mut Vec<serde_json::Value>>,
-    /// The current test's long literals. They are always written inline, because an argument would be rounded.
-    literals: LongLiterals,
+    /// The current test's exact literals. They are always written inline, because an argument would be rounded.
+    literals: ExactLiterals,
     /// How many operands of the current test were written.
     operands: usize,
 }

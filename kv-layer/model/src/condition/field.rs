@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::Lexer;
-use crate::typed::{Collation, LongLiterals};
+use crate::typed::{Collation, ExactLiterals};
 use crate::{Error, Result};
 
 /// Maximum number of names in a parsed path.
@@ -23,7 +23,7 @@ pub struct FieldPath {
     lists: Vec<usize>,
     /// Set if the path is bound to a declared column.
     collation: Option<Collation>,
-    pub(crate) literals: LongLiterals,
+    pub(crate) literals: ExactLiterals,
 }
 
 impl FieldPath {
@@ -33,7 +33,7 @@ impl FieldPath {
             names: vec![name.into()],
             lists: Vec::new(),
             collation: None,
-            literals: LongLiterals::default(),
+            literals: ExactLiterals::default(),
         }
     }
 

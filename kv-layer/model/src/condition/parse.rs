@@ -18,7 +18,7 @@ use std::str::FromStr;
 
 use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
 use crate::full_text::{MAX_MATCH_CLAUSES, MAX_SEARCH_BYTES};
-use crate::typed::LongLiterals;
+use crate::typed::ExactLiterals;
 use crate::{Error, Result, Words};
 
 /// Maximum nesting of parentheses and `not`. Also bounds stack use.
@@ -48,7 +48,7 @@ impl Condition {
             argument_bytes: 0,
             pattern_bytes: 0,
             first_operand: 0,
-            literals: LongLiterals::default(),
+            literals: ExactLiterals::default(),
         };
         if parser.lexer.at_end() {
             return Ok(Condition::All);
@@ -80,7 +80,7 @@ struct Parser<'t> {
     pattern_bytes: usize,
     /// The number of values before the current test.
     first_operand: usize,
-    literals: LongLiterals,
+    literals: ExactLiterals,
 }
 
 impl<'t> Parser<'t> {

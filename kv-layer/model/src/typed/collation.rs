@@ -119,7 +119,7 @@ impl Collation {
         self.key_of_datum(scalar.read(json)?)
     }
 
-    fn key_of_datum(self, datum: Datum<'_>) -> Option<Found<'static>> {
+    pub(super) fn key_of_datum(self, datum: Datum<'_>) -> Option<Found<'static>> {
         Some(match datum {
             Datum::Bool(bool) => Found::Bool(bool),
             Datum::Float(float) if self == Collation::Number => Found::Number(Number::sort_key_of(float)),

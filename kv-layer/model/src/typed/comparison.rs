@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
+use super::rounded::may_be_rounded;
 use super::{Collation, stored_value};
 use crate::columns::parse_decimal;
 use crate::condition::{satisfies_predicate, with_sorted_values};
@@ -21,6 +22,9 @@ pub(crate) struct TypedTest {
 impl TypedTest {
     /// `None` if the field has no collation.
     pub(crate) fn new(field: &FieldPath, test: &Test) -> Option<Self> {
+        if field.is_rounded_for(test) {
+            return Self::new(&field.with_collation(Some(Collation::Number)), test);
+        }
         let for_element = |test| match test {
             Test::Has(value) => Test::Eq(value),
             test => with_sorted_values(test),
@@ -78,20 +82,22 @@ impl FieldPath {
     }
 }
 
-/// The operands of one test that have more digits than a [`Number`] holds, by position. They are kept in the test's [`FieldPath`], because
+/// The literals of one test that would not be exact as a [`Number`], by position. They are kept in the test's [`FieldPath`], because
 /// [`Value`], [`Test`] and `Condition` were released as exhaustive. They are no part of the path's identity: all instances are equal.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LongLiterals(Vec<(usize, Box<str>)>);
+pub(crate) struct ExactLiterals(Vec<(usize, Box<str>)>);
 
-impl LongLiterals {
-    /// Keeps `text` if `value` is a rounded number. Positions must ascend.
+impl ExactLiterals {
+    /// Keeps the digits of a number that is rounded, or could be taken for a rounded one. Positions must ascend.
     pub(crate) fn add(&mut self, position: usize, text: &str, value: &Value) {
-        if matches!(value, Value::Number(number) if loses_digits(text, *number)) {
-            self.0.push((position, text.into()));
+        match *value {
+            Value::Number(number) if loses_digits(text, number) => self.0.push((position, text.into())),
+            Value::Number(number) if may_be_rounded(number) => self.0.push((position, number.to_string().into())),
+            _ => {}
         }
     }
 
-    /// The text from which this operand was parsed, if it was rounded.
+    /// The digits that were kept for this operand.
     pub(crate) fn get(&self, position: usize, value: &Value) -> Option<&str> {
         let (_, text) = &self.0[self.0.binary_search_by_key(&position, |(at, _)| *at).ok()?];
         // A program can combine the path with another test.
@@ -109,26 +115,26 @@ pub(super) fn loses_digits(text: &str, number: Number) -> bool {
     !is_short && parse_decimal(text) != parse_decimal(&number.to_json().to_string())
 }
 
-impl PartialEq for LongLiterals {
+impl PartialEq for ExactLiterals {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for LongLiterals {}
+impl Eq for ExactLiterals {}
 
-impl Ord for LongLiterals {
+impl Ord for ExactLiterals {
     fn cmp(&self, _: &Self) -> Ordering {
         Ordering::Equal
     }
 }
 
-impl PartialOrd for LongLiterals {
+impl PartialOrd for ExactLiterals {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Hash for LongLiterals {
+impl Hash for ExactLiterals {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

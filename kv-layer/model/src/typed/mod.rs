@@ -7,11 +7,12 @@
 mod collation;
 mod comparison;
 mod primary_key;
+mod rounded;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use collation::{Collation, PlainDecimal, stored_value};
-pub(crate) use comparison::{LongLiterals, TypedTest};
+pub(crate) use comparison::{ExactLiterals, TypedTest};
 
 use crate::columns::Columns;
 use crate::{Condition, FieldPath, Find, Test};

@@ -20,8 +20,8 @@ impl Index {
         let tests = self.is_primary_key().then(|| key_tests(condition))?;
         let mut keys = vec![Vec::new()];
         for field in self.fields() {
-            let of_field = tests.iter().filter(|(tested, _)| *tested == field);
-            let choices = of_field.filter_map(|(_, test)| match &**test {
+            let of_field = tests.iter().filter(|(tested, ..)| *tested == field);
+            let choices = of_field.filter_map(|(_, test, _)| match &**test {
                 Test::Eq(value) => Some(std::slice::from_ref(value)),
                 Test::OneOf(values) => Some(&values[..]),
                 _ => None,

@@ -77,10 +77,14 @@ fn row(literal: &str) -> String {
     format!("{{\"a\":{}}}", literal.replace('\'', "\""))
 }
 
-/// Evaluates a condition as another node receives it, and asserts that no index would lose the row.
 fn holds(ty: &str, literal: &str, condition: &str) -> bool {
+    holds_with(ty, literal, condition, &[])
+}
+
+/// Evaluates a condition as another node receives it, and asserts that no index would lose the row.
+fn holds_with(ty: &str, literal: &str, condition: &str, arguments: &[serde_json::Value]) -> bool {
     let (columns, row): (Columns, _) = (format!("a {ty} primary key").parse().unwrap(), row(literal));
-    let (text, arguments) = condition.parse::<Condition>().unwrap().with_arguments();
+    let (text, arguments) = Condition::parse(condition, arguments).unwrap().with_arguments();
     let typed = Condition::parse(&text, &arguments).unwrap().typed(&columns);
     let holds = typed.holds(row.as_bytes()).unwrap();
     assert_eq!(crate::Filter::new(&typed).matches_valid_json(row.as_bytes()), Ok(holds));
@@ -136,6 +140,50 @@ fn conditions_orders_and_cursors_compare_by_value() {
             let compared = ranking.compare(&rank(one), &ranking.rank_of(&cursor).unwrap());
             assert_eq!(compared, i32::cmp(&i, &j), "{ty} {one} {other}");
         }
+    }
+}
+
+#[test]
+fn a_double_equals_the_decimals_that_round_to_it() {
+    let decimals = [
+        "-0.33333333333333333333",
+        "0.09999999999999999999",
+        "0.1",
+        "0.10000000000000000001",
+        "0.10000000000000002",
+        "12345678901234567.89",
+        "123456789012345678901234567890",
+        "5e-324",
+        "1.7976931348623157e308",
+    ];
+    for (stored, given) in decimals.into_iter().flat_map(|one| decimals.map(|other| (one, other))) {
+        let arguments = [given.parse::<f64>().unwrap().into(), 0.1.into()];
+        for condition in [
+            "a = $1",
+            "a < $1",
+            "a <= $1",
+            "a > $1",
+            "a >= $1",
+            "a in ($1, null, $2)",
+            "a between $2 and $1",
+        ] {
+            let undeclared = holds_with("text", stored, condition, &arguments);
+            for literal in [stored.to_owned(), format!("'{stored}'")] {
+                assert_eq!(
+                    holds_with("numeric", &literal, condition, &arguments),
+                    undeclared,
+                    "{literal}: {condition} with {given}"
+                );
+            }
+        }
+        assert!(holds_with("numeric", given, "a = $1", &arguments));
+        assert!(holds_with("numeric", "null", "a in ($1, null)", &arguments));
+        assert!(holds_with(
+            "numeric[]",
+            &format!("[{given},0.1]"),
+            "a has $1 and a has $2",
+            &arguments
+        ));
     }
 }
 
