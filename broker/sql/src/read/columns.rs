@@ -171,7 +171,7 @@ impl TopicSchema {
 
     fn declared_column(&self, topic: &Topic, column: &declared::Column, is_untyped: bool) -> Column {
         let (declared::Column { name, ty, is_required }, table) = (column, &topic.name);
-        let path = vec![name.clone()];
+        let (path, ty) = (vec![name.clone()], self.effective_type(*ty));
         let problem = match self.invalid_values().find(|it| it.path == path) {
             Some(invalid) => Some(match &invalid.key {
                 Some(key) => format!("the row with key '{:.100}' does not fit", json::text_or_hex(key)),
@@ -181,9 +181,9 @@ impl TopicSchema {
         };
         let of = problem
             .as_ref()
-            .map_or(FieldType::Declared(*ty), |_| self.inferred_type(&path));
+            .map_or(FieldType::Declared(ty), |_| self.inferred_type(&path));
         let warning = problem
-            .filter(|_| !is_untyped || of.column_type() != *ty)
+            .filter(|_| !is_untyped || of.column_type() != ty)
             .map(|problem| {
                 let inferred = of.column_type();
                 format!("column \"{name}\" of {table} is read as {inferred}, because {problem} its declared type {ty}")
@@ -245,14 +245,18 @@ fn claim_name(taken: &mut HashSet<String>, name: &str, extend: fn(&str) -> Strin
 
 fn hidden_field_warning(topic: &Topic, field: &Column) -> Option<String> {
     let (name, of) = field.field()?;
-    let of = match field.warning {
-        Some((Use::ComparedAsText, _)) => Scalar::TimestampTz(None).into(),
+    let warning = format!(
+        "\"{name}\" is the built-in column of {}, which hides a field; write {} for the field",
+        topic.name, field.name
+    );
+    let of = match (of, &field.warning) {
+        // It comes from the registry. Declaring it alone would discard the types of the other fields.
+        (FieldType::Declared(_), _) => return Some(warning),
+        (_, Some((Use::ComparedAsText, _))) => Scalar::TimestampTz(None).into(),
         _ => of.column_type(),
     };
     Some(format!(
-        "\"{name}\" is the built-in column of {}, which hides a field; write {} for the field, or declare it: {}",
-        topic.name,
-        field.name,
+        "{warning}, or declare it: {}",
         declare_command(topic, name, of)
     ))
 }

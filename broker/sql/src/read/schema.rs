@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::TryStreamExt;
-use model::columns::Columns;
+use model::columns::{ColumnType, Columns, Scalar};
 
 use super::cache::{Mismatch, Sample};
 use super::{SchemaCache, inference, read_value};
@@ -120,9 +120,19 @@ impl TopicSchema {
         self.declared.as_ref().is_some_and(|it| it.is_strict)
     }
 
+    /// The registry's numbers keep the 64 bits that inference gives them. Otherwise `sum(n) / 2` would change for existing topics.
+    pub(super) fn effective_type(&self, declared: ColumnType) -> ColumnType {
+        match declared.scalar {
+            _ if !self.is_from_registry || declared.is_array => declared,
+            Scalar::SmallInt | Scalar::Integer => Scalar::BigInt.into(),
+            Scalar::Real => Scalar::Double.into(),
+            _ => declared,
+        }
+    }
+
     /// The values that are known not to have their declared type.
     pub(super) fn invalid_values(&self) -> impl Iterator<Item = &Mismatch> {
-        let type_of = |name: &str| self.declared.as_ref()?.type_of(name);
+        let type_of = |name: &str| Some(self.effective_type(self.declared.as_ref()?.type_of(name)?));
         let all = self.mismatches.iter().map(|it| &**it);
         all.filter(move |it| it.declared.is_some() && it.declared == type_of(&it.path[0]))
     }

@@ -108,7 +108,7 @@ async fn queries_on_inferred_types_survive_a_declaration() {
         &registered,
         &[(
             "select value, pg_typeof(value_) from t limit 1",
-            json!([[ORDERS[0], "smallint"]]),
+            json!([[ORDERS[0], "bigint"]]),
         )],
     )
     .await;
