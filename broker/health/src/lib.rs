@@ -5,6 +5,8 @@
 
 mod advice;
 mod balance;
+#[doc(hidden)]
+pub mod doctor;
 mod facts;
 mod findings;
 mod group_lag;
@@ -34,5 +36,16 @@ pub fn human_bytes(bytes: u64) -> String {
     match unit {
         0 => format!("{bytes} B"),
         _ => format!("{value:.1} {}", UNITS[unit]),
+    }
+}
+
+/// Joins the first few names and counts the rest: `a, b, c, d and 3 more`.
+#[doc(hidden)]
+pub fn short_list(names: &[String]) -> String {
+    const MAX_NAMES_SHOWN: usize = 4;
+    let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");
+    match names.len().saturating_sub(MAX_NAMES_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }

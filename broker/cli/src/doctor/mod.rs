@@ -3,10 +3,7 @@
 //! [`collect`] gathers [`facts`] and changes nothing; [`checks`] is pure. Skipped checks are reported, so that the
 //! absence of findings is not mistaken for health.
 
-mod checks;
 pub(super) mod collect;
-pub(super) mod facts;
-mod listeners;
 
 use std::path::PathBuf;
 
@@ -19,6 +16,8 @@ use super::output::{Cell, OutputArgs, Page, Report};
 use checks::{Finding, Severity};
 use facts::Facts;
 use weir_config::HostPort;
+pub(super) use weir_health::doctor::facts;
+use weir_health::doctor::{checks, listeners};
 
 /// Arguments of `weir doctor`.
 #[derive(Debug, Args)]

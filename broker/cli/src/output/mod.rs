@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::error::{ToolError, failed};
 pub(super) use page::{Cell, Page, Table};
-pub(super) use weir_health::human_bytes;
+pub(super) use weir_health::{human_bytes, short_list};
 
 /// How a value is printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -161,16 +161,6 @@ pub(super) fn id_list(ids: &[i32]) -> String {
 /// Ignores errors, so that a command continues if stderr is closed.
 pub(super) fn print_stderr(line: impl std::fmt::Display) {
     let _ = writeln!(io::stderr(), "{line}");
-}
-
-/// Joins the first few names and counts the rest: `a, b, c, d and 3 more`.
-pub(super) fn short_list(names: &[String]) -> String {
-    const MAX_NAMES_SHOWN: usize = 4;
-    let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");
-    match names.len().saturating_sub(MAX_NAMES_SHOWN) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
-    }
 }
 
 /// Writes to standard output, and flushes it.

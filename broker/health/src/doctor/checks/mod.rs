@@ -14,7 +14,7 @@ use super::facts::Facts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
+pub enum Severity {
     /// Data is at risk or clients are rejected, now or within days.
     Problem,
     /// Becomes a problem after the next failure, or under more load.
@@ -25,16 +25,16 @@ pub(super) enum Severity {
 
 /// An issue and its remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Finding {
-    pub(super) severity: Severity,
+pub struct Finding {
+    pub severity: Severity,
     /// A machine-readable identifier.
-    pub(super) kind: String,
+    pub kind: String,
     /// The affected brokers, topics or directories.
-    pub(super) subject: String,
+    pub subject: String,
     /// A description of the issue.
-    pub(super) detail: String,
+    pub detail: String,
     /// The suggested remedy.
-    pub(super) step: String,
+    pub step: String,
 }
 
 #[derive(Default)]
@@ -46,7 +46,7 @@ struct Findings {
 
 /// Runs all checks and returns the findings, most severe first. Within a severity, the order is cluster health,
 /// security, disk, then the rest.
-pub(super) fn run_all(facts: &Facts) -> Vec<Finding> {
+pub fn run_all(facts: &Facts) -> Vec<Finding> {
     let mut out = Findings::default();
     let broker_of = |id| facts.brokers.iter().find(|it| Some(it.id) == id);
     cluster::check_health(facts, &mut out);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::doctor::facts::{Broker, Facts, Topic};
-use crate::output::short_list;
+use crate::short_list;
 
 /// With fewer replicas, a partition is unavailable if one is down.
 const MIN_SAFE_REPLICAS: usize = 3;
@@ -40,8 +40,8 @@ pub(super) fn check_health(facts: &Facts, out: &mut Findings) {
     }
     for (subject, it) in &facts.health {
         let severity = match it.severity {
-            weir_health::Severity::Problem => Problem,
-            weir_health::Severity::Warning => Warning,
+            crate::Severity::Problem => Problem,
+            crate::Severity::Warning => Warning,
         };
         out.for_subject(subject).add(severity, &it.kind, &it.detail, &it.step);
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::doctor::facts::{Host, Mount};
-use crate::output::human_bytes;
+use crate::human_bytes;
 
 /// Filesystems where the durability of fsync depends on a server. FUSE is treated the same way.
 const NETWORK_FILESYSTEMS: [&str; 8] = ["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "lustre"];

@@ -16,16 +16,16 @@ const INTER_NODE_SETTINGS: [&str; 3] = [
 
 /// A listener for clients.
 #[derive(Debug)]
-pub(super) struct Listener {
-    pub(super) name: String,
-    pub(super) address: HostPort,
-    pub(super) advertised: Option<HostPort>,
-    pub(super) protocol: Protocol,
+pub struct Listener {
+    pub name: String,
+    pub address: HostPort,
+    pub advertised: Option<HostPort>,
+    pub protocol: Protocol,
 }
 
 impl Broker {
     /// Returns all listeners except the controller listeners.
-    pub(super) fn listeners(&self) -> Vec<Listener> {
+    pub fn listeners(&self) -> Vec<Listener> {
         let listener = |(name, address): (&str, &str)| {
             Some(Listener {
                 name: name.to_ascii_uppercase(),
@@ -43,7 +43,7 @@ impl Broker {
     }
 
     /// Whether the broker talks to nodes on other hosts without TLS.
-    pub(super) fn has_plaintext_peers(&self) -> bool {
+    pub fn has_plaintext_peers(&self) -> bool {
         let list = match self.setting("controller.quorum.voters") {
             "" => self.setting("controller.quorum.bootstrap.servers"),
             voters => voters,
@@ -72,7 +72,7 @@ impl Broker {
     }
 
     /// Returns a setting's per-listener override, or else its broker-wide value.
-    pub(super) fn listener_setting(&self, listener: &Listener, name: &str) -> &str {
+    pub fn listener_setting(&self, listener: &Listener, name: &str) -> &str {
         match self.setting(&format!("listener.name.{}.{name}", listener.name.to_ascii_lowercase())) {
             "" => self.setting(name),
             own => own,
@@ -93,6 +93,6 @@ impl Broker {
     }
 }
 
-pub(super) fn is_loopback(address: &HostPort) -> bool {
+pub fn is_loopback(address: &HostPort) -> bool {
     address.host == "localhost" || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

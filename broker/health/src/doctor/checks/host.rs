@@ -5,7 +5,7 @@ use node::host_limits;
 use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::doctor::facts::{Broker, Clock, Host};
-use crate::output::human_bytes;
+use crate::human_bytes;
 
 /// Enough for a few thousand partitions and connections.
 const MIN_OPEN_FILES: u64 = 16_384;
