@@ -239,9 +239,9 @@ impl Settings {
         self.duration("statement_timeout")
     }
 
-    /// The value of a timeout, unless it is disabled.
+    /// The value of a timeout, unless it is disabled, which is the default.
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
-        let milliseconds = parse_millis(self.get(name).ok()?);
+        let milliseconds = parse_millis(self.values.get(name)?);
         milliseconds.filter(|it| *it > 0).map(Duration::from_millis)
     }
 

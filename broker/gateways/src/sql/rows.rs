@@ -73,7 +73,7 @@ impl Scan {
             };
             let operation = Operation::Search(Arc::new(Search::of((*find).clone())));
             let request = Request::Table(Table::named(&self.table), operation);
-            match self.service.read(&self.caller, &request).await? {
+            match self.send(&request).await? {
                 Outcome::Stream(mut stream) => {
                     next = match stream.supports_row_blocks() {
                         true => ScanState::Blocks(stream),
@@ -96,6 +96,11 @@ impl Scan {
         }
     }
 
+    /// The service's future is large. Unboxed, it would be copied with each step of the stream.
+    async fn send(&self, request: &Request) -> Result<Outcome, ApiError> {
+        Box::pin(self.service.read(&self.caller, request)).await
+    }
+
     /// Reads as many of `keys` as fit into one response, and removes them.
     async fn read_first_keys(&self, keys: &mut Vec<Bytes>) -> Result<Records, ApiError> {
         let operation = Operation::Get {
@@ -103,7 +108,7 @@ impl Scan {
             written: false,
         };
         let request = Request::Table(Table::named(&self.table), operation);
-        match self.service.read(&self.caller, &request).await?.into_reply()? {
+        match self.send(&request).await?.into_reply()? {
             Reply::Rows(rows, _) if (1..=keys.len()).contains(&rows.len()) => {
                 keys.drain(..rows.len());
                 Ok(rows.into_iter().flatten().map(|(row, _)| row_to_record(row)).collect())

@@ -165,9 +165,15 @@ impl Builder {
 }
 
 pub(super) fn literal(of: Type, value: &Value) -> Result<ScalarValue> {
-    let mut builder = Builder::new(of, 1);
-    builder.push(value);
-    Ok(ScalarValue::try_from_array(&builder.finish(), 0)?)
+    Ok(match (storage_type(of), value) {
+        (DataType::Int64, Value::Int(number)) => ScalarValue::from(*number),
+        (DataType::Utf8, Value::Text(text)) => ScalarValue::from(text.as_str()),
+        _ => {
+            let mut builder = Builder::new(of, 1);
+            builder.push(value);
+            ScalarValue::try_from_array(&builder.finish(), 0)?
+        }
+    })
 }
 
 /// Builds an in-memory table from `rows`.

@@ -140,7 +140,7 @@ async fn read_rows(
     runtime: &Arc<Runtime>,
 ) -> Result<Option<Vec<Vec<Value>>>> {
     let filters = pushdown_filters(read, values, runtime)?;
-    let fetched = read.table.fetch(&read.projection, &filters, (MAX_ROWS, MAX_READ_BYTES));
+    let fetched = read.table.fetch(&read.decoder, &filters, (MAX_ROWS, MAX_READ_BYTES));
     let Some(batches) = fetched.await? else {
         return Ok(None);
     };

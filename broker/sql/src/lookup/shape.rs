@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::read::TopicTable;
+use crate::read::{Decoder, TopicTable};
 use crate::tree::{AggregateImpl, Column, ColumnId, InterpretedPlan, Kind, Op, PlanStep, Relation, Scalar};
 
 /// What a lookup reads.
 pub(super) struct TableRead {
     pub(super) table: TopicTable,
+    pub(super) decoder: Decoder,
     /// The positions in the table of the `columns` that the query uses.
     pub(super) projection: Vec<usize>,
     pub(super) columns: Vec<Column>,
@@ -81,6 +82,7 @@ fn table_read(table: &TopicTable, all: &[Column], filter: &Scalar, used: &BTreeS
     });
     TableRead {
         table: table.clone(),
+        decoder: table.decoder(&projection),
         conditions: conditions.collect(),
         projection,
         columns,

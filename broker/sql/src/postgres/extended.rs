@@ -238,7 +238,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 }
 
 fn type_of(oid: u32) -> Type {
-    Type::by_oid(oid).unwrap_or(Type::Unknown)
+    match oid {
+        0 => Type::Unknown,
+        _ => Type::by_oid(oid).unwrap_or(Type::Unknown),
+    }
 }
 
 fn statement_bytes(statement: Option<&Statement>) -> usize {

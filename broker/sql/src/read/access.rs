@@ -11,11 +11,16 @@ use crate::pushdown::{AccessPath, IndexScan};
 use crate::{Chunks, Records, Result, Wanted};
 
 impl TopicTable {
+    /// A decoder of these columns, for [`Self::fetch`].
+    pub(crate) fn decoder(&self, projection: &[usize]) -> Decoder {
+        Decoder::new(self.clone(), projection, None)
+    }
+
     /// Reads a few rows by key or index on the calling task, without a plan. They may include rows that `filters` reject.
     /// Returns `None` if the filters allow no such lookup, or its result exceeds a limit.
     pub(crate) async fn fetch(
         &self,
-        projection: &[usize],
+        decoder: &Decoder,
         filters: &[Expr],
         (max_rows, max_bytes): (usize, usize),
     ) -> Result<Option<Vec<RecordBatch>>> {
@@ -26,7 +31,6 @@ impl TopicTable {
             }
             _ => return Ok(None),
         };
-        let decoder = Decoder::new(self.clone(), projection, None);
         let (mut batches, mut rows, mut bytes) = (Vec::new(), 0, 0);
         while let Some(chunk) = chunks.try_next().await? {
             bytes += chunk.size();

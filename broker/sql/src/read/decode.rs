@@ -19,7 +19,7 @@ const MAX_GROWTH_BYTES: usize = 64 << 20;
 
 /// Decodes records into Arrow batches for one projection of a relation.
 #[derive(Debug)]
-pub(super) struct Decoder {
+pub(crate) struct Decoder {
     pub(super) relation: TopicTable,
     pub(super) schema: SchemaRef,
     pub(super) filter: Option<RowFilter>,

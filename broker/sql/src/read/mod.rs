@@ -16,6 +16,7 @@ mod schema;
 pub(crate) use cache::SchemaCache;
 pub(crate) use columns::{Column, FieldType, RecordPart, Use};
 pub(crate) use convert::{DEFAULT_SESSION, read_value};
+pub(crate) use decode::Decoder;
 pub(crate) use inference::Kind;
 pub(crate) use relation::TopicTable;
 pub(crate) use scan::Scan;
