@@ -33,9 +33,9 @@ fn connect(memory: Memory, limits: Limits) -> (Arc<Engine>, Arc<Observed>) {
     (Arc::new(Engine::new(limits)), Observed::new(memory))
 }
 
-/// Runs a statement often enough for the session to keep it.
+/// Runs a statement often enough for the session to keep it, and to use what it has kept.
 async fn warm_up(client: &mut Client, query: &str, parameter: &str) {
-    for _ in 0..2 {
+    for _ in 0..3 {
         client.run(query, &[parameter]).await.unwrap();
     }
 }
@@ -97,8 +97,10 @@ async fn lookups_match_planned_scans() {
             pick(&mut random, &others),
         );
         let query = |from| format!("select {select} from {from} where {condition} and {other} {rest}");
-        for _ in 0..8 {
-            let parameters = [pick(&mut random, &values), pick(&mut random, &values)];
+        for run in 0..10 {
+            // The last three values make the session bind again, so the first runs avoid them.
+            let values = &values[..values.len() - if run < 6 { 3 } else { 0 }];
+            let parameters = [pick(&mut random, values), pick(&mut random, values)];
             // No condition is pushed through a limit.
             let expected = client.run(&query("(select * from t limit 99) t"), &parameters).await;
             let query = query("t");
