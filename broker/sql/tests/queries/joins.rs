@@ -32,7 +32,7 @@ fn condition(rng: &mut StdRng, tables: usize, has_subqueries: bool) -> String {
 #[tokio::test]
 async fn reordering_does_not_change_results() {
     let engine = Engine::new(LIMITS);
-    for (seed, mut rng) in first_seeds(16) {
+    for (seed, mut rng) in first_seeds(24) {
         let source = Arc::new((0..4).fold(Memory::default(), |source, table| {
             let count = rng.random_range(0..9);
             let mut value = || rng.random_bool(0.9).then(|| rng.random_range(0..3));
@@ -41,10 +41,12 @@ async fn reordering_does_not_change_results() {
         }));
         let mut query = "select t0.x, t1.y, t2.key, t3.x from t0".to_owned();
         for table in 1..4 {
-            let kind = ["", "", "", "left", "right", "full"].choose(&mut rng).unwrap();
+            let kind = ["", "", "left", "right", "full"].choose(&mut rng).unwrap();
             query += &format!(" {kind} join t{table} on [{}]", condition(&mut rng, table + 1, false));
         }
-        let [first, second] = [3, 4].map(|tables| condition(&mut rng, tables, true));
+        // This holds for the rows that an outer join adds, so it must not move below that join.
+        let first = format!("coalesce(t{}.y, 0) < 1", 3 - seed % 3);
+        let second = condition(&mut rng, 4, true);
         query += &format!(" where [{first} and {second}] order by 1, 2, 3, 4");
         // A volatile condition is neither moved nor split.
         let as_written = query.replace('[', "(").replace(']', " or random() < 0)");

@@ -80,6 +80,7 @@ async fn the_file_has_no_name_and_is_encrypted_if_the_disk_is() {
             true => engine(encrypted.clone(), &path, 1 << 30, 0),
             false => engine(RealDisk::new(8), &path, 1 << 30, 0),
         };
+        assert_eq!(run(&engine, SORT).await.unwrap()[4][1], json!("ext 0"));
         let spilled = async {
             loop {
                 let mut descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten().map(|it| it.path());
@@ -98,6 +99,5 @@ async fn the_file_has_no_name_and_is_encrypted_if_the_disk_is() {
         };
         assert_eq!(bytes[..100_000].windows(9).any(|it| it == b"plaintext"), !is_encrypted);
         assert_eq!(path.read_dir().unwrap().count(), 0);
-        assert_eq!(run(&engine, SORT).await.unwrap()[4][1], json!("ext 0"));
     }
 }
