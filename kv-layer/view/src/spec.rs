@@ -13,6 +13,9 @@ pub struct Spec {
     pub definition: Definition,
     /// Whether a source record replaces the previous one with its key. Debezium's envelope implies it.
     pub is_upsert: bool,
+    /// Whether a view with the source's keys stores the rows that its condition excludes, to fill later placeholders.
+    /// It is never implied, because Kafka consumers of the view get these state records.
+    pub keeps_filtered_rows: bool,
     /// The declared types of the source's fields. They never change, because they decide which group a record is in.
     pub columns: Option<Columns>,
 }
@@ -25,6 +28,8 @@ struct Document {
     definition: Definition,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     upsert: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keep_filtered: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     columns: Option<String>,
 }
@@ -34,7 +39,7 @@ impl From<Definition> for Spec {
         Spec {
             is_upsert: definition.version >= 2 && definition.unwrap == Some(Envelope::Debezium),
             definition,
-            columns: None,
+            ..Spec::default()
         }
     }
 }
@@ -53,6 +58,7 @@ impl Spec {
         let columns = document.columns.as_deref().map(str::parse).transpose();
         let mut spec = Spec::from(document.definition);
         spec.is_upsert |= document.upsert;
+        spec.keeps_filtered_rows = document.keep_filtered;
         spec.columns = columns.map_err(|error| DefinitionError(format!("columns: {error}")))?;
         spec.validate().map(|()| spec)
     }
@@ -62,6 +68,7 @@ impl Spec {
         let document = Document {
             definition: self.definition.clone(),
             upsert: self.is_upsert,
+            keep_filtered: self.keeps_filtered_rows,
             columns: self.columns.as_ref().map(Columns::to_string),
         };
         serde_json::to_string(&document).expect("a definition has only strings and integers")
@@ -88,7 +95,8 @@ impl Spec {
 
     /// Whether the view's log has state records, which hold source data that its rows do not show.
     pub fn has_state_records(&self) -> bool {
-        self.retracts() || (self.is_upsert && self.definition.unwrap.is_some() && self.definition.condition.is_some())
+        let filters_events = self.is_upsert && self.definition.unwrap.is_some() && self.definition.condition.is_some();
+        self.retracts() || (self.keeps_filtered_rows && filters_events)
     }
 
     /// An aggregate's `kv.columns`, if the source has types. Fields of unknown type are left undeclared.

@@ -162,6 +162,12 @@ impl Sum {
             [0, 0, _] => return float_json(f64::NEG_INFINITY),
             _ => return float_json(f64::NAN),
         }
+        if measure.function == AggregateFunction::Sum
+            && matches!(self.style, UNTYPED_STYLE | 0)
+            && self.others.is_zero()
+        {
+            return self.integers.to_string();
+        }
         let sum = (&self.others + BigDecimal::from(self.integers)).normalized();
         let scale = sum.fractional_digit_count().max(self.style).max(0);
         let float = |decimal: BigDecimal| float_json(decimal.to_string().parse().expect("a decimal is a valid float"));

@@ -51,6 +51,14 @@ pub(crate) fn get_optional<T: TryFrom<i128>>(bytes: &mut &[u8]) -> Result<Option
 
 #[inline]
 pub(crate) fn get_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], FormatError> {
+    // Most lengths take one byte, and pages are searched entry by entry.
+    if let [first, rest @ ..] = *bytes
+        && first & 0x81 == 0
+        && let Some((content, rest)) = rest.split_at_checked(usize::from(first >> 1))
+    {
+        *bytes = rest;
+        return Ok(content);
+    }
     let length: usize = get_int(bytes)?;
     bytes.split_off(..length).ok_or_else(out_of_range)
 }

@@ -50,6 +50,9 @@ pub(super) struct CreateArgs {
     /// source, and with --unwrap debezium]
     #[arg(long)]
     upsert: bool,
+    /// Store the rows that --where excludes, so that they keep values that Debezium does not repeat; implies --upsert
+    #[arg(long, requires = "condition")]
+    keep_filtered: bool,
     /// Types of the source's fields, such as "id bigint, total numeric(12,2)" [default: from its schemas or its kv.columns]
     #[arg(long, value_name = "COLUMNS")]
     columns: Option<Columns>,
@@ -150,7 +153,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     } = args.plan(&cluster).await?;
     let mut definition = spec.definition.clone();
     let mut created = cluster.create_topic(&topic, args.dry_run).await;
-    if created.as_ref().is_err_and(needs_upgrade) && !spec.retracts() && args.columns.is_none() {
+    if created.as_ref().is_err_and(needs_upgrade) && !spec.has_state_records() && args.columns.is_none() {
         warn(
             "the cluster is not upgraded, so the view gets version 1: it has no column types, and stops at a TRUNCATE",
         );
@@ -178,7 +181,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                     version: requested.version,
                     ..existing.definition.clone()
                 };
-                (upgraded == requested || upgraded == spec.definition) && (existing.is_upsert || !args.upsert)
+                (upgraded == requested || upgraded == spec.definition)
+                    && (existing.is_upsert || !args.upsert)
+                    && existing.keeps_filtered_rows == args.keep_filtered
             };
             let Some(existing) = existing.and_then(|text| Spec::parse(&text).ok()).filter(is_same) else {
                 bail!("'{}' exists, and is not a view with this definition", args.name);
@@ -268,7 +273,11 @@ impl CreateArgs {
 
     fn spec(&self, definition: Definition, has_upserts: bool, source_columns: &Columns) -> Spec {
         let mut spec = Spec {
-            is_upsert: self.upsert || has_upserts || definition.unwrap == Some(Envelope::Debezium),
+            keeps_filtered_rows: self.keep_filtered,
+            is_upsert: self.upsert
+                || self.keep_filtered
+                || has_upserts
+                || definition.unwrap == Some(Envelope::Debezium),
             columns: self.columns.clone(),
             definition,
         };

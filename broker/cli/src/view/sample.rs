@@ -150,6 +150,10 @@ impl SourceSample {
             if has_own_key && !spec.is_upsert && sample.has_deletes(definition) {
                 warn("the source has deletes: add --upsert, so that a record replaces the previous one with its key");
             }
+            let is_debezium = definition.unwrap == Some(weir_view::Envelope::Debezium);
+            if is_debezium && definition.condition.is_some() && !spec.has_state_records() {
+                warn("a row that starts to meet --where lacks its unchanged TOAST values: add --keep-filtered");
+            }
             preview.seen_columns
         })
     }

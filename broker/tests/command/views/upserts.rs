@@ -51,7 +51,10 @@ fn change_stream_is_filled_rekeyed_and_truncated() {
         "produce t -K = -p 0",
         &event(1, &json!({"id": 1, "n": 1, "text": "long"})),
     );
-    run(&weir, "view create big --from t --unwrap debezium --where n>1");
+    run(
+        &weir,
+        "view create big --from t --unwrap debezium --where n>1 --keep-filtered",
+    );
     run(&weir, "view create by-n --from t --unwrap debezium --key n -p 2");
     run(&weir, "view create total --from big --sum n");
     assert_eq!(rows(&weir, "total"), json!({}));

@@ -29,7 +29,7 @@ impl Shape {
 
     pub(super) fn spec(self, is_debezium: bool) -> Spec {
         let mut spec = match self {
-            Shape::BySourceKey => json!({}),
+            Shape::BySourceKey => json!({"keep_filtered": true}),
             Shape::ByTag => json!({"key": ["tag"]}),
             _ => json!({"group_by": ["tag"], "sum": ["price"], "avg": ["n"], "min": ["price"], "max": ["price", "k"]}),
         };

@@ -86,6 +86,18 @@ fn undeclared_fields_get_their_types_from_each_record() {
 }
 
 #[test]
+fn filtered_rows_are_stored_only_on_request() {
+    for keeps in [false, true] {
+        let mut view = view(&format!(
+            r#""unwrap":"debezium","where":"n > 1","keep_filtered":{keeps}"#
+        ));
+        assert_eq!(view.feed(&[r#"a={"op":"c","after":{"n":2}}"#]).len(), 1);
+        assert!(view.feed(&[r#"a={"op":"u","after":{"n":1}}"#]).is_empty());
+        assert_eq!(view.state.state_record_offset(b"__weir_view_state/a").is_some(), keeps);
+    }
+}
+
+#[test]
 fn sort_keys_order_numbers_exactly() {
     let numbers = "-1e30 -10 -1.01 -1 -0.001 0.0 1e-400 0.1 0.10000000000000000001 1 1.5 10 18446744073709551616";
     let keys = numbers.split(' ').map(|it| crate::typed::sortable(it, None).unwrap());
