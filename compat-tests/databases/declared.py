@@ -22,7 +22,7 @@ def evolving_columns(database: Database) -> str:
         poller = Running(stack, "kv", "import", name, address, "--table=goods", "--follow", "--every=100ms", "--changed=version")
         poller.says("now following")
         same(setting(name, "kv.columns"), DECLARED.get(database.name, DECLARED["postgres"]))
-        follower = Running(stack, "kv", "export", name, address, "--table=goods_copy", "--follow").says("following")
+        follower = Running(stack, "kv", "export", name, address, "--table=goods_copy", "--key=id", "--follow").says("following")
         database.ask(f"{WIDEN[database.name]} alter table goods add stock bigint")
         poller.says("stock bigint")
         database.ask("insert into goods values (5000000000, 'coffee', 12345.678, 2, null)")

@@ -84,7 +84,7 @@ def check(pipeline: Pipeline, connector: str) -> str:
             servers.postgres.execute(f"alter table {table.name} add __deleted text")
             others = tool.setting(table.name, "kv.columns").replace(" __deleted text,", "")
             call("config", "set", f"kv.columns={others}, __deleted text", "--topic", table.name)
-        found += servers.export_differences(table.name, list(table.columns))
+        found += servers.export_differences(table.name, list(table.columns), table.key)
     Path(f"typed/{connector}-differences.txt").write_text("\n".join(found))
     same(found, [])
     return f"{count} queries and the exports of {len(tables)} tables agree"

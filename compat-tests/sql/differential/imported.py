@@ -19,7 +19,7 @@ from typed_tables import Table, orders, quoted, random_table
 MAX_INDEXES = 8
 DEFINITION = """select attname, format_type(atttypid, atttypmod), array_position(indkey::int2[], attnum)
     from pg_attribute join pg_index on indrelid = attrelid and indisprimary
-    where attrelid = '{}'::regclass and attnum > 0 and attname not in ('_rest', '_expires') order by attnum"""
+    where attrelid = '{}'::regclass and attnum > 0 and attname not in ('_rest', '_expires')"""
 
 
 @dataclass
@@ -43,10 +43,12 @@ class Servers:
         info = self.postgres.info
         self.run("kv", verb, table, f"postgres://{info.user}@{info.host}:{info.port}/{info.dbname}?sslmode=disable", *options)
 
-    def export_differences(self, table: str, columns: list[str]) -> Iterator[str]:
-        """Exports a table, and compares the copy's types, key and rows with the original's."""
-        self.transfer("export", table, "--table", f"{table}_back")
-        for query in (DEFINITION, f"select {', '.join(map(quoted, columns))} from {{}}"):
+    def export_differences(self, table: str, columns: list[str], key: list[str]) -> Iterator[str]:
+        """Exports a table, and compares the copy's types, key and rows with the original's. A strict table needs no `key`."""
+        self.transfer("export", table, "--table", f"{table}_back", *(f"--key={name}" for name in key))
+        # The columns of --key come first.
+        definition = f"{DEFINITION} order by {'3, attnum' if key else 'attnum'}"
+        for query in (definition, f"select {', '.join(map(quoted, columns))} from {{}}"):
             original, copy = (ask(self.postgres, "UTC", query.format(name)) for name in (table, f"{table}_back"))
             if original != copy or not original.rows:
                 yield f"the export of {table} differs: {copy.message} {sorted(set(original.rows) ^ set(copy.rows), key=repr)[:4]}"
@@ -66,10 +68,11 @@ def check_table(servers: Servers, table: Table, seed: int, per_column: int | Non
     filtered = [query for query in statements if " where " in query or " limit " in query]
     yield from (f"with indexes, {it}" for it in differences(servers.weir, servers.postgres, filtered))
 
-    yield from servers.export_differences(table.name, list(table.columns))
+    key = table.key if seed % 2 else []
+    yield from servers.export_differences(table.name, list(table.columns), key)
     # The copy replaces the rows, so the next export shows what Parquet has changed.
     servers.run("kv", "import", table.name, "-", stdin=servers.run("kv", "export", table.name, "-", "--format", "parquet"))
-    yield from (f"after Parquet, {it}" for it in servers.export_differences(table.name, list(table.columns)))
+    yield from (f"after Parquet, {it}" for it in servers.export_differences(table.name, list(table.columns), key))
 
 
 def check_evolution(servers: Servers) -> Iterator[str]:
@@ -83,7 +86,7 @@ def check_evolution(servers: Servers) -> Iterator[str]:
         servers.postgres.execute(statements)
         servers.transfer("import", "evolving")
         yield from differences(servers.weir, servers.postgres, [f"select {columns.replace(' ', ', ')} from evolving"])
-        yield from servers.export_differences("evolving", columns.split())
+        yield from servers.export_differences("evolving", columns.split(), ["id"])
 
 
 def main() -> None:

@@ -39,7 +39,9 @@ pub(super) fn build_sql(
     })?;
 
     let mut notes: BTreeSet<_> = new_columns.notes().collect();
-    let wanted = if options.keys.is_empty() { &declared.key } else { named };
+    // Imports declare columns by default, so only a strict declaration may replace or move the key columns.
+    let uses_declared_key = declared.is_strict && options.keys.is_empty();
+    let wanted = if uses_declared_key { &declared.key } else { named };
     let key = match typed_key(wanted, &new_columns, dialect) {
         Some(key) if holds_all_keys(&key, rows, dialect, options)? => key,
         _ => {
@@ -60,7 +62,8 @@ pub(super) fn build_sql(
             .columns()
             .filter(|(name, _)| key.iter().all(|it| it.name != *name)),
     );
-    columns.sort_by_cached_key(|(name, _)| {
+    let fixed = if declared.is_strict { 0 } else { key.len() };
+    columns[fixed..].sort_by_cached_key(|(name, _)| {
         let position = declared.columns.iter().position(|it| it.name == *name);
         (*name != KEY, position.unwrap_or(usize::MAX))
     });

@@ -49,7 +49,7 @@ pub enum Extent {
 pub struct WriteOptions {
     /// The layout of the source table.
     pub layout: Layout,
-    /// The key columns. If empty, the primary key is used; in a new table, the declared one or `_key`.
+    /// The key columns. If empty, the primary key is used; in a new table, `_key` or a strict table's key.
     pub keys: Vec<String>,
     /// Whether to upsert, replace everything, or apply changes.
     pub extent: Extent,

@@ -8,9 +8,18 @@ use crate::value::respell;
 const COLUMNS: &str = "SELECT name, type, pk FROM pragma_table_info('t') WHERE name NOT IN ('_rest', '_expires')";
 
 #[tokio::test]
+async fn a_plain_declaration_keeps_the_key_column() {
+    let mut target = Target::new("").await;
+    target.columns = "n integer, id integer primary key";
+    let written = target.put(&[("1", r#"{"id":1}"#)]).await.unwrap();
+    assert_eq!(target.rows(COLUMNS).await, ["_key TEXT 1", "n BIGINT 0", "id BIGINT 0"]);
+    assert!(written.notes.is_empty(), "{written:?}");
+}
+
+#[tokio::test]
 async fn an_export_follows_a_changing_declaration_and_keeps_misfits() {
     let mut target = Target::new("").await;
-    target.columns = "n integer, id integer primary key, price numeric(6,2), day date";
+    target.columns = "strict (n integer, id integer primary key, price numeric(6,2), day date)";
     target.put(&[("1", r#"{"id":1,"price":2,"day":1}"#)]).await.unwrap();
     assert_eq!(
         target.rows(COLUMNS).await,
@@ -27,7 +36,7 @@ async fn an_export_follows_a_changing_declaration_and_keeps_misfits() {
 #[tokio::test]
 async fn rows_that_contradict_the_declaration_get_inferred_columns() {
     let mut target = Target::new("").await;
-    target.columns = "id integer primary key, n integer";
+    target.columns = "strict (id integer primary key, n integer)";
     let written = target.put(&[("a", r#"{"id":1,"n":"many"}"#)]).await.unwrap();
     assert_eq!(target.rows(COLUMNS).await, ["_key TEXT 1", "id BIGINT 0", "n TEXT 0"]);
     assert_eq!(written.notes.len(), 2, "{written:?}");

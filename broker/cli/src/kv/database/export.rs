@@ -22,7 +22,7 @@ use crate::output::print_stderr;
 pub(in crate::kv) struct DatabaseExportArgs {
     #[command(flatten)]
     which: DatabaseTableArgs,
-    /// Comma-separated database columns that receive the key [default: the primary key; in a new table, the declared one or _key]
+    /// Comma-separated database columns that receive the key [default: the primary key; in a new table, _key or a strict table's key]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HELP_HEADING)]
     key: Vec<String>,
     /// Delete the database table's existing rows in the same transaction; with --follow, only if the export cannot resume
