@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use node::config::HostPort;
 use security::Protocol;
 
 use super::facts::Broker;
-use weir_config::HostPort;
 
 /// Inter-node traffic is encrypted if one of these settings names a TLS listener.
 const INTER_NODE_SETTINGS: [&str; 3] = [
