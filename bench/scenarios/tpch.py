@@ -85,7 +85,8 @@ def main() -> None:
             server.copy_to(broker, table)
         for index in WEIR_INDEXES:
             broker.run("kv", "add-index", "lineitem", index)
-        queries, costs = dict(ask(duck, "from tpch_queries()")), []
+        queries: dict[int, str] = dict(ask(duck, "from tpch_queries()"))
+        costs = []
         print(f"| CPU ms, scale {options.scale} | PostgreSQL | Weir | DuckDB | Weir ÷ PostgreSQL |\n|---|---:|---:|---:|---:|")
         with connect(url(broker.address)) as ours:
             systems = {"PostgreSQL": (theirs, server.cpu), "Weir": (ours, broker.cpu), "DuckDB": (duck, time.process_time)}
