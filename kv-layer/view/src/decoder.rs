@@ -17,7 +17,7 @@ use crate::unwrap::{DELETED_FIELD, Unwrap, UnwrapError, Unwrapper};
 use crate::{DecodeError, Definition, Envelope, Format, SourceRecord};
 
 /// A numeric event time has the unit in which it is within this many seconds after 1970: from 1973 to 5138.
-const PLAUSIBLE_SECONDS: std::ops::Range<i128> = 100_000_000..100_000_000_000;
+pub(crate) const PLAUSIBLE_SECONDS: std::ops::Range<i128> = 100_000_000..100_000_000_000;
 
 /// What a record means for its key.
 #[derive(Debug, PartialEq)]

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::columns::Columns;
-use model::{FieldPath, KeyFormat, json};
+use model::{FieldPath, Found, KeyFormat, Picker, json};
 
-use crate::decoder::{Decoder, SourceEvent};
+use crate::decoder::{Decoder, PLAUSIBLE_SECONDS, SourceEvent};
 use crate::mapper::SchemaDecoder;
 use crate::unwrap::{DELETED_FIELD, split_envelope};
 use crate::{
@@ -54,6 +54,24 @@ impl Sample<'_> {
     /// Whether a record deletes its key.
     pub fn has_deletes(&self, definition: &Definition) -> bool {
         self.events(definition).contains(&SourceEvent::Delete)
+    }
+
+    /// Whether an undeclared event time is a number too small for its unit to be detected.
+    pub fn has_early_event_times(&self, spec: &Spec) -> bool {
+        let field = spec.definition.time_field.as_ref().and_then(|it| it.parse().ok());
+        let declared = |field: &FieldPath| spec.columns.as_ref()?.type_of(field.names().first()?);
+        let picker = Picker::new(field.iter().filter(|it| declared(it).is_none()));
+        let is_early = |found: &Found<'_>| match found {
+            Found::Number(time) => time
+                .to_string()
+                .parse()
+                .is_ok_and(|it: i128| it < PLAUSIBLE_SECONDS.start),
+            _ => false,
+        };
+        self.events(&spec.definition).iter().any(|event| match event {
+            SourceEvent::Row { json, .. } => picker.pick(json).is_ok_and(|found| found.iter().any(is_early)),
+            _ => false,
+        })
     }
 
     /// The fields of the definition that no row has, each with the paths that exist where it ends. Empty without rows.

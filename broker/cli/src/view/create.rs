@@ -183,6 +183,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 };
                 (upgraded == requested || upgraded == spec.definition)
                     && (existing.is_upsert || !args.upsert)
+                    && (args.columns.is_none() || existing.columns == spec.columns)
                     && existing.keeps_filtered_rows == args.keep_filtered
             };
             let Some(existing) = existing.and_then(|text| Spec::parse(&text).ok()).filter(is_same) else {
@@ -219,7 +220,12 @@ impl CreateArgs {
         let source = existing_topic(cluster, &self.from).await?;
         // The source's settings only supply defaults, and Read permission is not enough to see them.
         let settings = match cluster.configs(&Resource::topic(&self.from), false).await {
-            Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => Vec::new(),
+            Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => {
+                warn(
+                    "without DescribeConfigs on the source, --format, --upsert and --columns do not default to its settings",
+                );
+                Vec::new()
+            }
             settings => settings?,
         };
         let source_setting = |name| setting_in(&settings, name).map(str::to_owned);
@@ -232,8 +238,7 @@ impl CreateArgs {
         let source_columns: Columns = source_setting(columns::SETTING)
             .and_then(|it| it.parse().ok())
             .unwrap_or_default();
-        let has_upserts = is_compacted || sample.is_rekeyed_change_stream(&definition);
-        let spec = self.spec(definition, has_upserts, &source_columns);
+        let spec = self.spec(definition, is_compacted, &source_columns);
         spec.validate().map_err(ToolError::usage)?;
 
         let mut configs = self.settings(&spec, source_setting)?;
@@ -271,12 +276,12 @@ impl CreateArgs {
         Ok(Plan { topic, spec, requested })
     }
 
-    fn spec(&self, definition: Definition, has_upserts: bool, source_columns: &Columns) -> Spec {
+    fn spec(&self, definition: Definition, is_compacted: bool, source_columns: &Columns) -> Spec {
         let mut spec = Spec {
             keeps_filtered_rows: self.keep_filtered,
             is_upsert: self.upsert
                 || self.keep_filtered
-                || has_upserts
+                || is_compacted
                 || definition.unwrap == Some(Envelope::Debezium),
             columns: self.columns.clone(),
             definition,

@@ -97,11 +97,6 @@ impl SourceSample {
         });
     }
 
-    /// Whether `--key` is applied to a connector's records, some of which are deletes.
-    pub(super) fn is_rekeyed_change_stream(&self, definition: &Definition) -> bool {
-        !definition.key.is_empty() && definition.unwrap.is_some() && self.with_sample(|it| it.has_deletes(definition))
-    }
-
     /// Shows some of the view's rows and warns about likely mistakes. Returns the columns in the records' schemas.
     pub(super) fn preview(&self, spec: &Spec, keys: &KeyFormat, client: &ClientArgs) -> Columns {
         let (definition, count) = (&spec.definition, self.records.len());
@@ -145,6 +140,9 @@ impl SourceSample {
                 warn(&format!("{late} of {count} sampled records are older than --retain"));
             } else if preview.rows.is_empty() && definition.condition.is_some() {
                 warn("no sampled row meets --where");
+            }
+            if sample.has_early_event_times(spec) {
+                warn("event times before 1973 need a declared unit, as in --columns 'FIELD timestamptz(3)'");
             }
             let has_own_key = definition.is_aggregate() || !definition.key.is_empty();
             if has_own_key && !spec.is_upsert && sample.has_deletes(definition) {

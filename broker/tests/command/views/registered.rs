@@ -114,6 +114,7 @@ fn creation_tries_the_definition_on_a_sample() {
             true,
         ),
         ("--where cents>5", "no sampled row meets --where", true),
+        ("--window 1h --time-field cents", "before 1973", true),
         ("--format json", "use --unwrap debezium", true),
     ] {
         let report = create(&weir, &format!("v --from t --dry-run {options}"));
