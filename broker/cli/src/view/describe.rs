@@ -26,6 +26,8 @@ pub(crate) struct ViewInfo {
     #[serde(flatten)]
     view: Description,
     owner: Option<String>,
+    /// The value of `weir.view`. Earlier releases do not send it.
+    setting: Option<String>,
 }
 
 impl std::ops::Deref for ViewInfo {
@@ -80,11 +82,12 @@ fn state_cell(state: ViewState) -> Cell {
 
 impl Report for ViewInfo {
     fn draw(&self, page: &mut Page) {
+        let definition = self.setting.clone().unwrap_or_else(|| self.definition.to_json());
         let facts = [
             Some(("View", Cell::strong(&self.name))),
             Some(("Source", Cell::plain(&self.source))),
             Some(("Owner", Cell::or_dash(self.owner.as_ref()))),
-            Some(("Definition", Cell::plain(self.definition.to_json()))),
+            Some(("Definition", Cell::plain(definition))),
             Some(("State", state_cell(self.state))),
             self.reason.as_ref().map(|reason| ("Reason", Cell::bad(reason))),
             Some(("Lag in offsets", Cell::or_dash(self.lag_offsets))),

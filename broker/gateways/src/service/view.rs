@@ -96,7 +96,10 @@ impl TableService {
         let json = self.views()?.describe(name.to_owned()).await?;
         let mut view: Value = serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()))?;
         let (image, [owner, _]) = (self.authorizer.node.image(), VIEW_OWNER_SETTINGS);
-        view["owner"] = image.overrides(ResourceType::Topic, name).get(owner).cloned().into();
+        let settings = image.overrides(ResourceType::Topic, name);
+        view["owner"] = settings.get(owner).cloned().into();
+        // `definition` lacks the fields of version 2, because released clients reject unknown ones there.
+        view["setting"] = settings.get(VIEW_SETTING).cloned().into();
         let may_read = |topic: &str| self.authorizer.allows(caller, Permission::Read, topic);
         if !may_read(name) {
             view["recent_skips"] = Value::Array(Vec::new());
