@@ -21,6 +21,8 @@ pub(super) enum Kind {
     Nested,
     /// A declared type that all cells fit.
     Declared(Scalar),
+    /// A declared date, time or interval. Cells for which [`is_integer_time`] holds are numbers, and the others text.
+    Time(Scalar),
 }
 
 /// A bit set of the cell formats seen in a column so far.
@@ -83,6 +85,14 @@ impl TypeGuess {
     pub(super) fn has_numbers(&self) -> bool {
         self.0 & (INTEGER | DECIMAL_POINT | DECIMAL_COMMA | COMMA_OR_THOUSANDS) != 0
     }
+}
+
+/// Whether a cell fits its declared type only as a JSON integer, such as milliseconds in a timestamp.
+pub(super) fn is_integer_time(scalar: Scalar, cell: &str) -> bool {
+    cell.parse::<i64>().is_ok()
+        && json::is_value(cell.as_bytes())
+        && scalar.read_text(cell).is_none()
+        && scalar.read(cell).is_some()
 }
 
 /// Writes a cell of a declared type as JSON, including forms that JSON lacks: `007`, `.5`, `t`, `NaN`.

@@ -2,7 +2,7 @@
 
 use model::columns::{ColumnType, Scalar};
 
-use super::cell::{Kind, TypeGuess, has_bare_exponent, is_formatted_amount, may_have_thousands_point};
+use super::cell::{Kind, TypeGuess, has_bare_exponent, is_formatted_amount, is_integer_time, may_have_thousands_point};
 use super::decimal::{Decimal, has_decimal_comma};
 use crate::error::quoted;
 use crate::field_types::FieldType;
@@ -36,6 +36,7 @@ pub(super) struct ColumnProfile {
     declared: Option<ColumnType>,
     /// Whether a cell is not a value of the declared type as it is written.
     has_misfit: bool,
+    has_integer_time: bool,
 }
 
 /// CSV conventions that apply to the whole file.
@@ -85,6 +86,10 @@ impl ColumnProfile {
         };
         let is_misfit = |ty: ColumnType| ty.is_array || ty.scalar.read_text(cell.trim_ascii()).is_none();
         self.has_misfit = self.has_misfit || self.declared.is_some_and(is_misfit);
+        self.has_integer_time |= self.has_misfit
+            && self
+                .declared
+                .is_some_and(|ty| is_integer_time(ty.scalar, cell.trim_ascii()));
         // A number that contradicts the declared decimal separator is text, such as `1.5` with `--decimal comma`.
         if decimal.is_some() && declared.is_none() && alone.has_numbers() {
             (alone, is_number) = (TypeGuess::text(), false);
@@ -138,6 +143,7 @@ impl ColumnProfile {
             }
             // The table's rows have times as numbers, and so have the cells.
             (Some(_), Some(FieldType::Number)) if self.has_misfit && self.not_number.is_none() => in_table,
+            (Some(scalar), _) if self.has_integer_time => return Ok(Kind::Time(scalar)),
             (Some(_), _) => return Ok(Kind::Text),
         };
         let name = quoted(name);

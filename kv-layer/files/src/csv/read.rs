@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::cell::{Kind, decode_text, push_declared, unescape_formula};
+use super::cell::{Kind, decode_text, is_integer_time, push_declared, unescape_formula};
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
@@ -105,8 +105,9 @@ impl<'f> CsvReader<'f> {
                 }
                 let out = object.begin_field(&column.name);
                 match kind {
-                    Kind::Text if head.is_export => push_text(unescape_formula(&cell), out),
-                    Kind::Text => push_text(&cell, out),
+                    Kind::Time(scalar) if is_integer_time(*scalar, &cell) => out.extend_from_slice(cell.as_bytes()),
+                    Kind::Text | Kind::Time(_) if head.is_export => push_text(unescape_formula(&cell), out),
+                    Kind::Text | Kind::Time(_) => push_text(&cell, out),
                     Kind::Number => {
                         let declared = self.decimal.and_then(|decimal| decimal.to_json(&cell));
                         out.extend_from_slice(declared.as_deref().unwrap_or(&cell).as_bytes());

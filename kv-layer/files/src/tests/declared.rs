@@ -239,3 +239,22 @@ fn a_source_extends_only_what_may_change() {
         assert_eq!(importer.finish().settings[SETTING], expected);
     }
 }
+
+#[test]
+fn integer_csv_cells_in_time_columns_are_numbers() {
+    let columns = "id integer primary key, at timestamptz, day date, t time";
+    let text = "id,at,day,t\n1,1772366400000,-1,5\n2,2026-03-01T12:00:00Z,2,12:00:00\n";
+    let expected = [
+        r#"1 {"id":1,"at":1772366400000,"day":-1,"t":5}"#,
+        r#"2 {"id":2,"at":"2026-03-01T12:00:00Z","day":2,"t":"12:00:00"}"#,
+    ];
+    for read in [
+        import(Some(columns), "", &[], text),
+        import(None, columns, &["id"], text),
+    ] {
+        assert_eq!(
+            lines_of(read).unwrap(),
+            (expected.map(String::from).into(), String::new())
+        );
+    }
+}
