@@ -14,7 +14,7 @@ import psycopg
 
 from answers import ask
 from typed_queries import differences, queries
-from typed_tables import Table, orders, quoted, random_table
+from typed_tables import TYPES, Table, orders, quoted, random_table
 
 MAX_INDEXES = 8
 DEFINITION = """select attname, format_type(atttypid, atttypmod), array_position(indkey::int2[], attnum)
@@ -44,14 +44,28 @@ class Servers:
         self.run("kv", verb, table, f"postgres://{info.user}@{info.host}:{info.port}/{info.dbname}?sslmode=disable", *options)
 
     def export_differences(self, table: str, columns: list[str], key: list[str]) -> Iterator[str]:
-        """Exports a table, and compares the copy's types, key and rows with the original's. A strict table needs no `key`."""
+        """Exports a table, and compares the copy's types, key and rows with the original's. A strict table needs no `key`.
+
+        Otherwise, key and opaque columns must be bigint or text in the copy, and are cast back before the comparison.
+        """
         self.transfer("export", table, "--table", f"{table}_back", *(f"--key={name}" for name in key))
         # The columns of --key come first.
         definition = f"{DEFINITION} order by {'3, attnum' if key else 'attnum'}"
-        for query in (definition, f"select {', '.join(map(quoted, columns))} from {{}}"):
-            original, copy = (ask(self.postgres, "UTC", query.format(name)) for name in (table, f"{table}_back"))
-            if original != copy or not original.rows:
-                yield f"the export of {table} differs: {copy.message} {sorted(set(original.rows) ^ set(copy.rows), key=repr)[:4]}"
+        source, target = (self.postgres.execute(definition.format(name)).fetchall() for name in (table, f"{table}_back"))
+        loose = key + [name for name, sql, _ in source if key and sql in TYPES and TYPES[sql].family == "opaque"]
+        expected = [(name, loose_type(sql) if name in loose else sql, place) for name, sql, place in source]
+        if target != expected:
+            yield f"the export of {table} has the columns {target}, not {expected}"
+        casts = {name: f"::{sql}" for name, sql, _ in source if name in loose}
+        selected = ", ".join(quoted(name) + casts.get(name, "") for name in columns)
+        original, copy = (ask(self.postgres, "UTC", f"select {selected} from {name}") for name in (table, f"{table}_back"))
+        if original != copy or not original.rows:
+            yield f"the export of {table} differs: {copy.message} {sorted(set(original.rows) ^ set(copy.rows), key=repr)[:4]}"
+
+
+def loose_type(sql: str) -> str:
+    """The exported type of a key or an opaque column, if the table is not strict."""
+    return "bigint" if sql in ("integer", "bigint") else "text"
 
 
 def check_table(servers: Servers, table: Table, seed: int, per_column: int | None) -> Iterator[str]:

@@ -1,7 +1,7 @@
 //! Maps between the column types of databases and those of `kv.columns`. No I/O.
 
 use files::{Fallback, SourceColumn};
-use model::columns::{self, ColumnType, Scalar};
+use model::columns::{self, ColumnType, Datum, Scalar};
 use model::json::PRESERVED_DIGITS;
 
 use crate::catalog::Column;
@@ -115,4 +115,54 @@ pub(crate) fn target_type(mut ty: ColumnType, dialect: Dialect) -> Option<(Kind,
         _ => dialect.type_of(kind),
     };
     Some((kind, sql))
+}
+
+/// Whether a database column of this type accepts the value. PostgreSQL rejects a float that would round to zero.
+pub(crate) fn accepts(ty: ColumnType, json: &str) -> bool {
+    match ty.read(json) {
+        Some(Datum::Float(0.0)) => !json
+            .bytes()
+            .take_while(|it| !matches!(it, b'e' | b'E'))
+            .any(|it| matches!(it, b'1'..=b'9')),
+        Some(Datum::Array(_)) => {
+            model::json::elements(json).is_some_and(|all| all.iter().all(|it| accepts(ty.scalar.into(), it)))
+        }
+        other => other.is_some(),
+    }
+}
+
+/// Whether `stored` is what an export of a declared field leaves in a column of type `ty` for the value `exact`.
+pub(crate) fn is_stored_form(ty: ColumnType, stored: &str, exact: &str) -> bool {
+    let matches_as = |scalar, micros| {
+        let ty = ColumnType { scalar, ..ty };
+        ty.read(stored)
+            .zip(ty.read(exact))
+            .is_some_and(|(one, other)| is_within(&one, &other, micros))
+    };
+    let rounding = match ty.scalar {
+        Scalar::Time(Some(digits @ ..6))
+        | Scalar::Timestamp(Some(digits @ ..6))
+        | Scalar::TimestampTz(Some(digits @ ..6)) => 10u64.pow(6 - u32::from(digits)) - 1,
+        _ => 1,
+    };
+    // The column does not show the unit of a time that was given as an integer.
+    let mut units = (0..=9)
+        .flat_map(|digits| [Scalar::Time(Some(digits)), Scalar::Timestamp(Some(digits))])
+        .chain([Scalar::Date, Scalar::Interval]);
+    matches_as(ty.scalar, rounding)
+        || (stored.contains('"') && !exact.contains('"') && units.any(|it| matches_as(it, 0)))
+}
+
+/// Whether two values are equal, except that times may be `micros` apart.
+fn is_within(one: &Datum<'_>, other: &Datum<'_>, micros: u64) -> bool {
+    match (one, other) {
+        (Datum::Time(one), Datum::Time(other)) | (Datum::Timestamp(one), Datum::Timestamp(other)) => {
+            one.abs_diff(*other) <= micros
+        }
+        (Datum::Float(one), Datum::Float(other)) if one.is_nan() => other.is_nan(),
+        (Datum::Array(one), Datum::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_within(one, other, micros))
+        }
+        _ => one == other,
+    }
 }

@@ -15,7 +15,7 @@ use crate::dialect::Dialect;
 use crate::{Error, Result, TableAddress};
 
 /// Returns the statement, and notes on where it departs from the declared columns.
-pub(super) fn build_sql(
+pub(crate) fn build_sql(
     rows: &mut Rows,
     target: &TableAddress,
     options: &WriteOptions,
@@ -39,11 +39,12 @@ pub(super) fn build_sql(
     })?;
 
     let mut notes: BTreeSet<_> = new_columns.notes().collect();
-    // Imports declare columns by default, so only a strict declaration may replace or move the key columns.
+    // Imports declare columns by default, so only a strict declaration may replace, move or narrow the key
+    // columns: any other table accepts later keys that do not fit.
     let uses_declared_key = declared.is_strict && options.keys.is_empty();
     let wanted = if uses_declared_key { &declared.key } else { named };
     let key = match typed_key(wanted, &new_columns, dialect) {
-        Some(key) if holds_all_keys(&key, rows, dialect, options)? => key,
+        Some(key) if declared.is_strict && holds_all_keys(&key, rows, dialect, options)? => key,
         _ => {
             if wanted != named {
                 notes.insert(format!(

@@ -3,11 +3,11 @@
 use std::collections::{HashMap, HashSet};
 
 use files::{Field, columns, quoted};
-use model::columns::{ColumnType, Columns};
+use model::columns::{ColumnType, Columns, Scalar};
 
 use crate::catalog::Column;
 use crate::column_type::Kind;
-use crate::declared::target_type;
+use crate::declared::{accepts, target_type};
 use crate::dialect::Dialect;
 use crate::value::number::{self, NormalizedDecimal};
 use crate::value::{CellConversion, Loss, decode_json_string, mysql_json_loss, respell, time, to_cell};
@@ -115,7 +115,7 @@ impl NewColumns {
             if let Some((ty, kind, _)) = column.declared {
                 let is_stored = |json: &str| to_cell(json, kind, dialect) != CellConversion::No;
                 let is_stored = is_stored(json) || respell(json, ty, kind, dialect).is_some_and(|it| is_stored(&it));
-                if !is_stored || ty.read(json).is_none() {
+                if !is_stored || !accepts(ty, json) {
                     (column.declared, column.misfit) = (None, Some(quoted(json)));
                 }
             }
@@ -128,7 +128,13 @@ impl NewColumns {
         let identity = self.dialect.folded_name(name).filter(|it| !columns::is_own(it))?;
         self.folded_names.insert(identity).then_some(())?;
         self.by_name.insert(name.to_owned(), at);
-        let in_database = |ty| target_type(ty, self.dialect).map(|(kind, sql)| (ty, kind, sql));
+        let in_database = |mut ty: ColumnType| {
+            // Only the database can check a value of such a type, and a misfit would fail the whole export.
+            if matches!(ty.scalar, Scalar::Opaque(_)) && !self.declared.is_strict {
+                ty.scalar = Scalar::Text;
+            }
+            target_type(ty, self.dialect).map(|(kind, sql)| (ty, kind, sql))
+        };
         self.fields.push(NewColumn {
             name: name.to_owned(),
             inferred: InferredType::Unknown,

@@ -1,6 +1,6 @@
 //! Writes rows to an external table in one transaction.
 
-mod create_table;
+pub(crate) mod create_table;
 mod evolve;
 mod infer;
 mod placeholder;

@@ -11,6 +11,7 @@ use model::{KeyFormat, Values};
 use super::WriteOptions;
 use crate::catalog::Table;
 use crate::column_type::Kind;
+use crate::declared::accepts;
 use crate::value::number::{self, NormalizedDecimal};
 use crate::value::{
     Cell, CellConversion, Loss, conversion_loss, decode_json_string, encode_json_string, respell, to_cell,
@@ -361,17 +362,15 @@ impl Plan {
 
     /// Whether the database would reject a value for a reason that the column's [`Kind`] does not show.
     pub(super) fn exceeds_column(&self, json: &str, at: usize) -> bool {
-        use Scalar::{Char, Integer, Interval, Opaque, SmallInt, Time, Varchar};
+        use Scalar::{Char, Integer, Interval, Opaque, Real, SmallInt, Time, Varchar};
         let is_limited = |ty: &ColumnType| {
             ty.is_array
                 || matches!(
                     ty.scalar,
-                    SmallInt | Integer | Varchar(_) | Char(_) | Time(_) | Interval | Opaque(_)
+                    SmallInt | Integer | Real | Varchar(_) | Char(_) | Time(_) | Interval | Opaque(_)
                 )
         };
-        self.actual[at]
-            .filter(is_limited)
-            .is_some_and(|ty| ty.read(json).is_none())
+        self.actual[at].filter(is_limited).is_some_and(|ty| !accepts(ty, json))
     }
 
     fn type_mismatch_message(&self, value: &[u8], at: usize) -> String {

@@ -1,7 +1,7 @@
 //! Reads rows from an external table. Never writes to the database.
 
 mod difference;
-mod object;
+pub(crate) mod object;
 mod query;
 mod watermarks;
 

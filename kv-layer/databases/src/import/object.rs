@@ -8,11 +8,12 @@ use serde_json::Value;
 
 use crate::catalog::Table;
 use crate::column_type::Kind;
+use crate::declared::is_stored_form;
 use crate::value::{Cell, decode_json_string, encode_json_string, to_cell, to_json};
 
 /// SQL NULL becomes `null`. In a table with `_rest` it omits the field instead, because explicit nulls are stored in
 /// `_rest`.
-pub(super) fn from_row(table: &Table, row: &[Cell]) -> String {
+pub(crate) fn from_row(table: &Table, row: &[Cell]) -> String {
     let rest = table.find_column(REST).and_then(|at| row.get(at));
     let exact = rest.and_then(|rest| Field::all(rest.text().as_bytes()));
     let exact = exact.iter().flatten();
@@ -30,7 +31,12 @@ pub(super) fn from_row(table: &Table, row: &[Cell]) -> String {
         let json = to_json(cell, column.kind);
         let exact = exact.get(name).copied();
         let json = exact
-            .filter(|exact| matches_exported_value(&json, exact, column.kind, table))
+            .filter(|exact| {
+                matches_exported_value(&json, exact, column.kind, table)
+                    || column
+                        .column_type(table.dialect)
+                        .is_some_and(|ty| is_stored_form(ty, &json, exact))
+            })
             .unwrap_or(&json);
         let (comma, name) = (if object.len() > 1 { "," } else { "" }, encode_json_string(name));
         // Also reserve the closing brace, which could otherwise double a large buffer.

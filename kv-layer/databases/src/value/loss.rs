@@ -3,7 +3,7 @@
 use model::json::Scanner;
 
 use super::number::{self, NormalizedDecimal};
-use super::{Cell, decode_json_string, time};
+use super::{Cell, CellConversion, decode_json_string, time, to_cell};
 use crate::catalog::Column;
 use crate::column_type::{Kind, MAX_FRACTIONAL_SECOND_DIGITS};
 use crate::dialect::Dialect;
@@ -52,8 +52,13 @@ pub(crate) fn conversion_loss(json: &str, cell: &Cell, column: &Column, dialect:
             "time" => fraction_digits(text) > size(0).unwrap_or(0) as usize,
             _ => false,
         },
-        (Kind::Other, Cell::Text(text)) if name.starts_with("time") && !column.base.ends_with(']') => {
-            fraction_digits(text) > size(0).map_or(MAX_FRACTIONAL_SECOND_DIGITS, |size| size as usize)
+        (Kind::Other, Cell::Text(text)) if name.starts_with("time") => {
+            let kept = size(0).map_or(MAX_FRACTIONAL_SECOND_DIGITS, |size| size as usize);
+            text.split(',').any(|element| fraction_digits(element) > kept)
+        }
+        (Kind::Other, Cell::Text(text)) if matches!(name, "real[]" | "double precision[]") => {
+            let kind = if name == "real[]" { Kind::Float32 } else { Kind::Float };
+            number_literals(text).any(|it| !matches!(to_cell(it, kind, dialect), CellConversion::Exact(_)))
         }
         (Kind::Decimal { scale, .. }, Cell::Text(text)) => {
             NormalizedDecimal::parse(text).is_some_and(|it| it.scale() > scale)
