@@ -29,7 +29,8 @@ use crate::{Error, Fault, Result, Source};
 /// The query can restart until it has produced this much output.
 const FIRST_CHUNK_BYTES: usize = 4 << 20;
 const CHUNK_BYTES: usize = 256 << 10;
-const MAX_ATTEMPTS: usize = 16;
+/// Each column that has to be widened can take one.
+const MAX_ATTEMPTS: usize = 256;
 
 /// A query and the context that it runs in.
 #[derive(Clone)]

@@ -94,7 +94,8 @@ async fn prepare_in_dialect(
             Ok(BindOutcome::Done(bound)) => {
                 let is_narrow = |_: &TableName, _, it: &Column| matches!(it.sql_type(), Type::Int2 | Type::Int4);
                 let is_widened = open.widens_integers && open.ignore_types(is_narrow);
-                let is_sampled = (is_widened || trace.needs_all_fields) && open.sample(Sampling::Cached, false).await?;
+                let is_sampled = (is_widened || trace.needs_all_fields || trace.has_uncertain_name)
+                    && open.sample(Sampling::Cached, trace.has_uncertain_name).await?;
                 if !is_widened && !is_sampled {
                     return Ok((bound, runtime));
                 }

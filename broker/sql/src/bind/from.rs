@@ -211,6 +211,7 @@ impl Binder<'_> {
                 take_using_column(&mut left.1, &name, "left")?,
                 take_using_column(&mut right.1, &name, "right")?,
             );
+            self.trace.needs_all_fields |= one.name != other.name || one.name != normalize_ident(&name[0]);
             conditions.push(self.bind_operator("=", one.value.clone(), other.value.clone())?);
             let types = [one.value.of, other.value.of];
             let (of, mut both) = self.coerce_to_common_type(vec![one.value, other.value], "JOIN/USING")?;

@@ -8,7 +8,8 @@ use super::expression::require_per_row_expr;
 use super::names::normalize_ident;
 use super::scope::{NamedColumn, find_column_in};
 use super::{Binder, invalid, reject_clauses, unsupported};
-use crate::tree::{Column, ColumnId, Kind, Op, Relation, Scalar};
+use crate::execute::FIRST;
+use crate::tree::{AggregateCall, AggregateImpl, Column, ColumnId, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
 
 /// PostgreSQL's limit.
@@ -115,6 +116,7 @@ impl Binder<'_> {
         if is_input {
             self.bind_expr(key)
         } else {
+            self.trace.needs_all_fields |= matches!(key, Expr::Identifier(_));
             self.bind_output_ref_or_expr(key, outputs, "GROUP BY")
         }
     }
@@ -229,10 +231,18 @@ impl Binder<'_> {
             Kind::Column(id)
                 if input.has_column(id) && self.has_grouped_key(id, |key| grouping.is_in_every_set(key)) =>
             {
-                let key = grouping.keys.len();
-                grouping.keys.push(self.column_for(scalar.clone()));
-                grouping.sets.iter_mut().for_each(|set| set.push(key));
-                *scalar = grouping.keys[key].0.to_scalar();
+                // Rows can share a primary key that is not enforced, so a further grouping key could split their group.
+                let first = AggregateCall {
+                    reducer: AggregateImpl::Rowwise(&FIRST),
+                    is_distinct: false,
+                    order: Vec::new(),
+                };
+                let call = Scalar::new(
+                    scalar.of,
+                    Kind::Aggregate(first),
+                    [scalar.clone(), Scalar::boolean(true)],
+                );
+                *scalar = self.extract_call(&call, &mut grouping.calls);
             }
             Kind::Column(id)
                 if self.is_datafusion()

@@ -72,6 +72,8 @@ pub(crate) struct Trace {
     pub(crate) bound_expressions: usize,
     /// Whether the query's meaning depends on fields that it does not name, as with `*`.
     pub(crate) needs_all_fields: bool,
+    /// Whether an undeclared field could be a better match for a name, even in a strict table.
+    pub(crate) has_uncertain_name: bool,
     /// The table and the index of each column in the innermost expression that failed.
     pub(crate) suspects: HashSet<(TableName, usize)>,
 }

@@ -162,19 +162,20 @@ impl Binder<'_> {
     /// Resolves a name to a column, a table's whole row or a fallback name, in that order.
     pub(super) fn resolve_name(&mut self, path: &[Ident]) -> Result<Scalar> {
         if let Some(column) = self.find_column(path)? {
-            // An undeclared field of an inner table would shadow an outer column.
-            let is_outer = |inner: &Scope| matches!(inner.column(path, false), Ok(None));
-            self.trace.needs_all_fields |=
-                path.len() == 1 && self.scopes.len() > 1 && self.scopes.last().is_some_and(is_outer);
+            // An undeclared field would win over a column that differs in case, or an unqualified one of an outer query.
+            let depth = if path.len() == 1 { 1 } else { self.scopes.len() };
+            let is_exact = |scope: &Scope| matches!(scope.column(path, true), Ok(Some(_)));
+            self.trace.has_uncertain_name |= !self.scopes.iter().rev().take(depth).any(is_exact);
             if let Some(origin) = self.origin(&column.value) {
                 self.references.push(origin);
-                // `_value` can only mean the built-in column.
-                let is_explicit = column.name.starts_with('_');
+                // `_value` can only mean the built-in column, and `value_` the field.
+                let is_explicit = column.name.starts_with('_') || column.name.ends_with('_');
                 self.note_use(&column.value, if is_explicit { Use::Selected } else { Use::Named });
             }
             return Ok(column.value);
         }
         if self.resolve_table(path).is_ok() {
+            self.trace.has_uncertain_name = true;
             return self.bind_whole_row(path);
         }
         let (table, name) = path.split_at(path.len() - 1);
@@ -191,6 +192,7 @@ impl Binder<'_> {
             .cloned()
             .collect();
         if let Some(fallback) = find_column_in(&fallbacks, name, false)? {
+            self.trace.has_uncertain_name = true;
             return self.clone_within_budget(&fallback.value);
         }
         if self.has_structs

@@ -304,6 +304,7 @@ impl Binder<'_> {
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
                     // An alias that is spelled like a mixed-case field keeps its case.
+                    self.trace.needs_all_fields |= alias.value != normalize_ident(alias);
                     let field = self
                         .find_column(std::slice::from_ref(alias))
                         .ok()
@@ -357,7 +358,11 @@ impl Binder<'_> {
     ) -> Result<Scalar> {
         let output = match key {
             Expr::Nested(inner) => return self.bind_output_ref_or_expr(inner, outputs, clause),
-            Expr::Identifier(name) => find_column_in(outputs, std::slice::from_ref(name), self.has_exact_match(name))?,
+            Expr::Identifier(name) => {
+                let output = find_column_in(outputs, std::slice::from_ref(name), self.has_exact_match(name))?;
+                self.trace.has_uncertain_name |= output.is_some_and(|it| it.name != normalize_ident(name));
+                output
+            }
             Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
                 let constant = self.bind_expr(key)?;
                 let Some(Value::Int(position)) = constant.as_constant() else {

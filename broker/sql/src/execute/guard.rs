@@ -18,7 +18,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::coop::make_cooperative;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, StandardWindowExpr, WindowExpr, WindowUDFExpr};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, InputOrderMode, PlanProperties};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::Runtime;
@@ -33,7 +34,7 @@ type PlanRef = Arc<dyn ExecutionPlan>;
 
 #[derive(Debug, Clone, Copy)]
 enum GuardKind {
-    /// Wraps a join or unnest operator, and runs it with this batch size (`None` for the default).
+    /// Wraps an operator, and runs it with this batch size (`None` for the default).
     Output(Option<usize>),
     /// The input of a join or unnest operator, which may fill a batch of `rows` rows with copies of one input row.
     Copied { rows: usize, splits_batches: bool },
@@ -60,6 +61,11 @@ pub(super) fn add_resource_guards(plan: PlanRef, runtime: &Arc<Runtime>) -> Plan
         // By default a filter buffers thousands of rows, regardless of their size.
         if let Some(filter) = node.downcast_ref::<FilterExec>() {
             return Ok(Transformed::yes(Arc::new(filter.with_batch_size(1)?) as PlanRef));
+        } else if node
+            .downcast_ref::<BoundedWindowAggExec>()
+            .is_some_and(only_numbers_rows)
+        {
+            return guard(node, GuardKind::Output(None));
         } else if node.name().ends_with("WindowAggExec") {
             return node.map_children(|input| guard(input, GuardKind::Buffered));
         } else if !node.name().ends_with("JoinExec") && node.name() != "UnnestExec" {
@@ -145,6 +151,16 @@ impl ExecutionPlan for ResourceGuardExec {
             batches.try_flatten(),
         ))))
     }
+}
+
+/// `row_number` over sorted input, as in `DISTINCT ON`, keeps no rows.
+fn only_numbers_rows(window: &BoundedWindowAggExec) -> bool {
+    let is_row_number = |call: &Arc<dyn WindowExpr>| {
+        let call = call.as_any().downcast_ref::<StandardWindowExpr>();
+        let call = call.and_then(|it| it.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>());
+        call.is_some_and(|it| it.fun().name() == "row_number")
+    };
+    window.input_order_mode == InputOrderMode::Sorted && window.window_expr().iter().all(is_row_number)
 }
 
 fn has_variable_width(node: &PlanRef) -> bool {

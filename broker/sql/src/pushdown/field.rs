@@ -26,7 +26,6 @@ pub(crate) struct IndexField {
     sql_type: Type,
     /// Whether the engine compares the field by its type.
     is_typed: bool,
-    is_strict: bool,
 }
 
 /// Tests that every row passes that satisfies a comparison.
@@ -66,7 +65,6 @@ impl IndexField {
             scalar,
             sql_type: column.sql_type(),
             is_typed: engine_type.is_some(),
-            is_strict: table.fields.is_strict(),
         })
     }
 
@@ -148,6 +146,21 @@ impl IndexField {
         })
     }
 
+    /// Tests for the spellings that [`Self::translate`] cannot list: those of a `char(n)` with blanks beyond its length.
+    pub(super) fn overlong_spellings(&self, comparison: &Comparison) -> Vec<Test> {
+        let Scalar::Char(length @ ..=MAX_PADDED_LENGTH) = self.scalar else {
+            return Vec::new();
+        };
+        let width = length as usize;
+        let test = |value: &Value| Test::StartsWith(format!("{:width$} ", value.text().trim_end_matches(' ')));
+        comparison
+            .allowed_values()
+            .unwrap_or_default()
+            .iter()
+            .map(test)
+            .collect()
+    }
+
     /// Whether the engine and SQL tell the same values apart.
     pub(super) fn is_exact(&self) -> bool {
         match self.scalar {
@@ -214,7 +227,6 @@ impl IndexField {
     pub(super) fn probes(&self, prefix: &Condition) -> Vec<Find> {
         let (booleans, numbers) = (Test::OneOf(vec![false.into(), true.into()]), Test::Gte(f64::MIN.into()));
         let (before, last) = match self.scalar {
-            _ if self.is_typed && self.is_strict => return Vec::new(),
             // The empty string is the first of the strings that do not fit a type, which follow all values that do.
             Scalar::Boolean if self.is_typed => (Vec::new(), Found::Text("".into())),
             _ if self.is_typed => (vec![booleans], Found::Text("".into())),

@@ -16,12 +16,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::Expr;
 use values::Value;
 
 use crate::json;
 use crate::read::{RecordPart, TopicTable};
-use predicate::{Comparison, Predicate};
+use predicate::Predicate;
 
 pub(crate) use index::{IndexScan, OrderedLimit};
 pub(crate) use join_keys::push_down_join_keys;
@@ -64,11 +64,10 @@ impl AccessPath {
 
 /// The distinct keys of an `=` or `IN` predicate on the key.
 fn lookup_keys(term: &Predicate<'_>) -> Option<Vec<Bytes>> {
-    let values = match (term.part, &term.comparison) {
-        (RecordPart::Key, Comparison::Compare(Operator::Eq, value)) => std::slice::from_ref(value),
-        (RecordPart::Key, Comparison::OneOf(values)) => values.as_slice(),
-        _ => return None,
-    };
+    let values = term
+        .comparison
+        .allowed_values()
+        .filter(|_| *term.part == RecordPart::Key)?;
     let texts: BTreeSet<_> = values.iter().map(Value::text).collect();
     Some(texts.into_iter().map(|text| json::bytes_of(text).into()).collect())
 }

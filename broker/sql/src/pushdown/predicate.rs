@@ -26,6 +26,17 @@ pub(super) enum Comparison {
     IsNull,
 }
 
+impl Comparison {
+    /// The values of an `=` or `IN`.
+    pub(super) fn allowed_values(&self) -> Option<&[Value]> {
+        match self {
+            Comparison::Compare(Operator::Eq, value) => Some(std::slice::from_ref(value)),
+            Comparison::OneOf(values) => Some(values),
+            _ => None,
+        }
+    }
+}
+
 impl<'c> Predicate<'c> {
     pub(super) fn from_filter(filter: &Expr, columns: &'c [Column]) -> Option<Self> {
         let is = |truth: bool| Comparison::Compare(Operator::Eq, truth.into());

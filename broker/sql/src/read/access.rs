@@ -6,7 +6,7 @@ use futures_util::TryStreamExt;
 use model::{Condition, Find};
 
 use super::decode::Decoder;
-use super::{FieldType, TopicTable, read_value};
+use super::{FieldType, TopicTable};
 use crate::pushdown::{AccessPath, IndexScan};
 use crate::{Chunks, Records, Result, Wanted};
 
@@ -58,7 +58,7 @@ impl TopicTable {
             .await
     }
 
-    /// Whether the index orders all values as SQL does. Fails as a full scan would if one does not fit its column.
+    /// Whether the index orders all values as SQL does. Fails as a full scan would if one does not fit its inferred type.
     pub(super) async fn is_reliable(&self, scan: &IndexScan) -> Result<bool> {
         for (field, probe) in &scan.probes {
             let found = self
@@ -70,7 +70,7 @@ impl TopicTable {
             let Some(row) = found.first() else { continue };
             let value = row.field(field.path.names()).unwrap_or("null");
             return match field.of {
-                FieldType::Declared(of) if read_value(of, value).is_some() => Ok(false),
+                FieldType::Declared(_) => Ok(false),
                 FieldType::Inferred(kind) if kind.holds(value) => Ok(false),
                 of => Err(self.report_mismatch(field.path.names(), of, value, row.key.as_deref())),
             };

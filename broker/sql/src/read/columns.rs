@@ -153,6 +153,9 @@ impl TopicSchema {
             let field = fields.iter_mut().find(|field| field.name == name);
             match field.map(|field| (field, claim_name(&mut taken, name, |name| format!("{name}_")))) {
                 Some((field, suffixed)) if owned.contains(name) => {
+                    if builtin.part == RecordPart::Key && field.warning.is_none() {
+                        field.warning = self.hidden_key_warning(topic, &prefixed).map(|text| (Use::Named, text));
+                    }
                     (builtin.name, builtin.is_hidden, field.alias) = (prefixed, true, alias(suffixed));
                 }
                 Some((field, suffixed)) => {
@@ -167,6 +170,13 @@ impl TopicSchema {
         let before_value = columns.len() - 1;
         columns.splice(before_value..before_value, fields);
         columns
+    }
+
+    /// A declared column `key` changes the meaning of existing queries, unless it is the record key.
+    fn hidden_key_warning(&self, topic: &Topic, builtin: &str) -> Option<String> {
+        let (key, table) = (&self.declared.as_ref()?.key, &topic.name);
+        (topic.is_table && !self.is_strict() && !key.is_empty() && *key != ["key"])
+            .then(|| format!("\"key\" is a declared column of {table}; write {builtin} for the record key"))
     }
 
     fn declared_column(&self, topic: &Topic, column: &declared::Column, is_untyped: bool) -> Column {

@@ -1,6 +1,7 @@
 //! Converts JSON values to the types of their columns.
 //!
 //! Invariant: [`ColumnType::read`] defines what a declared value means. The shortcuts here give the same result without allocating.
+//! The exception is `char(n)`, whose excess blanks are dropped as in PostgreSQL.
 
 use std::sync::{Arc, LazyLock};
 
@@ -80,7 +81,12 @@ pub(super) fn json_text(mut scanner: Scanner<'_>) -> &str {
 
 /// Returns `None` if the value does not fit the type.
 pub(crate) fn read_value(of: ColumnType, json: &str) -> Option<Value> {
-    to_value(of.scalar, of.read(json)?)
+    let scalar = if let Scalar::Char(_) = of.scalar {
+        Scalar::Text
+    } else {
+        of.scalar
+    };
+    to_value(of.scalar, ColumnType { scalar, ..of }.read(json)?)
 }
 
 /// Appends a value in one of the usual spellings. Returns `None` for all others, valid or not.
@@ -202,8 +208,9 @@ fn to_value(of: Scalar, datum: Datum<'_>) -> Option<Value> {
             Numeric::parse(&format!("{digits}e-{scale}")).ok()?.into()
         }
         (Datum::Text(text), Scalar::Char(length)) => {
-            let blanks = " ".repeat((length as usize).saturating_sub(text.chars().count()));
-            (text.into_owned() + &blanks).into()
+            let text = text.trim_end_matches(' ');
+            let blanks = " ".repeat((length as usize).checked_sub(text.chars().count())?);
+            (text.to_owned() + &blanks).into()
         }
         (Datum::Text(text), _) => text.into_owned().into(),
         (Datum::Bytes(bytes), _) => bytes.into(),

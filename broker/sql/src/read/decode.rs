@@ -6,6 +6,8 @@ use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, Recor
 use datafusion::arrow::compute::{FilterBuilder, prep_null_mask_filter};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::physical_expr::PhysicalExpr;
+use model::json::Scanner;
+use model::{Condition, Filter};
 use serde_json::{Map, Value};
 
 use super::convert::{Failure, build_array, json_text};
@@ -35,6 +37,8 @@ pub(crate) struct Decoder {
 #[derive(Debug)]
 pub(super) struct RowFilter {
     pub(super) condition: Arc<dyn PhysicalExpr>,
+    /// Implied by `condition`. An index would not return the other rows, so they must not cost a column its declared type.
+    pub(super) equalities: Condition,
     pub(super) columns: Vec<usize>,
     pub(super) schema: SchemaRef,
 }
@@ -141,7 +145,18 @@ impl Decoder {
             RecordPart::Field(path, of) => {
                 let slot = self.fields.partition_point(|it| *it < column);
                 let values = rows.iter().map(|row| chunk.fields.get(*row, slot));
-                build_array(*of, values, chunk.max_column_bytes).map_err(|failure| match failure {
+                let mut built = build_array(*of, values, chunk.max_column_bytes);
+                if let (Err(Failure::Mismatch(_)), FieldType::Declared(_), Some(filter)) = (&built, of, &self.filter) {
+                    let equalities = Filter::new(&filter.equalities);
+                    let values = rows
+                        .iter()
+                        .map(|row| match chunk.value(*row).map(|it| equalities.holds(it)) {
+                            Some(Ok(false)) => Scanner::new(b"null"),
+                            _ => chunk.fields.get(*row, slot),
+                        });
+                    built = build_array(*of, values, chunk.max_column_bytes);
+                }
+                built.map_err(|failure| match failure {
                     Failure::Mismatch(at) => {
                         let value = json_text(chunk.fields.get(rows[at], slot));
                         self.relation.report_mismatch(path, *of, value, chunk.key(rows[at]))
@@ -187,10 +202,12 @@ impl<'r> Chunk<'r> {
 }
 
 fn batch(schema: &SchemaRef, rows: usize, arrays: impl Iterator<Item = Result<ArrayRef>>) -> Result<RecordBatch> {
+    // Decode every column before failing, so that one restart widens all that need it.
+    let arrays: Vec<_> = arrays.collect();
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(
         schema.clone(),
-        arrays.collect::<Result<_>>()?,
+        arrays.into_iter().collect::<Result<_>>()?,
         &options,
     )?)
 }

@@ -11,7 +11,7 @@ use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
 use datafusion::error::Result as Planned;
-use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 
@@ -119,6 +119,7 @@ impl TopicTable {
             .collect();
         let schema = self.schema_of(&columns);
         Ok(RowFilter {
+            equalities: self.declared_equalities(&split_conjunction(&condition)),
             condition: session.create_physical_expr(condition, &DFSchema::try_from(schema.clone())?)?,
             columns,
             schema,

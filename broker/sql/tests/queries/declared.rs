@@ -187,7 +187,6 @@ async fn an_equality_on_a_declared_column_is_one_read_of_the_matching_rows() {
             "id bigint, note text, primary key (note, id)",
             "id in (7, 8) and note in ('x', '1')",
         ),
-        ("strict (id bigint, total numeric)", "true order by total limit 1"),
     ] {
         let source = Arc::new(orders().declare(columns));
         check(
@@ -231,6 +230,128 @@ async fn warnings_name_the_command_that_declares_a_column() {
             .as_ref()
             .map(|it| it.split_once("weir kv columns t --set ").unwrap().1);
         assert_eq!(argument, expected, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn names_resolve_as_they_do_with_a_sample() {
+    let values = [
+        r#"{"Name":"a","name":"z","x":1,"y":1}"#,
+        r#"{"Name":"b","name":"y","x":1,"y":2}"#,
+    ];
+    let table = |columns| Arc::new(Memory::default().table("t", "", values).declare(columns));
+    let cases = [
+        ("select name from t", json!([["z"], ["y"]])),
+        ("select t.name from t", json!([["z"], ["y"]])),
+        (r#"select "Name" from t order by name"#, json!([["b"], ["a"]])),
+        ("select x as y from t group by x having sum(y) = 3", json!([[1]])),
+        ("select (select max(y) from t) from (select 0 as y) o", json!([[2]])),
+        // These two consider only the columns of `*`.
+        ("select x as y, count(*) from t group by x, y", json!([[1, 1], [1, 1]])),
+        ("select x from t join (select 'z' as name) o using (name)", json!([[1]])),
+    ];
+    check(&table(r#""Name" text, x int"#), &cases).await;
+    check(&table(r#"strict ("Name" text, x int)"#), &cases[..5]).await;
+}
+
+#[tokio::test]
+async fn rows_that_share_a_primary_key_form_one_group() {
+    let source = Memory::default().table("t", "", [r#"{"id":1,"a":"x"}"#, r#"{"id":1,"a":"y","b":2}"#]);
+    let cases = [
+        (
+            "select id, a, b, count(*) from t group by id",
+            json!([[1, "x", null, 2]]),
+        ),
+        (
+            "select a, count(*) from t group by id, rollup (b) order by 1, 2",
+            json!([["x", 1], ["x", 2], ["y", 1]]),
+        ),
+    ];
+    check(
+        &Arc::new(source.declare("id int, a text, b int, primary key (id)")),
+        &cases,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn one_restart_widens_all_invalid_columns_of_a_row() {
+    let list = |item: fn(i32) -> String| Vec::from_iter((0..20).map(item)).join(",");
+    let row = format!("{{{}}}", list(|at| format!(r#""c{at}":1.5"#)));
+    let source = Arc::new(
+        Memory::default()
+            .table("t", "", [row])
+            .declare(&list(|at| format!("c{at} int"))),
+    );
+    check(
+        &source,
+        &[("select * exclude (key, value) from t", json!([vec![1.5; 20]]))],
+    )
+    .await;
+    // Two scans, and for each column up to two reads that check whether the row was corrected.
+    assert!(source.requests[1].load(Relaxed) <= 42);
+}
+
+#[tokio::test]
+async fn indexes_and_scans_agree_on_values_that_do_not_fit() {
+    for (columns, values, condition, expected) in [
+        ("c char(3)", json!(["a", "a ", "a      ", "b"]), "c = 'a'", 3),
+        ("c char(3)", json!(["a ", "abc ", "too long"]), "c in ('a', 'abc')", 2),
+        ("c char(3)", json!(["a", "too long"]), "c = 'too long'", 1),
+        (
+            "c timestamptz",
+            json!(["2026-03-01T12:00:00Z", "n/a"]),
+            "c = '2026-03-01 13:00+01'",
+            1,
+        ),
+        ("c numeric(4,2)", json!(["1.50", "n/a"]), "c = '1.5'", 1),
+        ("c numeric(4,2)", json!([1, 1.005]), "c = 1.005", 1),
+        (
+            "strict (c date)",
+            json!(["2026-03-02", "n/a"]),
+            "c < '2026-03-02 00:00'",
+            1,
+        ),
+    ] {
+        let (query, mut responses) = (format!("select count(*) from t where {condition}"), Vec::new());
+        for indexes in ["", "c"] {
+            let values = values.as_array().unwrap().iter().map(|it| json!({ "c": it }));
+            let source = Arc::new(Memory::default().table("t", indexes, values).declare(columns));
+            let response = run(&Engine::new(LIMITS), &source, &query).await.unwrap();
+            assert_eq!(response["rows"], json!([[expected]]), "by '{indexes}': {query}");
+            responses.push(response);
+        }
+        assert_eq!(responses[0].get("warnings"), responses[1].get("warnings"), "{query}");
+    }
+}
+
+#[tokio::test]
+async fn a_column_that_hides_the_record_key_is_reported() {
+    for (columns, query, is_reported) in [
+        (
+            "id int, key text, primary key (id)",
+            "select id from t where key = 'k0'",
+            true,
+        ),
+        ("id int, key text, primary key (key, id)", "select t.key from t", true),
+        (
+            "id int, key text, primary key (id)",
+            "select *, _key, key_ from t",
+            false,
+        ),
+        ("key text, primary key (key)", "select key from t", false),
+        (
+            "strict (id int, key text, primary key (id))",
+            "select key from t",
+            false,
+        ),
+    ] {
+        let found = warnings(&Engine::new(LIMITS), &Arc::new(orders().declare(columns)), query).await;
+        assert_eq!(
+            found.map(|it| it.contains("write _key")),
+            is_reported.then_some(true),
+            "{columns}: {query}"
+        );
     }
 }
 

@@ -140,7 +140,7 @@ const TYPED_VALUES: [(&str, &str); 14] = [
     ("double precision", r#"-0.0|0|0.1|9007199254740993|9007199254740992|"-Infinity"|"NaN""#),
     ("boolean", r#"true|false|false|true|"t"|0"#),
     ("varchar(5)", r#"""|"a"|"7"|"7.0"|"true"|7|7.0|true"#),
-    ("char(3)", r#""a"|"a "|"a  "|"a b"|"7 "|7"#),
+    ("char(3)", r#""a"|"a "|"a  "|"a b"|"7 "|7|"a      ""#),
     ("uuid", r#""a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"|"B0EEBC999C0B4EF8BB6D6BB9BD380A11"|"A0EEBC999C0B4EF8BB6D6BB9BD380A11""#),
     ("date", r#""2026-03-01"|"2026-03-02"|"0044-03-15 BC"|"infinity"|"-infinity""#),
     ("time", r#""00:00"|"09:30"|"9:30:00"|"24:00:00""#),

@@ -38,6 +38,7 @@ async fn sorts_groups_and_joins_spill_without_changing_results() {
     let spilling = engine(RealDisk::new(8), dir.path(), 12 << 20, 0);
     for query in [
         SORT,
+        "select distinct on (s) n from t order by s, n desc",
         "select count(*), sum(c * m) from (select count(*) c, max(n) m from t group by s) q",
         "select count(*), sum(l::int8 * m) from (select string_agg(n::text, '') l, avg(n) m from t group by s) q",
         "select count(*), sum(a.n - b.n) from t a left join t b on a.s = b.s and a.n < b.n",
