@@ -75,3 +75,12 @@ fn an_equal_number_replaces_the_row_under_its_stored_key() {
     import(&weir, &["u", "-", "--key", "id", "-c", "kv.key=int"], "id\n1\n1.0\n", 0);
     assert_eq!(rows(&weir, "u"), [r#"{"_key":"1","id":1.0}"#]);
 }
+
+#[test]
+fn part_of_a_composite_key_can_be_empty_but_not_missing() {
+    let weir = Weir::start();
+    let (args, row) = (["t", "-", "--key", "id,sku"], r#"{"id":1,"sku":""}"#);
+    import(&weir, &args, row, 0);
+    assert_eq!(weir.ok(&["kv", "get", "t", "1/"], "").trim(), row);
+    assert_contains(&import(&weir, &args, "id,sku\n2,\n", 1), "has no string or number");
+}

@@ -170,7 +170,11 @@ impl RowBuilder {
         for (at, key) in self.keys.iter().enumerate() {
             let json = find_field(&parts.fields, key);
             self.have_strings[at] |= json.is_some_and(|json| json.starts_with(b"\""));
-            let field = json.and_then(scalar_text).filter(|field| !field.is_empty()).ok_or_else(|| {
+            // A key cannot be empty, but a part of it can.
+            let field = json
+                .and_then(scalar_text)
+                .filter(|field| !field.is_empty() || self.keys.len() > 1);
+            let field = field.ok_or_else(|| {
                 let (key, names) = (quoted(key), parts.describe_fields());
                 format!(
                     "key column {key} has no string or number: add one, or remove the row; the row has {names}. Name a nested \
