@@ -63,6 +63,8 @@ struct View {
     id: Uuid,
     source_id: Uuid,
     mapper: Mapper,
+    /// Whether the source is a latest-value view, whose headers begin with the timestamps of its own source.
+    has_stamped_source: bool,
     /// Per partition, the monotonic time until which reads may assume the view is running without asking its leader.
     readable_until_ms: Vec<AtomicU64>,
     schema_waits: Mutex<registered::SchemaWaits>,
@@ -166,7 +168,12 @@ impl View {
         let spec = Spec::parse(text.ok_or("the topic is not a view")?).map_err(|it| it.to_string())?;
         let source_id = topic_id::decode(&spec.definition.source_id).ok_or("the source's id is invalid")?;
         let (keys, partitions) = (Layout::of(image, &topic.name).keys, topic.partitions.len());
+        let source = image
+            .overrides(ResourceType::Topic, &spec.definition.source)
+            .get(SETTING);
+        let source = source.and_then(|text| Spec::parse(text).ok());
         Ok(View {
+            has_stamped_source: source.is_some_and(|it| !it.definition.is_aggregate()),
             name: topic.name.clone(),
             id: topic.id,
             source_id,

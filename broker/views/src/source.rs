@@ -15,7 +15,7 @@ use tables::VIEW_OWNER_SETTINGS;
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
-use weir_view::{Loss, MappedBatch, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
+use weir_view::{Loss, MappedBatch, Position, STATE_HEADER, Share, ShareBuilder, SourceBounds, SourceRecord};
 
 use super::registered::SchemaReader;
 use super::rpc::MAX_WAIT;
@@ -252,9 +252,13 @@ impl Views {
                     header.base_offset
                 ));
             }
+            let stamp = view
+                .has_stamped_source
+                .then(|| record.header(STATE_HEADER)?.first_chunk())
+                .flatten();
             let record = SourceRecord {
                 offset: header.base_offset + i64::from(record.offset_delta),
-                timestamp: record.timestamp(header),
+                timestamp: stamp.map_or(record.timestamp(header), |it| i64::from_be_bytes(*it)),
                 key: record.key,
                 value: record.value,
             };

@@ -98,3 +98,16 @@ fn reading_state_records_needs_read_on_the_source() {
     assert!(run_err(&weir, consume).to_lowercase().contains("authoriz"));
     assert_eq!(get(&weir, "/kv/v/all?stale")["sum_salary"], 7);
 }
+
+#[test]
+fn view_of_a_view_uses_the_original_timestamps() {
+    let weir = Weir::start();
+    run(&weir, "kv put t 1 {}");
+    run(&weir, "view create direct --from t --window 1s");
+    let direct = rows(&weir, "direct");
+    // The copy is written in a later window.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    run(&weir, "view create copy --from t");
+    run(&weir, "view create chained --from copy --window 1s");
+    assert_eq!(rows(&weir, "chained"), direct);
+}
