@@ -8,6 +8,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -145,6 +146,13 @@ def _declared(broker: Broker, partitions: int = 2) -> str:
         if part not in described:
             raise AssertionError(f"{described} lacks {part}")
     _library("declared", "postgresql+psycopg", broker)
+    with ThreadPoolExecutor(1) as pool:
+        # A query must not use the index under other types than it was planned for.
+        sums = pool.submit(_call, ["psql", "-XAt", place], "select sum(id) from orders where total > 0.65;\n" * 100)
+        while not sums.done():
+            for change in ("--drop=total", "--set=total numeric(12,2)"):
+                _weir(broker, "kv", "columns", "orders", "--yes", change)
+        _same(sums.result().split(), ["15"] * 100)
     _weir(broker, "topic", "delete", "orders", "--yes")
     return "a composite key, decimals and timestamps"
 

@@ -55,6 +55,13 @@ pub trait Source: Send + Sync + 'static {
         Ok(stream::iter(reads).flatten().boxed())
     }
 
+    /// Reads rows by a condition or order that was planned for these [declared columns](Source::declared_columns). If they can
+    /// change, a read that would use others must fail with [`Fault::Changed`](crate::Fault::Changed).
+    #[doc(hidden)]
+    async fn read_as_declared(&self, table: &Topic, find: Box<Find>, _columns: &Columns) -> Result<Chunks> {
+        self.read(table, Wanted::Rows(find)).await
+    }
+
     /// The columns in the topic's settings. [`Source::read`] must compare and sort by their types.
     #[doc(hidden)]
     fn declared_columns(&self, _topic: &Topic) -> Option<Arc<Columns>> {

@@ -52,6 +52,8 @@ pub(crate) use view::VIEW_PARAMS;
 
 /// The limit for routing a request, and for each step of executing it. Writes made before a timeout are kept.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The error of a query whose parts would compare values by different types.
+pub(crate) const COLUMNS_CHANGED: &str = "the table's columns have just changed: try again";
 /// From this size on, encoding and decoding run on a blocking thread.
 const OFFLOAD_MIN_BYTES: usize = 256 << 10;
 
@@ -143,6 +145,16 @@ impl TableService {
 
     /// [`call`](Self::call) for SQL and the console.
     pub(crate) async fn read(&self, caller: &Caller, request: &Request) -> Result<Outcome> {
+        self.read_as_declared(caller, request, None).await
+    }
+
+    /// Like [`Self::read`], but fails with [`COLUMNS_CHANGED`] if the table's declaration has another checksum than `columns`.
+    pub(crate) async fn read_as_declared(
+        &self,
+        caller: &Caller,
+        request: &Request,
+        columns: Option<u32>,
+    ) -> Result<Outcome> {
         // Even a read creates the indexes that its request declares.
         assert!(
             matches!(request, Request::Table(table, Operation::Get { .. } | Operation::Search(_)) if table.indexes.is_empty()),
@@ -152,7 +164,7 @@ impl TableService {
             caller,
             connection: None,
             reservation: None,
-            headers: &HeaderMap::new(),
+            headers: &HeaderMap::from_iter(columns.map(|it| (route::PLANNED_COLUMNS, it.into()))),
             original: None,
         };
         Ok(self.call(context, request).await?.0)

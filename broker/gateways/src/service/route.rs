@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::slice;
 use std::time::Duration;
 
+use axum::http::{HeaderName, HeaderValue};
 use bytes::Bytes;
 use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
@@ -17,14 +18,34 @@ use super::forward::{EncodedRequest, FORWARDED, ForwardError, LazyHttpRequest};
 use super::gather::SubRequest;
 use super::retry::{Retry, wait_for_node_failure};
 use super::stream::{self, Source};
-use super::{CallOutput, Outcome, RequestContext, Result, TableService, offload_if_large};
+use super::{COLUMNS_CHANGED, CallOutput, Outcome, RequestContext, Result, TableService, offload_if_large};
 
 /// The maximum size of a response that is decoded. The largest is a sample of 32 MiB of binary keys, each sent both escaped (6 bytes
 /// per byte) and in base64. A page that ends with a row of 100 MiB, the default `socket.request.max.bytes`, is smaller.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// The checksum of the declared columns that SQL planned a query for. Its literals mean something else under other types.
+pub(super) const PLANNED_COLUMNS: HeaderName = HeaderName::from_static("weir-columns");
 
 impl TableService {
     pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
+        let planned = context.headers.get(PLANNED_COLUMNS);
+        let columns = || match (planned, request) {
+            (Some(_), Request::Table(table, Operation::Search(_))) => {
+                tables::columns_of(&self.authorizer.node.image(), &table.name)
+            }
+            _ => None,
+        };
+        let before = columns();
+        if planned.is_none_or(|it| *it == HeaderValue::from(before.clone().unwrap_or_default().checksum())) {
+            let output = self.route_unchecked(context, request).await;
+            if columns() == before {
+                return output;
+            }
+        }
+        Err(ApiError::unavailable(COLUMNS_CHANGED))
+    }
+
+    async fn route_unchecked(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         if let Request::Table(table, Operation::Search(search)) = request
             && search.is_for_columns()
         {

@@ -1,6 +1,7 @@
 //! Reads the rows of a table for the SQL engine, through the table service.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -11,14 +12,17 @@ use tables::RowBlock;
 use weir_network::authentication::Caller;
 
 use super::source::unavailable;
-use crate::service::{Outcome, ReplyStream, TableService, unexpected_reply};
+use crate::service::{COLUMNS_CHANGED, Outcome, ReplyStream, TableService, unexpected_reply};
 
 /// Keeps a forwarded request of the longest keys below the limit of a body.
 const KEYS_PER_REQUEST: usize = 128;
+/// Lets a changed declaration reach all nodes before the query restarts.
+const RESTART_BACKOFF: Duration = Duration::from_millis(20);
 
 pub(super) enum ScanState {
     Keys(Vec<Bytes>),
-    Request(Box<Find>),
+    /// A query, and the checksum of the columns that it was planned for, if it compares values.
+    Request(Box<Find>, Option<u32>),
     Stream(Box<ReplyStream>),
     Blocks(Box<ReplyStream>),
     End,
@@ -39,12 +43,14 @@ pub(super) fn read(service: Arc<TableService>, caller: Caller, table: String, mu
         keys.retain(|key| layout.keys.stored(key).is_ok());
     }
     let start = (Scan { service, caller, table }, first);
-    let chunks = stream::try_unfold(start, async |(scan, next)| {
-        let chunk = scan.advance(next).await.map_err(|error| match error.status {
-            403 => Fault::Denied.because(error.field("message")),
-            _ => unavailable(error.field("message")),
-        });
-        Ok(chunk?.map(|(records, next)| (records, (scan, next))))
+    let chunks = stream::try_unfold(start, async |(scan, next)| match scan.advance(next).await {
+        Ok(chunk) => Ok(chunk.map(|(records, next)| (records, (scan, next)))),
+        Err(error) if error.status == 403 => Err(Fault::Denied.because(error.field("message"))),
+        Err(error) if error.reason() == COLUMNS_CHANGED => {
+            tokio::time::sleep(RESTART_BACKOFF).await;
+            Err(Fault::Changed.because(COLUMNS_CHANGED))
+        }
+        Err(error) => Err(unavailable(error.field("message"))),
     });
     chunks.boxed()
 }
@@ -52,7 +58,7 @@ pub(super) fn read(service: Arc<TableService>, caller: Caller, table: String, mu
 impl Scan {
     async fn advance(&self, mut next: ScanState) -> Result<Option<(Records, ScanState)>, ApiError> {
         loop {
-            let mut find = match next {
+            let (mut find, columns) = match next {
                 ScanState::End => return Ok(None),
                 ScanState::Keys(keys) if keys.is_empty() => return Ok(None),
                 ScanState::Keys(mut keys) => {
@@ -69,11 +75,11 @@ impl Scan {
                         .map(|it| Records::Shared(Box::new(Blocks(it))));
                     return Ok(rows.map(|rows| (rows, ScanState::Blocks(stream))));
                 }
-                ScanState::Request(find) => find,
+                ScanState::Request(find, columns) => (find, columns),
             };
             let operation = Operation::Search(Arc::new(Search::of((*find).clone())));
             let request = Request::Table(Table::named(&self.table), operation);
-            match self.send(&request).await? {
+            match self.send(&request, columns).await? {
                 Outcome::Stream(mut stream) => {
                     next = match stream.supports_row_blocks() {
                         true => ScanState::Blocks(stream),
@@ -85,7 +91,7 @@ impl Scan {
                     find.after = page.next.map(|next| next.parse()).transpose()?;
                     let has_more = find.after.is_some() && find.limit != Some(0);
                     let next = if has_more {
-                        ScanState::Request(find)
+                        ScanState::Request(find, columns)
                     } else {
                         ScanState::End
                     };
@@ -97,8 +103,8 @@ impl Scan {
     }
 
     /// The service's future is large. Unboxed, it would be copied with each step of the stream.
-    async fn send(&self, request: &Request) -> Result<Outcome, ApiError> {
-        Box::pin(self.service.read(&self.caller, request)).await
+    async fn send(&self, request: &Request, columns: Option<u32>) -> Result<Outcome, ApiError> {
+        Box::pin(self.service.read_as_declared(&self.caller, request, columns)).await
     }
 
     /// Reads as many of `keys` as fit into one response, and removes them.
@@ -108,7 +114,7 @@ impl Scan {
             written: false,
         };
         let request = Request::Table(Table::named(&self.table), operation);
-        match self.send(&request).await?.into_reply()? {
+        match self.send(&request, None).await?.into_reply()? {
             Reply::Rows(rows, _) if (1..=keys.len()).contains(&rows.len()) => {
                 keys.drain(..rows.len());
                 Ok(rows.into_iter().flatten().map(|(row, _)| row_to_record(row)).collect())

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
+use model::Find;
 use model::columns::Columns;
 use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
@@ -203,10 +204,14 @@ impl Source for CallerCatalog {
         Ok(match wanted {
             Wanted::Rows(find) => match find.key {
                 Some(key) => self.read_rows(topic, ScanState::Keys(vec![key.into()])),
-                None => self.read_rows(topic, ScanState::Request(find)),
+                None => self.read_rows(topic, ScanState::Request(find, None)),
             },
             Wanted::Records(offsets) => self.authorized(topic, self.read_records(&topic.name, offsets).await?),
         })
+    }
+
+    async fn read_as_declared(&self, table: &Topic, find: Box<Find>, columns: &Columns) -> Result<Chunks> {
+        Ok(self.read_rows(table, ScanState::Request(find, Some(columns.checksum()))))
     }
 
     async fn read_keys(&self, table: &Topic, keys: Vec<Bytes>) -> Result<Chunks> {

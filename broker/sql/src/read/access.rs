@@ -53,8 +53,13 @@ impl TopicTable {
     }
 
     pub(super) async fn read_rows(&self, find: Find) -> Result<Chunks> {
+        let find = Box::new(Find { scan: true, ..find });
+        if find.condition == Condition::All && find.order.is_empty() {
+            return self.source.read(&self.topic, Wanted::Rows(find)).await;
+        }
+        let declared = self.fields.declared.clone().filter(|_| !self.fields.is_from_registry);
         self.source
-            .read(&self.topic, Wanted::Rows(Box::new(Find { scan: true, ..find })))
+            .read_as_declared(&self.topic, find, &declared.unwrap_or_default())
             .await
     }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use table_api::{ApiError, Operation, Reply, Request};
 use tables::{PartitionSet, Topic};
 
-use crate::service::{Outcome, RequestContext, Result, TableService, stream};
+use crate::service::{COLUMNS_CHANGED, Outcome, RequestContext, Result, TableService, stream};
 
 const PARTITIONS: HeaderName = HeaderName::from_static("weir-partitions");
 /// [`SubRequestOptions`] as JSON.
@@ -121,8 +121,6 @@ impl TableService {
 fn check_columns(topic: &Topic, expected: Option<u32>) -> Result<()> {
     match expected.is_none_or(|it| it == Columns::checksum(&topic.columns().unwrap_or_default())) {
         true => Ok(()),
-        false => Err(ApiError::unavailable(
-            "the table's columns have just changed: try again",
-        )),
+        false => Err(ApiError::unavailable(COLUMNS_CHANGED)),
     }
 }
