@@ -443,7 +443,7 @@ fn view_state_over_memory_limit_is_released() {
     feed(&weir, "produce sales -K =", &sales(0..12_000));
     run(&weir, "view create v --from sales --group-by cents --sum cents");
     wait(&weir, "v");
-    let weir = Weir::open(kill(weir), &["--set", "weir.tables.memory.bytes=200000"]);
+    let weir = Weir::open(kill(weir), &["--set", "weir.tables.memory.bytes=100000"]);
     assert!(await_state(&weir, "v", "paused").contains("weir.tables.memory.bytes"));
     run(&weir, "kv create other -p 1");
     run(&weir, "kv put other k {}");

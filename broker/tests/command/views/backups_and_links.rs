@@ -40,7 +40,7 @@ fn a_restored_view_continues_where_its_backup_ends() {
         let meta = std::fs::read_to_string(dir.path().join("weir.meta")).unwrap();
         assert!(
             meta.lines()
-                .any(|line| line.starts_with("format") && line.ends_with('6')),
+                .any(|line| line.starts_with("format") && line.ends_with('7')),
             "{meta}"
         );
     }
