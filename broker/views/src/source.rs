@@ -254,11 +254,11 @@ impl Views {
             }
             let stamp = view
                 .has_stamped_source
-                .then(|| record.header(STATE_HEADER)?.first_chunk())
+                .then(|| weir_view::source_timestamp(record.header(STATE_HEADER)?))
                 .flatten();
             let record = SourceRecord {
                 offset: header.base_offset + i64::from(record.offset_delta),
-                timestamp: stamp.map_or(record.timestamp(header), |it| i64::from_be_bytes(*it)),
+                timestamp: stamp.unwrap_or(record.timestamp(header)),
                 key: record.key,
                 value: record.value,
             };

@@ -47,6 +47,8 @@ pub use sample::{Preview, Sample};
 pub use share::{Loss, MappedBatch, Share, ShareBuilder, SourceBounds};
 #[doc(hidden)]
 pub use spec::Spec;
+#[doc(hidden)]
+pub use stamp::source_timestamp;
 pub use state::{STATE_HEADER, State, ViewRecord};
 #[doc(hidden)]
 pub use state::{STATE_KEY_PREFIX, is_reserved_key};

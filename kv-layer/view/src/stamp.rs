@@ -45,3 +45,8 @@ impl Stamp {
         })
     }
 }
+
+/// The source timestamp in the state header of a latest-value view's record.
+pub fn source_timestamp(header: &[u8]) -> Option<i64> {
+    Stamp::decode(header).ok().map(|stamp| stamp.timestamp)
+}

@@ -75,7 +75,10 @@ pub(crate) fn sortable(json: &str, ty: Option<ColumnType>) -> Option<Vec<u8>> {
         _ => return None,
     };
     key.push(0);
-    key.extend_from_slice(json.as_bytes());
+    // As in version 1, an untyped or floating-point 1.0 is shown as 1.
+    let is_verbatim = ty.is_some_and(|ty| !matches!(ty.scalar, Scalar::Real | Scalar::Double));
+    let whole = json.trim_end_matches('0').strip_suffix('.').filter(|_| !is_verbatim);
+    key.extend_from_slice(whole.unwrap_or(json).as_bytes());
     Some(key)
 }
 
