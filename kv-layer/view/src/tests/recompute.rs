@@ -65,12 +65,19 @@ impl Shape {
                 return row(newest.entry.key, newest.n, &newest.tag);
             }
             let (numbers, count) = (members.iter().map(|it| it.n), members.len() as i64);
-            let price = |n: Option<i64>| row(0, n.unwrap(), "")["price"].clone();
+            let number = |tenths: i64| {
+                if tenths % 10 == 0 {
+                    json!(tenths / 10)
+                } else {
+                    json!(tenths as f64 / 10.0)
+                }
+            };
+            let price = |n: Option<i64>| number(n.unwrap() - 50);
             let tenths = numbers.clone().sum::<i64>() - 50 * count;
             let mut row = json!({
                 "tag": newest.tag,
                 "count": count,
-                "sum_price": if tenths % 10 == 0 { json!(tenths / 10) } else { json!(tenths as f64 / 10.0) },
+                "sum_price": number(tenths),
                 "avg_n": numbers.clone().sum::<i64>() as f64 / count as f64,
                 "min_price": price(numbers.clone().min()),
                 "max_price": price(numbers.max()),
