@@ -102,12 +102,14 @@ fn reading_state_records_needs_read_on_the_source() {
 #[test]
 fn view_of_a_view_uses_the_original_timestamps() {
     let weir = Weir::start();
+    run(&weir, "kv create t");
     run(&weir, "kv put t 1 {}");
     run(&weir, "view create direct --from t --window 1s");
     let direct = rows(&weir, "direct");
     // The copy is written in a later window.
     std::thread::sleep(std::time::Duration::from_secs(1));
     run(&weir, "view create copy --from t");
+    wait(&weir, "copy");
     run(&weir, "view create chained --from copy --window 1s");
     assert_eq!(rows(&weir, "chained"), direct);
 }
