@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
+use model::SkipReason;
+use node::metadata::decide::says_table;
 use node::metadata::image::ResourceType;
 use node::tiering::TieredRead;
 use node::{Isolation, Node, Partition, Visible};
 use storage::compression::{Codec, decompress};
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords, verify_crc};
 use storage::txn_index::AbortedSet;
-use tables::VIEW_OWNER_SETTINGS;
+use tables::{Layout, VIEW_OWNER_SETTINGS};
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
@@ -244,6 +246,7 @@ impl Views {
         if !view.mapper.definition().is_aggregate() {
             mapped.reserve(records.len() + records.len() / 4);
         }
+        let table = self.aggregated_table(view, partition);
         for record in KeyedRecords::new(header, &records) {
             let record = record.map_err(corrupt)?;
             if record.has_value && record.value.is_none() {
@@ -263,9 +266,16 @@ impl Views {
                 value: record.value,
             };
             let decode = |bytes: &[u8]| schemas.decode(&record, bytes);
-            view.mapper
-                .map(&record, &decode, &mut mapped)
-                .map_err(|it| it.to_string())?;
+            let mapper = &view.mapper;
+            match table.as_ref().zip(record.key) {
+                Some((table, key)) if table.partition(key) != partition.id.partition => {
+                    mapper.skip(&record, SkipReason::WrongPartition, &mut mapped);
+                }
+                Some((table, key)) if !table.keys.fits(key) => {
+                    mapper.skip(&record, SkipReason::InvalidKey, &mut mapped)
+                }
+                _ => mapper.map(&record, &decode, &mut mapped).map_err(|it| it.to_string())?,
+            }
         }
         let (bytes, mapped) = (ENTRY_OVERHEAD + mapped.bytes(), Arc::new(mapped));
         // With a single view partition, a batch is read again only if a pull stopped in the middle of it.
@@ -273,6 +283,13 @@ impl Views {
             self.cache.insert(key, mapped.clone(), bytes);
         }
         Ok(mapped)
+    }
+
+    /// The layout of the table whose rows a view aggregates. Other views read every record, and so can recover misplaced keys.
+    fn aggregated_table(&self, view: &View, source: &Partition) -> Option<Layout> {
+        let (image, spec) = (self.node.image(), view.mapper.spec());
+        let is_table = says_table(image.overrides(ResourceType::Topic, &source.topic));
+        (is_table && spec.is_upsert && spec.definition.is_aggregate()).then(|| Layout::of(&image, &source.topic))
     }
 }
 

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use model::{FieldPath, KeyFormat, KeyPartitioner, Picker};
+use model::{FieldPath, KeyFormat, KeyPartitioner, Picker, SkipReason};
 
 use crate::decoder::{Decoder, SourceEvent, SourceKey, SourcePosition};
 use crate::definition::{Measure, column_name, parse_fields};
@@ -176,6 +176,20 @@ impl Mapper {
                 }
             }
         };
+        self.push(record, (kind, key, value), batch);
+        Ok(())
+    }
+
+    /// Counts a record whose key its table skips. It leaves alone the row that this key may have in another partition.
+    #[doc(hidden)]
+    pub fn skip(&self, record: &SourceRecord<'_>, reason: SkipReason, batch: &mut MappedBatch) {
+        if record.value.is_some() && !record.key.is_some_and(crate::is_reserved_key) {
+            let reason = format!("the source table skips it: {}", reason.problem());
+            self.push(record, (ChangeKind::Invalid, EMPTY, reason.into_bytes().into()), batch);
+        }
+    }
+
+    fn push(&self, record: &SourceRecord<'_>, (kind, key, value): MappedChange<'_>, batch: &mut MappedBatch) {
         let target = match kind {
             ChangeKind::Truncate => Target::All,
             // Send it to one partition only, so that it is counted once.
@@ -193,7 +207,6 @@ impl Mapper {
             value: &value,
         };
         batch.push(target, change);
-        Ok(())
     }
 
     /// Whether a row meets the condition. Fails unless it is a JSON object.

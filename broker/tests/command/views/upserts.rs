@@ -1,8 +1,11 @@
 //! Views whose source rows are updated, deleted and truncated.
 
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
-use super::{eventually, feed, get, restart, rows, run, run_err, wait};
+use super::{eventually, feed, get, restart, rows, rows_at, run, run_err, wait};
 use crate::harness::Weir;
 
 fn event(lsn: u64, row: &Value) -> String {
@@ -40,6 +43,37 @@ fn aggregate_of_a_table_follows_updates_deletes_and_expiry() {
         rows if rows == json!({}) => Ok(()),
         rows => Err(rows.to_string()),
     });
+}
+
+#[test]
+fn aggregate_of_a_table_skips_what_the_table_skips() {
+    let (weir, random) = (Weir::start(), &mut StdRng::seed_from_u64(1));
+    run(
+        &weir,
+        "topic create t -p 2 -c cleanup.policy=compact -c kv.enable=true -c kv.invalid=skip -c kv.key=int",
+    );
+    run(&weir, "view create v --from t --group-by id --sum n -p 2");
+    for round in 0..4 {
+        let record = |n| {
+            let id = if n % 5 == 0 { format!("x{n}") } else { n.to_string() };
+            let row = json!({"id": id, "n": round}).to_string();
+            format!("{id}={}\n", [row.as_str(), &row, "", "{"].choose(random).unwrap())
+        };
+        let records: String = (0..60).map(record).collect();
+        feed(&weir, &format!("produce t -K = -Z -p {}", round % 2), &records);
+        let mut expected = rows_at(&weir, "/kv/t?limit=1000");
+        for row in expected.as_object_mut().unwrap().values_mut() {
+            *row = json!({"id": row["id"], "count": 1, "sum_n": row["n"]});
+        }
+        assert_ne!(expected, json!({}));
+        assert_eq!(rows(&weir, "v"), expected, "round {round}");
+    }
+
+    let skipped = wait(&weir, "v")["skipped"].as_u64().unwrap();
+    feed(&weir, "produce t -K = -Z", "y={}\nz=\n");
+    assert_eq!(wait(&weir, "v")["skipped"], skipped + 1);
+    run(&weir, "view create all --from t --key-type string");
+    assert_eq!(rows(&weir, "all")["y"], json!({}));
 }
 
 #[test]
