@@ -1,7 +1,8 @@
 //! Keeps a view's `kv.columns` in step with its source. The source's leaders do this, because only they see its schemas.
 //!
 //! A pull updates the setting before it returns rows that need the update. If the controller is slow or unreachable, the
-//! rows go first. Concurrent updates by two leaders converge, because each checks the setting again after every change.
+//! rows go first. An update is refused if a user or another leader has changed the settings that it was derived from, and
+//! a later pull derives it again.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use model::columns::{Columns, SETTING};
 use node::metadata::image::{Image, ResourceType};
 use tables::Layout;
 use tokio::time::timeout;
-use weir_view::{DERIVED_COLUMNS_SETTING, Declaration};
+use weir_view::{DERIVED_COLUMNS_SETTING, Declaration, PRECONDITION_FAILED, PRECONDITION_PREFIX};
 
 use super::{View, Views};
 
@@ -47,13 +48,10 @@ impl Views {
         if last.inputs == inputs || has_just_failed || self.node.is_metadata_stale() {
             return None;
         }
-        let Some(declaration) = changed_declaration(&image, view, &inputs.1) else {
+        let Some(changes) = setting_changes(&image, view, &inputs.1) else {
             last.inputs = inputs;
             return None;
         };
-        let changes = declaration
-            .settings()
-            .map(|(name, value)| ConfigChange::Set(name.to_owned(), value));
         let (client, name) = (
             self.context.registry.get()?.internal_client().clone(),
             view.name.clone(),
@@ -67,6 +65,8 @@ impl Views {
             };
             match runtime.block_on(alter) {
                 Ok(()) => last.inputs = inputs,
+                // The other change will advance the metadata offset.
+                Err(error) if error.to_string().contains(PRECONDITION_FAILED) => last.inputs = inputs,
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, view = %name, %error, "cannot update the view's kv.columns");
                     last.failed_at = Some(Instant::now());
@@ -77,17 +77,24 @@ impl Views {
     }
 }
 
-fn changed_declaration(image: &Image, view: &View, seen: &Columns) -> Option<Declaration> {
+fn setting_changes(image: &Image, view: &View, seen: &Columns) -> Option<Vec<ConfigChange>> {
     let (name, source) = (&image.topic_by_id(view.id)?.name, view.source(image).ok()?);
-    let columns = |topic: &str, setting: &str| -> Columns {
+    let text = |topic: &str, setting: &str| {
         let text = image.overrides(ResourceType::Topic, topic).get(setting);
-        text.and_then(|text| text.parse().ok()).unwrap_or_default()
+        text.cloned().unwrap_or_default()
     };
+    let columns = |topic: &str, setting: &str| text(topic, setting).parse::<Columns>().unwrap_or_default();
     let current = Declaration {
         columns: columns(name, SETTING),
         derived: columns(name, DERIVED_COLUMNS_SETTING),
     };
     let keys = Layout::of(image, name).keys;
     let updated = current.follow_source(view.mapper.spec(), &keys, &columns(&source.name, SETTING), seen);
-    (updated != current).then_some(updated)
+    let replace = |(setting, value): (&str, String)| {
+        [
+            ConfigChange::Set(format!("{PRECONDITION_PREFIX}{setting}"), text(name, setting)),
+            ConfigChange::Set(setting.to_owned(), value),
+        ]
+    };
+    (updated != current).then(|| updated.settings().map(replace).concat())
 }

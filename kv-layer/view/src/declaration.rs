@@ -11,6 +11,10 @@ use crate::{Format, Mapper, Spec};
 
 /// The topic setting with those of a view's columns that came from its source.
 pub const DERIVED_COLUMNS_SETTING: &str = "weir.view.columns";
+/// In IncrementalAlterConfigs, this prefix and a topic setting's name give the value that it must still have.
+pub const PRECONDITION_PREFIX: &str = "weir.expect.";
+/// Part of the error message if it has another.
+pub const PRECONDITION_FAILED: &str = "was changed concurrently";
 /// The longest value of a topic setting.
 const MAX_SETTING_BYTES: usize = i16::MAX as usize;
 

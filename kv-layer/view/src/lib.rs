@@ -38,7 +38,7 @@ mod writer;
 pub use change::{Change, ChangeKind, FormatError, decode_shares, encode_shares};
 pub use checkpoint::{CHECKPOINT_KEY, Checkpoint, Position, Skip, Stop};
 #[doc(hidden)]
-pub use declaration::{DERIVED_COLUMNS_SETTING, Declaration};
+pub use declaration::{DERIVED_COLUMNS_SETTING, Declaration, PRECONDITION_FAILED, PRECONDITION_PREFIX};
 pub use definition::{Definition, DefinitionError, Envelope, Format, OnError, RESUME_SETTING, SETTING};
 pub use description::{Description, PartitionDescription, PartitionStatus, ViewState};
 pub use mapper::{DecodeError, Mapper, Paused, SourceRecord, Target};

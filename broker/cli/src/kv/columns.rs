@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args};
 use client::admin::{ConfigChange, Resource};
 use model::columns::{Columns, SETTING, Suggestion};
 use serde::{Serialize, Serializer};
+use weir_view::{PRECONDITION_FAILED, PRECONDITION_PREFIX};
 
 use super::TableArgs;
 use super::existing_rows::ExistingRows;
@@ -13,6 +14,9 @@ use crate::confirm::warn;
 use crate::error::{ToolError, bail};
 use crate::http_client::{HttpClient, url_encode};
 use crate::output::{Cell, Page, Report, Table};
+
+/// How often an edit starts again because a view or another user has changed the columns first.
+const MAX_RETRIES: usize = 10;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").multiple(true).conflicts_with_all(["suggest", "check"]))]
@@ -60,6 +64,16 @@ struct ColumnsReport {
 }
 
 pub(super) async fn run(args: &ColumnsArgs) -> Result<(), ToolError> {
+    for _ in 0..MAX_RETRIES {
+        match attempt(args).await {
+            Err(problem) if problem.reason().contains(PRECONDITION_FAILED) => {}
+            result => return result,
+        }
+    }
+    attempt(args).await
+}
+
+async fn attempt(args: &ColumnsArgs) -> Result<(), ToolError> {
     let (name, cluster) = (&args.table.table, args.client.connect().await?);
     let rows = ExistingRows::of(&cluster, &args.client.cluster, name).await?;
     let Some(setting) = topic_setting(&cluster, name, SETTING).await? else {
@@ -116,6 +130,7 @@ pub(super) async fn run(args: &ColumnsArgs) -> Result<(), ToolError> {
         true => ConfigChange::Unset(SETTING.to_owned()),
         false => ConfigChange::Set(SETTING.to_owned(), columns.to_string()),
     }];
+    changes.push(ConfigChange::Set(format!("{PRECONDITION_PREFIX}{SETTING}"), setting));
     alter_after_confirmation(
         &cluster,
         &args.client.cluster,

@@ -124,3 +124,29 @@ fn creation_tries_the_definition_on_a_sample() {
         );
     }
 }
+
+#[test]
+fn concurrent_column_changes_by_a_user_and_the_view_are_all_kept() {
+    let weir = Weir::start();
+    run(&weir, "kv create t");
+    run(&weir, "view create v --from t");
+    wait(&weir, "v");
+    let add = |table: &str, n: u32| weir.ok(&["kv", "columns", table, &format!("--set={table}{n} text")], "");
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..16).for_each(|n| _ = add("v", n)));
+        // The view makes fewer changes than the command has retries.
+        for n in 0..10 {
+            add("t", n);
+            run(&weir, "kv put t 1 {}");
+        }
+    });
+    let columns = || run(&weir, "config get kv.columns --topic v");
+    let all = eventually(|| match columns() {
+        all if all.matches("text").count() == 26 => Ok(all),
+        some => Err(some),
+    });
+
+    let outdated = run_err(&weir, "config set kv.columns= weir.expect.kv.columns= --topic v --yes");
+    assert!(outdated.contains("kv.columns was changed concurrently"), "{outdated}");
+    assert_eq!(columns(), all);
+}

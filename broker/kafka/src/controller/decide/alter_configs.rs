@@ -3,6 +3,8 @@
 //!
 //! Each resource is changed atomically, and all changes go into one batch. Broker loggers (type 8) are not stored in
 //! the metadata; the request handler deals with them.
+//!
+//! Unlike in Kafka, an incremental change of a topic can have preconditions: see [`PRECONDITION_PREFIX`].
 
 use std::collections::BTreeSet;
 
@@ -19,6 +21,7 @@ use node::metadata::decide::{ConfigBudget, MAX_RECORDS_PER_OPERATION, check_leng
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::record::{MAX_STRING_LEN, Record};
 use node::metadata::topic_name::validate_topic_name;
+use weir_view::{PRECONDITION_FAILED, PRECONDITION_PREFIX};
 
 use super::{ApiError, Context, Decision, occurrences};
 use crate::error_fields::ErrorFields;
@@ -111,11 +114,29 @@ fn alter_resource(
 
     let current = context.image.overrides(kind, name);
     let mut overrides = current.clone();
+    let mut altered = Vec::new();
     for config in &resource.configs {
-        alter_property(context, kind, config, &mut overrides)?;
+        match config.name.strip_prefix(PRECONDITION_PREFIX) {
+            Some(property) if kind == ResourceType::Topic => {
+                check_precondition(current, property, config.value.as_deref())?
+            }
+            _ => {
+                alter_property(context, kind, config, &mut overrides)?;
+                altered.push(config.name.as_str());
+            }
+        }
     }
-    let altered = resource.configs.iter().map(|config| config.name.as_str());
+    let altered = altered.into_iter();
     Ok(configure(&context.plain(), budget, kind, name, &overrides, altered)?)
+}
+
+/// A property without an override counts as empty.
+fn check_precondition(current: &Overrides, property: &str, expected: Option<&str>) -> Result<(), ApiError> {
+    if current.get(property).map_or("", |it| it.trim()) == expected.unwrap_or_default().trim() {
+        return Ok(());
+    }
+    let message = format!("{property:.100} {PRECONDITION_FAILED}: try again.");
+    Err(ApiError::new(ResponseError::InvalidUpdateVersion, message))
 }
 
 /// Decides an AlterConfigs request, which replaces all overrides. Returns one result per resource, in request order.
