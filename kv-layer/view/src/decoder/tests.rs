@@ -86,45 +86,15 @@ fn flattened_deletes_are_applied_from_version_2() {
 }
 
 #[test]
-fn mongodb_documents_and_ids_become_plain_json() {
-    let new = || decoder(2, Format::Json, Some(Envelope::Debezium));
-    let document = r#"{"_id": {"$oid": "596e"},"n": {"$numberLong": "9007199254740993"},"at": [{"$date": -1}],
-        "total": {"$numberDecimal": "1.10"},"odd": {"$numberDecimal": "NaN"},"b": {"$binary": "a2E=","$type": "00"}}"#;
-    let row =
-        r#"{"_id":"596e","n":9007199254740993,"at":["1969-12-31T23:59:59.999Z"],"total":1.10,"odd":"NaN","b":"a2E="}"#;
-    let event =
-        |op, after: Option<&str>| json!({"op": op, "after": after, "source": {"connector": "mongodb"}}).to_string();
-    for (id, expected) in [
-        ("1234", "1234"),
-        (r#""ana""#, "ana"),
-        (r#"{"$oid": "596e"}"#, "596e"),
-        (r#"{"$date": "2026-05-01T09:30:00Z"}"#, "2026-05-01T09:30:00.000Z"),
-        (r#"{"$binary": {"base64": "a2E=","subType": "00"}}"#, "a2E="),
-        (r#"{"a": 1,"b": [2]}"#, r#"{"a":1,"b":[2]}"#),
-    ] {
-        let key = json!({"id": id}).to_string();
-        for (value, row) in [
-            (Some(event("c", Some(document))), Some(row)),
-            (Some(event("d", None)), None),
-            (None, None),
-        ] {
-            assert_eq!(
-                decode(&new(), &key, value.as_deref()),
-                (expected.to_owned(), row.map(str::to_owned))
-            );
-        }
-        let relational = new();
-        for value in [Some(r#"{"op":"d","source":{"connector":"postgresql"}}"#), None] {
-            assert_eq!(decode(&relational, &key, value).0, id);
-        }
-        assert_eq!(
-            decode(&decoder(1, Format::Json, Some(Envelope::Debezium)), &key, None).0,
-            id
-        );
+fn only_ids_that_may_be_from_mongodb_are_unwrapped() {
+    let [old, new] = [1, 2].map(|version| decoder(version, Format::Json, Some(Envelope::Debezium)));
+    let id = r#"{"$oid": "596e"}"#;
+    let key = json!({"id": id}).to_string();
+    assert_eq!(decode(&old, &key, None).0, id);
+    assert_eq!(decode(&new, &key, None).0, "596e");
+    for value in [Some(r#"{"op":"d","source":{"connector":"postgresql"}}"#), None] {
+        assert_eq!(decode(&new, &key, value).0, id);
     }
-    let patch = event("u", None);
-    let error = new().event(&record(b"1", Some(&patch)), &registry);
-    assert!(matches!(error, Err(DecodeError::Invalid(reason)) if reason.contains("capture.mode")));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! `WEIR_VIEW_SEEDS` sets the number of simulation runs. A failure prints its seed; `WEIR_VIEW_SEED` replays it.
 
 mod consistency;
+mod mongodb;
 mod oracle;
 mod recompute;
 mod rules;

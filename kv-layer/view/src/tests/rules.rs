@@ -15,7 +15,7 @@ pub(super) struct Fixture {
     mapper: Mapper,
     pub(super) state: State,
     rows: BTreeMap<Bytes, Bytes>,
-    /// The source's log from offset 0, as `key=value`. An empty value is a tombstone.
+    /// The source's log from offset 0, as `key=value` or separated by a tab. An empty value is a tombstone.
     log: Vec<String>,
     start: i64,
     resume: i64,
@@ -60,7 +60,7 @@ impl Fixture {
         };
         let mut batch = MappedBatch::new(0..end, 0, self.source_tombstone_ms.is_some());
         for (offset, line) in (0..).zip(&self.log) {
-            let (key, value) = line.split_once('=').unwrap();
+            let (key, value) = line.split_once('\t').or(line.split_once('=')).unwrap();
             let [key, value] = [key, value].map(|text| (!text.is_empty()).then_some(text.as_bytes()));
             let record = SourceRecord {
                 offset,

@@ -4,7 +4,7 @@ use super::rules::Fixture;
 use crate::Spec;
 use crate::entry::Origin;
 
-fn view(fields: &str) -> Fixture {
+pub(super) fn view(fields: &str) -> Fixture {
     Fixture::of(Spec::parse(&format!(r#"{{"version":2,"source":"t",{fields}}}"#)).unwrap())
 }
 

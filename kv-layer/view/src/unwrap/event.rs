@@ -85,7 +85,8 @@ impl Unwrapper {
         self.is_relational.store(!is_mongodb, Relaxed);
         match json::string_lossy(operation).as_deref() {
             Some("c" | "r" | "u") if is_mongodb => {
-                let what = "`after`, which for MongoDB needs capture.mode=change_streams_update_full,";
+                let what = "`after`, which MongoDB omits for a document that was deleted since, or without \
+                            capture.mode=change_streams_update_full,";
                 let document = mongodb::to_plain_json(after).ok_or(UnwrapError::NotAnObject(what))?;
                 self.row_event(what, document, envelope, position(&source))
             }

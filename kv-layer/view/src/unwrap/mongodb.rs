@@ -12,9 +12,31 @@ const MAX_DEPTH: usize = 100;
 /// Converts the contents of a JSON string. Object ids, dates and binary data become strings, and wrapped numbers become
 /// numbers. `None` if `string` is not a string that contains JSON.
 pub(super) fn to_plain_json(string: &str) -> Option<String> {
-    let text = json::string_lossy(string).filter(|text| json::is_value(text.as_bytes()))?;
+    let mut text = json::string_lossy(string)?;
+    if !json::is_value(text.as_bytes()) {
+        text = quote_non_finite(&text).into();
+        json::is_value(text.as_bytes()).then_some(())?;
+    }
     let mut out = String::with_capacity(text.len());
     push_value(text.trim_ascii(), 0, &mut out).map(|()| out)
+}
+
+/// The strict mode writes these doubles as bare words, which is not JSON.
+fn quote_non_finite(mut rest: &str) -> String {
+    let (mut out, mut is_in_string, mut is_escaped) = (String::with_capacity(rest.len()), false, false);
+    while let Some(next) = rest.chars().next() {
+        let mut words = ["NaN", "Infinity", "-Infinity"].into_iter();
+        if !is_in_string && let Some(word) = words.find(|word| rest.starts_with(word)) {
+            out.extend(["\"", word, "\""]);
+            rest = &rest[word.len()..];
+        } else {
+            is_in_string ^= next == '"' && !is_escaped;
+            is_escaped = next == '\\' && !is_escaped;
+            out.push(next);
+            rest = &rest[next.len_utf8()..];
+        }
+    }
+    out
 }
 
 fn push_value(value: &str, depth: usize, out: &mut String) -> Option<()> {
