@@ -160,7 +160,8 @@ pub(super) async fn explain_config_error(
         format!("\n  list the settings and their values with `weir config list --all{option}`")
     });
     let hint = hint.unwrap_or_default();
-    ToolError::Failed(match given.iter().find(|(name, _)| !known.contains(name)) {
+    let is_known = |name: &str| known.contains(&name.trim_start_matches(weir_view::PRECONDITION_PREFIX));
+    ToolError::Failed(match given.iter().find(|(name, _)| !is_known(name)) {
         Some((name, _)) => {
             let near = suggest_setting(name, known.iter().copied());
             format!("{resource} has no setting {name}{near}\n  broker error: {problem}{hint}")

@@ -148,5 +148,7 @@ fn concurrent_column_changes_by_a_user_and_the_view_are_all_kept() {
 
     let outdated = run_err(&weir, "config set kv.columns= weir.expect.kv.columns= --topic v --yes");
     assert!(outdated.contains("kv.columns was changed concurrently"), "{outdated}");
+    let invalid = run_err(&weir, "config set kv.columns=( weir.expect.kv.indexes= --topic v --yes");
+    assert!(!invalid.contains("has no setting"), "{invalid}");
     assert_eq!(columns(), all);
 }
