@@ -197,6 +197,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
             let needs = format!("this needs Create on '{}' and Read on '{}'", args.name, args.from);
             bail!("{}\n  {needs}", explain(&problem));
         }
+        Err(problem) if needs_upgrade(&problem) => {
+            bail!("this view needs weir.version 3: upgrade all nodes, then run `weir cluster upgrade`")
+        }
         Err(problem) => return Err(problem.into()),
     };
     args.client.show(&CreateReport {

@@ -24,6 +24,8 @@ pub(in crate::kv) async fn create(
     partitions: i32,
     is_required: bool,
 ) -> Result<Topic, ToolError> {
+    // Even an empty setting would keep earlier releases from opening the broker's data.
+    settings.retain(|name, value| name != SETTING || !value.trim().is_empty());
     let problem = match settings.get(SETTING) {
         None if is_required => {
             bail!("the source has no column types: give them with --columns, for a table of JSON rows")
