@@ -1,7 +1,8 @@
 //! Parses and binds a query, and opens the tables that it references if the user may read them.
 //!
 //! A query is first bound to declared columns alone. If that fails, it gets sampled fields too, and then the inferred types of the
-//! columns that it misuses: imports and views declare columns automatically, which must not break a query.
+//! columns that it misuses: imports and views declare columns automatically, which must not break a query. For the same reason,
+//! the registry's arrays, JSON, bytes and UUIDs get their types only if all of that fails.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -27,6 +28,8 @@ struct OpenTables<'j> {
     untyped: HashMap<TableName, HashSet<String>>,
     /// Whether an earlier attempt overflowed, so that integer columns need the 64 bits that inference gives them.
     widens_integers: bool,
+    /// Whether the query was rejected with some of the registry's fields as text.
+    uses_all_types: bool,
 }
 
 /// Tries the preferred dialect, then the other. If both reject the query, the error is from the one that got further.
@@ -36,6 +39,7 @@ pub(crate) async fn prepare(job: &Job, preferred: Dialect) -> Result<(BoundQuery
         tables: HashMap::new(),
         untyped: HashMap::new(),
         widens_integers: preferred == Dialect::DataFusion,
+        uses_all_types: false,
     };
     let mut progress = [0, 0];
     let first = prepare_in_dialect(job, preferred, &mut tables, &mut progress[0]).await;
@@ -77,6 +81,7 @@ async fn prepare_in_dialect(
         catalog.columns(&references.literals).await?;
     }
     open.untyped.clear();
+    open.uses_all_types = false;
     open.update_columns(&references);
     let mut first_error = None;
     loop {
@@ -108,8 +113,11 @@ async fn prepare_in_dialect(
                     let first = first_error.get_or_insert((error, trace.bound_expressions));
                     let is_suspect = |table: &TableName, at, _: &Column| trace.suspects.contains(&(table.clone(), at));
                     if !open.ignore_types(is_suspect) && !open.ignore_types(|_, _, _| true) {
-                        *progress = first.1;
-                        return Err(first.0.clone());
+                        if !open.use_all_types() {
+                            *progress = first.1;
+                            return Err(first.0.clone());
+                        }
+                        first_error = None;
                     }
                 }
             }
@@ -205,11 +213,21 @@ impl OpenTables<'_> {
         is_changed
     }
 
+    /// Starts over with all of the registry's types. Returns whether that can change anything.
+    fn use_all_types(&mut self) -> bool {
+        let is_registered = |table: &Table| matches!(table, Table::Topic(it) if it.fields.is_from_registry && it.fields.declared.is_some());
+        self.untyped.clear();
+        !std::mem::replace(&mut self.uses_all_types, true) && self.tables.values().any(is_registered)
+    }
+
     fn update_columns(&mut self, references: &NamesAndLiterals) {
         for (name, table) in &mut self.tables {
             if let Table::Topic(table) = table {
                 let untyped = self.untyped.entry(name.clone()).or_default();
-                table.columns = table.fields.columns(&table.topic, &references.paths, untyped).into();
+                table.columns = table
+                    .fields
+                    .columns(&table.topic, &references.paths, untyped, self.uses_all_types)
+                    .into();
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use values::{Type, Value};
 
+use super::topic::Origin;
 use super::{Binder, invalid};
 use crate::Result;
 use crate::tree::{Kind, Scalar};
@@ -36,6 +37,10 @@ impl Binder<'_> {
                 let value = values::cast(value, Type::Unknown, to, &self.runtime.session)?;
                 self.count_copied_nodes(value.size() / 1_024)?;
                 Ok(Scalar::constant(to, value))
+            }
+            // This would fail on the first row, too late to bind the query with the field's own type.
+            _ if to.element().is_some() && self.origin(&scalar).is_some_and(Origin::is_registered_json) => {
+                Err(invalid("42846", format!("cannot cast JSON to {to}")))
             }
             _ if self.is_datafusion() && values::coercion(scalar.of, to).is_none() => {
                 self.arrow_cast(scalar, to, false)

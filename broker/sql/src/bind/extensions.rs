@@ -7,8 +7,9 @@
 use values::Type::{Float8, Int4, Int8, Json, Jsonb, Numeric, Text, TimestampTz, Unknown, Varchar};
 use values::{Type, Value};
 
-use super::Binder;
 use super::coerce::common_type;
+use super::topic::Origin;
+use super::{Binder, invalid};
 use crate::Result;
 use crate::execute::DataFusionCall;
 use crate::tree::{Kind, Scalar};
@@ -119,6 +120,10 @@ impl Binder<'_> {
     pub(super) fn coerce_argument(&mut self, mut scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Text, Json | Jsonb) if scalar.kind == Kind::JsonText => self.convert(scalar.operands.remove(0), to),
+            // PostgreSQL rejects this too. The query is then bound to the built-in column.
+            (Text, Json | Jsonb) if self.origin(&scalar).is_some_and(Origin::hides_builtin_json) => {
+                Err(invalid("42883", "the declared column is text, not JSON"))
+            }
             (Text, Json | Jsonb) => Ok(self.build_and_fold(to, Kind::TryCast(Vec::new()), [scalar])),
             // A cast to `timestamp` would ignore an offset in the text.
             (Text, Type::Timestamp) => self.convert(scalar, TimestampTz).and_then(|it| self.convert(it, to)),

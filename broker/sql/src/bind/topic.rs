@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::TableAlias;
 use super::from::{FromItem, aliased_scope};
 use super::scope::NamedColumn;
 use super::{Binder, TableName};
-use crate::read::{RecordPart, TopicTable, Use};
+use crate::read::{self, FieldType, RecordPart, TopicTable, Use};
 use crate::tree::{Column, ColumnId, Kind, Op, Relation, Scalar};
 use crate::{Result, catalog};
 
@@ -19,6 +19,23 @@ pub(super) struct Origin<'a> {
     index: usize,
     /// The id of the scan's first column. The others follow it.
     first_id: ColumnId,
+}
+
+impl Origin<'_> {
+    /// Whether this is a declared column with the name of a built-in one that holds JSON, which the query may mean instead.
+    pub(super) fn hides_builtin_json(self) -> bool {
+        let column = &self.table.columns[self.index];
+        let has_name = column.name == "value" || (column.name == "headers" && !self.table.topic.is_table);
+        has_name && column.declared_type().is_some() && !self.table.fields.is_strict()
+    }
+
+    /// Whether this is an array or object of the registry, read as JSON text.
+    pub(super) fn is_registered_json(self) -> bool {
+        let (column, declared) = (&self.table.columns[self.index], &self.table.fields.declared);
+        self.table.fields.is_from_registry
+            && declared.is_some()
+            && matches!(column.field(), Some((_, FieldType::Inferred(read::Kind::Nested))))
+    }
 }
 
 impl<'a> Binder<'a> {

@@ -118,22 +118,30 @@ impl FieldType {
 impl TopicSchema {
     /// The columns of `select *`.
     pub(crate) fn visible_columns(&self, topic: &Topic) -> Vec<Column> {
-        let mut columns = self.columns(topic, &HashSet::new(), &HashSet::new());
+        let mut columns = self.columns(topic, &HashSet::new(), &HashSet::new(), false);
         columns.retain(|column| !column.is_hidden);
         columns
     }
 
     /// A nested field becomes a column only if its lower-case path is in `referenced`. The fields in `untyped` are treated
-    /// as if they were not declared.
+    /// as if they were not declared. `uses_all_types` overrides [`Self::stored_kind`].
     pub(crate) fn columns(
         &self,
         topic: &Topic,
         referenced: &HashSet<String>,
         untyped: &HashSet<String>,
+        uses_all_types: bool,
     ) -> Vec<Column> {
         let declared = self.declared.iter().flat_map(|it| &it.columns);
         let mut fields: Vec<_> = declared
-            .map(|it| self.declared_column(topic, it, untyped.contains(&it.name)))
+            .map(|it| match self.stored_kind(it.ty).filter(|_| !uses_all_types) {
+                Some(kind) => {
+                    let path = vec![it.name.clone()];
+                    let of = self.inferred_type(&path, kind);
+                    Column::new(it.name.clone(), RecordPart::Field(path, of), false)
+                }
+                None => self.declared_column(topic, it, untyped.contains(&it.name)),
+            })
             .collect();
         // Nobody chose to declare the registry's fields, so they do not take names that queries already use.
         let owns_name = |it: &&Column| !self.is_from_registry && !untyped.contains(&it.name);
@@ -191,7 +199,7 @@ impl TopicSchema {
         };
         let of = problem
             .as_ref()
-            .map_or(FieldType::Declared(ty), |_| self.inferred_type(&path));
+            .map_or(FieldType::Declared(ty), |_| self.inferred_type(&path, Kind::Null));
         let warning = problem
             .filter(|_| !is_untyped || of.column_type() != ty)
             .map(|problem| {
@@ -230,17 +238,17 @@ impl TopicSchema {
                 warning: has_timestamps.then(|| (Use::ComparedAsText, timestamp_warning(topic, path))),
                 ..Column::new(
                     name,
-                    RecordPart::Field(path.clone(), self.inferred_type(path)),
+                    RecordPart::Field(path.clone(), self.inferred_type(path, Kind::Null)),
                     self.is_strict(),
                 )
             });
         }
     }
 
-    fn inferred_type(&self, path: &[String]) -> FieldType {
+    fn inferred_type(&self, path: &[String], expected: Kind) -> FieldType {
         let sampled = self.sample.as_ref().and_then(|it| it.schema.get(path));
         let found = self.mismatches.iter().filter(|it| it.path == path).map(|it| it.kind);
-        FieldType::Inferred(found.fold(sampled.map_or(Kind::Null, |it| it.kind), Kind::widen))
+        FieldType::Inferred(found.fold(sampled.map_or(expected, |it| it.kind.widen(expected)), Kind::widen))
     }
 }
 

@@ -46,7 +46,7 @@ impl Kind {
             Some(b'"') => Kind::Text,
             Some(b'[' | b'{') => Kind::Nested,
             _ => match value.parse::<i64>() {
-                Ok(integer) if integer.unsigned_abs() <= EXACT => Kind::Int,
+                Ok(integer) if integer.unsigned_abs() <= EXACT || (integer as f64).to_string() == value => Kind::Int,
                 Ok(_) => Kind::WideInt,
                 Err(_) if value.contains(['.', 'e', 'E']) => Kind::Float,
                 Err(_) => Kind::Mixed,

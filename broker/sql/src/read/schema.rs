@@ -8,7 +8,7 @@ use futures_util::TryStreamExt;
 use model::columns::{ColumnType, Columns, Scalar};
 
 use super::cache::{Mismatch, Sample};
-use super::{SchemaCache, inference, read_value};
+use super::{Kind, SchemaCache, inference, read_value};
 use crate::{At, Records, Result, Source, Topic};
 
 /// How much a query needs to know about undeclared fields.
@@ -127,6 +127,16 @@ impl TopicSchema {
             Scalar::SmallInt | Scalar::Integer => Scalar::BigInt.into(),
             Scalar::Real => Scalar::Double.into(),
             _ => declared,
+        }
+    }
+
+    /// How a field of the registry is read unless the query needs its type. Existing queries get base64 and JSON as text.
+    pub(super) fn stored_kind(&self, declared: ColumnType) -> Option<Kind> {
+        match (declared.scalar, declared.is_array) {
+            _ if !self.is_from_registry => None,
+            (_, true) | (Scalar::Json | Scalar::Jsonb, _) => Some(Kind::Nested),
+            (Scalar::Bytea | Scalar::Uuid, _) => Some(Kind::Text),
+            _ => None,
         }
     }
 

@@ -115,6 +115,66 @@ async fn queries_on_inferred_types_survive_a_declaration() {
 }
 
 #[tokio::test]
+async fn registered_fields_stay_text_unless_the_query_needs_their_types() {
+    let uuid = "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11";
+    let row = format!(r#"{{"tags":["a"],"o":{{"zip":1,"a":2}},"b":"aGk=","u":"{uuid}","at":"2026-03-01T12:30:00Z"}}"#);
+    let columns = "tags text[], o jsonb, b bytea, u uuid, at timestamptz";
+    let source = Memory::default().table("t", "b", [row]).declare(columns).in_registry();
+    let cases = [
+        (
+            "select tags, o, b, u from t",
+            json!([[r#"["a"]"#, r#"{"zip":1,"a":2}"#, "aGk=", uuid]]),
+        ),
+        (
+            "select b, o.zip from t where b = 'aGk=' and at like '%T12%'",
+            json!([["aGk=", 1]]),
+        ),
+        (
+            "select tags[1] from t where 'a' = any(tags) and at < '2026-03-01 13:00'",
+            json!([["a"]]),
+        ),
+        ("select encode(b, 'hex') from t", json!([["6869"]])),
+        // Only DataFusion's dialect accepts these.
+        ("select lpad(7, 2, '0'), b from t", json!([["07", "aGk="]])),
+        ("select lpad(7, 2, '0'), 'a' = any(tags) from t", json!([["07", true]])),
+    ];
+    check(&Arc::new(source), &cases).await;
+}
+
+#[tokio::test]
+async fn json_operators_read_the_record_despite_a_text_column_named_value() {
+    let row = r#"{"id":1,"value":"{\"id\":2}"}"#;
+    for (columns, expected) in [
+        ("value text", "1"),
+        ("value varchar", "1"),
+        ("strict (value text)", "2"),
+    ] {
+        let cases = [
+            (
+                "select value ->> 'id', value_ ->> 'id' from t",
+                json!([[expected, "2"]]),
+            ),
+            ("select value::json ->> 'id' from t", json!([["2"]])),
+        ];
+        check(
+            &Arc::new(Memory::default().table("t", "", [row]).declare(columns)),
+            &cases,
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn floats_that_are_written_as_wide_integers_stay_floats() {
+    let source = Memory::default().table("t", "", [r#"{"n":0.5}"#, r#"{"n":123456789012345680}"#]);
+    let cases = [(
+        "select pg_typeof(max(n)), count(n) from t",
+        json!([["double precision", 2]]),
+    )];
+    check(&Arc::new(source), &cases).await;
+}
+
+#[tokio::test]
 async fn a_strict_table_shows_only_its_columns() {
     let source = Arc::new(orders().declare("strict (value integer, tags text[])"));
     check(
