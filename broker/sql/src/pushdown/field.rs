@@ -227,9 +227,8 @@ impl IndexField {
     pub(super) fn probes(&self, prefix: &Condition) -> Vec<Find> {
         let (booleans, numbers) = (Test::OneOf(vec![false.into(), true.into()]), Test::Gte(f64::MIN.into()));
         let (before, last) = match self.scalar {
-            // The empty string is the first of the strings that do not fit a type, which follow all values that do.
-            Scalar::Boolean if self.is_typed => (Vec::new(), Found::Text("".into())),
-            _ if self.is_typed => (vec![booleans], Found::Text("".into())),
+            // The empty string is the first of the values that do not fit a type, which follow all that do.
+            _ if self.is_typed => (Vec::new(), Found::Text("".into())),
             Scalar::Boolean => (Vec::new(), Found::Bool(true)),
             scalar if scalar.is_number() => (
                 vec![booleans],

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use datafusion::logical_expr::Expr;
 use model::{Condition, FieldPath, Find, Index, Order, Test, Value};
 
 use super::TopN;
@@ -141,33 +140,6 @@ fn value_count(translation: &Translation) -> Option<usize> {
 }
 
 impl TopicTable {
-    /// The rows that indexes on all declared columns would return for the `=` and `IN` among `filters`.
-    pub(crate) fn declared_equalities(&self, filters: &[&Expr]) -> Condition {
-        let translate = |filter: &&Expr| {
-            let Predicate { part, comparison } = Predicate::from_filter(filter, &self.columns)?;
-            let column = self.columns.iter().find(|it| it.part == *part)?;
-            column.declared_type().and(comparison.allowed_values())?;
-            let field = IndexField::new(self, column, &FieldPath::named(column.field()?.0))?;
-            let listed = field.translate(&comparison, true).filter(|it| !it.needs_probes)?;
-            let overlong = field.overlong_spellings(&comparison).into_iter();
-            Some(overlong.fold(field.narrow(Condition::All, listed.tests), |any, test| {
-                any | Condition::test(field.path.clone(), test)
-            }))
-        };
-        let Some(declared) = self.fields.declared.as_ref().filter(|_| self.topic.is_table) else {
-            return Condition::All;
-        };
-        let all = filters
-            .iter()
-            .filter_map(translate)
-            .fold(Condition::All, |all, it| all & it);
-        if self.fields.is_from_registry {
-            all
-        } else {
-            all.typed(declared)
-        }
-    }
-
     /// For how many values of a column the key or an index is expected to be faster than a scan. `None` if neither applies.
     pub(crate) fn max_lookups(&self, column: usize) -> Option<usize> {
         let leads = |index: &Index| {

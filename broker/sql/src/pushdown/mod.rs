@@ -3,13 +3,14 @@
 //! Invariant: every row that belongs in the result is read. Other rows may be read too, because the predicates are applied again.
 //!
 //! [`predicate`] extracts the predicates, [`index`] and [`log`] choose the access path for tables and for other topics,
-//! [`top_n`] pushes down `ORDER BY ... LIMIT`, and [`join_keys`] the keys of a join.
+//! [`top_n`] pushes down `ORDER BY ... LIMIT`, and [`join_keys`] the keys of a join. [`skipped`] keeps scans consistent with indexes.
 
 mod field;
 mod index;
 mod join_keys;
 mod log;
 mod predicate;
+mod skipped;
 mod top_n;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ pub(crate) use index::{IndexScan, OrderedLimit};
 pub(crate) use join_keys::push_down_join_keys;
 pub(crate) use log::ScanBounds;
 pub(crate) use predicate::is_infallible;
+pub(crate) use skipped::SkippedRows;
 pub(crate) use top_n::{TopN, push_down_top_n};
 
 /// How a topic is read.

@@ -7,17 +7,19 @@ use datafusion::arrow::compute::{FilterBuilder, prep_null_mask_filter};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::physical_expr::PhysicalExpr;
 use model::json::Scanner;
-use model::{Condition, Filter};
 use serde_json::{Map, Value};
 
 use super::convert::{Failure, build_array, json_text};
 use super::fields::{FieldLocator, Located};
 use super::{FieldType, RecordPart, TopicTable};
+use crate::pushdown::SkippedRows;
 use crate::{Fault, Record, Records, Result, json};
 
 /// How much larger than its records a decoded chunk may be.
 const MAX_GROWTH_FACTOR: usize = 8;
 const MAX_GROWTH_BYTES: usize = 64 << 20;
+/// How many matching rows of a chunk a debug build checks against the pushed-down form of the filter.
+const ASSERTED_ROWS: usize = 32;
 
 /// Decodes records into Arrow batches for one projection of a relation.
 #[derive(Debug)]
@@ -37,8 +39,8 @@ pub(crate) struct Decoder {
 #[derive(Debug)]
 pub(super) struct RowFilter {
     pub(super) condition: Arc<dyn PhysicalExpr>,
-    /// Implied by `condition`. An index would not return the other rows, so they must not cost a column its declared type.
-    pub(super) equalities: Condition,
+    /// `condition` rejects these rows. An index would not return them, so they must not cost a column its declared type.
+    pub(super) skipped: SkippedRows,
     pub(super) columns: Vec<usize>,
     pub(super) schema: SchemaRef,
 }
@@ -113,6 +115,13 @@ impl Decoder {
             passes.values().set_indices().collect(),
             FilterBuilder::new(&passes).build(),
         );
+        debug_assert!(
+            !kept
+                .iter()
+                .take(ASSERTED_ROWS)
+                .any(|row| filter.skipped.contains(value(*row))),
+            "an index would skip a row that satisfies the filter"
+        );
         let arrays = self
             .projection
             .iter()
@@ -147,11 +156,10 @@ impl Decoder {
                 let values = rows.iter().map(|row| chunk.fields.get(*row, slot));
                 let mut built = build_array(*of, values, chunk.max_column_bytes);
                 if let (Err(Failure::Mismatch(_)), FieldType::Declared(_), Some(filter)) = (&built, of, &self.filter) {
-                    let equalities = Filter::new(&filter.equalities);
                     let values = rows
                         .iter()
-                        .map(|row| match chunk.value(*row).map(|it| equalities.holds(it)) {
-                            Some(Ok(false)) => Scanner::new(b"null"),
+                        .map(|row| match chunk.value(*row).map(|it| filter.skipped.contains(it)) {
+                            Some(true) => Scanner::new(b"null"),
                             _ => chunk.fields.get(*row, slot),
                         });
                     built = build_array(*of, values, chunk.max_column_bytes);

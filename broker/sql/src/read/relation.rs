@@ -20,7 +20,7 @@ use super::decode::{Decoder, RowFilter};
 use super::scan::Scan;
 use super::{Column, FieldType, Kind, RecordPart, SchemaCache, TopicSchema};
 use crate::execute::arrays::storage_type;
-use crate::pushdown::{TopN, is_infallible};
+use crate::pushdown::{SkippedRows, TopN, is_infallible};
 use crate::{Error, Fault, Result, Source, Topic};
 
 /// A topic with its columns and offsets as of the start of a query.
@@ -119,7 +119,7 @@ impl TopicTable {
             .collect();
         let schema = self.schema_of(&columns);
         Ok(RowFilter {
-            equalities: self.declared_equalities(&split_conjunction(&condition)),
+            skipped: SkippedRows::new(self, &split_conjunction(&condition)),
             condition: session.create_physical_expr(condition, &DFSchema::try_from(schema.clone())?)?,
             columns,
             schema,

@@ -216,6 +216,48 @@ async fn typed_lookups_match_filters_on_all_rows() {
 }
 
 #[tokio::test]
+async fn ranges_treat_invalid_values_alike_with_and_without_an_index() {
+    let engine = Engine::new(LIMITS);
+    let invalid = [
+        "2.5",
+        "5",
+        "3000.0",
+        "1e30",
+        r#""2.555""#,
+        r#""a long text""#,
+        r#""""#,
+        "true",
+        "[1]",
+        "{}",
+    ];
+    for (seed, mut random) in first_seeds(1) {
+        for ((ty, valid), invalid) in TYPED_VALUES.iter().flat_map(|ty| invalid.map(|it| (ty, it))) {
+            let valid = Vec::from_iter(valid.split('|'));
+            let values = Vec::from_iter(valid.iter().chain([&invalid]).map(|it| format!(r#"{{"a":{it}}}"#)));
+            let (comparison, bound) = (
+                pick(&mut random, &COMPARISONS[1..5]),
+                pick(&mut random, &valid).trim_matches('"'),
+            );
+            let query = format!("select key from t where a {comparison} '{bound}' order by key");
+            let mut results = Vec::new();
+            for indexes in ["", "a"] {
+                let source = Arc::new(
+                    Memory::default()
+                        .table("t", indexes, &values)
+                        .declare(&format!("a {ty}")),
+                );
+                let result = run(&engine, &source, &query).await;
+                results.push(result.map(|it| it["rows"].clone()).map_err(|error| error.to_string()));
+            }
+            assert_eq!(
+                results[0], results[1],
+                "WEIR_SQL_SEED={seed}, {invalid} as {ty}: {query}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn bounded_log_scans_match_full_scans() {
     let engine = Engine::new(LIMITS);
     for (seed, mut random) in seeds() {

@@ -58,10 +58,14 @@ impl Collation {
         }
     }
 
-    /// Like [`Collation::key`], but also orders the values that do not fit. Such strings sort after all keys.
+    /// Like [`Collation::key`], but also orders the values that do not fit. They sort after all keys, the empty string first.
     pub(crate) fn sort_key(self, picked: &Found<'_>) -> Found<'static> {
         self.key(picked).unwrap_or_else(|| match stored_value(picked) {
             Found::Text(text) => Found::Text(format!("~{text}").into()),
+            scalar @ (Found::Bool(_) | Found::Number(_)) => {
+                let encoded = crate::encode::entries(&scalar).concat();
+                Found::Text([0x7f].into_iter().chain(encoded).map(char::from).collect())
+            }
             other => other.into_sorted(),
         })
     }
