@@ -100,6 +100,12 @@ impl Index {
         typed.collect()
     }
 
+    /// Identifies a unique constraint between nodes. Equal ids mean equal [`Index::values`]. Without typed fields, it is the name.
+    #[doc(hidden)]
+    pub fn constraint_id(&self) -> String {
+        format!("{}{}", self.clone().plain(), self.collations().replace('\n', ", "))
+    }
+
     /// Replaces the values of typed fields by their keys. `None` if one does not fit.
     pub(crate) fn collation_keys<'f, 'r>(&self, found: &'f [Found<'r>]) -> Option<Cow<'f, [Found<'r>]>> {
         let mut keys = Cow::Borrowed(found);
@@ -193,8 +199,11 @@ impl Index {
     }
 
     /// The entries to which the uniqueness constraint applies: those in which every field is a non-null scalar. A row
-    /// that lacks a field has none. Returns `None` if [`Index::entries`] does.
+    /// that lacks a field, or whose value does not fit its declared type, has none. Returns `None` if they are too many or too large.
     pub fn values(&self, found: &[Found<'_>]) -> Option<Vec<Vec<u8>>> {
+        let Some(found) = self.collation_keys(found) else {
+            return Some(Vec::new());
+        };
         let is_value = |found: &Found<'_>| !matches!(found, Found::Null | Found::Other);
         let has_values = |found: &Found<'_>| {
             let mut has_values = false;
@@ -205,7 +214,7 @@ impl Index {
             return Some(Vec::new());
         }
         let lists = found.iter().any(|found| matches!(found, Found::List(_)));
-        let all = self.entries(found)?;
+        let all = cross_product(found.iter().map(encode::entries))?;
         if !lists {
             return Some(all);
         }
@@ -218,7 +227,7 @@ impl Index {
 
     /// Formats a row's indexed values for messages: `email "ana@example.org"`.
     pub fn show(&self, row: &[u8]) -> String {
-        let found = self.picker().pick(row).unwrap_or_default();
+        let found = self.typed(&Columns::default()).picker().pick(row).unwrap_or_default();
         let shown = self.fields.iter().zip(&found).map(|(field, found)| {
             let mut value = found.to_json().to_string();
             if let Some((end, _)) = value.char_indices().nth(MAX_DISPLAY_CHARS) {

@@ -34,8 +34,8 @@ use uuid::Uuid;
 
 use crate::runtime::{Worker, block_on, spawn_error, spawn_thread};
 use crate::store::{
-    IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, indexes_of, load_secret, main_form, uses_schema,
-    validates_produced_batches,
+    IndexKind, Layout, Memory, SECRET_LEN, SchemaCodec, ValueCheck, indexes_of, indexes_with_typed_constraints,
+    load_secret, main_form, uses_schema, validates_produced_batches,
 };
 use crate::table::{Cluster, DECISION_LOG_PARTITION, OpeningTable, Participant, Table, TableHandle, await_metadata};
 use crate::transaction::{InFlight, LocalCoordinator};
@@ -272,7 +272,7 @@ impl Tables {
                 false => self.memory.clone(),
             },
             is_open: self.check_recovered().is_ok() && !self.in_flight.lock().has_unwritten_rows(partition.id),
-            indexes: indexes_of(image, &partition.topic),
+            indexes: indexes_with_typed_constraints(image, &partition.topic),
             value_check: self.value_check.clone(),
         };
         let partition = partition.clone();
@@ -385,7 +385,7 @@ impl TopicObserver for Tables {
             }
             let stays = handle.keep_or_retire(is_table && Layout::of(image, topic) == handle.layout);
             if stays {
-                let indexes = indexes_of(image, topic);
+                let indexes = indexes_with_typed_constraints(image, topic);
                 let mut listed = handle.indexes.lock();
                 listed.clone_from(&indexes);
                 if let Some(table) = handle.loaded() {

@@ -7,7 +7,7 @@ use node::Partition;
 use node::metadata::image::Image;
 
 use super::Tables;
-use crate::store::{indexes_of, needs_producer_checks, validates_produced_batches};
+use crate::store::{indexes_with_typed_constraints, needs_producer_checks, validates_produced_batches};
 
 /// The delay before a table that failed to open is tried again.
 pub(super) const REOPEN_BACKOFF: Duration = Duration::from_secs(5);
@@ -59,7 +59,10 @@ impl Tables {
         for (table, listed) in &tables {
             // Read the image under the lock: an older one would remove a constraint that was just added.
             let _indexes = listed.lock();
-            table.set_unique_constraints(&indexes_of(&self.node.image(), &table.partition().topic));
+            table.set_unique_constraints(&indexes_with_typed_constraints(
+                &self.node.image(),
+                &table.partition().topic,
+            ));
         }
         let mut tables: Vec<_> = tables.into_iter().map(|(table, _)| table).collect();
         for table in &tables {

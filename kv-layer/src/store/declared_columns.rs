@@ -8,6 +8,8 @@ use model::columns::{Columns, SETTING};
 use node::metadata::image::{Image, ResourceType};
 use parking_lot::RwLock;
 
+use super::indexes_of;
+
 /// The cache is cleared when the texts of its declarations exceed this size.
 const MAX_CACHED_BYTES: usize = 4 << 20;
 
@@ -30,8 +32,19 @@ pub fn columns_of(image: &Image, topic: &str) -> Option<Arc<Columns>> {
     Some(parsed.entry(text.clone()).or_insert(columns).clone())
 }
 
-/// The form of an index that is built before a query needs it. A unique constraint compares stored values, because nodes learn of a
-/// declaration at different times, and must agree on which values are equal.
+/// The listed indexes, and the typed form of each unique one as a second constraint. A change of the declaration adds or drops only
+/// that one, so the first is enforced throughout, and also covers the values that do not fit their type.
+pub(crate) fn indexes_with_typed_constraints(image: &Image, topic: &str) -> Vec<Index> {
+    let mut indexes = indexes_of(image, topic);
+    if let Some(columns) = columns_of(image, topic) {
+        let typed = indexes.iter().filter(|it| it.is_unique()).map(|it| it.typed(&columns));
+        let typed = Vec::from_iter(typed.filter(|it| !indexes.contains(it)));
+        indexes.extend(typed);
+    }
+    indexes
+}
+
+/// The form of an index that is built before a query needs it. A unique constraint has only the given form.
 pub(crate) fn main_form(index: &Index, columns: Option<&Columns>) -> Index {
     columns
         .filter(|_| !index.is_unique())
@@ -45,11 +58,7 @@ pub(crate) fn all_forms(listed: Vec<Index>, columns: Option<&Columns>) -> Vec<In
     let mut forms = Vec::new();
     for index in listed {
         let typed = index.typed(columns);
-        forms.extend(if index.is_unique() {
-            [typed, index]
-        } else {
-            [index, typed]
-        });
+        forms.extend([index, typed]);
     }
     forms.dedup();
     forms.extend(Index::primary_key(columns));

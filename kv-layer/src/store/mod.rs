@@ -39,7 +39,7 @@ pub(crate) use batches::{
 };
 pub(crate) use blob::Blob;
 pub use declared_columns::columns_of;
-pub(crate) use declared_columns::{all_forms, main_form};
+pub(crate) use declared_columns::{all_forms, indexes_with_typed_constraints, main_form};
 pub(crate) use expiry::{EXPIRED_HEADER, EXPIRES_HEADER, Expiries};
 pub(crate) use hash_secret::load_secret;
 pub(crate) use idempotency::ledger::{ID_RETENTION_MS, Ledger};

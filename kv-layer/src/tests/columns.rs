@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use model::{AsStored, Find, KeyFields, Order};
+use model::{AsStored, Error, Find, KeyFields, Order};
 use node::TopicObserver;
 use node::config::{NodeConfig, Settings};
 use rand::rngs::StdRng;
@@ -14,7 +14,7 @@ use storage::disk::SimulatedDisk;
 
 use super::fixture::{TOPIC, TestHost};
 use super::run_seeds;
-use crate::{Tables, Topic, Values};
+use crate::{Tables, Topic, UniqueState, Values};
 
 /// Each declaration, and the seconds that the integer 1000 means in `at`.
 const DECLARATIONS: [(&str, Option<i64>); 3] = [
@@ -108,6 +108,29 @@ impl Broker {
         self.tables.configured(&self.tables.node.image());
     }
 
+    fn put(&self, key: &str, row: &str) -> model::Result<()> {
+        let put = self
+            .topic
+            .put(key.as_bytes(), row.to_owned().into(), model::Precondition::None);
+        self.run(async { Ok(put.await.map(drop)) })
+    }
+
+    fn restart(self, disk: &SimulatedDisk) -> Self {
+        self.tables.stop();
+        drop(self);
+        disk.kill(false);
+        Broker::start(disk)
+    }
+
+    /// Waits for the build of the only unique index.
+    fn unique_state(&self) -> UniqueState {
+        self.run(std::future::poll_fn(|_| match &self.topic.unique_states()[..] {
+            [(_, state)] if state.is_finished() => Poll::Ready(Ok(state.clone())),
+            [_] => Poll::Pending,
+            states => panic!("{states:?}"),
+        }))
+    }
+
     /// Pages through a query in the order of `at`, and counts the remaining rows before each page.
     fn check(&self, condition: &str, mut expected: &[&String], plan: &str) {
         let shape = || AsStored::new(Values::Json, KeyFields::default());
@@ -172,12 +195,7 @@ fn run(seed: u64, _: bool) -> u64 {
                 is_indexed = random.random_bool(0.8);
                 broker.set("kv.indexes", if is_indexed { "at" } else { "" });
             }
-            2 => {
-                broker.tables.stop();
-                drop(broker);
-                disk.kill(false);
-                broker = Broker::start(&disk);
-            }
+            2 => broker = broker.restart(&disk),
             _ => {}
         }
         let mut sorted = Vec::from_iter(rows.keys());
@@ -243,4 +261,39 @@ fn only_small_reads_of_a_built_index_are_cached() {
         [true, false]
     );
     assert!(!broker.topic.are_cached(&vec!["1".into(); 129]));
+}
+
+#[test]
+fn a_unique_index_follows_the_declaration_and_always_rejects_equal_spellings() {
+    let disk = SimulatedDisk::new(0);
+    let broker = Broker::start(&disk);
+    let is_taken = |broker: &Broker, value: &str| match broker.put("new", &format!(r#"{{"n":{value}}}"#)) {
+        Err(Error::Exists { index, .. }) if index.as_deref() == Some("n") => true,
+        other => other.map(|()| false).unwrap(),
+    };
+    for (key, row) in [
+        ("a", r#"{"n":1.0}"#),
+        ("b", r#"{"n":"1.00"}"#),
+        ("c", r#"{"n":"many"}"#),
+    ] {
+        broker.put(key, row).unwrap();
+    }
+    broker.set("kv.indexes", "n:unique");
+    assert_eq!(broker.unique_state(), UniqueState::Ready);
+
+    broker.set("kv.columns", "n numeric");
+    assert!(is_taken(&broker, "1"));
+    assert!(matches!(broker.unique_state(), UniqueState::Failed(rows) if rows.contains("'a'") && rows.contains("'b'")));
+    assert!(is_taken(&broker, "1"));
+
+    broker.put("b", r#"{"n":"2.00"}"#).unwrap();
+    while broker.unique_state() != UniqueState::Ready {}
+    let values = ["2", r#""1.000""#, r#"[3,"1e0"]"#, r#""many""#, r#""few""#, "3"];
+    let expected = [true, true, true, true, false, false];
+    assert_eq!(values.map(|it| is_taken(&broker, it)), expected);
+    let broker = broker.restart(&disk);
+    assert_eq!(values.map(|it| is_taken(&broker, it)), expected);
+
+    broker.set("kv.columns", "");
+    assert_eq!(["1", "2"].map(|it| is_taken(&broker, it)), [true, false]);
 }

@@ -13,7 +13,9 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::TxnPart;
-use crate::store::{Blob, Blocked, Lock, Outcome, UniqueKeys, ValuePosition, ValueQuery, Write, indexes_of};
+use crate::store::{
+    Blob, Blocked, Lock, Outcome, UniqueKeys, ValuePosition, ValueQuery, Write, indexes_with_typed_constraints,
+};
 use crate::table::Table;
 
 /// The unique values of a transaction, for each table of several partitions.
@@ -26,6 +28,8 @@ pub(crate) struct TxnValues {
 #[derive(Default)]
 struct TopicValues {
     query: ValueQuery,
+    /// The index name of each constraint in `query`.
+    names: Vec<String>,
     /// The write that sets each value of `query`.
     rows: Vec<Vec<WriteIndex>>,
 }
@@ -75,7 +79,10 @@ impl TxnValues {
             let Some(topic) = image.topic_by_id(topic_id).filter(|it| it.partitions.len() > 1) else {
                 continue;
             };
-            for index in indexes_of(image, &topic.name).into_iter().filter(Index::is_unique) {
+            for index in indexes_with_typed_constraints(image, &topic.name)
+                .into_iter()
+                .filter(Index::is_unique)
+            {
                 txn_values.add_index_values(topic_id, &index.plain(), &rows);
             }
             if txn_values.by_topic.contains_key(&topic_id) {
@@ -120,7 +127,7 @@ impl TxnValues {
     /// The write that sets the first of the values which a partition has reported as taken.
     pub(crate) fn conflict(&self, id: GroupId, taken: &[ValuePosition]) -> Option<ValueConflict> {
         let (topic, &(index, position)) = (self.by_topic.get(&id.topic_id)?, taken.first()?);
-        Some(ValueConflict::new(topic.rows[index][position], &topic.query.0[index].0))
+        Some(ValueConflict::new(topic.rows[index][position], &topic.names[index]))
     }
 
     fn add_index_values(&mut self, topic_id: Uuid, index: &Index, written: &[(WriteIndex, &[u8])]) {
@@ -142,7 +149,8 @@ impl TxnValues {
         }
         if !values.is_empty() {
             let topic = self.by_topic.entry(topic_id).or_default();
-            topic.query.0.push((name, values));
+            topic.query.0.push((index.constraint_id(), values));
+            topic.names.push(name);
             topic.rows.push(rows);
         }
     }
@@ -167,7 +175,7 @@ impl Table {
         for (position, constraint) in own.constraints.iter().enumerate() {
             let has_values = own.values_at(position).next().is_some();
             // The transaction was built before the index was known.
-            if has_values && query.0.iter().all(|(name, _)| **name != *constraint.name) {
+            if has_values && query.0.iter().all(|(id, _)| *id != constraint.id) {
                 return Err(self.index_building_error(&constraint.name));
             }
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Constraint, UniqueKeys};
 use crate::store::{Blob, Lock};
 
-/// The values to look up, by index name.
+/// The values to look up, by constraint id.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ValueQuery(pub(crate) Vec<(String, Vec<Blob>)>);
 
@@ -72,7 +72,7 @@ pub(crate) struct UniquenessClearance {
 impl UniquenessClearance {
     pub(crate) fn query(&self) -> ValueQuery {
         let entry = |(constraint, values): &(Arc<Constraint>, Vec<Bytes>)| {
-            (constraint.name.to_string(), values.iter().cloned().map(Blob).collect())
+            (constraint.id.clone(), values.iter().cloned().map(Blob).collect())
         };
         ValueQuery(self.values.iter().map(entry).collect())
     }

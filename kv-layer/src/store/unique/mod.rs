@@ -94,6 +94,8 @@ pub(crate) struct Constraint {
     pub(crate) kind: IndexKind,
     /// The name in error messages.
     pub(crate) name: Arc<str>,
+    /// See [`Index::constraint_id`].
+    pub(crate) id: String,
     picker: Picker,
     pub(crate) claims: Mutex<Claims>,
     pub(crate) state: watch::Sender<UniqueState>,
@@ -106,6 +108,7 @@ impl Constraint {
         Arc::new(Constraint {
             kind: IndexKind::for_index_fields(index),
             name: index.clone().plain().to_string().into(),
+            id: index.constraint_id(),
             picker: index.picker(),
             index: index.clone(),
             claims: Mutex::default(),

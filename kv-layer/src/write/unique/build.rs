@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use model::columns::Columns;
 use model::{Error, Index, Result, encode};
 
 use crate::runtime::yield_now;
@@ -161,7 +162,7 @@ impl Table {
     /// Waits until these unique indexes are ready or have failed, or the leadership is lost.
     pub(crate) async fn await_unique_indexes(&self, indexes: &[Index]) {
         for constraint in self.uniques.0.load_full().iter() {
-            if indexes.contains(&constraint.index)
+            if indexes.contains(&constraint.index.typed(&Columns::default()))
                 && self
                     .await_constraint_state(constraint, UniqueState::is_finished)
                     .await
@@ -282,12 +283,16 @@ impl Table {
         Ok(duplicates)
     }
 
-    /// The name and state of each unique index.
+    /// The name and state of each unique index. One with typed fields is ready if both of its constraints are.
     pub fn unique_states(&self) -> Vec<(Arc<str>, UniqueState)> {
-        let constraints = self.uniques.0.load();
-        constraints
-            .iter()
-            .map(|constraint| (constraint.name.clone(), self.constraint_state(constraint)))
-            .collect()
+        let mut states: Vec<(Arc<str>, UniqueState)> = Vec::new();
+        for constraint in self.uniques.0.load().iter() {
+            match states.iter_mut().find(|(name, _)| *name == constraint.name) {
+                Some((_, state @ UniqueState::Ready)) => *state = self.constraint_state(constraint),
+                Some(_) => {}
+                None => states.push((constraint.name.clone(), self.constraint_state(constraint))),
+            }
+        }
+        states
     }
 }

@@ -1,7 +1,8 @@
 //! Writers, producers and transactions compete for a few unique values in a table with three partitions.
 //!
 //! Two committed rows may share a value only while a transaction that moves it has written one row and not yet the
-//! other. After the faults stop, every value must be available again.
+//! other. After the faults stop, every value must be available again. In half of the runs the values have a declared type and two
+//! spellings.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -194,10 +195,13 @@ impl World {
                                     self.step, record.value
                                 );
                             }
-                            if committed.rows.get(&key).is_none_or(|row| row.value != record.value) {
+                            let value = record
+                                .value
+                                .map(|row| email(row.iter().find(|it| it.is_ascii_digit()).unwrap() - b'0'));
+                            if committed.rows.get(&key).is_none_or(|row| row.value != value) {
                                 new.push(key.clone());
                             }
-                            committed.apply(key, record.value, txn_id);
+                            committed.apply(key, value, txn_id);
                         }
                         committed.ends[place] = header.next_offset();
                         Ok(())
@@ -218,6 +222,7 @@ impl World {
             ("cleanup.policy", "compact"),
             ("kv.enable", "true"),
             ("kv.indexes", "email:unique"),
+            ("kv.columns", if self.random.random() { "email numeric" } else { "" }),
         ] {
             records.push(Record::Config(ConfigRecord {
                 resource_type: ResourceType::Topic.code(),
@@ -259,7 +264,11 @@ impl Client {
     async fn act_on_users(mut self) -> Result<()> {
         let number = self.random.random_range(0..KEYS);
         let other = key((number + self.random.random_range(1..KEYS)) % KEYS);
-        let [one, two] = [(); 2].map(|()| email(self.random.random_range(0..EMAILS)));
+        let is_typed = self.users().columns().is_some();
+        let [one, two] = [(); 2].map(|()| match self.random.random_range(0..EMAILS) {
+            number if is_typed && self.random.random() => format!(r#"{{"email":"{number}.00"}}"#).into(),
+            number => email(number),
+        });
         let (users, key, soon) = (self.users(), key(number), End::After(Duration::from_millis(100)));
         let done = match self.random.random_range(0..100) {
             0..4 => {

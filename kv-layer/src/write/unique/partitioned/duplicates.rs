@@ -135,7 +135,7 @@ impl Table {
     }
 
     async fn scan_duplicates(&self, constraint: &Constraint) -> Result<Duplicates> {
-        let query = ValueQuery(vec![(constraint.name.to_string(), Vec::new())]);
+        let query = ValueQuery(vec![(constraint.id.clone(), Vec::new())]);
         self.query_siblings(&query, None).await?;
         let (mut sources, mut duplicates) = (Vec::new(), Duplicates::default());
         for id in self.partition_ids() {

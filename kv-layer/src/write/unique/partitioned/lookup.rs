@@ -141,12 +141,12 @@ impl Table {
         Ok(taken)
     }
 
-    pub(crate) fn constraint(&self, name: &str) -> Option<Arc<Constraint>> {
+    pub(crate) fn constraint(&self, id: &str) -> Option<Arc<Constraint>> {
         self.uniques
             .0
             .load()
             .iter()
-            .find(|constraint| *constraint.name == *name)
+            .find(|constraint| constraint.id == id)
             .cloned()
     }
 

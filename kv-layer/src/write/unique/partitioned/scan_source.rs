@@ -21,7 +21,7 @@ impl ScanSource {
         match self {
             ScanSource::Local(table) => table.run_scan_step(constraint, step).await,
             ScanSource::Leader(cluster, id) => {
-                let request = Request::Survey((*id).into(), constraint.name.to_string(), step);
+                let request = Request::Survey((*id).into(), constraint.id.clone(), step);
                 match cluster.call_with_retries(*id, &request).await? {
                     Response::Survey(reply) => Ok(reply),
                     _ => Err(unexpected_response()),
