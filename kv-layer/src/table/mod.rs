@@ -30,6 +30,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use model::columns::Columns;
 use model::{Error, Result};
@@ -108,6 +109,8 @@ pub struct Table {
     pub(crate) write_epoch: AtomicI64,
     /// The end of the log when the declared columns last changed, or -1.
     pub(crate) retyped_at: AtomicI64,
+    /// The declared columns if they are strict, so that a write need not look them up.
+    pub(crate) strict_columns: ArcSwapOption<Columns>,
     /// The partition is out of service.
     pub(crate) has_failed: AtomicBool,
     /// Unvalidated records were appended since the table was opened.
@@ -170,6 +173,10 @@ impl Table {
 
     pub(crate) fn columns(&self) -> Option<Arc<Columns>> {
         columns_of(&self.node.image(), &self.partition.topic)
+    }
+
+    pub(crate) fn reload_strict_columns(&self) {
+        self.strict_columns.store(self.columns().filter(|it| it.is_strict));
     }
 
     /// The current time for expiry.

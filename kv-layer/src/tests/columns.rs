@@ -297,3 +297,16 @@ fn a_unique_index_follows_the_declaration_and_always_rejects_equal_spellings() {
     broker.set("kv.columns", "");
     assert_eq!(["1", "2"].map(|it| is_taken(&broker, it)), [true, false]);
 }
+
+#[test]
+fn strict_columns_apply_after_a_change_and_after_a_restart() {
+    let (disk, row) = (SimulatedDisk::new(0), r#"{"n":"many"}"#);
+    let mut broker = Broker::start(&disk);
+    broker.put("a", row).unwrap();
+    for (columns, is_valid) in [("strict (n int)", false), ("n int", true)] {
+        broker.set("kv.columns", columns);
+        assert_eq!(broker.put("a", row).is_ok(), is_valid, "{columns}");
+        broker = broker.restart(&disk);
+        assert_eq!(broker.put("a", row).is_ok(), is_valid, "{columns}");
+    }
+}

@@ -46,7 +46,7 @@ impl Topic {
                 continue;
             };
             let mut write = Write::new(key, row.value.clone(), only_if).with_expiry(row.end.ms(table.write_time_ms()));
-            let mut valid = self.validate(&row.key, row.value.as_deref());
+            let mut valid = self.validate(&row.key, row.value.as_deref(), table.strict_columns.load().as_deref());
             if valid.is_ok() {
                 valid = table.encode(&mut write).await;
             }

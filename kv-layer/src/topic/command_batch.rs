@@ -383,7 +383,10 @@ impl CommandBatch {
             table.check_size(&write)?;
         }
         if let Some(json) = &self.json {
-            json.validate(shown, write.value.as_deref())?;
+            let columns = self
+                .table(partition)
+                .map_or_else(|_| json.columns(), |it| it.strict_columns.load_full());
+            json.validate(shown, write.value.as_deref(), columns.as_deref())?;
         }
         let bytes = self.bytes + write.size();
         if self.writes.len() >= self.max_writes() || bytes > MAX_BYTES_TOGETHER {

@@ -1,6 +1,7 @@
 //! Writes to the rows of a topic.
 
 use bytes::Bytes;
+use model::columns::Columns;
 use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite, Values};
 
 use super::Topic;
@@ -57,9 +58,9 @@ impl Topic {
         end: End,
     ) -> Result<Option<Revision>> {
         let tables = self.local_partitions_or_create(NeededPartitions::Key(key)).await?;
-        self.validate(key, value.as_deref())?;
         let stored = tables.stored_key(key)?;
         let (partition, table) = tables.table_for_key(&stored)?;
+        self.validate(key, value.as_deref(), table.strict_columns.load().as_deref())?;
         let Some(condition) = to_only_if(only_if, partition) else {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
@@ -82,7 +83,7 @@ impl Topic {
     }
 
     /// Rejects a value that is not a JSON object, unless the table stores bytes, and a row that violates strict columns.
-    pub(super) fn validate(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+    pub(super) fn validate(&self, key: &[u8], value: Option<&[u8]>, columns: Option<&Columns>) -> Result<()> {
         let Some(value) = value else { return Ok(()) };
         if self.values() == Values::Bytes {
             return match self.only_json {
@@ -94,7 +95,7 @@ impl Topic {
             };
         }
         let picked = Picker::new([]).pick(value);
-        let checked = picked.and_then(|_| self.columns().map_or(Ok(()), |it| it.check_write(key, value)));
+        let checked = picked.and_then(|_| columns.map_or(Ok(()), |it| it.check_write(key, value)));
         checked.map_err(|error| with_row_key(key, error))
     }
 
@@ -131,7 +132,11 @@ impl Topic {
             // Read uncommitted versions too, so that many updates of one row can share a sync.
             let newest = table.newest(&stored)?.map(|row| table.to_kv(row));
             let changed = change(newest.as_ref()).and_then(|changed| {
-                self.validate(key, changed.as_ref().map(|(value, _)| &value[..]))?;
+                self.validate(
+                    key,
+                    changed.as_ref().map(|(value, _)| &value[..]),
+                    table.strict_columns.load().as_deref(),
+                )?;
                 Ok(changed)
             });
             let Ok(Some((value, end))) = changed else {
